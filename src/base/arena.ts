@@ -10,7 +10,7 @@ export interface Piece {
  * their creation without gaps, and copying all of them is copying one range.
  */
 export class Arena {
-  /** Another array after `add` and `copyTo`. */
+  /** `add`, `pack` and `copyTo` can replace this array. */
   bytes: Uint8Array;
   #end: number;
   #usedBytes: number;

@@ -88,7 +88,7 @@ export class BackgroundLoop {
   }
 
   /**
-   * Begins a step without a pause, also in an idle loop, but never within this call. A running step may have missed the
+   * Begins a step without a pause, even in an idle loop, but never within this call. A running step may have missed the
    * reason for the call, so one more follows it, however many calls there were.
    */
   wake(): void {

@@ -4,9 +4,9 @@ import { ProglogError } from "./errors.ts";
 const FRAMES_MAX = 30;
 
 /**
- * Throws the error with the frames of the functions that await this call. An error that is created in the
- * callback of a socket has none of them. V8 finds them through the promises, so a successful call pays
- * nothing. It stops at a promise with several handlers: call this behind the last of those.
+ * Throws the error with the frames of the functions that await this call. An error that is created in the callback of a
+ * socket has none of them. V8 finds them through the promises, so a successful call pays nothing. V8 stops at a promise
+ * with several handlers, so call this after the last such promise in the chain.
  */
 export function throwToCaller(error: unknown): never {
   if (!(error instanceof ProglogError)) throw error;
@@ -28,7 +28,10 @@ export function throwToCaller(error: unknown): never {
   throw Object.defineProperties(copy, { ...Object.getOwnPropertyDescriptors(error), stack });
 }
 
-/** To resolve a caller's promise with. Unlike a `catch` on that promise, it costs a successful call nothing. */
+/**
+ * A promise that rejects through `throwToCaller`. Resolve the caller's promise with it: unlike a `catch` on that
+ * promise, this costs a successful call nothing.
+ */
 export function rejectionForCaller(error: unknown): Promise<never> {
   // The first step lets the caller's promise adopt this one.
   return Promise.resolve()

@@ -29,7 +29,7 @@ export const systemClock: Clock = {
   },
 };
 
-/** Its timers keep the process alive, as is right while a program waits for a client's call. */
+/** A clock whose timers keep the process alive, as needed while a program waits for a client's call. */
 export const foregroundClock: Clock = {
   now: () => Date.now(),
   monotonic: () => performance.now(),

@@ -25,7 +25,7 @@ export function closable<T>(
     await stream.return();
   };
   stream.close = close;
-  // Some browsers do not have it.
+  // Some browsers lack `Symbol.asyncDispose`.
   if (typeof Symbol.asyncDispose === "symbol") stream[Symbol.asyncDispose] = close;
   return stream;
 }

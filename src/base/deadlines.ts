@@ -16,7 +16,7 @@ export class Deadlines<K> {
   readonly #heap: Deadline<K>[] = [];
   #order = 0;
 
-  /** The earliest one; Infinity if there is none. */
+  /** The earliest deadline; `Infinity` if there is none. */
   get firstAtMs(): number {
     return this.#heap[0]?.atMs ?? Infinity;
   }

@@ -50,15 +50,16 @@ export function isDerivedName(name: string): boolean {
 }
 
 /**
- * The topics of whose records a topic may have copies: its source first, then the sources of that. They
- * need not exist any more. The name decides also for a client's topic: a leader of 0.3.0 or a mirror writes
- * copies into it without a note. Clients can append to all of them, so only its headers prove a record to be a copy.
+ * The topics whose records may have been copied into a topic: its source first, then that source's sources. They may no
+ * longer exist. The name decides even for a topic that a client created, because a 0.3.0 leader or a mirror writes
+ * copies into it without a note. Clients can append to any such topic, so only a record's headers prove that it is a
+ * copy.
  */
 export function sourcesOf(name: string, topics?: TopicLookup): readonly string[] {
   const sources = new Set<string>();
   for (let at: string | undefined = name; at !== undefined && isDerivedName(at);) {
     const known = knownSources(at, topics);
-    // The last one may have got a source of its own since the list was stored.
+    // The last source may have gained a source of its own since the list was stored.
     const last = known.at(-1);
     at = last === undefined || sources.has(last) ? undefined : last;
     for (const source of known) sources.add(source);
@@ -146,7 +147,7 @@ export function settingsOfClient(
   const expiry = expiryOf(present);
   const { "retention.ms": retention, ...others } = settings;
   if (expiry === undefined || retention === undefined) return settings;
-  // Stored, the shown value would count from each append, and also apply after the group's return.
+  // Do not store the displayed retention: it would count from each append, and still apply if the group returned.
   if (Number(retention) === expiry.keptMs) return others;
   // Removing the shown limit must end the expiry.
   return { ...others, "retention.ms": retention === "" ? "-1" : retention };
@@ -157,7 +158,7 @@ export function notesOfCreation(owner: string, nowMs: number): TopicSettings {
   return { [CREATED]: String(Math.floor(nowMs)), ...(owner !== "" && { [OWNER]: owner }) };
 }
 
-/** The subject for which the server has created the topic; undefined if it has not, or was an older one. */
+/** The subject for which the server created the topic; undefined if a client or an older server created it. */
 export function ownerOfDerived(settings: TopicSettings): string | undefined {
   return CREATED in settings ? (settings[OWNER] ?? "") : undefined;
 }
@@ -173,12 +174,12 @@ export interface Expiry {
   readonly term: number;
 }
 
-/** Only a note: a leader of 0.3.0 would apply a retention also after the group has returned. */
+/** An expiry is stored as a note, because a 0.3.0 leader would apply a retention even after the group has returned. */
 export function settingsOfExpiry({ atMs, keptMs, term }: Expiry): TopicSettings {
   return { [EXPIRY]: `${atMs},${keptMs},${term}` };
 }
 
-/** Undefined also if an administrator has chosen a retention, or a policy without deletion. */
+/** The topic's expiry. Undefined if it has none, or if an administrator set a retention or disabled deletion. */
 export function expiryOf(settings: TopicSettings): Expiry | undefined {
   if (!(EXPIRY in settings) || !mayExpire(settings)) return undefined;
   const [atMs = NaN, keptMs = NaN, term = NaN] = settings[EXPIRY].split(",").map(Number);

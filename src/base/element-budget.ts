@@ -1,6 +1,6 @@
 /**
- * Limits the memory of a decoded message. Its size does not: an *element*, such as an item of a list or
- * a header, can take two bytes on the wire and two hundred on the heap.
+ * Limits the memory of a decoded message. A limit on the encoded size is not enough: an *element*, such as an item of a
+ * list or a header, can take two bytes on the wire and two hundred on the heap.
  */
 import { invalid } from "./errors.ts";
 import type { ProglogError } from "./errors.ts";

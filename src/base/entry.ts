@@ -18,7 +18,7 @@ export const ENTRY_TYPE = {
   compaction: 10,
   /** Removes idle transient producers and their batches. */
   producersExpired: 11,
-  /** Is never appended: it stands for the entries that a sparse segment has dropped. */
+  /** Never appended: a skip replaces the entries that a sparse segment has dropped. */
   skip: 253,
   /** Exists only in a log's files: several entries whose records are all removed. */
   emptied: 254,
@@ -56,7 +56,7 @@ export const DELAYS_LEVEL = 5;
 /** The level of a log that has had schemas or `schema.validation`. Earlier leaders would check no records. */
 export const SCHEMAS_LEVEL = 5;
 
-/** The level of a log that has had an append above `batchBytesMax`. Earlier versions would take it for damage. */
+/** The level of a log that has had an append above `batchBytesMax`. Earlier versions would treat it as damage. */
 export const LARGE_RECORDS_LEVEL = 5;
 
 /** The level of a log that has had groups with the protocol of KIP-848. */

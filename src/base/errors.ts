@@ -10,7 +10,7 @@ const CODES = {
   UNSUPPORTED_COMPRESSION: { retryable: false },
   UNKNOWN_LOG: { retryable: false },
   TOPIC_EXISTS: { retryable: false },
-  // Consumer groups. One in use has members.
+  // Consumer groups. A group is in use while it has members.
   UNKNOWN_GROUP: { retryable: false },
   GROUP_IN_USE: { retryable: false },
   /** The lease of a record has ended, or was never given. Another worker may have the record. */
@@ -229,7 +229,7 @@ export function encodeError(error: ProglogError): Uint8Array {
 export function decodeError(bytes: Uint8Array): ProglogError {
   let value: unknown;
   try {
-    // An error has a few KiB. An element takes at least one byte, so this bounds them without a count.
+    // A real error has a few KiB. Each element takes at least a byte, so the size check bounds their number.
     if (bytes.length <= requestElementsMax) value = JSON.parse(new TextDecoder().decode(bytes));
   } catch {
     value = undefined;

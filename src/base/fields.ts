@@ -91,7 +91,7 @@ export class FieldWriter {
     return this.#end === this.#bytes.length ? this.#bytes : this.#bytes.slice(0, this.#end);
   }
 
-  /** The same without a copy, for bytes that are not kept for long. */
+  /** Like `finish`, but without a copy, for bytes that are not kept for long. */
   finishAsView(): Uint8Array {
     return this.#bytes.subarray(0, this.#end);
   }
@@ -182,7 +182,7 @@ export class FieldReader {
     return this.#bytes.slice(at, at + length);
   }
 
-  /** The same without a copy. */
+  /** Like `bytes`, but without a copy. */
   bytesAsView(): Uint8Array {
     const length = this.u32();
     const at = this.#skip(length);

@@ -21,8 +21,9 @@ export function freeChunk({ buffer, length }: Uint8Array): void {
 const handedOver = new WeakSet<ArrayBufferLike>();
 
 /**
- * Marks a new buffer of which its producer keeps no view, and gives views to only one receiver. A buffer that waits for
- * a socket survives the young generation, and each 64 MB of those would cause a full garbage collection.
+ * Marks a new buffer that its receiver may free: the producer keeps no view of it, and passes views to only one
+ * receiver. A buffer that waits for a socket survives the young generation, and each 64 MB of those would cause a full
+ * garbage collection.
  */
 export function handOver<View extends Uint8Array>(view: View): View {
   handedOver.add(view.buffer);

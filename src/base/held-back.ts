@@ -41,10 +41,7 @@ export interface PartitionEnds {
   readonly visibleEnd?: number | undefined;
 }
 
-/**
- * What a read lacks that has ended at `position`, or at the stable offset if that is higher: one range
- * or none.
- */
+/** The offsets that an open transaction hides from a read that ended at `position`: one range or none. */
 export function heldRange(partition: number, ends: PartitionEnds, position: number): HeldRange[] {
   const { next, stable = next, visibleEnd: to = next } = ends;
   const from = Math.max(stable, position);

@@ -5,8 +5,8 @@
  * record batches, the names and settings of topics, and the interfaces for time, randomness and
  * observation.
  *
- * Invariants: this folder imports nothing from other folders or from Node, so that it also works in
- * a browser, and it keeps no state except the subscribers of abort signals.
+ * Invariants: this folder imports nothing from other folders or from Node, so that it also works in a browser, and it
+ * keeps little module-level state, such as the subscribers of abort signals and the `heldEntries` counter.
  */
 export type * from "./records/append.ts";
 export * from "./abort.ts";

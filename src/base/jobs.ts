@@ -20,7 +20,7 @@ export interface Job<Input, Output> {
  * later jobs of the session reject. A job in another thread gets that thread's own object for the session.
  */
 export class JobSession {
-  /** Only jobs set it. So the caller sees it only if they have run in its own thread. */
+  /** Data kept between jobs. Only jobs set it, so the caller sees it only if they ran in the caller's thread. */
   kept: unknown;
   readonly #listeners: (() => void)[] = [];
 
@@ -37,7 +37,7 @@ export class JobSession {
 
 export interface JobOptions {
   /**
-   * Buffers of the input that the caller gives away. Any other buffer is copied whole, also if the input has only a
+   * Buffers of the input that the caller gives away. Any other buffer is copied whole, even if the input has only a
    * small view of it. The buffers of the output are always given to the caller.
    */
   readonly transfer?: readonly ArrayBuffer[] | undefined;
@@ -54,7 +54,7 @@ export interface JobRunner {
   run<Input, Output>(job: Job<Input, Output>, input: Input, options?: JobOptions): Promise<Output>;
 }
 
-/** Runs each job at once in the caller's thread. */
+/** Runs each job immediately in the caller's thread. */
 export const sameThread: JobRunner = {
   async run(job, input, options) {
     throwIfAborted(options?.signal);

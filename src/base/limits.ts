@@ -15,7 +15,9 @@ export const batchBytesMax: number = 2 * MiB;
 export const entryPayloadBytesMax: number = batchBytesMax + 1 * MiB;
 /** What a batch needs besides its one record: frames, and the origin of a dead letter. */
 export const batchSlackBytes: number = 64 * KiB;
-/** The same three limits for topics that raise `max.message.bytes`, and logs with `LARGE_RECORDS_LEVEL`. */
+/**
+ * The record, batch and entry limits for topics that raise `max.message.bytes`, and logs with `LARGE_RECORDS_LEVEL`.
+ */
 export const largeRecordBytesMax: number = 16 * MiB;
 export const largeBatchBytesMax: number = largeRecordBytesMax + batchSlackBytes;
 export const largeEntryBytesMax: number = 24 * MiB;
@@ -28,11 +30,11 @@ export const recordHeadersMax = 1_000;
 /** Records of one batch. */
 export const batchRecordsMax = 100_000;
 /**
- * A stored batch after decompression. Topics store snappy, lz4 and zstd without a look inside, as
- * Kafka's clients expect, so this is above what those write: their whole buffer has 32 MiB.
+ * A stored batch after decompression. Topics store snappy, lz4 and zstd without decompressing them, as Kafka's clients
+ * expect, so this is above what these clients write: their whole buffer has 32 MiB.
  */
 export const readableBatchBytesMax: number = 64 * MiB;
-/** Headers of one record in such a batch. Clients make objects of all of them at once. */
+/** Headers of one record in a stored batch. Clients create objects for all headers of a record at once. */
 export const readableHeadersMax: number = 2 ** 20;
 
 /** The name of a topic, as in Kafka. */
@@ -46,7 +48,7 @@ export const topicPartitionsMax = 1_024;
 export const partitionsMax = 100_000;
 /** The elements of one request (`ElementBudget`). A request for each partition of each topic needs half. */
 export const requestElementsMax: number = 4 * partitionsMax;
-/** The same for `Work`: more than the headers that fit into the largest outputs of a record. */
+/** The elements of one `Work` request: more than the headers that fit into the largest outputs of a record. */
 export const workElementsMax = 2_000_000;
 /** The settings of one topic, as JSON. */
 export const topicSettingsBytesMax: number = 4 * KiB;
@@ -70,12 +72,12 @@ export const transactionOffsetBytesMax: number = 512 * KiB;
 export const openTransactionsBytesMax: number = 2 * MiB;
 /** After this epoch, a transactional id gets a new producer id, as in Kafka. */
 export const transactionEpochMax = 32_766;
-/** All that transactions add to the state: also 28 bytes for each partition that has had one. */
+/** The most that transactions add to the log's state, including 28 bytes per partition that has had a transaction. */
 const transactionStateBytesMax = transactionalIdsBytesMax + openTransactionsBytesMax + 4 * MiB;
 
 /** One group commit, which is one write and one fsync. A single larger entry is allowed. */
 export const writeBytesMax: number = 4 * MiB;
-/** Accepted appends without an answer; further ones are refused with `RESOURCE_EXHAUSTED`. */
+/** Accepted appends that await their response. Further appends are rejected with `RESOURCE_EXHAUSTED`. */
 export const proposalsBytesMax: number = 32 * MiB;
 
 /** A segment is closed when it reaches this size. */
@@ -91,9 +93,9 @@ export const readChunkBytes: number = 2 * (256 * KiB + indexIntervalBytes);
 export const retentionIntervalMs = 10_000;
 
 /**
- * Calls that fail for a lack of file descriptors or memory are repeated for this time, at most at
- * this interval. If the shortage lasts for minutes, the process has probably leaked descriptors and
- * must be restarted.
+ * Calls that fail for a lack of file descriptors or memory are retried for `shortageWaitMs`, with pauses of up to
+ * `shortagePauseMs`. If the shortage lasts for minutes, the process has probably leaked descriptors and must be
+ * restarted.
  */
 export const shortageWaitMs: number = 5 * 60_000;
 export const shortagePauseMs = 250;
@@ -119,9 +121,9 @@ export const sseHeartbeatMs = 15_000;
 export const recordJsonCharsMax: number = 6 * readableBatchBytesMax + 32 * readableHeadersMax;
 /** A gRPC message: a batch of maximum size with its envelope. */
 export const grpcMessageBytesMax: number = batchBytesMax + 64 * KiB;
-/** One of a method that appends: a large batch, with the envelopes of many parts or outputs. */
+/** A gRPC message of a method that appends: a large batch, with the envelopes of many parts or outputs. */
 export const grpcAppendBytesMax: number = largeBatchBytesMax + 1 * MiB;
-/** The maximum of `setTimeout`, about 24 days. After a longer time, it would call back at once. */
+/** The longest delay of `setTimeout`, about 24 days. With a longer delay, the timer would fire immediately. */
 export const timerMsMax: number = 2 ** 31 - 1;
 /** Attempts of a call, or of a stream without progress: two seconds, enough for a restart. */
 export const retryAttemptsMax = 7;
@@ -137,7 +139,7 @@ export const policyDecisionsPerTurn = 200;
 /** Series per metric. Later ones are combined with the label value `other`. */
 export const metricSeriesMax = 200;
 
-/** Different warnings of one kind in a program. Their number can depend on its data. */
+/** Distinct warnings of one kind per program. A limit is needed because their number can depend on the data. */
 export const warningsMax = 1_000;
 
 /** Name and payload of a user event. */
@@ -156,7 +158,7 @@ export const peerCallBytesMax: number = 40 * MiB;
 /** A batch that decompresses to more than this is large: it waits in a queue for memory. */
 export const smallInflatedBytesMax: number = 2 * MiB;
 
-/** Batches remembered per producer, which is also the maximum number of unanswered ones. */
+/** Batches remembered per producer, which is also the maximum number of its batches in flight. */
 export const producerBatchesMax = 5;
 /** The requests in one message of ProduceBatches. */
 export const severalBatchesMax = 512;
@@ -165,7 +167,7 @@ export const appendPartsMax = 32_768;
 /** The name of a producer. */
 export const producerNameBytesMax = 256;
 
-/** The latest batches of producers in topics; the longest unused go first. */
+/** The state that records producers' latest batches in topics. The least recently used rows are evicted first. */
 export const producerPartitionBytesMax: number = 10 * MiB;
 
 /** The name of a consumer's group, of a worker, and of a request. */
@@ -177,7 +179,7 @@ export const runRecordsMax = 1_000;
 /** The records of one batch of a worker. Each can have a lease of its own. */
 export const workBatchRecordsDefault = 100;
 export const workBatchRecordsMax: number = workLeasesMax;
-/** What a worker can state for its whole group. */
+/** The bounds of the rate limit and the concurrency that a worker can set for its whole group. */
 export const ratePerSecondMin = 0.001;
 export const ratePerSecondMax = 1_000_000;
 export const groupConcurrencyMax = 1_000_000;
@@ -187,14 +189,17 @@ export const groupConcurrencyMax = 1_000_000;
  */
 export const workOutputsMax = 10_000;
 export const workOutputsBytesMax: number = 1 * MiB;
-/** The records in one answer. A single larger one is allowed. */
+/** The records in one response to a worker. A single larger record is allowed. */
 export const workRecordsBytesMax: number = 1536 * KiB;
 /** The time that a call waits for a lease. */
 export const workWaitMsMax = 30_000;
 /** The jobs in one call of `WaitForJobs`, and how long such a call of a client waits before it is renewed. */
 export const waitedJobsPerCallMax = 500;
 export const jobWaitMs = 20_000;
-/** A client sends so many of those calls for a group immediately. Each further one collects jobs for one step longer. */
+/**
+ * A client sends `WaitForJobs` immediately while at most this many calls are open for the group. For each further open
+ * call, it lingers `jobWaitLingerStepMs` longer to collect jobs.
+ */
 export const promptJobWaitsMax = 4;
 export const jobWaitLingerStepMs = 2;
 /** The duration of a lease. */
@@ -220,7 +225,7 @@ export const scheduleTextBytesMax = 256;
 export const recordDelayMsMax: number = 366 * 24 * 60 * 60_000;
 export const dedupeMsDefault: number = 60 * 60_000;
 export const dedupeMsMax: number = 7 * 24 * 60 * 60_000;
-/** An entry has a scheduled record twice: released, and pending again with two more headers. */
+/** One entry can hold a scheduled record twice: once released, and once pending again with two more headers. */
 export const delayedRecordBytesMax: number = 960 * KiB;
 export const delayedHeadersMax: number = recordHeadersMax - 2;
 /** A page of pending records. With the longest texts, it has about 1 MiB. */
@@ -242,47 +247,53 @@ export const folderRemovalRetries = 5;
 
 /** The time that `close` waits for handlers. Kubernetes kills a process 30 s after SIGTERM. */
 export const consumerCloseMs = 25_000;
-/** After that: the wait for handlers whose signals are aborted, and then for the return of their records. */
+/** After `consumerCloseMs`: how long `close` waits for aborted handlers, and then for the release of their records. */
 export const consumerAbortMs = 500;
 export const consumerReleaseMs = 2_000;
 /** The errors in the description of a failure, with causes and parts; and the frames of its stack. */
 export const errorPartsMax = 6;
 export const errorFramesMax = 3;
-/** A worker extends its leases so often within their duration, and reports a handler after so many. */
+/**
+ * A worker extends a lease `extensionsPerLease` times per lease duration. It reports a handler as slow after
+ * `slowHandlerLeases` lease durations.
+ */
 export const extensionsPerLease = 6;
 export const slowHandlerLeases = 10;
-/** The first run of a worker, the work in later ones, and the time after which the rest is released. */
+/**
+ * A worker's first run has at most `runRecordsFirst` records, and later runs are sized to take `runMs`. After
+ * `runMsMax`, the worker releases the remaining records of a run.
+ */
 export const runRecordsFirst = 10;
 export const runMs = 1_000;
 export const runMsMax = 3_000;
-/** The interval of results within a run. */
+/** How often a worker reports results during a run. */
 export const runProgressMs = 100;
-/** A worker starts handlers for this time before it lets the event loop turn. */
+/** How long a worker keeps starting handlers before it yields to the event loop. */
 export const workerTurnMs = 10;
 /** The wait of a worker's poll, and the shortest interval of polls that return nothing. */
 export const workPollMs = 5_000;
 export const workPollIntervalMsMin = 100;
-/** One attempt of a worker's call, after its wait; and the attempt that ends the last poll. */
+/** The timeout of one attempt of a worker's call, on top of the call's wait; and the timeout of the final poll. */
 export const workTimeoutMs = 10_000;
 export const workLastPollTimeoutMs = 2_000;
-/** The longest delay before a worker repeats a call; and after `NOT_LEADER`, as elections are short. */
+/** A worker's maximum retry delay. The second, lower limit applies after `NOT_LEADER`, because elections are short. */
 export const workRetryDelayMsMax = 1_000;
 export const workElectionDelayMsMax = 250;
 /** A worker reports calls that have failed for this time, which is more than an election takes. */
 export const workOutageWarningMs = 5_000;
-/** A worker's warnings about records within an interval. An outage of a database fails all records. */
+/** The warnings about records that a worker logs per interval. A database outage would cause one for every record. */
 export const workerWarningsMax = 10;
 export const workerWarningsIntervalMs = 60_000;
 
-/** A subject may use this multiple of what is still free of a shared amount: alone, three quarters of it. */
+/** A subject may use this multiple of a shared resource's free capacity. A single subject can thus use 3/4 of it. */
 export const shareOfFree = 3;
-/** The multiple of the free calls, and of the free connections, that one subject may use: alone, 15/16 of all. */
+/** Like `shareOfFree`, for calls and for connections. A single subject can thus use 15/16 of them. */
 export const clientShareOfFree = 15;
 /** From this ratio on, a table is nearly full. The alert `ProglogTableNearlyFull` uses the same one. */
 export const tableNearlyFullRatio = 0.8;
 /** The topics that one request for permissions or for readers names. Their names fit into its header. */
 export const topicsNamedMax = 50;
-/** The text of a search. The time for a byte of the log grows with it, in the worst case. */
+/** The length of a search text. In the worst case, the CPU time per byte of the log grows with this length. */
 export const searchTextBytesMax = 256;
 /** The request of a search: two lists with an offset for each partition fit. */
 export const searchRequestBytesMax: number = 64 * KiB;
@@ -297,13 +308,13 @@ export const heldRangesMax: number = 32;
 export const tableBytesMax: number = 256 * MiB;
 /** The objects of one key in a table, without the bytes of its record. Measured in Node 20. */
 export const tableRowBytes = 700;
-/** The interval in which a table checks that it is complete. After a failure, it is the shorter one. */
+/** The bounds of the interval at which a table checks that it is complete. The minimum applies after a failure. */
 export const tableCheckMsMin = 1_000;
 export const tableCheckMsMax = 60_000;
-/** How often a table begins to read while retention or compaction overtakes it. */
+/** Attempts to load a table. A load restarts if retention or compaction overtakes it. */
 export const tableLoadAttemptsMax = 3;
 
-/** Pairs of a group and a topic in each of their gauges. Others have a smaller value. */
+/** The series (pairs of group and topic) in each consumer group gauge. Only the largest values are exported. */
 export const groupLagSeriesMax: number = 200;
 
 assert(
@@ -340,5 +351,5 @@ assert(groupLagSeriesMax <= metricSeriesMax, "the lag of no consumer group is ca
 export const loginTimeoutMs = 30_000;
 /** The delay after a wrong password, as in Kafka. */
 export const loginFailedMs = 100;
-/** After so many fetches, a read gives up: the entries that it needs together do not stay in memory. */
+/** A read fails after this many fetches without progress: the entries that it needs do not stay in memory together. */
 export const fetchesPerReadMax = 64;

@@ -1,7 +1,7 @@
 /** Selects all partitions of a topic, in place of the number of one. */
 export const ALL_PARTITIONS = "all";
 
-/** How often the keys of one append are placed, if the number of partitions keeps changing. */
+/** How many times the keys of one append are partitioned if the partition count keeps changing. */
 export const placementsMax = 4;
 
 const SEED = 0x9747b28c;

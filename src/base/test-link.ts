@@ -1,6 +1,6 @@
 /**
- * How a test server and the clients in its process find each other. A test must wait for a worker that has not
- * reached the server yet, and a reset makes wrong what clients remember: no message on the wire can tell either.
+ * How a test server and the clients in its process find each other. A test must wait for a worker that has not reached
+ * the server yet, and a reset invalidates the clients' cached state: no message on the wire can tell either.
  *
  * They meet in a global, because the client for web pages has its own copy of this file, and test runners load
  * modules several times. Without a test server, the global does not exist.
@@ -49,7 +49,7 @@ export interface LinkedServer {
   readonly onUnhandled?: (worker: string, error: unknown, describe: () => string) => void;
   /** With `fakeDate`: the time of the server. The package itself keeps the real `Date`. */
   readonly fakeNow?: (() => number) | undefined;
-  /** The real time, also if the test has installed fake timers. */
+  /** The real time, even if the test has installed fake timers. */
   readonly clock: Clock;
   readonly nextTurn: (callback: () => void) => void;
 }

@@ -100,7 +100,7 @@ export function settingItems(list: string): string[] {
   return [...new Set(list.split(",").map((item) => item.trim()))];
 }
 
-/** A signed number of so many bits, as Kafka reads it; undefined if the text is none. */
+/** Parses a signed integer of the given width as Kafka does; undefined if the text is invalid or out of range. */
 export function settingInteger(text: string, bits: 32 | 64): bigint | undefined {
   const [, sign = "", digits] = /^([+-]?)0*(\d{1,19})$/.exec(text.trim()) ?? [];
   if (digits === undefined) return undefined;
@@ -134,7 +134,7 @@ interface EffectiveSetting {
   readonly type: "boolean" | "string" | "int" | "long" | "double" | "list";
   /** The value for a topic that does not set it. */
   readonly fallback: string;
-  /** The one spelling of a value that readers of the setting see; undefined if it is not accepted. */
+  /** Returns the canonical spelling of a value; undefined if the value is invalid. */
   readonly parse: (value: string) => string | undefined;
   readonly what: string;
   /** The nearest value that release 0.2.0 accepts, and that deletes no more records there. */
@@ -293,7 +293,7 @@ export const EFFECTIVE_SETTINGS: Readonly<Record<EffectiveSettingName, Effective
   ...COMPACTION_SETTINGS,
 };
 
-/** For names from outside, which may be those of properties of every object. */
+/** A `Map`, because names from clients can collide with the properties of `Object.prototype`. */
 const BY_NAME: ReadonlyMap<string, EffectiveSetting> = new Map(Object.entries(EFFECTIVE_SETTINGS));
 
 /** The other settings of a topic in Kafka 4.4. They are only stored and shown, because Kafka's tools set them. */
@@ -336,8 +336,8 @@ export function topicSettingNames(): (EffectiveSettingName | StoredSettingName)[
 }
 
 /**
- * The settings as a topic has them: each value with an effect in its one spelling. Throws
- * `INVALID_ARGUMENT` if a value is not accepted, or if there are too many settings.
+ * The settings as a topic has them: each value with an effect in its canonical spelling. Throws `INVALID_ARGUMENT` if a
+ * value is not accepted, or if there are too many settings.
  */
 export function checkTopicSettings(given: TopicSettings): TopicSettings {
   const pairs = Object.entries<unknown>(given).map(([name, value]) => [
@@ -379,7 +379,7 @@ export function isCompactionSetting(name: string): name is CompactionSettingName
   return Object.hasOwn(COMPACTION_SETTINGS, name);
 }
 
-/** The value in force, in its one spelling. Throws `INVALID_ARGUMENT` if the topic has an invalid one. */
+/** The effective value, in its canonical spelling. Throws `INVALID_ARGUMENT` if the topic's value is invalid. */
 export function compactionSettingOf(settings: TopicSettings, name: CompactionSettingName): string {
   const setting = COMPACTION_SETTINGS[name];
   return parseOrThrow(name, settings[name] || setting.fallback, setting);
@@ -394,7 +394,7 @@ export function compactionLagsOf(settings: TopicSettings): [minMs: number, maxMs
 }
 
 function checkNewCompactionSetting(settings: TopicSettings, name: CompactionSettingName): void {
-  // Without compaction, these only limit how late retention may be, which ignores other numbers.
+  // Without compaction, `segment.*` only limits how late retention may run, and out-of-range numbers are ignored.
   const isOfRetention = name.startsWith("segment.") && !hasCompactPolicy(settings);
   if (isOfRetention && !Number.isNaN(Number(settings[name]))) return;
   if (name.endsWith(".lag.ms")) compactionLagsOf(settings);
@@ -428,7 +428,7 @@ export function checkNewTopicSettings(settings: TopicSettings, present: TopicSet
     if (KNOWN_NAMES.has(name) || Object.hasOwn(present, name)) continue;
     const letters = nearest(lettersOf(name), EFFECTIVE_BY_LETTERS.keys(), 1);
     const meant = EFFECTIVE_BY_LETTERS.get(letters ?? "");
-    // Beside the right name, it is a note of the program, and the setting has its effect.
+    // If the correct name is set too, the similar name is the program's own note and not a typo.
     if (meant !== undefined && !Object.hasOwn(settings, meant))
       throw rejected(unknownTopicSetting(name, meant));
   }

@@ -21,7 +21,7 @@ export const DEFAULT_TOPIC_ID = 0;
 /** The only partition of `default`. */
 export const DEFAULT_TARGET: TopicPartition = { topic: DEFAULT_TOPIC, partition: 0 };
 
-/** The epoch of a topic in answers: its id. `default` is never created again, so it has none. */
+/** The epoch of a topic in responses: its id. `default` is never created again, so it has none. */
 export function topicEpochOf(topicId: number): number | undefined {
   return topicId === DEFAULT_TOPIC_ID ? undefined : topicId;
 }
@@ -65,7 +65,7 @@ export function allowsModernGroups(settings: TopicSettings): boolean {
 const DELAYED_PREFIX = "__proglog_delayed.";
 const DELAYED_OWNER = "proglog.derived.delayed.owner";
 
-/** The internal topic with the pending records of a topic. By the id, a later topic with its name gets none of them. */
+/** The internal topic with a topic's pending records. It is named by id, so a recreated topic inherits none. */
 export function delayedTopicOf(topicId: number): string {
   return DELAYED_PREFIX + String(topicId);
 }
@@ -131,7 +131,10 @@ export function internalContentOf(name: string): { what: string; command: string
     : { what: "consumer groups", command: "proglog group" };
 }
 
-/** The same for a name, which is also reserved while no topic has it. Without `topics`, none has it. */
+/**
+ * Like `isInternalTopic`, for a name. A reserved name is also internal while no topic has it, which is assumed without
+ * `topics`.
+ */
 export function isInternalName(name: string, topics?: TopicLookup): boolean {
   if (!isReservedLater(name)) return name === GROUPS_TOPIC;
   const settings = topics?.named(name)?.settings ?? CONSUMERS_TOPIC_SETTINGS;
@@ -159,7 +162,7 @@ export interface TopicPartition {
 
 /** A committed topic; `default` is one of them. */
 export interface TopicState {
-  /** A later topic with the same name has a higher one. */
+  /** A topic that is recreated under the same name gets a higher id. */
   readonly id: number;
   readonly name: string;
   readonly settings: TopicSettings;
@@ -213,7 +216,7 @@ export function checkTopicName(name: string): void {
   );
 }
 
-/** The same for the topics that one request asks about. */
+/** Checks the number and the names of the topics in one request. */
 export function checkTopicNames(names: readonly string[]): void {
   if (names.length > topicsNamedMax) {
     const message = `a request can name ${topicsNamedMax} topics, not ${names.length}: send several requests`;

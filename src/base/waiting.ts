@@ -56,7 +56,7 @@ export function backoffMs(failures: number, msMin: number, msMax: number): numbe
   return Math.min(msMax, msMin * 2 ** Math.min(Math.max(0, failures - 1), DOUBLINGS_MAX));
 }
 
-/** Keeps the process alive, which the timers of a `Clock` do not, until the result is called. */
+/** Keeps the process alive, which the timers of a `Clock` do not, until the returned function is called. */
 export function keepAlive(): () => void {
   const timer = setInterval(() => undefined, timerMsMax);
   return () => clearInterval(timer);

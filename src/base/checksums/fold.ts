@@ -65,7 +65,7 @@ export class Folder {
     this.#bytes.set(distances);
   }
 
-  /** The one of this thread, or undefined as for `create`. */
+  /** This thread's instance; undefined if the module cannot run (see `create`). */
   static get shared(): Folder | undefined {
     if (Folder.#shared === null) Folder.#shared = Folder.create();
     return Folder.#shared;

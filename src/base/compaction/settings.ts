@@ -19,7 +19,7 @@ import type { TopicSettings } from "../topic.ts";
 
 export const COMPACTION_ENABLED = "compaction.enabled";
 
-/** Settings with this prefix are notes of the port for Kafka's clients. No port shows them. */
+/** Settings with this prefix are internal notes of the Kafka port. No API shows them to clients. */
 export const KAFKA_NOTE = "proglog.kafka.";
 
 /** A value of 2^53 or more is `Infinity`. */
@@ -30,7 +30,7 @@ export interface CompactionRule {
   readonly dirtyRatioMin: number;
   /** `segment.ms`: a round is due if a record has waited for this long. */
   readonly segmentMs: number;
-  /** `max.compaction.lag.ms`: the same. */
+  /** `max.compaction.lag.ms`: a round is also due if a record has waited for this long. */
   readonly lagMsMax: number;
   /** `min.compaction.lag.ms`: younger records stay. */
   readonly lagMsMin: number;
@@ -99,8 +99,8 @@ export function withCompactionState(
 }
 
 /**
- * The settings as clients get them. Programs compare them with those that they gave, and remove the
- * others, so they lack those that the server has added, except one that deletes records.
+ * The settings as clients see them. Programs compare the result with their own settings and remove any others, so
+ * settings that the server has added are hidden, except for an expiry, which deletes records.
  */
 export function describedSettings(all: TopicSettings): Pick<TopicInfo, "settings" | "compaction"> {
   const stored = { ...withoutNotes(all), ...shownExpiry(all) };
@@ -110,7 +110,7 @@ export function describedSettings(all: TopicSettings): Pick<TopicInfo, "settings
     : { settings: stored, compaction: "disabled" };
 }
 
-/** Reverses `describedSettings`. It also takes the answer of a server of 0.2.0, which hides nothing. */
+/** Reverses `describedSettings`. It also accepts the response of a 0.2.0 server, which hides nothing. */
 export function storedSettings({
   settings,
   compaction,
@@ -118,7 +118,7 @@ export function storedSettings({
   return compaction === "enabled" ? withState(settings, true) : settings;
 }
 
-/** How long readers find the tombstones of a topic at least. `undefined` stands for `default`. */
+/** The minimum time for which a topic's tombstones stay readable. `undefined` stands for the topic `default`. */
 export function tombstoneMsOf(topic: TopicInfo | undefined): number {
   // A topic that is no longer compacted can still lack tombstones.
   if (topic?.partitions.some((each) => each.compaction !== undefined) !== true) return Infinity;

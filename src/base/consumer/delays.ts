@@ -9,7 +9,7 @@ import { checkRecord, recordBytes } from "../records/batch-write.ts";
 import { checkNotInternal, checkTopicName, DEFAULT_TOPIC } from "../topic.ts";
 import { utf8Length } from "../utf8.ts";
 
-/** What the output of a handler can have too. */
+/** The scheduling fields that a handler's output can also have. */
 export type Delay = Pick<ScheduleChange, "id" | "delayMs" | "atMs" | "cancel">;
 
 /** The checks that need neither a clock nor the topic. Throws `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`. */
@@ -25,7 +25,7 @@ export function checkSchedule({ topic, changes }: ScheduleRequest): void {
   for (const change of changes) checkChange(change);
 }
 
-/** For the calls that find a record by its id. `time` is the new one. Throws `INVALID_ARGUMENT`. */
+/** For the calls that find a record by its id. `time` is the record's new release time. Throws `INVALID_ARGUMENT`. */
 export function checkPendingCall(
   topic: string | undefined,
   id: string | undefined,

@@ -2,7 +2,7 @@
 
 const TWO_TO_32 = 4294967296;
 
-/** The name of a key's lane. It is stored, so it must never change. Equal hashes only share a lane. */
+/** The name of a key's lane. The result is stored, so this must never change. Colliding keys merely share a lane. */
 export function hashBytes(bytes: Uint8Array, start: number, end: number): number {
   let low = 0x811c9dc5;
   let high = end - start;

@@ -9,7 +9,7 @@ export interface PasswordOptions {
   readonly password?: string | undefined;
 }
 
-/** The scheme allows no colon in a name. No user has a percent sign. */
+/** Basic authentication allows no colon in a user name. This escape is unambiguous, as no user name contains `%`. */
 export const ESCAPED_COLON = "%3A";
 
 /** The value of the header; undefined without a user. Throws `CONFIGURATION` if one of the two is missing. */

@@ -1,4 +1,4 @@
-/** What the clients of a schema registry read in its answers. */
+/** Parses the responses of a schema registry, for its clients. */
 import { type ErrorCode, ProglogError } from "../errors.ts";
 
 export interface RegistryAnswer {
@@ -28,7 +28,7 @@ const CODES: Readonly<Record<number, ErrorCode>> = {
   429: "RESOURCE_EXHAUSTED",
 };
 
-/** The JSON of an answer. Throws for a refusal, with the registry's number as `details.error_code`. */
+/** Parses a response. Throws for an error response, with the registry's code as `details.error_code`. */
 export function registryJson({ status, body }: RegistryAnswer): unknown {
   let json: { readonly message?: unknown; readonly error_code?: unknown } | null = null;
   try {
@@ -59,7 +59,7 @@ export function versionsPath(subject: string): string {
 
 const JSON_TOKEN = /"(?:[^"\\]+|\\.)*"?|\{\}|\[\]|[{}[\],:]|\s+/g;
 
-/** A schema in lines. JSON is not parsed, which would round the defaults of 64-bit fields. */
+/** Formats a schema as lines. JSON is not parsed, because that would round the defaults of 64-bit fields. */
 export function schemaLines({ schemaType, schema }: SchemaVersion): string[] {
   if (schemaType === "PROTOBUF") return schema.trimEnd().split("\n");
   let indent = "";

@@ -5,13 +5,13 @@
 import { rejected } from "../errors.ts";
 import { nearest } from "./nearest.ts";
 
-/** Ours, its misspellings, and those of BullMQ, pg-boss and Graphile Worker. */
+/** The names of delay options: proglog's own with their variants, and those of BullMQ, pg-boss and Graphile Worker. */
 const OPTION = /^(delay.*|at|at_?ms|cron|repeat|start_?after|run_?at)$/i;
-/** Narrower, because programs spread their own objects into records. */
+/** Narrower than `OPTION`, because programs spread their own objects into records. */
 const FIELD = /^(delay(_?ms)?|cron)$/i;
 const ADVICE = "produce(record, { delayMs }) delays a record, and so do the options at and cron";
 
-/** For an unknown option of a call that appends at once. Throws `INVALID_ARGUMENT`. */
+/** Throws `INVALID_ARGUMENT` if an unknown option looks like a delay, in a call that appends immediately. */
 export function refuseDelayOption(call: string, name: string, value: unknown): void {
   if (!value || !(OPTION.test(name) || (typeof value === "number" && isMistyped(name)))) return;
   throw rejected(`${call} would ignore the option "${name}", and append at once: ${ADVICE}`);

@@ -46,7 +46,7 @@ export class Warnings {
     }
   }
 
-  /** Like `ofOptions`, for a call that appends at once. Throws for a delay. */
+  /** Like `ofOptions`, for a call that appends immediately. Throws for a delay. */
   ofAppendOptions(call: string, options: object, known: Readonly<Record<string, true>>): void {
     for (const name in options) {
       if (known[name] === true) continue;

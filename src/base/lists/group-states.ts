@@ -13,7 +13,7 @@ export function laneStateOf({ state, worker, failures, expiries }: GroupLane): G
   return failures + expiries > 0 ? "failing" : "postponed";
 }
 
-/** The time of the current attempt. A leader of release 0.3 tells only that of all attempts. */
+/** How long the current attempt has run. A 0.3 leader reports only the time of all attempts together. */
 export function runningMsOf({ state, worker, runningMs = 0, ageMs }: GroupLane): number {
   return state === undefined && worker !== null ? ageMs : runningMs;
 }

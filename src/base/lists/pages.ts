@@ -31,14 +31,14 @@ export const GROUP_SORTS: Readonly<Record<GroupSort, (row: GroupSummary) => numb
   dead: (row) => row.deadRecords,
 };
 
-/** Whether a page is more than a range of names. Its answer then has `matches`. */
+/** Whether a query filters or sorts beyond a plain range of names. Its response then has `matches`. */
 export function isListSearch({ contains = "", sort = "name", descending }: ListQuery): boolean {
   return contains !== "" || sort !== "name" || descending === true;
 }
 
 interface SortPosition {
   readonly name: string;
-  /** 0 in the order of names. */
+  /** The sort key; 0 when sorting by name. */
   readonly value: number;
 }
 

@@ -1,4 +1,4 @@
-/** Collects the first items of many in an order, without keeping and sorting all of them. */
+/** Selects the top N items by a comparator, without keeping and sorting all items. */
 export class Firsts<Item> {
   readonly #countMax: number;
   readonly #compare: (a: Item, b: Item) => number;

@@ -46,7 +46,7 @@ export interface AppendOrigin {
 export interface AppendTarget extends TopicPartition {
   /** Create the topic, with one partition and no settings, if it does not exist. */
   readonly create?: boolean | undefined;
-  /** The number of partitions for which keys were placed. With another one, the append is refused. */
+  /** The partition count that was used to place the keys. The append is rejected if the topic's count differs. */
   readonly partitionCount?: number | undefined;
 }
 

@@ -69,7 +69,7 @@ export function validateBatchHeader(
   checkAttributes(header.attributes, isTransactional);
   checkCounts(header);
   checkNumbers(header);
-  // The log would take it for a batch whose records were removed.
+  // The log would mistake a header-only batch for one whose records were removed.
   if (isEmptiedBatch(bytes)) throw corrupt("a batch has no bytes after its header");
   return header;
 }

@@ -128,12 +128,12 @@ function tooShort(bytes: number): ProglogError {
   return corrupt(`a record batch needs at least ${BATCH_OVERHEAD_BYTES} bytes, but has ${bytes}`);
 }
 
-/** The limit of batches that belongs to a limit of records. */
+/** The batch size limit that corresponds to a record size limit. */
 export function batchLimitOf(recordBytesMax: number): number {
   return Math.max(batchBytesMax, recordBytesMax + batchSlackBytes);
 }
 
-/** The end of an error about a size. It is empty if no setting allows so many bytes. */
+/** The advice at the end of a size error. Empty if no setting allows this many bytes. */
 export function sizeAdvice(bytes: number, clientSetting?: string): string {
   if (bytes > largeRecordBytesMax) return "";
   const ofClient = clientSetting === undefined ? "" : `, and ${clientSetting}`;

@@ -1,6 +1,7 @@
 /**
- * How readers get records that are only in the archive. A download can take seconds, and most reads run in
- * a slot or with reserved memory. So the read fails at once, and its caller waits outside of these.
+ * How readers get records that are only in the archive. A download can take seconds, and most reads run in a slot or
+ * with reserved memory. So the read fails immediately, and its caller waits for the download without holding the slot
+ * or the memory.
  */
 import { ProglogError } from "../errors.ts";
 import { fetchesPerReadMax } from "../limits.ts";

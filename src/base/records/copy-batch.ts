@@ -18,7 +18,7 @@ import { crc32c } from "../checksums/crc32c.ts";
 import { gapBatch } from "./gap-batch.ts";
 import { putVarint, varintSize } from "./varint.ts";
 
-/** Recovery takes a batch with more offsets for damaged. */
+/** Recovery treats a batch that spans more offsets as damaged. */
 const OFFSETS_MAX = 2 ** 24;
 const CAPACITY_BYTES_MIN = 1024;
 /**

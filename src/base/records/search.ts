@@ -1,4 +1,4 @@
-/** Searches in records: what a server is asked, and what it answers. */
+/** The requests and responses of record searches. */
 import { invalid } from "../errors.ts";
 import type { HeldRange } from "../gen/messages.ts";
 import type { IncompleteOptions } from "../held-back.ts";

@@ -1,4 +1,4 @@
-/** What transactional producers and operators ask of the leader, and what it answers. */
+/** The requests that transactional producers and operators send to the leader, and its responses. */
 import type { ProglogError } from "../errors.ts";
 import type { TopicPartition } from "../topic.ts";
 import type { ProducerIdentity } from "./append.ts";
@@ -29,7 +29,7 @@ export type TransactionRefusal =
   | "too-many-offsets"
   /** The subject has used up its share of ids or of open transactions; retry later (51, Produce 7). */
   | "no-room"
-  /** The producer has since used a newer connection. Close this one without an answer. */
+  /** The producer has since used a newer connection. Close this connection without a response. */
   | "old-connection";
 
 /** Undefined for other errors, such as `NOT_LEADER`, `UNKNOWN_LOG` and `SEQUENCE_GAP`. */
@@ -47,9 +47,9 @@ interface TransactionRequest {
   /** A full table drops the ids of connected clients last. */
   readonly client?: TransactionClient | undefined;
   /**
-   * The number of the client's connection; the server numbers them as it accepts them, from 1. A
-   * request on a lower one than its producer has used is refused with `old-connection`. Undefined with
-   * transaction version 2, whose epochs tell transactions apart.
+   * The number of the client's connection; the server numbers them as it accepts them, from 1. A request on an older
+   * connection than its producer's latest is rejected with `old-connection`. Undefined with transaction version 2,
+   * whose epochs tell transactions apart.
    */
   readonly connection?: number | undefined;
 }

@@ -1,6 +1,6 @@
 /**
- * A *transient* producer is the idempotent producer behind a client's plain `produce()`. Its client
- * registers another one whenever it is lost, so the leader replaces these before any other producer.
+ * A *transient* producer is the idempotent producer behind a client's plain `produce()`. The client registers a new
+ * producer whenever its current one is lost, so the leader evicts transient producers before any other producer.
  */
 import { producerNameBytesMax } from "../limits.ts";
 

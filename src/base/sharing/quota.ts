@@ -11,7 +11,7 @@ export function shareRatio(used: number, room: number, part: number): number {
   return room <= 0 ? Infinity : (used * (1 + part)) / (room * part);
 }
 
-/** The same for a subject that has `used` of the `total` in use. */
+/** `shareRatio` for a subject that uses `used`, while all subjects together use `total` of `max`. */
 export function usedRatio(
   subject: string,
   used: number,

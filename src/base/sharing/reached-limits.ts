@@ -1,4 +1,4 @@
-/** The one way in which a limit that subjects share tells the operator that it has refused or dropped something. */
+/** The single path by which shared limits report rejections and evictions to the operator. */
 import { ProglogError } from "../errors.ts";
 import type { ProglogErrorOptions } from "../errors.ts";
 import { labelsBy } from "../observer.ts";
@@ -51,7 +51,7 @@ const REMEDIES = {
 } as const;
 
 export type SharedLimit = keyof typeof REMEDIES;
-/** Without room for lanes, keys wait, and nothing is refused. */
+/** `consumer_lanes` is not a `SharedLimit`: when that table is full, keys wait and nothing is rejected. */
 export type SharedTable = SharedLimit | "consumer_lanes";
 
 export function remedyFor(limit: SharedTable): string {
@@ -69,8 +69,8 @@ export function expectLimits(observer: Observer): void {
 }
 
 /**
- * `subject` has lost something. `dropped` names what it had; without it, a request was refused. Call this for
- * each case: the server's observer limits the rate of the event, and keeps it for the status.
+ * Reports that a limit has affected `subject`. `dropped` names what was evicted; without it, a request was rejected.
+ * Call this for each case: the server's observer limits the rate of the event, and keeps it for the status.
  */
 export function reportLimit(
   observer: Observer,
@@ -83,7 +83,7 @@ export function reportLimit(
   observer.log("warn", LIMIT_REACHED, fields);
 }
 
-/** The refusal by a limit, with its name in the detail `limit`. Pass it to `reported`. */
+/** The error for a request that a limit rejects, with the limit's name in the detail `limit`. Pass it to `reported`. */
 export function limitError(
   limit: SharedLimit,
   message: string,

@@ -4,7 +4,7 @@ import { usedRatio } from "./quota.ts";
 interface Line<T> {
   subject: string;
   readonly items: Deque<T>;
-  /** The quanta that it has used in advance. */
+  /** The quanta that the subject has used in advance. */
   used: number;
 }
 
@@ -19,7 +19,7 @@ export class RoundRobinQueue<T> {
   readonly #lines = new Map<string, Line<T>>();
   /** The subjects with items. The first is served next. */
   readonly #order = new Deque<Line<T>>();
-  /** A busy queue is emptied often, and should not grow a new buffer each time. */
+  /** An emptied line, kept for reuse: a busy queue empties often, and should not grow a new buffer each time. */
   #spare: Line<T> | undefined;
   #length = 0;
 

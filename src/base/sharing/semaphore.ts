@@ -52,8 +52,8 @@ export class Semaphore {
   }
 
   /**
-   * Takes slots, immediately (undefined) or when they are free. They must be released with `release`,
-   * even if they came too late.
+   * Takes slots, immediately (undefined) or when they are free. They must be released with `release`, even if the
+   * caller has stopped waiting.
    */
   acquire(subject = "", slots = 1): Promise<void> | undefined {
     if (this.#waiters.length === 0 && this.#isFree(slots) && this.#isInShare(subject, slots)) {
@@ -80,7 +80,7 @@ export class Semaphore {
         passed += 1;
         continue;
       }
-      // No task passes the next one, so a large one cannot starve.
+      // No task may overtake the next waiter, so a task that needs many slots cannot starve.
       if (!this.#isFree(slots)) return;
       waiters.shift(slots);
       this.#running.add(subject, slots);

@@ -35,7 +35,7 @@ export class UsageBySubject {
     return this.#bySubject.get(subject) ?? 0;
   }
 
-  /** A negative amount is given back. */
+  /** A negative amount releases usage. */
   add(subject: string, amount: number): void {
     if (amount === 0) return;
     const sum = this.of(subject) + amount;
