@@ -15,9 +15,9 @@ const BURST_BYTES_MIN = 32 * 2 ** 20;
 
 /** Collects the garbage of the calling thread. */
 export class Collector {
-  /** The objects that the last forced collection has left. */
+  /** The heap usage after the last forced collection. */
   liveHeapBytes = 0;
-  /** The lowest use since then, with buffers. */
+  /** The lowest usage, including buffers, since the last forced collection. */
   #floorBytes = 0;
   #gc: NodeJS.GCFunction | undefined;
 

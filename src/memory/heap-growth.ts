@@ -54,7 +54,7 @@ function followPlan(): void {
     "heap-growing-percent",
     Math.max(HEAP_GROWING_PERCENT_MIN, Math.min(HEAP_GROWING_PERCENT, percent)),
   );
-  // It is set at each check, because Node 20 resets it whenever a thread starts.
+  // This flag is set at each check, because Node 20 resets it whenever a thread starts.
   if (youngBytes >= 2 * semiSpaceBytes) setFlagsFromString("--semi-space-growth-factor=1");
   // Node 25 has no such flag, and Node 26 does not need it. After the start, it does not shrink the young generation.
   if (process.versions.node.startsWith("24."))

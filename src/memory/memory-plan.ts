@@ -16,7 +16,7 @@ export const MEMORY_LIMIT_BYTES_MIN: number = LIMITS_MIB[0] * MiB;
 /** A process that shares its memory with other programs uses at most the column of this limit. */
 const SHARED_LIMIT_MIB = 1_024;
 
-/** These add up with `requestBytes`, the runtime and the live objects. */
+/** Budgets that come on top of `requestBytes`, the runtime and the live objects. */
 const OWN_MIB = {
   /** The newest batches, for readers at the end of a partition. */
   tailCacheBytes: [2, 4, 8, 32],
@@ -34,7 +34,7 @@ const OWN_MIB = {
   delayedRecordBytes: [2, 8, 16, 16],
   /** Appends of all gRPC streams that have no response yet. */
   grpcAppendingBytes: [6, 12, 24, 24],
-  /** The same for Kafka's clients: one write while the next one gathers, and at most half of a subject's share. */
+  /** Kafka appends without a response yet: one write plus the next, and at most half of a subject's share. */
   kafkaAppendingBytes: [4, 8, 12, 12],
   /** A tail object of the archive, until its upload is confirmed. More entries take more objects. */
   archiveTailBytes: [4, 8, 16, 16],
@@ -43,7 +43,7 @@ const OWN_MIB = {
   restoreReadAheadBytes: [16, 32, 32, 32],
 } as const;
 
-/** Garbage does not stay, so a process that shares its memory gets all columns of these. */
+/** Garbage is short-lived, so `SHARED_LIMIT_MIB` does not cap these budgets. */
 const GARBAGE_MIB = {
   /** The young generation of the main thread. V8 needs twice this size. */
   semiSpaceBytes: [2, 8, 16, 64],
@@ -54,7 +54,7 @@ const GARBAGE_MIB = {
   youngBufferBytes: [2, 4, 8, 8],
   /** The dead objects and buffers of the main thread, while the process is above `pressureBytes`. */
   garbageBytes: [16, 64, 192, 768],
-  /** The same for a background thread, and for a schema thread. */
+  /** Like `garbageBytes`, for a background thread, and for a schema thread. */
   poolThreadGarbageBytes: [6, 16, 64, 256],
   schemaThreadGarbageBytes: [6, 16, 32, 32],
 } as const;
@@ -73,9 +73,9 @@ const METERED_MIB = {
   coldCacheBytes: [12, 28, 48, 192],
   /** The records that wait for workers. */
   workerCacheBytes: [8, 24, 64, 256],
-  /** Of these, one read for the cursors of all partitions of a topic. */
+  /** Part of `workerCacheBytes`: one read for the cursors of all partitions of a topic. */
   cursorReadBytes: [2, 4, 8, 8],
-  /** Of these, what is kept of one large batch. The rest is decompressed again when it is needed. */
+  /** Part of `workerCacheBytes`: what is kept of one large batch. The rest is decompressed again on demand. */
   largeBatchKeptBytes: [4, 8, 8, 8],
   /** The young generation of a background thread, and that of a schema thread. */
   poolThreadYoungBytes: [2, 4, 8, 8],
@@ -89,7 +89,7 @@ const COUNTS = {
   mirrorPartitions: [6, 16, 16, 16],
   /** Background work has few jobs at a time, so further threads would be idle. */
   poolThreads: [1, 2, 4, 4],
-  /** Clients without a name leave one of these free. */
+  /** Anonymous clients together may use all but one of the schema threads. */
   schemaThreads: [2, 2, 3, 3],
 } as const;
 
@@ -122,12 +122,12 @@ export interface MemoryPlan extends Columns<
   readonly limitBytes: number;
   /** The largest old generation that leaves room for the rest. */
   readonly oldSpaceBytes: number;
-  /** Above the first use, V8 starts its incremental collections sooner. Above the second, the server forces them. */
+  /** Above `pressureBytes`, V8 starts incremental collections sooner. Above `criticalBytes`, the server forces them. */
   readonly pressureBytes: number;
   readonly criticalBytes: number;
   /** The limit of the memory meter: requests and unsent responses of all connections. */
   readonly requestBytes: number;
-  /** The part of it that the keys of a compaction round may take. More keys take more passes. */
+  /** The part of `requestBytes` that the keys of a compaction round may take. More keys take more passes. */
   readonly keyTableBytes: number;
   /** The heap for the objects and headers of running calls. */
   readonly callBytes: number;
