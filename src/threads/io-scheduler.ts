@@ -95,7 +95,7 @@ export class IoScheduler {
       !this.#mayStart(resource, nowMs) &&
       this.#count(name) > limits.shortFlowCallsMax;
     const lane = this.#lanes.get(isReplay ? "replay" : kind) as Lane;
-    // An idle lane saves up no turns.
+    // A lane accumulates no credit while it is idle.
     if (lane.waiting.length === 0) lane.dueAt = Math.max(lane.dueAt, this.#virtualTime);
     lane.waiting.push(name, start);
     this.#dispatch(nowMs);
@@ -103,7 +103,8 @@ export class IoScheduler {
 
   /**
    * Call this while appends wait for an edit, such as a truncation. The thread for writes then serves the edit's reads
-   * (priority inheritance), because Raft would take their wait for a stalled disk. Returns a function that ends this.
+   * (priority inheritance), because Raft would mistake their queueing time for a stalled disk. Returns a function that
+   * ends the loan.
    */
   lendWriteThread(): () => void {
     this.#lenders++;
@@ -152,9 +153,11 @@ export class IoScheduler {
   #mayStart(resource: Resource, nowMs: number): boolean {
     const running = this.#running;
     const isLocal = resource === "disk" || resource === "cpu";
-    // A name server and a network file system can hang. If they hold all shared threads, local calls use that of writes.
+    // A name server and a network file system can hang. If they hold all shared threads, local calls use the thread
+    // that is reserved for writes.
     if (isLocal && running.disk + running.cpu === 0) return true;
-    // Each resource gets its first thread. If the disk has several, it is the one to give a thread up.
+    // A resource without a thread may take any free one. The exception is DNS or the archive while the disk has several
+    // threads: they leave the reserve below alone, so that the disk gives up a thread instead.
     if (running[resource] === 0 && (isLocal || running.disk < 2)) return this.#freeThreads > 0;
     // Compressed appends need zlib, and must not wait for a slow read. Reads must not wait for the other resources.
     const keptForCpu = running.cpu === 0 && nowMs - this.#computedAtMs < limits.computeReserveMs;
