@@ -187,8 +187,8 @@ export class ClusterLog {
       return Promise.reject(refuseEarly(refusal, {}));
     }
     const startedAt = this.#clock.monotonic();
-    // The server's own state was decided by this leader. At the next one, it would displace that
-    // leader's first entry, and fail the calls in it.
+    // The server's own state is never forwarded, because this leader decided it. On the next leader, it would displace
+    // that leader's first entry, and fail the calls in that entry.
     const appended =
       options.isOfServer === true
         ? this.#replica.appends.appendAll(batches, options)
@@ -286,7 +286,7 @@ export class ClusterLog {
     return created.finally(() => this.#gate.leave());
   }
 
-  /** A forwarded append has no field for `assignsTimes`, so this server assigns them. */
+  /** A forwarded append has no field for `assignsTimes`, so this server assigns the timestamps. */
   #forwardBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
     if (options.assignsTimes !== true) return this.#forwarder.appendBatch(batch, options);
     const timestampMs = this.#clock.now();

@@ -37,9 +37,9 @@ export class FeatureLevels {
   }
 
   /**
-   * Raises the log to a level for background work. That ends the way back to older releases, so call this only
-   * when there is such work, and again in each pass. Resolves with true when the level is committed, and with false
-   * if this replica does not lead or the level is refused. Rejects like an append.
+   * Raises the log to a level for background work. That prevents a downgrade to older releases, so call this only when
+   * there is such work, and again in each pass. Resolves with true when the level is committed, and with false if this
+   * replica does not lead or the level is refused. Rejects like an append.
    */
   async raise(level: number): Promise<boolean> {
     const { log, appends } = this.#deps;
@@ -62,12 +62,12 @@ export class FeatureLevels {
     return leader !== undefined && !this.#withoutPlacement.some(({ name }) => name === leader.name);
   }
 
-  /** Whether that also holds for any next leader. */
+  /** Whether every server checks `partitionCount`, so that the check survives a leader change. */
   get isPlacementAlwaysChecked(): boolean {
     return this.isPlacementChecked && this.#withoutPlacement.length === 0;
   }
 
-  /** The check stores nothing, so a server that holds the level makes it too. */
+  /** The placement check stores nothing, so a server that is held back by `feature-level-max` performs it too. */
   get #withoutPlacement(): readonly OlderServer[] {
     return this.#deps.olderServers(PLACEMENT_LEVEL).filter(({ isHolding }) => isHolding !== true);
   }

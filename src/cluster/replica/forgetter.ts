@@ -8,7 +8,7 @@ import type { FeatureLevels } from "./feature-levels.ts";
 
 /** An archive, as far as it concerns erasures. */
 export interface ErasingArchive {
-  /** Returns a test for the erasures whose content no pack has any more. */
+  /** Returns a predicate that is true for an erasure once no pack contains its content. */
   finishedErasures(): (erasure: KnownErasure) => boolean;
   /** Begins the work on all erasures now. */
   hurryErasures(): void;
@@ -23,7 +23,7 @@ export interface ForgetterDeps {
   readonly observer: Observer;
 }
 
-/** The ranges that a pass has forgotten, and those that it has left although their records are removed. */
+/** How many ranges a pass has forgotten, and how many it has kept although their records are removed. */
 interface Outcome {
   readonly forgotten: number;
   readonly waiting: number;
@@ -43,7 +43,7 @@ export class Forgetter {
   crowdedRanges: number = logLimits.erasedRangesMax / 2;
   readonly #deps: ForgetterDeps;
   readonly #loop: BackgroundLoop;
-  /** At the beginning of the last step. */
+  /** Whether the table was crowded at the start of the last step. */
   #wasCrowded = false;
 
   constructor(deps: ForgetterDeps) {

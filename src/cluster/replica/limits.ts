@@ -6,11 +6,11 @@ const MiB = 1024 * KiB;
 /** The leader packs batches for topics into entries of about this size. */
 export const topicEntryBytes: number = 16 * KiB;
 
-/** The same as a count, which limits the memory for very small records. */
+/** The maximum number of pending appends. `proposalsBytesMax` alone would not bound the memory for tiny records. */
 export const proposalsMax = 100_000;
 /** Appends decided in one turn of the event loop, which takes a few ms. */
 export const roundProposalsMax = 2_048;
-/** The appends of one subject before those of the next one are decided or forwarded. */
+/** The round-robin quantum: how much of one subject's appends is decided or forwarded before the next subject's. */
 export const quantumAppendsMax = 128;
 export const quantumAppendBytesMax: number = 128 * KiB;
 /** The interval of checks for aborted appends. */
@@ -19,15 +19,17 @@ export const abandonedSweepIntervalMs = 10;
 /** Unacknowledged appends to one follower, by number and by bytes. */
 export const raftInflightMessagesMax = 64;
 export const raftInflightBytesMax: number = 8 * MiB;
-/** Chunks read from disk for other followers. */
+/** The maximum number of cached chunks of entries that were read from disk for lagging followers. */
 export const raftChunksMax = 8;
-/** Large entries leave the memory when none has been added for this time, because clients wait for that memory. */
+/**
+ * Large entries are evicted from memory once none has been added for this long, because clients wait for that memory.
+ */
 export const raftLargeKeptMs = 5_000;
 /** The read rate per lagging follower while no commit depends on it; protects append latency. */
 export const catchUpBytesPerSecond: number = 32 * MiB;
-/** If the commit index rests this long with entries pending, a commit may need a slow follower. */
+/** If the commit index stalls for this long with entries pending, the quorum may need a lagging follower. */
 export const catchUpStuckMs = 100;
-/** The longest pause of the catch-up rate before an answer with entries of a piece; half of `repairTimeoutMs`. */
+/** The longest that the catch-up rate limit delays a response with entries of a piece: half of `repairTimeoutMs`. */
 export const piecePauseMsMax = 1_000;
 /** A follower discards a piece after this many requests in a row that bring no entries. */
 export const pieceRequestsMax = 6;
@@ -43,19 +45,19 @@ export function adaptedMs(waitMs: number, electionTimeoutMs: number): number {
 }
 /** The timeout of a linearizable read without confirmation by a quorum. */
 export const readIndexTimeoutMs = 5_000;
-/** The silence after which the free space that a voter has reported no longer limits appends. */
+/** After a voter has been silent for this long, the free space that it last reported no longer limits appends. */
 export const freeBytesSilentMs = 5_000;
-/** The silence after which a replica may be replaced by another with the same name. */
+/** After a replica has been silent for this long, another replica with the same name may replace it. */
 export const replacedSilentMs = 10_000;
 /** A leader that is elected again within this time continues to count the absence of a replica. */
 export const absenceKeptMs = 30_000;
-/** The earlier absence counts when the replica has not answered for this time after the election. */
+/** A re-elected leader counts a replica's earlier absence only if the replica stays silent for this long. */
 export const absenceConfirmedMs = 1_000;
 /** A learner is promoted when it has everything that was committed this long ago. */
 export const promotedBehindMs = 1_000;
 /**
- * The time that a closing leader waits for its accepted appends. It adapts only up to the second
- * value, because a supervisor kills a server that stops late.
+ * How long a closing leader waits for its accepted appends. The wait grows with the election timeout, but only up to
+ * `leaderDrainTimeoutMsMax`, because a supervisor kills a server that is slow to stop.
  */
 export const leaderDrainTimeoutMs = 1_000;
 export const leaderDrainTimeoutMsMax = 5_000;
@@ -67,11 +69,11 @@ export const outcomeWaitMs = 2_000;
 /** The timeout for entries that repair a damaged range, and the delay before the next attempt. */
 export const repairTimeoutMs = 2_000;
 export const repairRetryMs = 500;
-/** The timeout is a second longer for each this many damaged bytes, up to the size of one entry. */
+/** The slowest expected transfer: `repairTimeoutMs` grows by 1 s per MiB of damage, up to the largest entry size. */
 export const repairBytesPerSecondMin: number = 1 * MiB;
 /** A replica that asks for entries of lost packs pings the voters again after this time. */
 export const pingKeptMs = 5_000;
-/** It waits this long for a voter that does not answer, which is enough for a restart. */
+/** How long the search for entries of lost packs waits for an unresponsive voter. This is enough for a restart. */
 export const silentVoterWaitMs = 300_000;
 
 /** Concurrent requests with forwarded appends. Further appends are queued. */
@@ -90,9 +92,8 @@ export const forwardedStreamsMax = 10_000;
  */
 export const originalsMax = 8;
 /**
- * The timeout of such a comparison, after which the repeated batch is refused with `UNAVAILABLE`.
- * Lower than `producerStallMsMin`, so that the client receives the error before it opens another
- * stream.
+ * The timeout of comparing a retried batch with its original, after which the retry is rejected with `UNAVAILABLE`.
+ * Lower than `producerStallMsMin`, so that the client receives the error before it opens another stream.
  */
 export const comparisonMsMax = 2_000;
 
@@ -101,10 +102,10 @@ export const comparisonMsMax = 2_000;
  * claim. This is about one second of work. A single connection can use half of it.
  */
 export const inflationBacklogBytesMax: number = 1024 * MiB;
-/** The minimum charge per byte in memory, so that at most 32 MiB are held. */
+/** An append that waits for decompression is charged at least this multiple of its size, so at most 32 MiB wait. */
 export const inflationChargePerHeldByte = 32;
 
-/** Traced appends at a time for which the fsync is recorded. */
+/** The maximum number of concurrent appends whose fsync, replication and application get trace spans. */
 export const tracedAppendsMax = 64;
 
 /** Idempotent producers in the table; the least recently used is dropped first. */
@@ -116,7 +117,7 @@ export const producersMax = 10_000;
  * constant cost.
  */
 export const producersShare = 1_000;
-/** The part of the table that transient producers can take, and the part that they keep if it is full. */
+/** The fraction of the producer table that transient producers may use, and the fraction they keep when it is full. */
 export const transientProducersRatioMax: number = 1 / 2;
 export const transientProducersRatioMin: number = 1 / 20;
 /** Beyond this part of `producerPartitionBytesMax`, new transient producers reuse the ids and rows of idle ones. */
@@ -128,49 +129,61 @@ export const transientRowsRatioMax: number = 1 / 2;
  * epoch shrinks a row to no less than 2/7. The stored state depends on this value.
  */
 export const onceFullRowsRatioMin: number = 1 / 4;
-/** A subject, and each of its producers, may use this many times what is still free of that part. */
+/**
+ * A subject, and each of its producers, may use this multiple of the capacity that is still free for transient rows.
+ */
 export const transientShareOfFree = 7;
 /**
- * An unused row counts toward that part for this long. Below `PRODUCER_EXPIRY_LEVEL`, only eviction removes rows, so
- * those of deleted topics would otherwise block idempotent plain appends forever.
+ * An unused row counts toward `transientRowsRatioMax` for this long. Below `PRODUCER_EXPIRY_LEVEL`, only eviction
+ * removes rows, so the rows of deleted topics would otherwise block idempotent plain appends forever.
  */
 export const transientRowCountedMs: number = 24 * 3_600_000;
 /** An idle transient producer expires after this time: above a client's `produceIdleMsMax` plus `produceRememberedMs`. */
 export const transientIdleMs = 180_000;
 export const transientExpiryIntervalMs = 10_000;
-/** When transient rows use this part of their room, expiry does not wait for the interval. */
+/** Once transient rows use this fraction of their capacity, expiry runs without waiting for its interval. */
 export const transientCrowdedRatio: number = 1 / 2;
-/** From this part on, a sole subject's new rows are rejected, so expiry does not wait for pending retries either. */
+/**
+ * From this fraction of the transient capacity on, a sole subject's new rows are rejected, so expiry does not wait for
+ * pending retries either.
+ */
 export const transientFullRatio: number = transientShareOfFree / (transientShareOfFree + 1);
 /** Fewer transient producers and rows than this do not justify a feature level that prevents rollback. */
 export const transientLevelSizeMin = 1_000;
 
-/** A producer's batches in a topic are remembered at least this long: twice a client's retries. */
+/**
+ * A producer's batches in a topic are remembered for at least this long, which is twice as long as a client retries.
+ */
 export const producerPartitionKeptMs = 120_000;
 /**
- * Rows that this table has dropped, and that each replica still has in its memory. The subject with
- * the most loses its own first.
+ * The number of rows evicted from `ProducerPartitions` that each replica still keeps in memory. The subject with the
+ * most such rows loses its own first.
  */
 export const producerPartitionsDroppedMax = 10_000;
 
-/** Removals in one entry of the limit for all topics. Each replica applies an entry in one turn of the event loop. */
+/** The maximum removals per entry of `TotalRetention`. Each replica applies an entry in one turn of the event loop. */
 export const totalRemovalsMax = 2_500;
-/** The partitions whose offsets that limit logs after a deletion: those that lost most. */
+/** After a deletion, `TotalRetention` logs the offsets of this many partitions: those that lost the most records. */
 export const deletedRangesLoggedMax = 12;
-/** The fraction of that limit up to which the state of consumer groups is written again, to free old segments. */
+/** Group state is rewritten to free old segments only if it is at most this fraction of the total retention limit. */
 export const rewrittenGroupsFractionMax = 0.5;
-/** The same for all compacted topics together. */
+/** Compacted topics are relocated only if together they are at most this fraction of the total retention limit. */
 export const relocatedFractionMax = 0.25;
 
-/** Up to this part of a subject's transactional ids, those of one prefix are not evicted first. */
+/** Eviction does not single out a prefix that has at most this fraction of a subject's transactional ids. */
 export const transactionalIdsSparedRatio: number = 1 / 100;
-/** The same for single-use ids of all prefixes. It is higher, so that a flood is recognized by its prefix first. */
+/**
+ * Eviction does not single out the single-use ids of all prefixes while they are at most this fraction of a subject's
+ * ids. This ratio is the higher one, so that a flood of ids is recognized by its prefix first.
+ */
 export const singleUseIdsSparedRatio: number = 1 / 10;
 /** Subjects for which the leader caches the next evictions of transactional ids. */
 export const evictionPlansMax = 100;
-/** The times that one transaction can commit offsets. Each is a record of the entry that ends it. */
+/**
+ * How many times one transaction can commit offsets. Each commit is a record in the entry that ends the transaction.
+ */
 export const transactionOffsetEntriesMax = 10_000;
-/** The part of the room left by other subjects that the open transactions of one can use. */
+/** One subject's open transactions may use this fraction of the capacity that other subjects leave free. */
 export const openTransactionsShareMax: number = 7 / 8;
 /** The least time between two searches for expired transactions. */
 export const transactionSweepMsMin = 10;
@@ -206,33 +219,39 @@ export const compaction: Readonly<Record<CompactionLimit, number>> = {
   keyTableBytesMax: 48 * MiB,
   /** The records of one round. Their bitmap has 32 MiB. */
   recordsMax: 2 ** 28,
-  /** The work between two turns of the event loop: about 0.25 ms, which the shortest timer pays for. */
+  /** The work per turn of the event loop: about 0.25 ms, so that the shortest timer is pause enough for `loopShare`. */
   stepBytes: 64 * KiB,
-  /** Spans without a surviving record are read only once. All spans of a round need at most 4 MiB. */
+  /** The minimum records per span. Copying skips spans without survivors. A round's spans need at most 4 MiB. */
   spanRecordsMin: 1_024,
   /** A batch of the copy, before compression. Appends wait for its fsync. A single larger record is allowed. */
   batchBytesMax: 64 * KiB,
-  /** The copy passes through the disks and the network of all servers, beside the appends of clients. 0: no limit. */
+  /** The write rate of a copy, which competes with client appends for every server's disk and network. 0: no limit. */
   bytesPerSecond: 8 * MiB,
   uncommittedBytesMax: 1 * MiB,
-  /** The fraction of the event loop while clients append. */
+  /** The fraction of event loop time that compaction may use while clients append. */
   loopShare: 0.2,
-  /** A round needs this multiple of its copy above the reserve of each voter, because clients append too. */
+  /** Above its reserve, each voter needs this multiple of the copy's size in free space, because clients append too. */
   spaceFactor: 2,
-  /** Up to this size, a copy is written again after `segment.ms`, however little waits. */
+  /** A copy of up to this size is rewritten after `segment.ms`, even if only a few records await compaction. */
   smallCopyBytes: 16 * MiB,
 };
-/** A new leader reads the age of so many small partitions in one search: that of 100,000 in eight minutes. */
+/** A new leader reads the age of at most this many small partitions per search, so 100,000 take eight minutes. */
 export const compactionFirstReadsMax = 2_000;
 export const compactionRetryMsMax: number = 60 * 60_000;
-/** A larger copy is written again after this time, however little waits. Kafka's default of `segment.ms`. */
+/**
+ * A copy above `smallCopyBytes` is rewritten after this time, even if only a few records await compaction. This is
+ * Kafka's default for `segment.ms`.
+ */
 export const compactionWaitMsMax: number = 7 * 24 * 60 * 60_000;
-/** The table of keys that estimates the gain of a round, from about 25,000 keys. */
+/** The size of the key table for a trial pass, which estimates a round's gain from about 25,000 keys. */
 export const compactionSampleBytes: number = 1 * MiB;
-/** Due partitions share one pass over the log, up to this part of its window cache, where tiny batches take twice their size. */
+/**
+ * Due partitions share one pass over the log, as long as they fit into this fraction of the log's window cache. Tiny
+ * batches take twice their size in that cache.
+ */
 export const compactionSharedFraction = 0.5;
 export const compactionSharedPartitionsMax = 256;
-/** For the order of rounds: the commits of any round, and a request to the archive, take as long as copying these sizes. */
+/** Fixed costs for ordering rounds, in equivalent copied bytes: a round's commits, and one request to the archive. */
 export const compactionRoundCostBytes: number = 64 * KiB;
 export const compactionFetchCostBytes: number = 1 * MiB;
 /** A round that is overdue by this time ranks at half its cost, by twice this time at a third, and so on. */
@@ -243,12 +262,12 @@ export const compactionAgeingFactorMax = 16;
 export const compactionBusyMs = 1_000;
 /** A record above this size fits into a batch only with compression. */
 export const copiedRecordBytesMax: number = batchBytesMax - 64 * KiB;
-/** The same where batches can be large. */
+/** Replaces `copiedRecordBytesMax` if the log or the topic allows large records. */
 export const largeCopiedRecordBytesMax: number = largeBatchBytesMax - 1 * KiB;
 
-/** The append times of held records that one pass of retention reads. Later passes read the others. */
+/** One retention pass reads the append time of at most this many held records. Later passes read the rest. */
 export const holdReadsMax = 1_000;
-/** The deletion of a group's unfinished records is logged once in this time, for at most so many groups. */
+/** The deletion of a group's unfinished records is logged once per interval, for at most `lossesLoggedMax` groups. */
 export const lossLogIntervalMs: number = 10 * 60_000;
 export const lossesLoggedMax = 1_000;
 /** The part of the disk's reserve that the progress of groups may use, if retention waits for that progress. */

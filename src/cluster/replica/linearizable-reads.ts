@@ -16,7 +16,7 @@ export interface ReadRoundsDeps {
 }
 
 interface Reader {
-  /** Counts the reads in the order of their arrival. */
+  /** A sequence number, in order of arrival. */
   readonly number: number;
   readonly since: number;
   readonly signal: AbortSignal | undefined;
@@ -31,9 +31,9 @@ interface ReadRound {
 }
 
 /**
- * Linearizable reads (thesis 6.4). All reads that arrive before a turn share a round. A round
- * without an answer is followed by another one. Its answer still counts, because on a slow network
- * every answer is late. It never confirms a read that arrived after the round began.
+ * Linearizable reads (thesis 6.4). All reads that arrive before a turn share a round. If a round gets no response,
+ * another round starts. A late response still counts, because on a slow network every response is late. A round never
+ * confirms a read that arrived after it began.
  */
 export class ReadRounds {
   readonly #deps: ReadRoundsDeps;

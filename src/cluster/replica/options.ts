@@ -53,7 +53,7 @@ export interface ReplicaStatus {
    * not count.
    */
   readonly damaged: boolean;
-  /** Only if a leader's log contradicts the entry that this replica has committed at this index. */
+  /** Set only if a leader's log contradicts the entry that this replica has committed at this index. */
   readonly divergedIndex?: number;
 }
 
@@ -68,7 +68,7 @@ export interface ReplicaTiming {
   readonly electionTimeoutTicks: number;
 }
 
-/** The limit for all topics together. It is not stored in the log, so that of the leader applies. */
+/** The size limit for all topics together. It is not stored in the log, so the current leader's value applies. */
 export interface TotalRetentionOptions {
   /** The size of all segments; 0: no limit. */
   readonly bytesMax: number;
@@ -111,7 +111,7 @@ export interface ReplicaOptions {
   readonly jobs?: JobRunner | undefined;
   /** The links to other replicas. Default: none. */
   readonly peers?: Peers | undefined;
-  /** An archive. Damaged entries come from it if no other replica has them, or if there is none. */
+  /** An archive. Damaged entries are restored from it if no other replica has them, or if this replica is alone. */
   readonly lastSource?: EntrySource | undefined;
   /** Keeps `divergedIndex` across restarts. `index` is the saved one, or 0. Default: a restart clears it. */
   readonly divergence?:

@@ -47,7 +47,7 @@ export interface PeerEntriesDeps {
 /** Undefined after a timeout, for entries that do not follow each other, and on `close`. */
 type Answer = readonly Entry[] | undefined;
 
-/** The answer of a replica whose log begins after the first entry. Only its identity tells it from other empty ones. */
+/** The response of a replica whose log starts after the first requested entry. Compare it by object identity. */
 export const DELETED: readonly Entry[] = [];
 
 /** No entry has this index, so replicas of all releases answer a request for it at once. */
@@ -55,7 +55,7 @@ const PING_INDEX = 0;
 
 export class PeerEntries {
   readonly #deps: PeerEntriesDeps;
-  /** By the number of the request. Each caller waits for one request to a replica at a time. */
+  /** Keyed by request number. Each caller has at most one pending request per replica. */
   readonly #openRequests = new Map<number, (answer: Answer) => void>();
   #requests = 0;
   #isClosed = false;
@@ -84,7 +84,7 @@ export class PeerEntries {
     return !votes && log.tiering.awaitsOthers;
   }
 
-  /** Whether that can hold for another replica of this cluster. */
+  /** Whether `isIncomplete` can be true for another replica of this cluster. */
   get mayBeIncomplete(): boolean {
     return this.#deps.log.tiering.hasArchive;
   }
@@ -263,7 +263,7 @@ export class PeerEntries {
       : this.#read(fromIndex, toIndex, to);
     const entries = await reading.catch((error: unknown) => {
       if (!(error instanceof ProglogError)) throw error;
-      // An empty answer can make readers skip lost entries for good, so a temporary failure gets none.
+      // An empty response can make readers skip lost entries permanently, so a temporary failure sends no response.
       return isForLost && error.code === "UNAVAILABLE" ? undefined : [];
     });
     if (this.#isClosed || entries === undefined) return;

@@ -29,12 +29,12 @@ export class RangeEraser {
   }
 
   /**
-   * Erases the content of records for good; see `EraseRecords` of the protocol. It erases them in
-   * memory first, because a committed erasure cannot be revoked, and each server must be able to
-   * carry it out. `prepare` runs between these checks and the erasure.
+   * Erases the content of records permanently; see `EraseRecords` of the protocol. It first does a dry run in memory,
+   * because a committed erasure cannot be revoked, and each server must be able to carry it out. `prepare` runs between
+   * these checks and the erasure.
    *
-   * Rejects with `UNKNOWN_LOG`, with `OFFSET_OUT_OF_RANGE` unless all of the records were appended,
-   * and with the errors of `tryErasure`.
+   * Rejects with `UNKNOWN_LOG`, with `OFFSET_OUT_OF_RANGE` unless all of the records were appended, and with the errors
+   * of `tryErasure`.
    */
   async eraseRecords(
     of: TopicPartition,
@@ -52,8 +52,8 @@ export class RangeEraser {
   }
 
   /**
-   * Erases committed records that the caller has already erased in memory. It may take several
-   * entries, so after a failure the first ranges can be erased. Rejects like `checkRoom`.
+   * Erases committed records that the caller has already checked with a dry run in memory. It may take several entries,
+   * so after a failure the first ranges may already be erased. Rejects like `checkRoom`.
    */
   async eraseAll(erasures: readonly Erasure[]): Promise<void> {
     await this.#deps.forgetter.makeRoom(() => this.checkRoom(erasures.length));

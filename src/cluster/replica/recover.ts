@@ -5,13 +5,13 @@ import type { Log } from "#storage/log";
 import { encodeConfigurationEntry } from "#cluster/raft";
 
 /**
- * Makes a replica the only voter of its log, at the operator's request, after the other replicas
- * were lost and no majority is left. Everything on its disk becomes committed. Damaged records
- * remain damaged and return `DATA_LOSS`. So do records that it has never got, because the others had
- * merged them away after a removal that it lacks too.
+ * Makes a replica the only voter of its log, at the operator's request, after the other replicas were lost and no
+ * majority is left. Everything on its disk becomes committed. Damaged records remain damaged and return `DATA_LOSS`. So
+ * do records that it never received, because the other replicas had merged them away after a removal that it did not
+ * receive either.
  *
- * The configuration entry has a new term. It must not reach replicas of the old cluster, so the
- * caller first assigns a new cluster id. An interrupted recovery is repeated from the start.
+ * The configuration entry has a new term. It must not reach replicas of the old cluster, so the caller first assigns a
+ * new cluster id. An interrupted recovery is repeated from the start.
  */
 export async function recoverAlone(
   log: Log,

@@ -125,7 +125,7 @@ export interface RepairDeps {
   readonly leader: () => ReplicaId;
   /** See `Consensus.giveUpFrom`. */
   readonly giveUpFrom: (index: number) => Promise<void>;
-  /** The archive, if there is one. It is asked after them. */
+  /** The archive, if there is one. It is asked after the replicas in `sources`. */
   readonly lastSource: EntrySource | undefined;
   /**
    * A repair of the active segment may truncate it at damage above this index. That is safe only for a
@@ -156,7 +156,7 @@ export class Repair {
   readonly #loop: BackgroundLoop;
   /** Lets `close` end the wait for a source. */
   #endFetch: ((entries: readonly Entry[]) => void) | undefined;
-  /** By the first index of the range, the least recently tried first. */
+  /** Keyed by the first index of the damaged range, least recently tried first. */
   readonly #failures = new Map<number, Failures>();
   /** The source of the running attempt, if it has merged or deleted entries that it was asked for. */
   #lacking: ReplicaId | EntrySource | undefined;
@@ -283,7 +283,7 @@ export class Repair {
     }
   }
 
-  /** After a failed attempt. See "Entries that the others no longer have". */
+  /** Handles a failed attempt. See "Entries that the others no longer have" at the top of this file. */
   async #doWithout(range: DamagedRange, failures: Failures): Promise<void> {
     const { log, leader, giveUpFrom, observer } = this.#deps;
     const { fromIndex } = range;

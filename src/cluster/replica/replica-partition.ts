@@ -162,8 +162,8 @@ export class ReplicaPartition {
   }
 
   /**
-   * Repeats a read of records that other replicas have compacted, when this one has their copy. If the
-   * leader has none either, as after a forced recovery, they are lost.
+   * Retries a read of records that other replicas have compacted, once this replica has the compacted copy. If the
+   * leader has no copy either, as after a forced recovery, the records are lost.
    */
   async #repeatWithCopy<T>(read: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
     const { erasures } = this;

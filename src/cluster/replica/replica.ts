@@ -35,9 +35,9 @@ import { Retention } from "./retention.ts";
 import { ReplicaTransactions } from "./transactions/replica-transactions.ts";
 
 /**
- * One replica of a log. It builds its parts, passes the events of `Consensus` to them, and tells who
- * leads. Callers use the parts directly. Programs that embed a server get
- * `agent/released/replica.ts` instead, so a new member here is not released.
+ * One replica of a log. It builds its parts, passes the events of `Consensus` to them, and reports the current leader.
+ * Callers use the parts directly. Programs that embed a server get `agent/released/replica.ts` instead, so a new member
+ * here does not become public API.
  */
 export class Replica implements AsyncDisposable {
   /** This replica in the log's configuration. */

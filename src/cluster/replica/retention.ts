@@ -228,7 +228,10 @@ export class Retention {
       await this.#log.retention.topics.findFirstNeededIndex();
   }
 
-  /** A removal cancels a round, so with steady removals no round would ever end. They wait for it. */
+  /**
+   * Postpones removals from a partition that is being compacted. A removal cancels the round, so with steady removals
+   * no round would ever finish.
+   */
   async #removeOutsideRounds(removals: readonly Removal[]): Promise<void> {
     const due = removals.filter((removal) => this.#deps.isCompacting?.(removal) !== true);
     for (let at = 0; at < due.length; at += REMOVALS_MAX) {

@@ -18,7 +18,7 @@ export interface TotalRetentionDeps {
   readonly log: Log;
   readonly appends: Appends;
   readonly observer: Observer;
-  /** Resolves with the removals that were committed. A group may have been reset since the others were planned. */
+  /** Resolves with the removals that were committed. The rest may be outdated by a group reset since their planning. */
   readonly remove: (removals: readonly Removal[]) => Promise<readonly Removal[]>;
   /** Proposes a log start. */
   readonly startAt: (plan: () => LogStart) => Promise<void>;
@@ -49,9 +49,12 @@ export class TotalRetention {
   cutAtMs: number = -Infinity;
   readonly #deps: TotalRetentionDeps;
   readonly #options: TotalRetentionOptions;
-  /** Only sets the pace: each cut removes everything before it. */
+  /** The index of the latest cut. It only paces the cuts: each cut removes everything before its own index anyway. */
   #cutIndex = 0;
-  /** The last cut that has moved the groups and left no unfinished records. Neither may delay further cuts. */
+  /**
+   * The last cut that has moved the groups and left no unfinished records. It is separate from `#cutIndex`, because an
+   * incomplete cut must not delay further cuts.
+   */
   #completeIndex = 0;
 
   constructor(deps: TotalRetentionDeps, options: TotalRetentionOptions) {
@@ -163,7 +166,10 @@ export class TotalRetention {
       if (isCompacting?.(partition) !== true) relocate?.(partition);
   }
 
-  /** Each copy of a larger state would cause the next cut, until no other record is left. */
+  /**
+   * Whether the group state is small enough to rewrite. Each rewrite of a larger state would trigger the next cut,
+   * until no other record is left.
+   */
   #isSmall(topic: string): boolean {
     const [groups] = this.#deps.log.committedTopics.table.named(topic)?.partitions ?? [];
     const bytes = groups === undefined ? 0 : groups.appendedBytes - groups.removedBytes;

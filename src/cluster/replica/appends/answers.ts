@@ -51,9 +51,8 @@ export class Answers {
   }
 
   /**
-   * Answers held proposals whose outcome is known. Those that can never be committed fail with
-   * `refused`. `lost` is for those whose index this log no longer has, so that their term cannot be
-   * compared.
+   * Settles the held proposals whose outcome is known. A proposal that can never be committed fails with `refused`. It
+   * fails with `lost` if this log no longer has its index, so that the terms cannot be compared.
    */
   resolveHeld(committed: Committed, refused: ProglogError, lost: ProglogError): void {
     while (this.#heldCount > 0) {

@@ -81,7 +81,7 @@ export function isExempt(
   { admitsProgress }: DecisionRound,
 ): boolean {
   if (admitsProgress !== true || subject !== undefined) return false;
-  // A job that fails for good is finished only with its dead letter.
+  // A permanently failed job is finished only once its dead letter is stored, which may need a new topic.
   if (content.kind === "topic")
     return content.request.isOfServer === true && isDerivedName(content.request.name);
   const topic = (content.kind === "batches" ? content.batches[0]?.to : to)?.topic;

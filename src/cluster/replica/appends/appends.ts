@@ -96,7 +96,7 @@ export class Appends {
   newTopics: NewTopics = { retention: {} };
   /** Set while a topic keeps unfinished records. A full disk then stays full unless its groups can store progress. */
   admitsProgress = false;
-  /** Without one, topics with `schema.validation` take no records. */
+  /** Without a validator, topics with `schema.validation` reject all records. */
   validator: RecordValidator | undefined;
   readonly #deps: AppendsDeps;
   readonly #log: Log;
@@ -289,8 +289,8 @@ export class Appends {
   }
 
   /**
-   * Lets an append with an expected offset succeed in a busy partition. Returns the function that ends the
-   * hold. Call it soon: the appends behind those that wait, on the same stream, wait too.
+   * Pauses other streams' appends to a busy partition, so that an append with an expected offset can succeed. Returns
+   * the function that releases the hold. Call it soon: a paused append also blocks later appends on its stream.
    */
   hold(hold: Hold): () => void {
     const release = this.#queue.hold(hold);
@@ -322,7 +322,7 @@ export class Appends {
     return content.identity;
   }
 
-  /** See `ProposeTransaction`. `outcome` is the label of what it ends, in place of the result. */
+  /** See `ProposeTransaction`. `outcome` replaces the result as the metric label of the transactions that this ends. */
   async changeTransaction(
     asked: TransactionRequest,
     { origin, signal }: Pick<AppendOptions, "origin" | "signal">,
@@ -443,7 +443,7 @@ export class Appends {
 
   /** Updates the gauges of the tables that clients share, and of open transactions. */
   reportTables(): void {
-    // Batches cease to be recent also while nothing is appended.
+    // Batches age out of the recent set even if nothing is appended.
     if (this.isLeading) this.#producers.beginRound(this.#consensus.nextPosition.appendedAt);
     this.#tables.report(this.isLeading);
     const { open } = this.#log.committedTopics.table.transactions;
@@ -470,7 +470,7 @@ export class Appends {
       if (error.code === "UNAVAILABLE") this.#abandon(leadershipLost());
       else this.#consensus.fail(error);
     }
-    // The end of a write starts the next round. If this one wrote nothing, that must be scheduled.
+    // A completed write triggers the next round. If this round wrote nothing, the next must be scheduled here.
     const isIdle = this.#consensus.lastIndex === lastIndex;
     if (this.#queue.length > 0 && isIdle) this.#consensus.wake();
     this.#resolveIdleWaiters();
@@ -573,7 +573,7 @@ export class Appends {
     const refused = notAppended(error);
     const { isAlone, commitIndex } = this.#consensus;
     this.#timeouts.stop();
-    // A sole voter leads again only for a proposal. Without clients, that is the abort.
+    // A sole voter campaigns again only for a proposal. Without clients, a transaction timeout must provide it.
     if (isAlone && !this.#closed) this.#timeouts.watch([]);
     this.#answers.fail(commitIndex, isAlone ? refused : leadershipLost(), refused);
     this.#refusals.fail(refused);

@@ -87,13 +87,13 @@ function mustInflate(batch: Uint8Array, to: TopicPartition | undefined): boolean
 export interface UncheckedBatch {
   readonly batch: Uint8Array;
   readonly header: BatchHeader;
-  /** They are read only for their newest time, and the batch is appended also if that fails. */
+  /** The records are read only to find their newest timestamp. The batch is appended even if that fails. */
   readonly isOnlyForTime?: boolean;
   /** Default: `baseLimits.recordBytesMax`. */
   readonly recordLimit?: number;
 }
 
-/** The batch, if its records must be validated, or if its header needs their newest time. */
+/** Returns the batch if it must be decompressed: to validate its records, or to fill in its newest timestamp. */
 export function uncheckedOf(
   batch: Uint8Array,
   header: BatchHeader,
@@ -142,8 +142,8 @@ export function checkBatches(
 }
 
 /**
- * The same for batches that the server has built. Their records have no limits here: a dead letter is larger
- * than its record, and a refusal would fail the groups of all subjects.
+ * Like `checkBatches`, for batches that the server has built. Record limits do not apply: a dead letter is larger than
+ * its original record, and a rejection would fail the groups of all subjects.
  */
 export function checkOwnBatches(batches: readonly TargetedBatch[]): void {
   for (const { batch } of batches)

@@ -7,7 +7,7 @@ import type { CompactionStep, EntryType, PartitionId, TopicTable } from "#storag
 export interface CopyAppend {
   readonly kind: "batches";
   readonly copyId: number;
-  /** The first offset of the first one. */
+  /** The base offset of the first batch. */
   readonly offset: number;
   /** As by `encodeParts`. */
   readonly payload: Uint8Array;
@@ -17,17 +17,17 @@ export interface CopyAppend {
 export interface CompactionContent {
   readonly kind: "compaction";
   readonly step: CompactionStep | CopyAppend;
-  /** The term of the round. In another one, the id of its copy can belong to another entry. */
+  /** The term in which the round began. In a later term, the copy's id can be the index of a different entry. */
   readonly term: number;
   /** For `begin`: the result of `basisOf` before marking. */
   readonly basis?: string | undefined;
-  /** For `switch`: the time of its tombstones starts with this entry. */
+  /** For `switch`: this entry starts the `delete.retention.ms` timer of the copy's tombstones. */
   readonly startsTombstones?: boolean | undefined;
 }
 
 /**
- * Everything about a partition that marks depend on; undefined if it does not exist. From `begin` on,
- * the table deletes the copy at such a change.
+ * A fingerprint of the partition state that marking depends on; undefined if the partition does not exist. After
+ * `begin`, the topic table itself deletes the copy if that state changes.
  */
 export function basisOf(topics: TopicTable, id: PartitionId): string | undefined {
   const partition = topics.partition(id);

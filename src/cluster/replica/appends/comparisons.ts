@@ -131,7 +131,7 @@ function compareNow(original: Uint8Array, repeated: Uint8Array): "same" | "other
       original.subarray(BATCH_OVERHEAD_BYTES),
       repeated.subarray(BATCH_OVERHEAD_BYTES),
     ) === 0;
-  // Without its removed or erased records, only the stamps can be compared.
+  // If records of the original were removed or erased, only the stamps can be compared.
   if (areEqual || isIncompleteBatch(original)) return "same";
   if (isCompressed(original) || isCompressed(repeated)) return undefined;
   return digestOfPlain(original) === digestOfPlain(repeated) ? "same" : "other";

@@ -175,9 +175,9 @@ import { missedValidation } from "./schema-validation.ts";
 
 /** Creating a topic takes as long as this number of proposals, and a round blocks the event loop. */
 const PROPOSALS_PER_TOPIC = 32;
-/** The later proposals of a stream whose topics are created together with that of the first. */
+/** How many later proposals of a stream are scanned, to create their topics together with the first proposal's. */
 const TOPICS_AHEAD_MAX = 127;
-/** These need no hand-over of their own, so each takes only this part of the time. */
+/** The relative cost of a topic that is created ahead. It is cheaper because it needs no hand-over of its own. */
 const TOPIC_AHEAD_COST = 1 / 8;
 
 export interface DeciderDeps {
@@ -292,7 +292,7 @@ export class Decider {
         count += packed.count;
       } else {
         count += 1;
-        // Only a record or a batch can be decided without the entries before it in the log's tables.
+        // Only a record or a batch can be decided before the log's tables include the round's earlier entries.
         const isCurrent = isRecordOrBatch(head) && !this.#stamps.needsHandOver(head, partition);
         if (!isCurrent && !this.#handOver()) return;
         if (head.adoptsProducer && !this.#adoptProducer(head, round, partition)) return;
@@ -463,7 +463,7 @@ export class Decider {
       if (!head?.isPackable || !isSameTarget(head.to, to)) break;
       if (count > 0 && bytes + head.bytes > bytesMax) break;
       if (this.#queue.isHeldUp(head)) break;
-      // `missedValidation` has seen only the first one, and would refuse an unchecked one behind it.
+      // `missedValidation` saw only the first proposal, and might reject a later one that is unchecked.
       if (head.isChecked !== isChecked) break;
       if (!this.#pack(head, round, baseOffset + count, partition)) break;
       this.#queue.shift();
@@ -617,9 +617,9 @@ export class Decider {
   // --- topics --------------------------------------------------------------------------------------
 
   /**
-   * Brings the log's table of topics up to date, and creates the missing topics of an append that
-   * asks for it. Returns the work in topics; undefined if the log has failed. If a topic cannot be
-   * created, `#partitionOf` finds the reason.
+   * Brings the log's table of topics up to date, and creates the missing topics of an append that asks for it. Returns
+   * the cost, in topic creations; undefined if the log has failed. If a topic cannot be created, `#partitionOf` finds
+   * the reason.
    */
   #createMissingTopics(proposal: Proposal, round: DecisionRound): number | undefined {
     if (this.#hasTopicChange && !this.#handOver()) return undefined;
@@ -633,8 +633,7 @@ export class Decider {
       if (!this.#handOver()) return undefined;
     }
     if (count === 0) return 0;
-    // Each creation closes the open entry. If they all come first, the batches behind them can
-    // share one.
+    // Each creation closes the open entry. If all topics are created first, their batches can share one entry.
     for (const change of this.#topics.missingAhead(this.#queue.following(TOPICS_AHEAD_MAX))) {
       count += TOPIC_AHEAD_COST;
       this.#appendTopic(change);
@@ -710,7 +709,7 @@ export class Decider {
     this.#answers.add(proposal);
   }
 
-  /** The same for a proposal without records, whose entry is added next. */
+  /** Like `#awaitBatch`, for a proposal without records, whose entry is added next. */
   #awaitNextEntry(proposal: Proposal, round: DecisionRound): void {
     this.#setEmptyAnswer(proposal, round, this.#entries.lastIndex + 1);
     this.#answers.add(proposal);
@@ -747,7 +746,7 @@ export class Decider {
     this.#answerOrWait(proposal, round);
   }
 
-  /** `waitIndex` is 0 if the reason does not lie in the log's content. */
+  /** `waitIndex` is 0 if the rejection does not depend on the log's content. */
   #refuse(proposal: Proposal, round: DecisionRound, error: ProglogError, waitIndex: number): void {
     const { content, subject } = proposal;
     const isCreation = content.kind === "topic" && content.request.kind === "create";
@@ -775,7 +774,7 @@ function answerOf(
     : { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch };
 }
 
-/** The batch, with the time of the append written into it if its topic wants that. */
+/** Writes the append time into the batch if its topic is configured for that. Returns the same batch. */
 function timed(batch: Uint8Array, { topic }: TargetPartition, round: DecisionRound): Uint8Array {
   if (hasAppendTimes(topic.settings) && !isGapBatch(batch))
     stampAppendTime(batch, round.appendedAt);

@@ -28,7 +28,7 @@ export interface OrderedAppendsDeps {
   readonly observer: Observer;
   /** If undefined, compressed batches are refused with `UNSUPPORTED_COMPRESSION`. */
   readonly inflate: InflateInPieces | undefined;
-  /** Whether its records must fit schemas. `validate` then rejects if they do not. */
+  /** Whether the append's records must match a schema. If so, `validate` rejects when they do not. */
   readonly needsValidation: (content: Content, options: AppendOptions) => boolean;
   readonly validate: (content: Content, options: AppendOptions) => Promise<void>;
   /** Receives appends in the order in which they are to be decided. */
@@ -264,7 +264,7 @@ function batchesIn(content: Content): readonly Uint8Array[] {
 }
 
 function claimedBytes(batch: Uint8Array): number {
-  // Only gzip claims a size.
+  // Only gzip batches are charged by the decompressed size that they declare.
   if (batchCodec(batch) !== BATCH_CODEC.gzip) return 0;
   const claimed = claimedInflatedBytes(batch.subarray(BATCH_OVERHEAD_BYTES));
   return Math.min(claimed, baseLimits.inflatedBatchBytesMax);

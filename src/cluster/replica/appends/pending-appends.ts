@@ -1,4 +1,4 @@
-/** How subjects share the appends that wait: on the leader, and on a follower that forwards them. */
+/** Divides the capacity for pending appends among subjects, on the leader and on a forwarding follower. */
 import { Quota } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -16,14 +16,14 @@ export class PendingAppends {
     return this.#counts.admits(subject, 1) && this.#bytes.admits(subject, bytes);
   }
 
-  /** Negative amounts are given back. */
+  /** Negative amounts release capacity. */
   add(subject: string, count: number, bytes: number): void {
     this.#counts.add(subject, count);
     this.#bytes.add(subject, bytes);
   }
 }
 
-/** A quantum has many small appends, so that they can still share a batch. */
+/** An append's cost in round-robin quanta. Many small appends fit into one quantum, so they can still share a batch. */
 export function quantaOfAppend(count: number, bytes: number): number {
   return Math.max(count / limits.quantumAppendsMax, bytes / limits.quantumAppendBytesMax);
 }

@@ -43,7 +43,7 @@ export class ProducerRules {
   readonly #transactions: TransactionRules;
   readonly #isDeleted: (topicId: number) => boolean;
   readonly #ahead = new Map<number | string, ProducerAhead>();
-  /** An entry that the log does not have yet creates a producer. It can fence or drop any other. */
+  /** Set if an entry that the log does not have yet creates a producer, which can fence or evict any other producer. */
   #hasNewProducer = false;
 
   constructor({ log, producers, transactions }: ProducerRulesDeps) {
@@ -164,7 +164,7 @@ function aheadKey({ id, epoch }: ProducerStamp, partition: TargetPartition): num
   return isDefault(partition) ? id : keyOf(id, epoch, partition);
 }
 
-/** Whether the batch is the next one of this producer, and the table can remember one more. */
+/** Whether the batch has this producer's next sequence, and the table can remember another batch for it. */
 function isNextOf(
   ahead: ProducerAhead,
   { sequence, epoch }: ProducerStamp,

@@ -52,10 +52,10 @@ export interface RecordContent {
 /** Single records for one partition, without stamps and expected offsets. They fit into one batch. */
 export interface RecordsContent {
   readonly kind: "records";
-  /** Validation removes the invalid ones, and sets `refusals`, which has their former positions. */
+  /** Validation removes the invalid records, and stores their errors in `refusals` by original position. */
   records: readonly RecordInput[];
   refusals?: ReadonlyMap<number, ProglogError>;
-  /** In the same order, set when the proposal is decided. */
+  /** One response per element of `records`, set when the proposal is decided. */
   answers: readonly AppendAnswer[] | undefined;
 }
 
@@ -66,7 +66,7 @@ export interface BatchContent {
   readonly recordCount: number;
   /** See `AppendOptions.assignsTimes`. */
   readonly assignsTimes?: boolean | undefined;
-  /** With this, the batch has a stamp and the attribute of transactions. */
+  /** If set, the batch has a producer stamp and the transactional attribute. */
   readonly transaction?: TransactionalAppend | undefined;
 }
 
@@ -84,7 +84,7 @@ export interface TransactionContent {
 export interface BatchesContent {
   readonly kind: "batches";
   readonly batches: readonly TargetedBatch[];
-  /** In the same order, set when the proposal is decided. */
+  /** One result per element of `batches`, set when the proposal is decided. */
   appended: readonly AppendedBatch[] | undefined;
 }
 
@@ -139,7 +139,7 @@ const PROPOSAL_BYTES = 128;
 /** An append from its arrival until its answer. `decider.ts` describes its states. */
 export class Proposal {
   readonly content: Content;
-  /** As `ProducerTable` knows it: see `TRANSACTIONAL_EPOCHS`. */
+  /** The stamp in the form that `ProducerTable` uses: a transactional epoch has `TRANSACTIONAL_EPOCHS` added. */
   readonly stamp: ProducerStamp | undefined;
   readonly expectedOffset: number | undefined;
   /** Undefined for `default` (see `leaderTarget`), and if the content is for no single partition. */
@@ -153,7 +153,7 @@ export class Proposal {
   readonly subject: string | undefined;
   /** The size as used by all limits. */
   readonly bytes: number;
-  /** The number of appends that it stands for in all limits. */
+  /** How many appends this proposal counts as toward the limits. */
   readonly count: number;
   /** Removed after the caller was answered because of an abort. */
   signal: AbortSignal | undefined;
@@ -303,7 +303,7 @@ export class ProposalQueue {
   readonly #pending = new PendingAppends();
   /** The unanswered deletions of topics and changes of their partitions, by name. */
   readonly #changes = new UsageBySubject();
-  /** Each has the proposals that it has set aside. */
+  /** The active holds, each with the proposals that it has set aside. */
   readonly #holds = new Map<Hold, Proposal[]>();
 
   /** The number of queued proposals, without those set aside. */
@@ -353,7 +353,7 @@ export class ProposalQueue {
     return first && this.#waiting.shift(quantaOfAppend(first.count, first.bytes));
   }
 
-  /** Whether a proposal must be set aside: it must not overtake one that was, or a hold applies to it. */
+  /** Whether a proposal must be set aside, because a predecessor was set aside or a hold covers its partition. */
   isHeldUp(proposal: Proposal): boolean {
     if (this.#aside.size > 0 && this.#aside.has(orderKeyOf(proposal))) return true;
     if (this.#holds.size === 0) return false;
@@ -438,7 +438,7 @@ function isOfServer(content: Content, { origin, to }: AppendOptions): boolean {
   return origin === undefined && target !== undefined && isInternalName(target.topic);
 }
 
-/** The appends to a partition wait, except those of one stream. */
+/** Pauses the appends to a partition, except those of one stream. */
 export interface Hold {
   readonly topic: string;
   readonly partition: number;

@@ -33,7 +33,7 @@ export class RoundEntries {
   #openProducerId: number | undefined;
 
   /**
-   * The payloads of the round from `#firstIndex` on, also those that were taken: the log cannot return
+   * The payloads of the round from `#firstIndex` on, including those that `take` has removed: the log cannot return
    * them before they are written.
    */
   #payloads: Uint8Array[] = [];
@@ -60,7 +60,7 @@ export class RoundEntries {
     return this.#lastClosedIndex;
   }
 
-  /** The open entry counts too. */
+  /** The last index, including the open entry. */
   get lastIndex(): number {
     return this.#lastClosedIndex + (this.#openParts.length === 0 ? 0 : 1);
   }

@@ -32,8 +32,8 @@ export function missedValidation(
 }
 
 /**
- * Rejects if a record is invalid. The records of the kind `records` are separate appends, so the invalid
- * ones only leave the content.
+ * Rejects if a record is invalid. The records of the kind `records` are separate appends, so invalid ones are just
+ * removed from the content, unless all are invalid.
  */
 export async function validate(
   validator: RecordValidator | undefined,

@@ -1,4 +1,4 @@
-/** The sizes that topics take, and the feature level that large appends need. */
+/** The record sizes that topics accept, and the feature level that large appends need. */
 import { LARGE_RECORDS_LEVEL, ProglogError, recordBytes, recordLimitOf } from "#base";
 import type { TopicPartition } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
@@ -9,7 +9,7 @@ import type { TopicRulesDeps } from "./topic-rules.ts";
 
 type Deps = Pick<TopicRulesDeps, "log" | "olderServers">;
 
-/** The limit in force. While a server lacks the level, it is the default, whatever the topic stores. */
+/** The effective record size limit. While any server lacks `LARGE_RECORDS_LEVEL`, the topic's setting is ignored. */
 export function recordLimitFor(to: TopicPartition | undefined, deps: Deps): number {
   const bytes = storedLimit(to, deps);
   if (bytes === baseLimits.recordBytesMax) return bytes;

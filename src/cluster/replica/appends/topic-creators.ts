@@ -3,7 +3,7 @@ import type { TopicTable } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
 import * as logLimits from "../../../storage/log/limits.ts";
 
-/** More than a topic without settings needs in the state of the log. */
+/** An upper bound for the encoded size of a topic without settings in the log's state. */
 const TOPIC_BYTES_MAX = 512;
 
 type TableSize = Pick<TopicTable, "partitionCount" | "encodedBytes">;
@@ -56,8 +56,8 @@ export class TopicCreators {
   }
 
   /**
-   * Whether a subject may create a topic in a full table: it has created fewer than are left in the
-   * reserve. So the subject that filled the table gets none, and every other leaves half.
+   * Whether a subject may create a topic in a full table: it has created fewer than are left in the reserve. So the
+   * subject that filled the table gets none of the reserve, and any other subject takes at most half of what is left.
    */
   mayUseReserve(subject: string, { partitionCount, encodedBytes }: TableSize): boolean {
     const beyond = Math.max(

@@ -44,9 +44,9 @@ import { type TopicCreators, topicsLeft } from "./topic-creators.ts";
 
 export interface OlderServer {
   readonly name: string;
-  /** False if it has not named any level to this process, so that it may well be new enough. */
+  /** False if the server has not reported a feature level to this process, so it may in fact be new enough. */
   readonly hasAnswered: boolean;
-  /** Its version supports the level, and its setting `feature-level-max` forbids a raise to it. */
+  /** The server's version supports the level, but its `feature-level-max` setting forbids raising the log to it. */
   readonly isHolding?: boolean;
 }
 
@@ -72,7 +72,7 @@ export interface TopicRulesDeps {
 /** Finds the topics of appends, and decides whether a topic can be created. */
 export class TopicRules {
   readonly #deps: TopicRulesDeps;
-  /** An unknown topic was compared with the others in this round. */
+  /** Whether this round has already searched for names similar to an unknown topic's. */
   #hasCompared = false;
   #term = 0;
 
@@ -82,7 +82,7 @@ export class TopicRules {
 
   /** Call this before the decisions of a round. */
   beginRound(term: number): void {
-    // The counts are of this leader alone. Since its last term, others may have deleted those topics.
+    // The counts cover only this leadership. Since the previous one, other leaders may have deleted the topics.
     if (term !== this.#term) this.#deps.creators.clear();
     this.#term = term;
     this.#hasCompared = false;
@@ -119,8 +119,8 @@ export class TopicRules {
   }
 
   /**
-   * The entries that create the missing topics of an append that asks for it. The log must get each
-   * before the next one is taken, so that the limits count it.
+   * The entries that create the missing topics of an append that asks for it. The log must get each entry before the
+   * generator is resumed, so that the limits count the new topic.
    */
   *missing({ to, content, subject }: Proposal): Generator<TopicChange, void> {
     const targets = content.kind === "batches" ? content.batches.map((each) => each.to) : [to];
@@ -134,8 +134,8 @@ export class TopicRules {
   }
 
   /**
-   * The same for several appends, as far as the log can get the entries together: they fit into the table,
-   * and need no other feature level.
+   * Like `missing`, for several appends. It returns only entries that can be passed to the log together: their topics
+   * fit into the table, and need no further feature level.
    */
   missingAhead(proposals: readonly Proposal[]): Iterable<TopicChange> {
     const changes = new Map<string, TopicChange>();
@@ -168,7 +168,7 @@ export class TopicRules {
     return change;
   }
 
-  /** The server's own topics may use the reserve, and only its requests change its notes. */
+  /** The server's own topics may use the reserve. Only the server's requests change its notes in a topic's settings. */
   #planned(request: TopicRequest): TopicChange | undefined {
     const { topics } = this.#deps.log;
     if (request.kind === "delete") return planChange(request, topics);
@@ -188,7 +188,7 @@ export class TopicRules {
     }
   }
 
-  /** Dead letters wait for a person, so only an explicit setting limits their queue. */
+  /** Adds the default retention. Dead letters await manual review, so only an explicit setting limits their topic. */
   #withDefaults(name: string, settings: TopicSettings): TopicSettings {
     const isExempt = isInternalName(name) || isDerivedName(name) || !allowsDeletion(settings);
     return isExempt ? settings : withFields(this.#deps.newTopics().retention, settings);
@@ -270,14 +270,15 @@ export class TopicRules {
 }
 
 /**
- * A new topic has only partition 0, so an append to another one is refused, and creates nothing.
- * If keys chose the partition, the refusal names the new number, and the client chooses again.
+ * A new topic has only partition 0, so an append to any other partition is rejected and creates nothing. If the
+ * partition was chosen by key, the topic is created, the error reports its partition count, and the client
+ * repartitions.
  */
 function fitsNewTopic({ partition, partitionCount }: AppendTarget): boolean {
   return partition === 0 || partitionCount !== undefined;
 }
 
-/** Refuses an append whose keys chose its partition from another number of partitions than the topic has. */
+/** Rejects an append that was partitioned by key with a different partition count than the topic has. */
 export function partitionCountRefusal(
   to: AppendTarget | undefined,
   count: number,
@@ -338,7 +339,7 @@ function featureOf(level: number): string {
   return FEATURES[level] ?? "newer features";
 }
 
-/** It can be repeated: the servers may only be starting. */
+/** This error is retryable, because the servers may just be starting. */
 function needsAnswer(level: number, names: readonly string[]): ProglogError {
   const servers = names.toSorted();
   return new ProglogError(

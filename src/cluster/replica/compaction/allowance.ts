@@ -5,9 +5,9 @@
 import type { CommittedTopics, Partition } from "#storage/log";
 import * as limits from "../limits.ts";
 
-/** A round may copy this multiple of what clients have appended since the last one, beside that itself. */
+/** Besides the bytes that clients have appended since the last round, a round may copy this multiple of them. */
 const COPIED_PER_APPENDED = 3;
-/** Topics up to this size have no limit, so that a trial shows its rounds at once. */
+/** Topics up to this size have no limit, so that a user who tries compaction sees its rounds immediately. */
 const SMALL_BYTES = 1024 * 1024;
 const HOUR_MS = 3_600_000;
 
@@ -28,7 +28,7 @@ export class Allowance {
   readonly #waste = new WeakMap<Partition, Waste>();
   readonly #copyBytes = new WeakMap<Topic, { readonly removals: number; readonly bytes: number }>();
 
-  /** `bytesPerHour`: what the rounds of each topic may copy beyond that multiple; 0: no limit. */
+  /** `bytesPerHour`: what each topic's rounds may copy beyond `COPIED_PER_APPENDED`; 0: no limit. */
   constructor(bytesPerHour: number, topics: Pick<CommittedTopics, "removals">) {
     this.#bytesPerHour = bytesPerHour;
     this.#topics = topics;
@@ -48,13 +48,13 @@ export class Allowance {
     const neededMs = (HOUR_MS * lackingBytes) / (fraction * bytesPerHour);
     // The clock of the last leader may have been ahead.
     const passedMs = Math.abs(nowMs - (copy?.state.switchedAt ?? waste?.sinceMs ?? nowMs));
-    // The default settings give each topic a round after this time.
+    // The wait is capped at `compactionWaitMsMax`, after which even the default settings give a topic a round.
     const restedMs = waste === undefined ? passedMs : Math.abs(nowMs - waste.lastMs);
     const waitMs = Math.min(neededMs - passedMs, limits.compactionWaitMsMax - restedMs);
     return Math.max(0, Math.ceil(waitMs));
   }
 
-  /** For a round that has ended without a switch. */
+  /** Records the bytes copied by a round that ended without a switch. */
   wasted(partition: Partition, bytes: number, nowMs: number): void {
     if (bytes === 0) return;
     const { sinceMs = nowMs, bytes: earlier = 0 } = this.#wasteOf(partition) ?? {};

@@ -1,14 +1,14 @@
 import { growWords, resizableWords, wordsIn } from "./resizable.ts";
 import type { Resizable } from "./resizable.ts";
 
-/** It grows by 2^16 bits, so that a small round needs little memory. */
+/** The bitmap grows in pages of 2^16 bits, so that a small round needs little memory. */
 const PAGE_SHIFT = 16;
 const PAGE_WORDS = 2 ** (PAGE_SHIFT - 5);
 
 /** The content of a `Bitmap`, as plain data. */
 export interface BitmapState {
   readonly memory: Resizable;
-  /** The numbers in the set. */
+  /** How many numbers are in the set. */
   count: number;
 }
 

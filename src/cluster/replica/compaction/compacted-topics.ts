@@ -30,7 +30,7 @@ export class CompactedTopics {
     return this.#all;
   }
 
-  /** The topics that have the policy `compact`, and keep all records. */
+  /** The number of topics with the policy `compact` whose compaction is not enabled, so that they keep all records. */
   get disabledCount(): number {
     this.#update();
     return this.#disabledCount;
@@ -43,7 +43,7 @@ export class CompactedTopics {
   }
 
   #update(): void {
-    // It also counts each creation, change and deletion of a topic.
+    // `removals` also counts each creation, change and deletion of a topic.
     const { removals, table } = this.#committed;
     if (removals === this.#removals) return;
     this.#removals = removals;

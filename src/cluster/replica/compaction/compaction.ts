@@ -26,7 +26,7 @@ export class Compaction {
   #isOn: boolean;
   readonly #allowance: Allowance;
   readonly #compactor: Compactor;
-  /** The partitions that get a round at the next look, by `keyOf`. */
+  /** The partitions that get a round in the next `look`, keyed by `keyOf`. */
   readonly #relocations = new Set<string>();
   readonly #loop: BackgroundLoop;
 

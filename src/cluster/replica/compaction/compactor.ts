@@ -31,11 +31,11 @@ import { RunningCompactionRound } from "./round.ts";
 import type { RoundPlan, RoundResult } from "./round.ts";
 
 const OUTCOME = labelsBy("outcome");
-/** Looking at a partition, and a read for it, take as long as these numbers of bytes in a round. */
+/** The cost of examining a partition, and of one read for it, in equivalent bytes of a round's work. */
 const LOOK_WORK_BYTES = 256;
 const READ_WORK_BYTES = 64 * 1024;
 
-/** The batch at an own lowest offset. */
+/** The batch at a partition's `ownLowestOffset`: the oldest that is not compacted yet. */
 interface FirstBatch {
   readonly offset: number;
   /** The index of its entry. */
@@ -51,11 +51,11 @@ interface Notes {
   /** The index of its last erasure. */
   readonly erasedAt: number;
   first?: FirstBatch | undefined;
-  /** A search has met cold records. Until the partition's turn, later searches spend no reads on it. */
+  /** Planning hit cold records. Later searches read nothing for this partition until its round is next in the queue. */
   needsFetch?: boolean | undefined;
   checkpoint?: Checkpoint | undefined;
   skipped?: (Skipped & { readonly copyId: number | undefined }) | undefined;
-  /** The last problem, the rounds in a row that had one, and the monotonic time of the next attempt. */
+  /** The last error code, the number of consecutive failed rounds, and the monotonic time of the next attempt. */
   retry?: { readonly code: string; readonly count: number; readonly atMs: number } | undefined;
 }
 
@@ -88,7 +88,9 @@ export class Compactor {
   readonly #deps: CompactorDeps;
   readonly #topics: CompactedTopics;
   readonly #allowance: Allowance;
-  /** The ids of topics that are behind their lag for lack of an allowance: at the last look, and at this one. */
+  /**
+   * The ids of topics that their allowance keeps behind `max.compaction.lag.ms`, in the previous and current search.
+   */
   #late = new Set<number>();
   #lateNow = new Set<number>();
   readonly #notes = new WeakMap<Partition, Notes>();
@@ -121,7 +123,7 @@ export class Compactor {
     return this.#late.size;
   }
 
-  /** When the oldest record without a round was appended, if this replica has read that as a leader. */
+  /** The append time of the oldest uncompacted record, if this replica has read it while leading. */
   waitingSinceMs(partition: Partition): number | undefined {
     const first = this.#notes.get(partition)?.first;
     return first?.offset === partition.ownLowestOffset ? first.appendedAt : undefined;
@@ -190,7 +192,7 @@ export class Compactor {
       coldEnds.length - firstIndexWhere(coldEnds.length, (at) => (coldEnds[at] as number) > index);
     // The id of a topic or a copy is the index of the entry that created it.
     const firstIndex = this.#notesOf(candidate).first?.index ?? partition.topicId;
-    // Own records can be spread over all later segments, but a copy was written in one piece.
+    // Uncompacted records can be spread over all later segments, but a copy was written in one go.
     const fetches =
       Math.min(nextOffset - ownLowestOffset, coldSegmentsFrom(firstIndex)) +
       Math.min(1, coldSegmentsFrom(copy?.topicId ?? Infinity));
@@ -229,7 +231,7 @@ export class Compactor {
         if (notes.needsFetch !== true && !this.#isWaiting(candidate)) {
           const plan = await this.#tryPlan(candidate, localReads);
           notes.needsFetch = plan instanceof ColdRead;
-          // Planning can have failed.
+          // A missing plan can also mean that planning failed. The partition then stays due.
           if (plan === undefined && !this.#isWaiting(candidate)) continue;
         }
         if (!this.#backlog.has(partition)) {
@@ -277,7 +279,7 @@ export class Compactor {
     this.#deps.observer.log("warn", "compaction.stopped", fields);
   }
 
-  /** Whether a problem keeps a partition from its round for now. It counts as due meanwhile. */
+  /** Whether invalid settings or a retry delay block the partition's round. It still counts as due. */
   #isWaiting(candidate: Candidate): boolean {
     if (candidate.compacted.compaction.state === "invalid") return true;
     const { retry } = this.#notesOf(candidate);
@@ -350,7 +352,7 @@ export class Compactor {
     const isOver = state === "expired" || state === "doubtful";
     const cause = isOver ? "tombstones" : relocates ? "relocation" : due?.cause;
     if (cause === undefined) return undefined;
-    // The operator's limit of the size causes relocations, and no setting of the topic.
+    // Relocations are exempt from the allowance: the operator's size limit causes them, not a topic setting.
     const waitMs = relocates ? 0 : this.#allowance.waitMs(partition, nowMs);
     if (waitMs > 0) {
       if ((due?.waiting.ageMs ?? 0) >= rule.lagMsMax) this.#noteLate(partition, waitMs);
@@ -527,7 +529,7 @@ export class Compactor {
     const { clock, observer } = this.#deps;
     const { partition } = candidate;
     this.#notesOf(candidate).needsFetch = false;
-    // Earlier rounds can have taken hours.
+    // Plans again, because the rounds since the search may have taken hours.
     const plan = await this.#tryPlan(candidate, pace);
     if (plan === undefined || !this.#mayContinue) return;
     if (plan instanceof ColdRead) {

@@ -57,7 +57,7 @@ export class CopyWriter {
   }
 }
 
-/** At least one. */
+/** The leading entries that fit into `bytesMax`, but at least one. */
 function firstEntries(entries: readonly CopyAppend[], bytesMax: number): readonly CopyAppend[] {
   let bytes = 0;
   const count = entries.findIndex(({ payload }) => (bytes += payload.length) > bytesMax);

@@ -3,7 +3,7 @@ import type { RecordCursor, UnfinishedCopyBatch } from "#base";
 import type { Bitmap } from "./bitmap.ts";
 import type { CompactionLimits } from "./options.ts";
 
-/** What the copy keeps of a batch that it takes records from. */
+/** The metadata of a source batch that is carried over to the copy. */
 export interface Source {
   /** The term in which the records were appended. */
   readonly leaderEpoch: number;
@@ -14,7 +14,7 @@ export interface Source {
 /** A batch of the copy, before compression. */
 export interface CopyBatch {
   readonly batch: Uint8Array;
-  /** That of its newest source. */
+  /** The append time of the newest source batch. */
   readonly appendedAt: number;
   /** One of its sources was compressed. */
   readonly wantsCompression: boolean;
@@ -42,9 +42,9 @@ export interface CopyingState {
 }
 
 /**
- * Builds the batches of a copy from the surviving records. They cover all offsets. Removed ones belong to
- * the batch after them, so that a batch never ends behind its term: Kafka's consumers would take that for
- * a truncation.
+ * Builds the batches of a copy from the surviving records. The batches cover all offsets. Removed offsets belong to the
+ * following batch, so that no batch extends past the end of its term: Kafka consumers would interpret that as a
+ * truncation.
  */
 export class Copying {
   readonly #rules: CopyingRules;
@@ -71,7 +71,7 @@ export class Copying {
     this.#firstTombstone = state?.firstTombstone ?? Infinity;
   }
 
-  /** For another instance to continue with the next source. Finished batches are no part of it. */
+  /** Lets another instance continue with the next source batch. Finished batches are not included. */
   get state(): CopyingState {
     return {
       unfinished: this.#builder.unfinished,
@@ -157,7 +157,7 @@ export class Copying {
   }
 }
 
-/** Whether all records have the time of their append, which Kafka's consumers see as its type. */
+/** Whether the batch has the timestamp type `LogAppendTime`, which Kafka consumers see. Its records share one time. */
 function hasOneTime({ attributes }: Source): boolean {
   return (attributes & BATCH_ATTRIBUTES.logAppendTime) !== 0;
 }

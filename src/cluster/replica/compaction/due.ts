@@ -6,20 +6,20 @@ import * as limits from "../limits.ts";
 import type { CompactionLimits } from "./options.ts";
 
 /**
- * Why a round is due. After marking, one for `size` must remove a quarter, and one for `age` anything.
- * One for `tombstones` or `relocation` always copies.
+ * Why a round is due. After marking, a `size` round copies only if it removes at least a quarter, and an `age` round
+ * only if it removes something or has a new tombstone. A `tombstones` or `relocation` round always copies.
  */
 export type Cause = "size" | "age" | "tombstones" | "relocation";
 
 const REMOVED_FRACTION_MIN = 1 / 4;
-/** Marking without a result is repeated after at least this multiple of its duration. */
+/** After a skipped or failed round, the retry delay is at least this multiple of the round's duration. */
 export const REST_FACTOR = 4;
 
-/** The records of a partition that no round has had, as far as one may take them now. */
+/** The uncompacted records of a partition that are eligible for a round now. */
 export interface Waiting {
   readonly bytes: number;
   readonly endOffset: number;
-  /** The age of the first one. */
+  /** The age of the oldest record. */
   readonly ageMs: number;
   /** The size of the present copy. */
   readonly copyBytes: number;
@@ -102,7 +102,7 @@ export function thresholdsOf(
 
 /**
  * Divides due partitions into groups, in their order. Small batches of many partitions lie in the same entries, so the
- * first round of a group loads those of the others too.
+ * first round of a group also loads the other partitions' batches.
  */
 export function* groupsForOneScan<
   Due extends { readonly partition: { readonly ownBytes: number } },
@@ -128,7 +128,7 @@ export function* groupsForOneScan<
 export interface Gain {
   readonly bytes: number;
   readonly removedBytes: number;
-  /** The time of a tombstone runs only in a copy. */
+  /** A new tombstone needs a copy, because its `delete.retention.ms` timer runs only there. */
   readonly hasNewTombstone: boolean;
 }
 
@@ -138,8 +138,8 @@ export function isWorthCopying(cause: Cause, gain: Gain): boolean {
 }
 
 /**
- * The state of the tombstones that have been in a copy since `sinceMs`. `old` are the times that are
- * certainly older than `delete.retention.ms`. A wrong clock has written a `doubtful` time: it starts again.
+ * The state of the tombstones that have been in a copy since `sinceMs`. `old` is the range of times that are certainly
+ * older than `delete.retention.ms`. `doubtful` means that a wrong clock wrote `sinceMs`, so the timer restarts.
  */
 export function tombstoneState(
   sinceMs: number,

@@ -14,7 +14,7 @@ const JOB_STEPS = {
   threadMin: 4,
   /** The stored batches that are gathered for a job. */
   full: 32,
-  /** A job ends when it has decompressed so much, because these bytes take longer. */
+  /** A job ends once it has decompressed this much, because compressed batches take longer to process. */
   inflated: 16,
 } as const;
 
@@ -25,7 +25,10 @@ export class Feeder {
   readonly #fullBytes: number;
   #sources = emptySourceBuffer();
   #openedBytes = 0;
-  /** Also for the small rest of a pass: the event loop has not compiled that code, and its steps would be long. */
+  /**
+   * Stays true even for the small remainder of a pass: V8 has not compiled the job's code on the main thread, so its
+   * steps would be slow there.
+   */
   #usesThread = false;
 
   constructor(deps: Pick<CompactorDeps, "codecs" | "jobs" | "limits">, steps: Steps) {
@@ -58,7 +61,10 @@ export class Feeder {
     this.#sources = emptySourceBuffer();
   }
 
-  /** Runs one job, which may leave batches for the next. `transfer` are the buffers of `fields`. Use only those of the output again. */
+  /**
+   * Runs one job, which may leave batches for the next. `transfer` lists the buffers in `fields` that move to the job.
+   * Afterwards, use only the buffers in the output.
+   */
   async run<Fields, Output extends RoundJobOutput>(
     job: RoundJob<Fields & RoundJobInput, Output>,
     fields: Fields,

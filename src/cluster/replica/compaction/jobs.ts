@@ -24,7 +24,7 @@ import { BATCH_WORK_BYTES, isUndecodable, Opener } from "./sources.ts";
 
 export interface RoundJobInput {
   readonly sources: SourceBuffer;
-  /** The job leaves the other batches in `sources` when it has decompressed so much. This bounds its time and output. */
+  /** After decompressing this much, the job leaves the remaining batches in `sources`, to bound its time and output. */
   readonly inflatedBytesMax: number;
 }
 
@@ -46,7 +46,7 @@ export interface RoundJob<Input extends RoundJobInput, Output extends RoundJobOu
 
 export interface MarkingInput extends RoundJobInput {
   readonly rules: MarkingRules;
-  /** Only the first job of a session gets it. */
+  /** The initial state, passed only to the first job of a session. */
   readonly initial: MarkingState | undefined;
 }
 
@@ -60,7 +60,7 @@ export interface MarkInput extends MarkingInput {
 export interface MarkOutput extends RoundJobOutput {
   readonly usedBytes: number;
   readonly needsAnotherPass: boolean;
-  /** The batch at which it has stopped. */
+  /** The batch at which the job stopped, because it could not be decoded. */
   readonly undecodable:
     { readonly offset: number; readonly code: ErrorCode; readonly message: string } | undefined;
 }
@@ -125,7 +125,7 @@ function stateIn(session: JobSession | undefined, initial: MarkingState | undefi
   assert(session !== undefined, "marking has a session");
   if (initial !== undefined) {
     session.kept = initial;
-    // A thread at rest has no collection that would free the memory.
+    // An idle thread runs no garbage collection, so the memory must be freed explicitly.
     session.onEnd(() => WITHOUT_PAUSES.advance(freeKept(session)));
   }
   assert(session.kept !== undefined, "the jobs of a session run in one thread");
@@ -191,7 +191,7 @@ export const COPY: RoundJob<CopyInput, CopyOutput> = {
   },
 };
 
-/** The form for a thread. */
+/** Wraps a round's job for a worker thread, where it runs without pauses. */
 export function inThread<Input extends RoundJobInput, Output extends RoundJobOutput>(
   job: RoundJob<Input, Output>,
   codecs: CompactionCodecs | undefined,
@@ -202,7 +202,7 @@ export function inThread<Input extends RoundJobInput, Output extends RoundJobOut
   };
 }
 
-/** For the list of a pool. The codecs must be those in the options of compaction. */
+/** The jobs to register with a thread pool. `codecs` must match `CompactionOptions.codecs`. */
 export function compactionJobs(codecs: CompactionCodecs): Job<never, unknown>[] {
   return [inThread(MARK, codecs), inThread(END_MARKING, codecs), inThread(COPY, codecs)];
 }

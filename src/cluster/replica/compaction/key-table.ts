@@ -3,7 +3,7 @@ import type { Random } from "#base";
 import { growWords, resizableWords, wordsIn } from "./resizable.ts";
 import type { Resizable } from "./resizable.ts";
 
-/** Results of `put` that are no number of a record. */
+/** Sentinel results of `put`, which otherwise returns a record number. */
 export const NO_EARLIER = -1;
 export const TABLE_FULL = -2;
 
@@ -13,14 +13,14 @@ const HASHES = 2 ** 30;
 const ENTRY = { record: 0, recordBytes: 1, keyBytes: 2, key: 3 } as const;
 const SLOTS_FIRST = 1_024;
 const WORDS_FIRST = 4_096;
-/** The fraction of used slots at which their number grows, and at which the largest table is full. */
+/** The load factor at which the slot array grows, and the one at which a table of maximum size is full. */
 const LOAD_TO_GROW = 0.5;
 const LOAD_MAX = 0.75;
 /** A full table keeps this part of its range. */
 const KEPT_FRACTION = 0.75;
 /** A later range is chosen to fill the table this far. */
 const PLANNED_USE = 0.9;
-/** Moving an entry takes as long as reading this number of bytes, and clearing a slot as one byte. */
+/** The cost of moving an entry, in equivalent bytes read. Clearing a slot counts as one byte. */
 const ENTRY_WORK_BYTES = 32;
 const ENTRIES_PER_STEP = 1_024;
 const SLOTS_PER_STEP = 64 * 1_024;
@@ -69,7 +69,7 @@ export function emptyKeyTable(bytesMax: number, random: Random): KeyTableState {
  */
 export class KeyTable {
   readonly #state: KeyTableState;
-  /** The bits of a slot with the position of its entry, plus 1. The others are bits of the hash. */
+  /** Masks the bits of a slot that hold its entry's position plus 1. The remaining bits come from the hash. */
   readonly #positionMask: number;
   readonly #seeds: Int32Array;
   #slots: Int32Array;
@@ -108,9 +108,9 @@ export class KeyTable {
   }
 
   /**
-   * Stores `record` as the last one of the key from `start` to `end`, and returns the one before it.
-   * Returns `NO_EARLIER` for a new key and for one outside the range. After `TABLE_FULL`, call
-   * `makeRoom` and try again.
+   * Stores `record` as the latest record of the key from `start` to `end`, and returns the key's previous record.
+   * Returns `NO_EARLIER` for a new key and for one outside the range. After `TABLE_FULL`, call `makeRoom` and try
+   * again.
    */
   put(source: Uint8Array, start: number, end: number, record: number, recordBytes: number): number {
     const state = this.#state;
@@ -202,7 +202,7 @@ export class KeyTable {
     }
   }
 
-  /** Moves the entries of the range together, and gives them slots. The slots must be empty. */
+  /** Compacts the entries that are still in the hash range, and rehashes them. The slots must be empty. */
   *#insertAgain(): Generator<number, void> {
     const state = this.#state;
     const end = state.usedWords;
@@ -216,7 +216,7 @@ export class KeyTable {
     }
   }
 
-  /** Returns the position after them. */
+  /** Reinserts `count` entries from the position `first`. Returns the position of the next entry to read. */
   #insertEntries(first: number, count: number): number {
     const state = this.#state;
     const slots = this.#slots;
@@ -241,7 +241,7 @@ export class KeyTable {
     return entry;
   }
 
-  /** Whether an entry has the key at `start`, which has the size of its own. */
+  /** Whether the entry's key equals the key at `start`. The caller has already compared their lengths. */
   #has(entry: number, source: Uint8Array, start: number): boolean {
     const bytes = this.#bytes;
     const keyAt = 4 * (entry + ENTRY.key);

@@ -37,7 +37,7 @@ export class Marker {
     return output;
   }
 
-  /** Call this once, with the records of a pass. The caller frees the marks. */
+  /** Call this once, with the number of records in one pass. The caller frees the marks. */
   async finish(rules: MarkingRules, recordCount: number): Promise<Marks> {
     const { initial, options } = this.#nextJob();
     const marks = await this.#feeder.run(END_MARKING, { rules, initial, recordCount }, options);

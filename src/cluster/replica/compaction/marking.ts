@@ -8,13 +8,13 @@ import type { CompactionLimits } from "./options.ts";
 import type { Resizable } from "./resizable.ts";
 
 export interface MarkingRules extends Pick<CompactionLimits, "stepBytes"> {
-  /** The first batch can have records below it, which were removed before. */
+  /** The first batch can contain records below this offset, which were removed earlier. */
   readonly lowestOffset: number;
-  /** Records below it are in the former copy. */
+  /** Records below this offset are in the previous copy. */
   readonly ownLowestOffset: number;
-  /** Tombstones below it are removed. */
+  /** Tombstones below this offset are removed. */
   readonly expiredOffset: number;
-  /** Tombstones from it on need a copy, which starts their `delete.retention.ms` timer. */
+  /** Tombstones from this offset on need a copy, which starts their `delete.retention.ms` timer. */
   readonly newTombstonesOffset: number;
   /** Sorted. */
   readonly erased: readonly OffsetRange[];
@@ -26,7 +26,7 @@ export interface Tally {
   removedRecords: number;
   keptBytes: number;
   recordBytes: number;
-  /** Kept, and not in the former copy. */
+  /** The number of records without a key that are kept and were not in the previous copy. */
   newKeylessRecords: number;
   hasNewTombstone: boolean;
   passes: number;
@@ -126,7 +126,7 @@ export class Marking {
     yield* this.#table.nextHashRange();
   }
 
-  /** Call this once, with the records of a pass. Before the last pass, it only estimates the sizes. */
+  /** Call this once, with the number of records in one pass. Before the last pass, it only estimates the sizes. */
   finish(recordCount: number): Readonly<Tally> {
     const { tally, removed, belowLowest } = this.#state;
     tally.keptBytes += this.#table.remainingRecordBytes;

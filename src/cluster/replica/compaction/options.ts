@@ -19,7 +19,7 @@ export interface CompactionOptions {
   readonly limits?: Partial<CompactionLimits> | undefined;
   /** What the rounds of a topic may copy beyond a multiple of its appends. Default: 0, no limit. */
   readonly extraBytesPerHour?: number | undefined;
-  /** Without them, a round ends before the first compressed batch. */
+  /** Without codecs, a round ends before the first compressed batch. */
   readonly codecs?: CompactionCodecs | undefined;
   /** Default: the memory is not counted. */
   readonly memory?: CompactionMemory | undefined;

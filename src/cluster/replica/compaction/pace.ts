@@ -9,12 +9,12 @@ import type { CompactionLimits } from "./options.ts";
 const UNMEASURED_BYTES_PER_MS = 512 * 1024;
 /** Timers are no more exact than this. */
 const SLEEP_MS_MIN = 1;
-/** Copying that is late may catch up by this time, which a job with gzip can take. */
+/** A copy that is behind its rate may catch up by at most this time, which is how long a job with gzip can take. */
 const CREDIT_MS_MAX = 50;
 /** The size of a read in steps, with and without clients. */
 const READ_STEPS = { busy: 4, idle: 32 } as const;
 
-/** What work needs to run in steps. */
+/** The part of `Pace` that a task needs in order to run in steps. */
 export type Steps = Pick<Pace, "count" | "isDue" | "advance" | "pause">;
 
 /** For work in a thread. */
@@ -28,7 +28,7 @@ export const WITHOUT_PAUSES: Steps = {
   pause: () => Promise.resolve(),
 };
 
-/** Runs work that yields its amount in bytes to its end. */
+/** Runs a generator to completion, and pauses between steps. The generator yields its work in bytes. */
 export async function complete(work: Iterator<number, void>, steps: Steps): Promise<void> {
   while (!steps.advance(work)) await steps.pause();
 }
@@ -39,20 +39,20 @@ export interface PaceDeps extends Pick<ReplicaPorts, "clock"> {
 }
 
 /**
- * Divides the work of compaction into short steps. Other tasks run after each. While clients append,
- * a rest follows that keeps the work below its fraction of the event loop.
+ * Divides the work of compaction into short steps. Other tasks run after each. While clients append, a sleep follows
+ * that keeps the work below its fraction of the event loop.
  */
 export class Pace {
   readonly #deps: PaceDeps;
-  /** Its stop ends the present wait, and all later ones. */
+  /** Stopping the loop ends the current wait and all later waits. */
   readonly #loop: BackgroundLoop;
   #workBytes = 0;
   #workMs = 0;
-  /** The rest that is owed. */
+  /** The sleep time that is still needed to stay within `loopShare`. */
   #restMs = 0;
   #appendedRecords: number;
   #busyUntil = -Infinity;
-  /** When the bytes that were copied are paid for. */
+  /** The monotonic time from which the rate limit allows the next write of the copy. */
   #copiedUntil = -Infinity;
 
   constructor(deps: PaceDeps, loop: BackgroundLoop) {
@@ -79,12 +79,12 @@ export class Pace {
     return this.#workBytes >= this.#deps.limits.stepBytes;
   }
 
-  /** Counts work that took about as long as this number of bytes. */
+  /** Counts work that took about as long as processing this many bytes. */
   count(bytes: number): void {
     this.#workBytes += bytes;
   }
 
-  /** Continues work that yields its amount in bytes, until `isDue`. Returns true at its end. */
+  /** Runs a generator that yields its work in bytes, until `isDue`. Returns true once the generator is done. */
   advance(work: Iterator<number, void>): boolean {
     const { clock } = this.#deps;
     const startedAt = clock.monotonic();
@@ -108,7 +108,7 @@ export class Pace {
     else await this.#loop.pause(0);
   }
 
-  /** These steps, with a call after each pause. It can throw to end the work. */
+  /** Returns steps that call `check` after each pause. `check` can throw to abort the work. */
   checkedBy(check: () => void): Steps {
     const isDue = (): boolean => this.isDue;
     return {

@@ -1,6 +1,6 @@
 /**
- * Words of 32 bits that grow without a copy, and go back to the system at once. An ordinary or a shared array would
- * stay until a full collection, which V8 delays in proportion to its size.
+ * Arrays of 32-bit words that grow without copying, and whose memory can be returned to the OS immediately. An ordinary
+ * or shared array would stay until a full garbage collection, which V8 delays in proportion to its size.
  */
 
 /** Node 20 has resizable buffers, but the types of ES2023 lack them. */

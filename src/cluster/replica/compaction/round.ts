@@ -62,7 +62,7 @@ export interface RoundPlan {
   readonly agedOffset: number;
   /** The tombstones of the present copy, if they have not expired. */
   readonly keptTombstones: Tombstones | undefined;
-  /** Tombstones below it are removed. */
+  /** Tombstones below this offset are removed. */
   readonly expiredOffset: number;
   /**
    * The partition's last committed record, which markers and aborted records can follow. As in Kafka, it stays
@@ -85,7 +85,7 @@ export type RoundResult =
 /** The result of marking, beside the marks. */
 interface Marked {
   readonly extent: Extent;
-  /** The spans that have all survivors. */
+  /** The spans that together contain every surviving record. */
   readonly spans: readonly Span[];
   readonly tally: Readonly<Tally>;
 }
@@ -95,12 +95,12 @@ interface Extent {
   readonly spans: Spans;
   endOffset: number;
   last: Source | undefined;
-  /** The former size of the partition's own batches, and of those without a visible record. */
+  /** The original size of the partition's own batches, and of those among them without a visible record. */
   ownBytes: number;
   hiddenBytes: number;
   /** The size of all batches with records, as they are stored. */
   storedBytes: number;
-  /** The limit of records has ended it. */
+  /** Whether the pass ended early at `recordsMax`. */
   isCut: boolean;
 }
 
@@ -112,28 +112,31 @@ export class RunningCompactionRound {
   readonly of: PartitionId;
   /** Why the round has failed, or has ended before the planned offset. */
   problem: ProglogError | undefined;
-  /** What it has appended to its copy. */
+  /** The bytes that the round has appended to its copy. */
   copiedBytes = 0;
   readonly #deps: CompactorDeps;
   readonly #plan: RoundPlan;
   readonly #pace: Pace;
   readonly #records: Pick<CommittedPartition, "readFound">;
-  /** Those of the pace. A pause throws if the round cannot succeed. */
+  /** The steps of `#pace`, except that a pause throws if the round can no longer succeed. */
   readonly #steps: Steps;
   readonly #feeder: Feeder;
   readonly #term: number;
   readonly #lowestOffset: number;
   readonly #ownLowestOffset: number;
-  /** The count of the committed topics at which the basis was last compared. */
+  /** The value of `CommittedTopics.removals` when the basis was last compared. */
   #removals = -1;
   #memory: ReturnType<CompactionMemory["open"]> | undefined;
   #heldBytes = 0;
   #marker: Marker | undefined;
-  /** The marks, once marking has ended. While a job runs, it has their buffer. */
+  /** The marks, once marking has ended. A running job owns their buffer. */
   #removed: BitmapState | undefined;
   #isCutOff = false;
   #isClosed = false;
-  /** Marking only estimates the gain, in one pass with a small table: pending records often have none. */
+  /**
+   * Whether marking only estimates the gain, in one pass with a small key table. Compacting a topic of delayed records
+   * often gains nothing.
+   */
   #isTrial: boolean;
   #copyId: number | undefined;
   /** The first proposal that failed. */
@@ -192,7 +195,7 @@ export class RunningCompactionRound {
 
   async #run(): Promise<RoundResult> {
     const { log, levelRefusal } = this.#deps;
-    // This also renews the number of free bytes.
+    // `admission` also refreshes the free byte count.
     const refusal = levelRefusal() ?? log.space.admission();
     if (refusal !== undefined) throw refusal;
     if (log.committedTopics.table.isIncomplete) {
@@ -206,7 +209,7 @@ export class RunningCompactionRound {
       removedBytes: tally.recordBytes + hiddenBytes - tally.keptBytes,
       hasNewTombstone: tally.hasNewTombstone,
     };
-    // More records cannot improve a round that its limit has ended.
+    // If `recordsMax` ended the round, waiting for more records cannot improve its gain, so any gain is enough.
     const cause = isCut && this.#plan.cause === "size" ? "age" : this.#plan.cause;
     if (last === undefined || endOffset < this.#ownLowestOffset || !isWorthCopying(cause, gain)) {
       if (isCut) this.problem = tooManyRecords(this.#deps.limits.recordsMax);
@@ -242,7 +245,7 @@ export class RunningCompactionRound {
         return await this.#mark(limitOffset, extent);
       } catch (error) {
         if (!isUndecodable(error) || extent.endOffset >= limitOffset) throw error;
-        // Its first records may have replaced others already, so marking starts again.
+        // The bad batch's first records may already have marked others as replaced, so marking starts again.
         limitOffset = extent.endOffset;
         this.problem = endedEarly(limitOffset, error);
       }
@@ -479,12 +482,12 @@ export class RunningCompactionRound {
     const partition = this.#deps.log.committedTopics.table.partition(this.of);
     assert(partition !== undefined, "the check has found the partition");
     const { appendedBytes, nextOffset } = partition;
-    // Removals can have estimated their bytes.
+    // The byte counts of earlier removals may be estimates, so the sum is capped.
     const removedBytes =
       endOffset === nextOffset
         ? appendedBytes
         : Math.min(appendedBytes, partition.removedBytes + ownBytes);
-    // A copy has one time. Newer tombstones get theirs when the older ones are gone.
+    // A copy has only one tombstone timer. Newer tombstones start it when the older ones are gone.
     const tombstones = firstTombstone < (keptTombstones?.offset ?? 0) ? keptTombstones : undefined;
     // The last record starts no timer, or a quiet partition would get a round after each expiry.
     const startsTombstones =
@@ -541,7 +544,7 @@ export class RunningCompactionRound {
     return this.#deps.appends.isLeading && this.#deps.consensus.term === this.#term;
   }
 
-  /** What has made the round pointless; undefined if the error is a problem. */
+  /** The reason why the round is obsolete; undefined if the error is a real failure. */
   #whyObsolete({ code }: ProglogError): string | undefined {
     if (this.#isClosed) return "the server is stopping";
     // A full disk also ends the term of a leader.
@@ -567,7 +570,7 @@ function tooManyRecords(recordsMax: number): ProglogError {
   );
 }
 
-/** Marks go by the numbers of records, so they would remove the wrong ones. */
+/** Marks identify records by their number, so after a differing read they would remove the wrong records. */
 function otherRecords(): ProglogError {
   return new ProglogError("DATA_LOSS", "a second read of the partition has returned other records");
 }

@@ -1,8 +1,8 @@
-/** The batches for one job, in one buffer. A message with an object for each would take longer than their marking. */
+/** The batches for one job, in one buffer. Posting an object per batch to a thread would cost more than marking. */
 
 /** Before each batch, as doubles: its size, the number of its first record, and the time of its append. */
 const HEAD = { batchBytes: 0, firstRecord: 8, appendedAt: 16, bytes: 24 } as const;
-/** Copying a byte takes as long as marking this number. */
+/** The cost of copying a byte, relative to marking one. */
 const COPIED_WORK_BYTES = 1 / 4;
 const COPIED_BYTES_PER_STEP = 256 * 1024;
 const GROWTH_FACTOR = 1.25;

@@ -13,9 +13,9 @@ const UNDECODABLE: ReadonlySet<string> = new Set([
   "UNSUPPORTED_COMPRESSION",
 ]);
 
-/** A batch takes as long as this number of bytes, beside its records. */
+/** The fixed cost of a batch, in equivalent bytes of records. */
 export const BATCH_WORK_BYTES = 1_024;
-/** Decompressing and validating a byte takes as long as reading this number. */
+/** The cost of decompressing and validating a byte, relative to reading one. */
 const INFLATED_WORK_BYTES = 2;
 
 export function isUndecodable(error: unknown): error is ProglogError {
@@ -31,7 +31,7 @@ export async function* batchesIn(
   { from, to }: OffsetRange,
   pace: Pick<Pace, "readBytes" | "fetching">,
 ): AsyncGenerator<readonly FoundBatch[], void> {
-  /** `fraction` is that of the bytes in the work: small batches make a read take longer. */
+  /** `fraction` is the part of the work that is not per-batch overhead. It shrinks the reads of small batches. */
   const read = (
     offset: number,
     fraction: number,
@@ -42,7 +42,7 @@ export async function* batchesIn(
     const reading = pace.fetching(() =>
       records.readFound(offset, { maxBytes, limitOffset: to, lastBatchBytes }),
     );
-    // It is awaited later.
+    // Prevents an unhandled rejection: the read is awaited later.
     reading.catch(() => undefined);
     return reading;
   };
@@ -77,7 +77,7 @@ function missing(offset: number): ProglogError {
 /** Opens batches with one cursor. */
 export class Opener {
   readonly cursor: RecordCursor = new RecordCursor({ inflate: () => this.#records });
-  /** The sum for all batches. */
+  /** The total decompressed size of all batches so far. */
   inflatedBytes = 0;
   readonly #codecs: CompactionCodecs | undefined;
   readonly #steps: Steps;
@@ -102,8 +102,8 @@ export class Opener {
   }
 
   /**
-   * Throws `BATCH_TOO_LARGE` if a record of the decompressed batch cannot be in a copy. Topics accept three
-   * codecs without a look at the records, and these can compress better than gzip.
+   * Throws `BATCH_TOO_LARGE` if a record of the decompressed batch cannot be in a copy. Topics accept snappy, lz4 and
+   * zstd without validating the records, and these codecs can compress better than gzip.
    */
   async checkSizes(batch: Uint8Array, mayBeLarge: boolean): Promise<void> {
     const bytesMax = mayBeLarge ? limits.largeCopiedRecordBytesMax : limits.copiedRecordBytesMax;

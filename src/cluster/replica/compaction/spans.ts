@@ -1,7 +1,7 @@
 import type { OffsetRange } from "#storage/log";
 import type { Bitmap } from "./bitmap.ts";
 
-/** Looking at the marks of a record takes as long as reading this number of bytes. */
+/** The cost of checking one record's mark, in equivalent bytes read. */
 const MARK_WORK_BYTES = 1 / 8;
 
 /** Whole batches, with the numbers of their records. */
@@ -35,7 +35,10 @@ export class Spans {
     this.#recordCount += recordCount;
   }
 
-  /** Adds the spans that have all survivors to `spans`. `endOffset` is the end of the last batch. Yields its work in bytes. */
+  /**
+   * Adds the spans that contain surviving records to `spans`. `endOffset` is the end of the last batch. Yields its work
+   * in bytes.
+   */
   *findSurvivors(removed: Bitmap, endOffset: number, spans: Span[]): Generator<number, void> {
     for (const [at, firstRecord] of this.#records.entries()) {
       const endRecord = this.#records[at + 1] ?? this.#recordCount;

@@ -14,13 +14,13 @@ export class Absences {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #tickMs: number;
   readonly #electionMs: number;
-  /** The sum of all time in which this replica has listened. The next three are on this scale. */
+  /** The total time for which this replica has listened. The next three fields are points on this time scale. */
   #listenedMs = 0;
   readonly #heardAtMs = new Map<ReplicaId, number>();
   #countsFromMs = 0;
   /** Undefined unless this replica leads. */
   #electedAtMs: number | undefined;
-  /** The end of the time that is counted, on the clock. */
+  /** The monotonic clock time up to which elapsed time has been accounted for. */
   #countedUntilMs: number;
 
   constructor(clock: Pick<Clock, "monotonic">, { tickMs, electionTimeoutTicks }: ReplicaTiming) {
@@ -55,7 +55,7 @@ export class Absences {
     const ledMs = this.#listenedMs - (this.#electedAtMs ?? this.#listenedMs);
     const sinceMs = Math.max(this.#heardAtMs.get(replicaId) ?? 0, this.#countsFromMs);
     const missedMs = this.#listenedMs - sinceMs;
-    // The replica may have returned under another leader, so it first gets time to answer this one.
+    // The replica may have returned under another leader, so it first gets time to respond to this leader.
     return ledMs < limits.absenceConfirmedMs ? Math.min(missedMs, ledMs) : missedMs;
   }
 

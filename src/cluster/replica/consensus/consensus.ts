@@ -82,7 +82,7 @@ export class Consensus {
   #core: Raft;
   #commitIndex: number;
   #commitOffset: number;
-  /** Outlives the core. */
+  /** Kept here, so that it survives a replacement of the core. */
   #divergedIndex: number;
   /** Term and first index of this replica's latest leadership. */
   #leadsFrom: { readonly term: number; readonly index: number } | undefined;
@@ -406,7 +406,9 @@ export class Consensus {
     if (this.#commitIndex === lastIndex) this.trimmer.start(control.logStart);
   }
 
-  /** Continues a deletion. One that a restart has interrupted must not leave the log bound to its archive. */
+  /**
+   * Continues to delete segments. A deletion interrupted by a restart must not leave the log dependent on its archive.
+   */
   trimMore(): void {
     const { lastIndex, tiering } = this.#log;
     const { syncedIndex } = this.#log.entries;
@@ -582,7 +584,10 @@ export class Consensus {
     this.#handler?.logFailed(error);
   }
 
-  /** Its disk went back in time, whole, so that only the leader could tell: it is damaged (`docs/internals/replication.md`). */
+  /**
+   * Marks this replica as damaged after its whole disk was rolled back to an earlier state, which only the leader's
+   * messages can reveal (`docs/internals/replication.md`).
+   */
   #stateLost(): void {
     if (this.#isStopped || this.isAlone) return;
     this.#isStopped = true;
@@ -590,7 +595,7 @@ export class Consensus {
     void this.#renew();
   }
 
-  /** The core counts on the piece, but has not acknowledged it. So this is equivalent to a crash. */
+  /** The log rejected a piece that the core has accepted but not acknowledged. This is equivalent to a crash. */
   #pieceRefused(): void {
     if (this.#isStopped) return;
     this.#isStopped = true;
@@ -615,7 +620,7 @@ export class Consensus {
       return false;
     }
     if (this.isAlone) this.#commit(this.#log.lastIndex, this.#log.nextOffset);
-    // A piece can have been installed without a report, and no core could apply its skips.
+    // A piece may have been installed without `#durable` being called, and the new core could not apply its skips.
     const { commitIndex } = this.#log;
     if (commitIndex > this.#commitIndex)
       this.#commit(commitIndex, await offsetAfter(this.#log, commitIndex));

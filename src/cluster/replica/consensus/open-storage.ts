@@ -49,9 +49,9 @@ export async function openStorage(
   // conflict, and truncate entries that it has acknowledged.
   if (log.repairs.damage.some(({ toIndex }) => toIndex >= commitIndex))
     storage.cut(visibleEnd(log, await markIfDamaged(log, hard, replicaId), commitIndex) + 1);
-  // `markIfDamaged` takes the vote for all damage that the log knows by then. The search for the committed
-  // topics registers none: it only reports what it has skipped, in `lacked`. This read registers such a
-  // committed entry for repair. It comes after `markIfDamaged`, so that it does not cost the vote.
+  // `markIfDamaged` suspends this replica's vote for any damage that the log has registered by then. Rebuilding the
+  // committed topics registers no damage: it only reports the skipped range, in `lacked`. This read registers such a
+  // committed entry for repair. It runs after `markIfDamaged`, so that the replica keeps its vote.
   if (lacked !== undefined && lacked.fromIndex <= commitIndex)
     await intactEntry(log, lacked.fromIndex);
   return { storage, commitIndex, commitOffset: await offsetAfter(log, commitIndex) };

@@ -48,7 +48,7 @@ export interface PieceReceiverDeps {
   readonly log: Pick<Log, "entries" | "space" | "truncation">;
   readonly clock: Clock;
   readonly observer: Observer;
-  /** Undefined while it is being replaced. */
+  /** Returns undefined while the core is being replaced. */
   readonly core: () => Raft | undefined;
   readonly fetch: FetchPiece;
   /** Passes a message to the core, and its storage task to the persister. */
@@ -76,7 +76,9 @@ export class PieceReceiver {
     return this.#installing !== undefined;
   }
 
-  /** Whether this is a piece that the core could install. For one that the log has, the core only commits. */
+  /**
+   * Whether the message offers a piece that the core could install. If the log already has it, the core only commits.
+   */
   mustFetch(envelope: RaftEnvelope): envelope is Offer {
     const { message } = envelope;
     if (message.kind !== "installSnapshot" || message.snapshot.pieceAfter === undefined)
@@ -122,7 +124,7 @@ export class PieceReceiver {
     const { message } = offer;
     const { snapshot } = message;
     const marker = snapshot.data as PrefixMarker;
-    // The leader can know less than this replica has committed, if an acknowledgement was lost.
+    // If an acknowledgement was lost, this replica may have committed more than the leader knows.
     const fromIndex = Math.max(snapshot.pieceAfter.index, core()?.commitIndex ?? 0) + 1;
     // A new core can have a shorter log.
     const first = core();

@@ -33,7 +33,7 @@ interface Chunk {
   readonly entries: readonly Entry[];
   readonly bytes: number;
   readonly hasLarge: boolean;
-  /** Set in place of entries if that at `low` can only be sent in a piece. */
+  /** Set instead of `entries` if the entry at `low` can only be sent as part of a piece. */
   readonly pieceEnd?: Snapshot;
 }
 
@@ -152,7 +152,8 @@ export class RaftStorage implements Storage {
   async reread(work: () => Promise<void>): Promise<void> {
     await work();
     const runs = await this.#log.entries.termRuns();
-    // From the commit index on, an assumed term would look like a conflict. The repair of that damage reloads them.
+    // From the commit index on, an assumed term would look like a conflict. The repair of that damage reloads the
+    // terms.
     const { repairs, commitIndex } = this.#log;
     if (repairs.damage.some(({ toIndex }) => toIndex >= commitIndex)) return;
     this.#runs = runs;
@@ -321,9 +322,10 @@ export class RaftStorage implements Storage {
   }
 
   /**
-   * A server that has joined while a pack was lost assumes the term of its last entry for all of them. A start
-   * that finds damaged entries without an index assumes the term after them. Once the entries are back,
-   * followers would reject that term. Later runs stay, because appends continue meanwhile.
+   * Replaces assumed terms by the real ones. A server that joined while a pack was lost assumes the term of the pack's
+   * last entry for all its entries. A start that finds damaged entries without an index assumes the term that follows
+   * them. Once the entries are restored, followers would reject the assumed term. Later runs are kept, because appends
+   * continue concurrently.
    */
   async #correctTerms({ index, term: actual }: Entry): Promise<void> {
     if (index > this.#log.commitIndex) return;
@@ -472,7 +474,7 @@ function isLarge({ payload }: Entry): boolean {
   return payload.length > baseLimits.entryPayloadBytesMax;
 }
 
-/** Two large entries fit, because the next entry would otherwise displace one before it is applied. */
+/** Caps an entry's counted size so that two large entries fit. Otherwise one could be evicted before it is applied. */
 function tailBytesOf({ payload }: Entry): number {
   return Math.min(payload.length, baseLimits.entryPayloadBytesMax);
 }

@@ -28,12 +28,12 @@ export class Trimmer {
     return this.#last !== undefined;
   }
 
-  /** Call this when it is idle, and the entry with the last log start may be truncated. */
+  /** Call this while the trimmer is idle, before a truncation that may remove the entry with the last log start. */
   forget(): void {
     this.#last = undefined;
   }
 
-  /** Continues if segments were left, such as held ones. */
+  /** Resumes the deletion if segments were left over, for example because they were in use. */
   more(): void {
     if (this.#segmentsLeft > 0 && this.#last !== undefined) this.start(this.#wanted ?? this.#last);
   }

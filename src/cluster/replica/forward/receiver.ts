@@ -50,8 +50,8 @@ export class ForwardedAppends {
     this.#overLimit.add(subject),
   );
   /**
-   * The subjects that have lost streams in this term. Most of these have ended, which the leader does not
-   * learn. So the limit is reported only when it refuses an append.
+   * The subjects whose streams were evicted in this term. Most evicted streams have already ended, which the leader
+   * cannot know. So the limit is reported only when it causes an append to be rejected.
    */
   readonly #overLimit = new Set<string>();
   #term = 0;

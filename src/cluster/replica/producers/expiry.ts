@@ -75,7 +75,10 @@ export class ProducerExpiry {
     return limits.transientExpiryIntervalMs;
   }
 
-  /** Spares the producers with an entry after `indexMax`. Those with none after `idleIndex` are idle by any clock. */
+  /**
+   * Spares the producers with an entry after `indexMax`. Producers without an entry after `idleIndex` count as idle,
+   * whatever the wall clock says.
+   */
   async #expire(indexMax: number, idleIndex: number, asOfMs: number): Promise<void> {
     const { producers, appends, levels } = this.#deps;
     if (!appends.isLeading) return;

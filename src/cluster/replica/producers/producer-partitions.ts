@@ -20,13 +20,13 @@ import { TransientQuota } from "./transient-quota.ts";
 /** producer id u64 · topic id u64 · partition u32 · epoch u16 · batches u16, then the batches */
 const ROW_BYTES = 24;
 const COUNTS_AT = 20;
-/** Removed rows are dropped from memory when they have at least this size, and half of all. */
+/** The arena is compacted once removed rows take more than this size, and more than half of its bytes. */
 const REMOVED_BYTES_MIN = 65_536;
 const ROW_BYTES_MAX = ROW_BYTES + baseLimits.producerBatchesMax * BATCH_BYTES;
-/** The most by which one round of decisions makes the recent rows grow. */
+/** The maximum growth of the recent rows in one round of decisions. */
 const ROUND_BYTES_MAX = limits.roundProposalsMax * ROW_BYTES_MAX;
 
-/** A row in the list of all, which is in the order of their last use. */
+/** A node in the LRU list of all rows. */
 interface Row extends Piece {
   readonly key: string;
   readonly owner: string;
@@ -53,9 +53,9 @@ export interface LastBatch extends ProducerIdentity {
 }
 
 /**
- * The last batches of producers in topics; those in `default` are part of the producer. The longest
- * unused rows go first when the table is full, and those of deleted topics go with them. Like the
- * producer table, what `encode` returns is a pure function of the log's entries.
+ * The last batches of producers in topics; those in `default` are part of the producer. A full table evicts its least
+ * recently used rows, which is also how the rows of deleted topics disappear. Like the producer table, what `encode`
+ * returns is a pure function of the log's entries.
  *
  * Rows are kept as `encode` returns them, because each new segment stores them.
  */
@@ -76,12 +76,12 @@ export class ProducerPartitions {
   #recent: RecentBatches;
   /** The sizes of rows after decided batches that the table does not have yet. */
   readonly #reserved = new Map<string, number>();
-  /** A batch of this round may be refused for lack of room. */
+  /** Whether the table is so full that a batch of this round may be rejected. */
   #isTight = false;
   /**
-   * Rows that the table has dropped, so that a busy subject does not end the idle producers of others.
-   * They are only in this replica's memory. That is safe, because a row here is as exact as it was in
-   * the table, and the table accepts any sequence for a row that it does not have.
+   * Evicted rows, kept so that a busy subject does not break other subjects' idle producers. They are only in this
+   * replica's memory. That is safe, because a row here is as exact as it was in the table, and the table accepts any
+   * sequence for a row that it does not have.
    */
   readonly #dropped: SharedMap<ProducerIdentity & { readonly batches: ProducerBatch[] }>;
 
@@ -150,7 +150,7 @@ export class ProducerPartitions {
     return dropped?.epoch === epoch ? dropped.batches : [];
   }
 
-  /** Whether the table has batches of the producer there, of whichever epoch. */
+  /** Whether the table has batches of the producer in this partition, of any epoch. */
   has({ id, epoch }: ProducerIdentity, partition: PartitionId): boolean {
     return this.#rows.has(keyOf(id, epoch, partition));
   }
@@ -249,7 +249,7 @@ export class ProducerPartitions {
     const key = keyOf(id, epoch, partition);
     const before = this.#rows.get(key);
     const batches = before && this.#epochOf(before) === epoch ? this.#batchesIn(before) : [];
-    // The first one that the table has can have any sequence: see `ProducerTable.decide`.
+    // The first batch of a row can have any sequence: see `ProducerTable.decide`.
     if (batches.length > 0 && batch.baseSequence !== nextSequence(batches)) return false;
     batches.push(batch);
     if (batches.length > baseLimits.producerBatchesMax) batches.shift();

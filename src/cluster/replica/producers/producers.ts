@@ -53,7 +53,7 @@ import type { TransientUse } from "./transient-producers.ts";
 export interface ProducerTarget {
   readonly partition: PartitionId;
   readonly isDeleted: (topicId: number) => boolean;
-  /** Kafka's rule: the first batch that is known there may have any sequence. */
+  /** Kafka's rule: a producer's first known batch in the partition may have any sequence. */
   readonly acceptsAnySequence?: boolean | undefined;
 }
 
@@ -115,8 +115,8 @@ export class ProducerTable implements SideState {
     limit: "producers" | "producer_batches",
   ) => void = () => undefined;
   /**
-   * Added to the index that a new producer gets as its id. After the reset of a test server, producers of the
-   * former log are still running, and the batches of one must not pass for duplicates of a new one's.
+   * Added to the index that a new producer gets as its id. After the reset of a test server, producers of the previous
+   * log are still running, and their batches must not be mistaken for duplicates of a new producer's.
    */
   idOffset = 0;
   readonly #producersMax: number;
@@ -124,9 +124,9 @@ export class ProducerTable implements SideState {
   readonly #idByName = new Map<string, number>();
   readonly #shares: ProducerShares;
   readonly #transient: TransientProducers;
-  /** How often each subject has looked through all their batches in topics in this round. */
+  /** How many full scans of `#partitions` each subject has caused in this round. */
   readonly #searches = new Map<string, number>();
-  /** Their batches in topics. */
+  /** The producers' last batches in topics other than `default`. */
   readonly #partitions: ProducerPartitions;
   /** The transient producers that may have lost a row of their epoch. Only decisions depend on this, not `apply`. */
   readonly #withEvictedRows = new WeakSet<Producer>();
@@ -161,10 +161,9 @@ export class ProducerTable implements SideState {
   }
 
   /**
-   * A replica calls this when it starts. The constructor cannot take it: the log replays its
-   * entries into the table while it opens, and offline commands have no replica at all. Without
-   * one, nothing is reported, and transactional batches count to no subject. What `encode` returns
-   * depends on neither.
+   * A replica calls this when it starts. The constructor cannot take the replica: the log replays its entries into the
+   * table while it opens, and offline commands have no replica at all. Without a replica, nothing is reported, and
+   * transactional batches count to no subject. What `encode` returns depends on neither.
    */
   register({ log, observer, isLeading }: ProducerTableUser): void {
     this.transactionOwnerOf = (id) => log.topics.transactions.ofProducer(id)?.owner;
@@ -191,7 +190,7 @@ export class ProducerTable implements SideState {
     return this.#partitions.usage;
   }
 
-  /** The same for the part that transient producers may use. */
+  /** Like `batchesUsage`, for the capacity that transient producers may use. */
   get transientUsage(): RowUsage {
     return this.#partitions.transientUsage;
   }
@@ -306,14 +305,15 @@ export class ProducerTable implements SideState {
       return refuse("PRODUCER_FENCED", message, stamp);
     }
     const batches = this.#batchesBefore(stamp, to.partition);
-    // Only `ProducerPartitions` forgets the batches of a known producer. In `default`, none means none.
+    // Only `ProducerPartitions` forgets the batches of a known producer. In `default`, an empty list means that the
+    // producer has appended nothing.
     const canForget = !isDefault(to.partition);
     if (canForget && batches.length === 0) return this.#decideFirst(stamp, producer, to);
     const expected = nextSequence(batches);
     if (stamp.sequence === expected) {
       return isFull(batches, committedIndex) ? tooManyInFlight(stamp) : APPEND;
     }
-    // The table has all batches since the producer became known there, so an earlier one is missing.
+    // The table has every batch since it first saw the producer in this partition, so an earlier sequence is a gap.
     const isFirstMissing =
       canForget && to.acceptsAnySequence === true && batches.length < baseLimits.producerBatchesMax;
     return decideOutOfOrder(batches, expected, stamp, recordCount, committedIndex, isFirstMissing);
@@ -336,7 +336,7 @@ export class ProducerTable implements SideState {
     if (expected === stamp.sequence) {
       return isFull(batches, committedIndex) ? tooManyInFlight(stamp) : APPEND;
     }
-    // The table has forgotten the batches. Those of an earlier epoch show that this one has none.
+    // The table has forgotten the batches. A row of an earlier epoch would instead prove that this epoch has none.
     if (acceptsAnySequence && batches.length === 0 && !this.#partitions.has(stamp, partition)) {
       return APPEND;
     }
@@ -367,15 +367,17 @@ export class ProducerTable implements SideState {
   }
 
   /**
-   * Decides on the first known batch of a producer in a partition of a topic. After the deletion of a
-   * topic, its producers go on with their sequences in a new one.
+   * Decides on the first known batch of a producer in a partition of a topic. After the deletion of a topic, its
+   * producers continue their sequences in the recreated topic.
    */
   #decideFirst(stamp: ProducerStamp, producer: Producer, to: ProducerTarget): ProducerDecision {
-    // A thawed client can retry a first batch whose row a full table has evicted before its producer expired.
+    // A client that resumes after a freeze can retry a first batch whose row a full table has evicted before its
+    // producer expired.
     const mayBeRetry = this.#withEvictedRows.has(producer);
     if ((stamp.sequence === 0 && !mayBeRetry) || to.acceptsAnySequence === true) return APPEND;
     const message = `the batches of producer ${stamp.id} in this topic have expired`;
-    // Its client registers again, which costs less than the search. The epoch shows it a recreated topic.
+    // A transient producer's client registers again, which is cheaper than the scan below. `topicEpoch` lets the client
+    // detect a recreated topic.
     if (isTransientProducer(stamp.id)) {
       const details = detailsOf(stamp);
       details["topicEpoch"] = String(to.partition.topicId);
@@ -496,9 +498,9 @@ export class ProducerTable implements SideState {
   }
 
   /**
-   * Encodes the table. Equal tables have equal bytes. Producers that have written only to `default`
-   * are stored as in released versions. Otherwise: version u32 (2) · bytes of those u32 · those ·
-   * their batches in topics. Version 3 has the eviction bound u64 after the length.
+   * Encodes the table. Equal tables have equal bytes. Producers that have written only to `default` are stored as in
+   * released versions. Otherwise: version u32 (2) · length of the encoded producers u32 · the producers · their batches
+   * in topics. Version 3 has the eviction bound u64 after the length.
    */
   encode(): Uint8Array {
     const producers = encodeProducers(this.#byId);
@@ -615,7 +617,7 @@ export class ProducerTable implements SideState {
     }
     const bound = this.#evictedIndexMax;
     this.#evictionBound = this.#transientBefore(bound).length > 0 ? bound : 0;
-    // A remaining producer keeps even its old rows. Without one, the retry of a first batch would look new.
+    // A remaining producer keeps even its old rows. If its row were missing, the retry of a first batch would look new.
     this.#partitions.removeTransient((producer) => this.#hasEnded(producer));
     this.#mayHaveOrphans = false;
   }
@@ -653,8 +655,7 @@ function batchIn({ index, term, appendedAt }: Entry, header: BatchHeader): Produ
 }
 
 /**
- * For each subject. A search looks at all rows of `ProducerPartitions`, and a round blocks the
- * event loop.
+ * The limit applies per subject. A search scans all rows of `ProducerPartitions`, and a round blocks the event loop.
  */
 const SEARCHES_PER_ROUND_MAX = 4;
 const TOPICS_VERSION = 2;

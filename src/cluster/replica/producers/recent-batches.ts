@@ -1,19 +1,19 @@
 import { largestUser, UsageBySubject } from "#base";
 
 /**
- * A subject can grow while it has at most this part of the room that the others leave. So the largest
- * is refused first, and always leaves room for smaller ones: the dynamic thresholds of Choudhury and
+ * A subject can grow while it has at most this fraction of the capacity that other subjects leave. So the largest
+ * subject is rejected first, and always leaves capacity for smaller ones: the dynamic thresholds of Choudhury and
  * Hahne, 1998.
  */
 const GROWS_UP_TO = 7 / 8;
-/** The same while no other subject has a producer. It leaves 128 KiB for the first one that comes. */
+/** Replaces `GROWS_UP_TO` while no other subject has a producer. It leaves 128 KiB for the next subject. */
 const GROWS_ALONE_UP_TO = 79 / 80;
 /**
  * Rows stay recent as long as they are used. So that the largest subject makes room for others, its
  * newest producers beyond this part of the room are paused until their rows are no longer recent.
  */
 const KEEPS_UP_TO = 15 / 16;
-/** Choosing these producers needs sorting, so a choice holds for this time. */
+/** Choosing the producers to pause requires a sort, so the choice is cached for this long. */
 const PAUSE_CHOSEN_MS = 1_000;
 
 interface Usage {
@@ -25,7 +25,7 @@ interface Usage {
 export interface RoomRequest {
   readonly owner: string;
   readonly producerId: number;
-  /** The bytes by which it makes the recent rows grow. */
+  /** How many bytes the batch adds to the recent rows. */
   readonly bytes: number;
   /** No other subject has a producer. */
   readonly isAlone: boolean;
@@ -33,11 +33,11 @@ export interface RoomRequest {
 }
 
 /**
- * Divides the table of `ProducerPartitions` among subjects. It counts the recent rows: those of the
- * last `producerPartitionKeptMs`, whose clients may still repeat a batch. The table forgets its oldest
- * rows, so it never forgets a recent one as long as all of them fit.
+ * Divides the table of `ProducerPartitions` among subjects. It counts the recent rows: those of the last
+ * `producerPartitionKeptMs`, whose clients may still repeat a batch. The table forgets its oldest rows, so it never
+ * forgets a recent one as long as all of them fit.
  *
- * Only the leader decides by this. The table itself does not depend on it, and is the same as on servers
+ * Only the leader's decisions use these counts. The table itself does not depend on them, and is the same as on servers
  * of version 0.2.0.
  */
 export class RecentBatches {

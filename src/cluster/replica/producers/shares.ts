@@ -86,7 +86,7 @@ export class ProducerShares {
     return found;
   }
 
-  /** The least recently used producer of this one's owner, apart from itself. */
+  /** The least recently used other producer of the same owner. */
   firstBeside({ id, owner }: Producer): Producer | undefined {
     const [first, second] = this.#byOwner.get(owner)?.values() ?? [];
     return first?.id === id ? second : first;

@@ -23,7 +23,7 @@ export interface TransientUse {
 export class TransientProducers {
   readonly #table: ReadonlyMap<number, Producer>;
   readonly #producersMax: number;
-  /** With the share 0, the owner that has the most always loses one first. */
+  /** With a share of 0, the owner with the most producers always loses a producer first. */
   readonly #shares = new ProducerShares(0);
   #count = 0;
   /** The time of each producer's last entry. If it is unknown, `create` takes the time of its first call. */
@@ -114,7 +114,7 @@ export class TransientProducers {
     return first && second && { id: first.id, epoch: first.epoch + 1, name: second.name };
   }
 
-  /** Its client registers again anyway before the next append. */
+  /** The next producer to replace, if it is idle. Its client would register again before its next append anyway. */
   #firstIdle(nowMs: number): Producer | undefined {
     const first = this.#shares.firstAboveShare();
     if (first === undefined) return undefined;

@@ -3,8 +3,8 @@ import type { ProducerIdentity } from "#base";
 import * as limits from "../limits.ts";
 
 /**
- * Divides the room for the rows of transient producers. Each subject has a share, and so has each producer, because
- * unauthenticated clients are all one subject. Only the leader decides by this.
+ * Divides the capacity for the rows of transient producers. Each subject has a share, and so has each producer, because
+ * unauthenticated clients are all one subject. Only the leader's decisions use this quota.
  */
 export class TransientQuota {
   readonly #byOwner: Quota;

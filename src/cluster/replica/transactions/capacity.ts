@@ -16,7 +16,7 @@ export interface TransactionCapacity {
 export type IdEviction =
   /** These idle rows are deleted; usually none. */
   | { readonly kind: "drop"; readonly producerIds: readonly number[] }
-  /** All rows of the largest owner are open. */
+  /** Every row of the largest owner has an open transaction, so this row's transaction is aborted first. */
   | { readonly kind: "abort"; readonly row: TransactionRow }
   | { readonly kind: "full" };
 

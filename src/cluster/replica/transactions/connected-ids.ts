@@ -26,7 +26,7 @@ export class ConnectedIds {
     this.#latest.set(client, transactionalId);
     clients.set(transactionalId, client);
     if (clients.size <= 2 * this.#idsMax) return;
-    // At most half of them can still be in the table. The oldest go too, if the closed ones are too few.
+    // At most half of these ids can still be in the table. Drops the disconnected ids first, then the oldest.
     for (const [id, { isConnected }] of clients) if (!isConnected) clients.delete(id);
     for (const id of clients.keys()) if (clients.size > this.#idsMax) clients.delete(id);
   }

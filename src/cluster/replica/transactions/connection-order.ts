@@ -4,14 +4,13 @@ import type { TransactionRow } from "#storage/log";
 export type RequestPath = "transaction" | "offsets";
 
 /**
- * Recognises requests from connections that a producer has abandoned. Before transaction version 2,
- * a request does not say to which transaction it belongs, so a delayed EndTxn would end the next one
- * (KAFKA-17754).
+ * Recognises requests from connections that a producer has abandoned. Before transaction version 2, a request does not
+ * say to which transaction it belongs, so a delayed EndTxn would end the next one (KAFKA-17754).
  *
- * Only this leader knows the numbers. It must close the connections that it accepted before it led.
+ * Only this leader knows the connection numbers. It must close the connections that it accepted before it led.
  */
 export class ConnectionOrder {
-  /** A producer that starts gets a new row, and with it new numbers. */
+  /** The newest connection number per request path. A restarted producer gets a new row, which resets the numbers. */
   readonly #newest = new WeakMap<TransactionRow, Record<RequestPath, number>>();
 
   /** Call this only for the current epoch, so that a fenced producer cannot lock out its successor. */

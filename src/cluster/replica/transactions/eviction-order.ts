@@ -25,7 +25,7 @@ interface Victim {
  */
 export class EvictionOrder {
   readonly #isConnected: (transactionalId: string) => boolean;
-  /** By owner. A plan takes a scan of the table, so it covers several evictions. */
+  /** The planned evictions, by owner. Planning scans the whole table, so each plan covers several evictions. */
   readonly #plans = new Map<string, Victim[]>();
 
   constructor(isConnected: (transactionalId: string) => boolean) {

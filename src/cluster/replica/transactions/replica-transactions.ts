@@ -79,7 +79,7 @@ export class ReplicaTransactions {
   }
 
   *allPendingOffsets(): Generator<Uint8Array, void> {
-    // An end that is not committed yet can still be lost, and the next leader can end it otherwise.
+    // An uncommitted end entry can still be lost, and the next leader can end the transaction with another result.
     for (const { transactions } of [this.#deps.log.topics, this.#committed]) {
       for (const { open } of transactions.open) yield* open?.offsets ?? [];
     }

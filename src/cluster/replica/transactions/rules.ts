@@ -65,7 +65,10 @@ export interface NextEntry {
 export type TransactionStep =
   /** The log already is as requested. */
   | { readonly kind: "answer"; readonly producer: ProducerIdentity | undefined }
-  /** `ends`: an open transaction. That releases readers and retention, so it may use the disk's reserve. */
+  /**
+   * `ends` is set if the entry ends an open transaction. That unblocks readers and retention, so the entry may use the
+   * disk's reserve.
+   */
   | {
       readonly kind: "append";
       readonly payload: Uint8Array;
@@ -289,7 +292,7 @@ export class TransactionRules {
     }
     const row = this.#current(request, subject, "transaction");
     if (row.open === undefined && !raisesEpoch) return repeatedEnd(row, result);
-    // With version 2, a client aborts also if none of its batches has arrived, to fence them.
+    // With version 2, a client aborts even if none of its batches has arrived, to fence them.
     if (row.open === undefined && commit) throw notOpen(row);
     const next = raisesEpoch ? successorOf(producer) : producer;
     const { term, appendedAt } = at;
@@ -314,8 +317,8 @@ export class TransactionRules {
   }
 
   /**
-   * Aborts against the will of the producer. Its epoch ends, so that it cannot commit the rest of its
-   * records as a new transaction. With `previous`, it can get the new epoch by `init` (KIP-588).
+   * Force-aborts a transaction. The epoch is bumped, so that the producer cannot commit the rest of its records as a
+   * new transaction. With `previous`, it can get the new epoch by `init` (KIP-588).
    */
   #fence(
     row: TransactionRow,
@@ -340,7 +343,7 @@ export class TransactionRules {
     return [{ topicId: to.topicId, partition: to.partition, batch }];
   }
 
-  /** The row, if the request is of its present producer. */
+  /** Returns the row of the transactional id. Throws unless the request comes from its current producer. */
   #current(
     { transactionalId, producer, connection, client }: ProducerRequest,
     subject: string | undefined,
@@ -406,7 +409,7 @@ function checkOwner(row: TransactionRow, subject: string | undefined): void {
   throw refusal("other-owner", message);
 }
 
-/** The answer to an end whose transaction is not open. */
+/** The response to a request to end a transaction that is not open. */
 function repeatedEnd(row: TransactionRow, result: TransactionResult): TransactionStep {
   if (row.lastResult === result) return { kind: "answer", producer: row.producer };
   if (row.lastResult === undefined) throw notOpen(row);

@@ -10,17 +10,16 @@ export interface TransactionTimeoutsDeps {
 }
 
 /**
- * Aborts transactions that are open for longer than their timeout, by the leader's monotonic clock. An
- * ended transaction costs nothing: one timer looks at all open ones when the earliest known deadline has
- * come.
+ * Aborts transactions that are open for longer than their timeout, by the leader's monotonic clock. An ended
+ * transaction costs nothing: one timer scans all open transactions at the earliest known deadline.
  */
 export class TransactionTimeouts {
   readonly #deps: TransactionTimeoutsDeps;
   /** Undefined unless this replica leads, or is a sole voter whose disk was full. */
   #deadlines: WeakMap<OpenTransaction, number> | undefined;
   /**
-   * The time that was left when this replica ceased to lead. Without it, each election would give
-   * the grace period again, and a stall that causes one every few seconds would prevent the abort.
+   * The time that was left when this replica ceased to lead. Without it, each election would give the grace period
+   * again, and a stall that causes an election every few seconds would prevent the abort.
    */
   readonly #leftMs = new WeakMap<OpenTransaction, number>();
   #timer: { readonly atMs: number; readonly cancel: () => void } | undefined;
@@ -88,8 +87,9 @@ export class TransactionTimeouts {
 }
 
 /**
- * The time that is left for a transaction of an earlier leader. Elections must not extend it without
- * end, but its age is by two wall clocks, and its producer has to find the new leader.
+ * The remaining time of a transaction inherited from an earlier leader. Elections must not extend it indefinitely. It
+ * still gets a grace period, because its age is computed from two servers' wall clocks, and its producer has to find
+ * the new leader.
  */
 function restOf(timeoutMs: number, ageMs: number): number {
   return Math.min(timeoutMs, Math.max(timeoutMs - ageMs, limits.transactionGraceMs));

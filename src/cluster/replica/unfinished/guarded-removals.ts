@@ -66,7 +66,7 @@ export class GuardedRemovals {
     return { hasTopics, finished, backlogs };
   }
 
-  /** Takes at most `REMOVALS_MAX`. Resolves with those that were committed. */
+  /** Proposes at most `REMOVALS_MAX` removals. Resolves with the removals that were committed. */
   async propose(removals: readonly Removal[]): Promise<readonly Removal[]> {
     const kept = new Map<Removal, Partition>();
     for (const removal of removals) {
@@ -106,7 +106,7 @@ export class GuardedRemovals {
     return committed;
   }
 
-  /** The partition of a removal, if its topic keeps unfinished records. A setting counts before its commit. */
+  /** The partition of a removal, if its topic keeps unfinished records. Uncommitted settings count too. */
   #keeping(removal: Removal): Partition | undefined {
     const partition = this.#deps.log.topics.partition(removal);
     return keepsUnfinished(partition?.topic.settings) ? partition : undefined;
@@ -134,7 +134,7 @@ function slowestOf(
 ): GroupProgress {
   let slowest: GroupProgress | undefined;
   for (const each of progressOf(topic, partition)) {
-    // A Kafka client can commit any offset. From one beyond the end, its group may start over.
+    // A Kafka client can commit any offset. If the offset is beyond the end, its group may start over.
     if (each.offset > nextOffset && each.offset < Infinity) return { group: each.group, offset: 0 };
     if (slowest === undefined || each.offset < slowest.offset) slowest = each;
   }

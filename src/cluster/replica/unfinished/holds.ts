@@ -22,14 +22,14 @@ export class Holds {
   readonly #deps: HoldsDeps;
   /** The oldest unfinished record of each partition, when it was last read. */
   readonly #oldest = new WeakMap<Partition, RetentionHold>();
-  /** Where the reads continue, so that busy partitions cannot use them all in every pass. */
+  /** Where the next pass resumes reading, so that busy partitions cannot use up `holdReadsMax` in every pass. */
   #resumeAt = 0;
 
   constructor(deps: HoldsDeps) {
     this.#deps = deps;
   }
 
-  /** The limit for all topics has deleted the other records up to `cutAtMs`. */
+  /** Recomputes `byTopic`. `cutAtMs` is the time up to which `TotalRetention` has deleted the records it may delete. */
   async update(backlogs: readonly Backlog[], cutAtMs: number): Promise<void> {
     const nowMs = this.#deps.clock.now();
     const byTopic = new Map<string, RetentionHold>();
@@ -80,7 +80,7 @@ export class Holds {
 function isBeyondLimit(partition: Partition, ageMs: number): boolean {
   const { retentionMs, retentionBytes } = retentionOf(partition.topic.settings);
   if (retentionMs >= 0 && ageMs > retentionMs) return true;
-  // Any partition can exceed its size by the slack.
+  // Retention lets any partition exceed its size limit by the slack, so that alone is not a hold.
   const bytesMax = retentionBytes * (1 + logLimits.retentionSlackBytesFraction);
   return retentionBytes >= 0 && partition.sizeBytes > bytesMax;
 }

@@ -17,7 +17,7 @@ export type Deletion = Pick<Removal, "topicId" | "partition" | "offset">;
 /** Logs when retention deletes records that a group has not finished, even if the group has no members. */
 export class LossLog {
   readonly #deps: LossLogDeps;
-  /** The groups and topics of this interval. An abandoned group loses records in every pass. */
+  /** The topic and group pairs already logged in this interval. An abandoned group loses records in every pass. */
   readonly #logged = new Set<string>();
   #intervalEndMs = -Infinity;
 
@@ -25,7 +25,7 @@ export class LossLog {
     this.#deps = deps;
   }
 
-  /** Call it before the deletions, which make the groups skip ahead. Call its result when they are committed. */
+  /** Call this before the deletions, which make the groups skip ahead. Call the returned function after the commit. */
   prepare(deletions: readonly Deletion[]): () => void {
     const { log, partitions, guard } = this.#deps;
     const progressOf = guard()?.loadedProgress;
