@@ -43,11 +43,12 @@ export function acceptAppend(core: Core, message: AppendEntries): StepResult {
  * The index of a committed entry that the leader's log contradicts, or 0. Raft rules that out (paper 5.4), unless a
  * disk was reverted to an earlier state and its server then elected a leader that lacks committed entries.
  *
- * Only the term of the last committed entry is used, because earlier ones can be compacted. Terms never fall, so the
- * leader's entries up to that one cannot have a higher term.
+ * Only the term of the last committed entry is used, because earlier ones can be compacted. Terms never decrease, so
+ * the leader's entries up to that index cannot have a higher term.
  *
- * `previousTerm` is evidence only if it is the leader's own term. An earlier one can be assumed for lost entries
- * (`join-segments.ts`, `Indexes.termRuns`). The append is then rejected as usual, and the driver compares the entries.
+ * `previousTerm` is evidence only if it is the leader's own term. An earlier term may merely have been assumed for lost
+ * entries (`join-segments.ts`, `Indexes.termRuns`). The append is then rejected as usual, and the driver compares the
+ * entries.
  */
 function contradictedIndex({ log, damage }: Core, message: AppendEntries): number {
   const { committed } = log;
@@ -128,10 +129,10 @@ function restore(core: Core, { snapshot }: InstallSnapshot): boolean {
   const { log } = core;
   const { index, term, configuration } = snapshot;
   if (index <= log.committed) return false;
-  // No entry has the initial configuration, so a leader that joined later does not know it. A snapshot
-  // without one covers no change of the configuration, and this replica keeps its own.
+  // No entry contains the initial configuration, so a leader that joined later does not know it. A snapshot without a
+  // configuration therefore covers no membership change, and this replica keeps its own configuration.
   const isKnown = configuration.voters.length > 0;
-  // A piece can end before the applied configuration, if damage has cost this replica the end of its log.
+  // A piece can end before the applied configuration, if this replica has lost the end of its log to damage.
   const isPiece = snapshot.pieceAfter !== undefined;
   const switches = isKnown && !(isPiece && index < core.configurationIndex);
   // A member ignores a snapshot whose configuration omits it. A replica that waits to be added

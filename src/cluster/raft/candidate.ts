@@ -54,8 +54,8 @@ export const CANDIDATE: Handlers<CandidateState> = {
 
 export const PRE_CANDIDATE: Handlers<PreCandidateState> = {
   ...CHALLENGER,
-  // A late answer shows that the timeout was too short, so the campaign continues. This is safe,
-  // because a pre-vote changes neither term, nor vote, nor log.
+  // A late vote shows that the timeout was too short, so the earlier campaign resumes. This is safe, because a pre-vote
+  // does not change the term, the vote or the log.
   requestVoteResponse: (core, { campaign: earlier }, message) => {
     if (earlier === undefined || earlier.votes.has(message.from)) return ACCEPTED;
     core.role = earlier;

@@ -53,7 +53,7 @@ export class Core {
   stored: Pick<HardState, "term" | "vote">;
   /** Ticks since the oldest unacknowledged storage task began; 0 if there is none. */
   storageElapsedTicks = 0;
-  /** The same for the latest task that lasted beyond a tick. */
+  /** The duration in ticks of the latest storage task that lasted beyond a tick. */
   lastStorageTicks = 0;
   /** Sent at once, before anything is durable. */
   messages: Message[] = [];

@@ -27,8 +27,8 @@ export function maybeCampaign(core: Core, kind: CampaignKind): void {
 }
 
 /**
- * Votes are counted with the applied configuration, so a committed change must be applied before a
- * campaign. Returns true also if storage must load the entries first.
+ * Votes are counted with the applied configuration, so a committed change must be applied before a campaign. Returns
+ * true as well if storage must load the entries first.
  */
 function hasUnappliedChange(core: Core): boolean {
   const { log } = core;
@@ -140,7 +140,7 @@ export function isLeaseHeld(core: Core, message: RequestVote | RequestPreVote): 
   if (message.kind === "requestVote" && message.transfer) return false;
   if (message.kind === "requestPreVote" && isStoringVote(core)) return true;
   if (!core.settings.checkQuorum || core.leader === 0) return false;
-  // A leader's timer counts up to its next quorum check, which a stretched timeout puts off.
+  // A leader always holds the lease. Its timer counts to the next quorum check, which a stretched timeout delays.
   if (core.role.name === "leader") return true;
   return core.electionElapsedTicks < core.settings.electionTimeoutTicks;
 }

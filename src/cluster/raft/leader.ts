@@ -66,7 +66,7 @@ function onAppendResponse(
   // A follower cannot hold entries that the leader lacks; the response is about another log.
   if (message.index > core.log.lastIndex) return core.refuse(message.kind, from, "brokenChain");
   noteCure(core, progress, message);
-  // A voter that catches up brings the next commit closer, however long that takes.
+  // Progress of a voter that is catching up counts as commit progress, however long the catch-up takes.
   const isAwaited = progress.match <= core.log.committed && core.membership.isVoter(from);
   if (isAwaited && message.index > progress.match && from !== core.id) {
     role.commits.stalledTicks = role.commits.storingTicks = 0;
@@ -179,8 +179,8 @@ export function tickLeader(core: Core, role: LeaderState): void {
 }
 
 /**
- * This replica has the longest log, and could win the next election. Its wait counts as a slow
- * answer, so that the other voters time out first.
+ * This replica has the longest log, and could win the next election. The stall is recorded as a slow response, which
+ * stretches its timeout, so that the other voters time out first.
  */
 function resign(core: Core, kind: "storageStalled" | "commitStalled", waitedTicks: number): void {
   core.emit({ kind, term: core.term });

@@ -171,7 +171,7 @@ class Inflights {
     return this.#bytes;
   }
 
-  /** A message larger than the byte limit is allowed if no other is in flight. */
+  /** The byte limit is soft: the message that fills the window may exceed it. */
   get full(): boolean {
     return this.count >= this.#messagesMax || this.#bytes >= this.#bytesMax;
   }

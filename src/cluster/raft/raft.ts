@@ -116,7 +116,7 @@ export class Raft {
     return role.name === "leader" ? role.transferTarget : 0;
   }
 
-  /** The election timeout, stretched for slow answers and for a slow own disk. For the waits of the driver. */
+  /** The election timeout, stretched for slow responses and a slow local disk. The driver scales its waits by it. */
   get patienceTicks(): number {
     return patienceTicksOf(this.#core);
   }

@@ -46,7 +46,7 @@ export interface Ready {
   readonly softState: SoftState | undefined;
   readonly hardState: HardState | undefined;
   readonly readStates: readonly ReadState[];
-  /** Entries to append. Truncate the stored log from the index of the first one before. */
+  /** Entries to append. First truncate the stored log from the index of the first entry. */
   readonly entries: readonly Entry[];
   /** A snapshot to install first; the log then starts after it. */
   readonly snapshot: Snapshot | undefined;

@@ -40,8 +40,8 @@ export function sendAppend(
     if (progress.match === previousIndex) return sendSnapshot(core, progress, to, piece);
     entries = [];
   }
-  // A probe is repeated after each heartbeat until it is answered, and the follower answers only when the entries
-  // are durable. A megabyte can take dozens of heartbeats, and would be sent as often.
+  // A probe is resent after each heartbeat until the follower responds, which it does only once the entries are
+  // durable. A megabyte of entries can take dozens of heartbeats, and would be resent each time.
   if (progress.state === "probe" && bytesOf(entries) > limits.probeBytesMax) entries = [];
   if (entries.length === 0 && !evenEmpty) return false;
 

@@ -1,7 +1,7 @@
 /**
- * The heartbeats of a leader prevent elections, also while it cannot write or replicate. Such a
- * leader resigns, but only if the other voters can do without it. If they are as slow, or too few,
- * an election would add an outage to the delay.
+ * The heartbeats of a leader prevent elections, even while it cannot write or replicate. Such a leader resigns, but
+ * only if the other voters form a quorum without it. If they are equally slow, or too few, an election would add an
+ * outage to the delay.
  */
 import type { Core } from "./core.ts";
 import * as limits from "./limits.ts";
@@ -34,9 +34,9 @@ export function watchCommits(core: Core, { commits }: LeaderState): void {
 }
 
 /**
- * The other voters have committed what this leader's storage still works on, in a fraction of the
- * time that it has had. The commit index alone would mislead: followers acknowledge a large group of
- * entries in parts, and the leader's storage as a whole.
+ * Whether the other voters have committed entries that this leader is still writing, in a fraction of the time that its
+ * write has taken so far. The commit index alone would mislead: followers acknowledge a large group of entries in
+ * parts, and the leader's storage as a whole.
  */
 export function isStorageBehind(core: Core, { commits }: LeaderState): boolean {
   return (
@@ -47,9 +47,9 @@ export function isStorageBehind(core: Core, { commits }: LeaderState): boolean {
 }
 
 /**
- * A quorum of other voters answers heartbeats, but acknowledges no entries. Neither the latest
- * commits, nor the leader's own disk, nor the size of the entry explain the wait. The own disk is
- * the only warning when shared storage becomes slow for all voters at once.
+ * Whether a quorum of other voters responds to heartbeats, but acknowledges no entries. Neither the latest commits, nor
+ * the leader's own disk, nor the size of the entry explain the wait. The leader's disk is the only indicator when
+ * shared storage becomes slow for all voters at once.
  */
 export function isCommitStalled(core: Core, role: LeaderState): boolean {
   const { commitTimeoutTicks } = core.settings;
@@ -66,10 +66,12 @@ export function isCommitStalled(core: Core, role: LeaderState): boolean {
 }
 
 /**
- * Large messages to or from this leader do not arrive. In the first case, its log has nothing that
- * could stall. In the second, one slow write or commit can explain a stall for a minute, whereas no
- * disk explains a hung connection. One such connection may be the fault of the peer. If no quorum is
- * left without such peers, the leader is what they have in common.
+ * Whether large messages to or from this leader do not arrive. `isCommitStalled` is not enough for either direction. If
+ * inbound messages hang, the log has no pending entry that could stall. If outbound messages hang, one slow write or
+ * commit can excuse the stall for a minute, whereas a slow disk never explains a hung connection.
+ *
+ * A single hung connection may be the peer's fault. If no quorum is left without the affected peers, the leader is the
+ * common cause.
  */
 export function isCutOff(core: Core, role: LeaderState): boolean {
   const { hungTicks } = role.commits;

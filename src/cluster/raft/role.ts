@@ -19,22 +19,22 @@ export interface PreCandidateState {
 export interface CandidateState {
   readonly name: "candidate";
   readonly votes: Votes;
-  /** Ticks since the requests for votes have left. */
+  /** Ticks since the vote requests were sent. */
   askedTicks: number;
 }
 
 /** A leader's measurement of its commits (`resign.ts`). */
 export interface CommitWatch {
-  /** The end of the log is timed until it is committed, and then the new end. */
+  /** The entry whose commit latency is being measured. Once it commits, the log's last entry is measured next. */
   timedIndex: number;
   timedTicks: number;
-  /** The last entry that was timed to its commit. */
+  /** The last entry whose commit latency has been measured. */
   measuredIndex: number;
   /** Ticks for which entries have waited without progress of a voter that the commit needs. */
   stalledTicks: number;
-  /** The longest task of the leader's own storage in that time. */
+  /** The longest local storage task during `stalledTicks`. */
   storingTicks: number;
-  /** The members to or from which no large messages arrive, with the ticks for which that report still counts. */
+  /** The members with a hung data connection, each with the ticks until that report expires. */
   readonly hungTicks: Map<ReplicaId, number>;
 }
 

@@ -22,7 +22,7 @@
 import type { Core } from "./core.ts";
 import * as limits from "./limits.ts";
 
-/** A slow answer counts at once, and fades with the following ones. */
+/** Records a response time. A slow response takes effect immediately, and decays with each later response. */
 export function noteAnswer(core: Core, ticks: number): void {
   if (!core.settings.adaptiveTimeout) return;
   core.answerTicks = Math.max(ticks, Math.floor(core.answerTicks * limits.answerKeptFraction));
@@ -40,7 +40,7 @@ export function timeoutTicksOf(core: Core): number {
   return Math.ceil(core.settings.electionTimeoutTicks * stretchOf(core));
 }
 
-/** Followers measure no answers, and have only their own disk to tell how long an election will take. */
+/** Followers measure no response times, so they estimate the length of an election from their own disk latency. */
 export function patienceTicksOf(core: Core): number {
   const storageTicks = Math.max(core.storageElapsedTicks, core.lastStorageTicks);
   const ticksMax = limits.leaderStretchMax * core.settings.electionTimeoutTicks;

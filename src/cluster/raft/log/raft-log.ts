@@ -145,7 +145,7 @@ export class RaftLog {
     return this.unstable.snapshot ?? this.#storage.snapshot();
   }
 
-  /** The piece that continues a log after this entry. `slice` has returned `sparse` for the next one. */
+  /** The piece that continues a log after `pieceAfter`. `slice` must have returned `sparse` for the next entry. */
   piece(pieceAfter: EntryId): Snapshot {
     const end = this.#storage.pieceEnd?.(pieceAfter.index + 1);
     assert(end !== undefined, "storage knows where a sparse segment ends");

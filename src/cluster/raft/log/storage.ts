@@ -22,7 +22,7 @@ export interface Snapshot {
   /** Data of the driver; the core does not read it. */
   readonly data: unknown;
   /**
-   * Set for a *piece*, which replaces only the entries after this one. The leader's log has skipped some of them,
+   * Set for a *piece*, which replaces only the entries after `pieceAfter`. The leader's log has skipped some of them,
    * so it cannot append them. The follower's driver fetches the rest before it passes the message to the core.
    */
   readonly pieceAfter?: EntryId | undefined;
