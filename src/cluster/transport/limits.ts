@@ -4,16 +4,19 @@ import { raftMembersMax } from "../raft/limits.ts";
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** Ports that the system is asked for, until one is free on both addresses of `localhost`. */
+/** How many ephemeral ports are tried to find one that is free on both addresses of `localhost`. */
 export const freePortAttemptsMax = 16;
-/** Connections on a port without a known protocol. A new one replaces the oldest. */
+/** The maximum connections per port whose protocol is not known yet. Beyond it, the oldest is closed. */
 export const handshakesMax = 4_096;
 /**
  * File descriptors that client connections leave free, but at most half of the process's limit: for
  * 64 segments, links to other servers, gossip, health checks, and Node itself.
  */
 export const otherDescriptors = 256;
-/** Connections above the limit, until closed ones are gone, and then only for other servers. */
+/**
+ * Connections accepted above the client limit. They cover sockets that are still closing; if the limit is still
+ * exceeded once the protocol is known, only connections from other servers are kept.
+ */
 export const connectionsOverMax = 32;
 /**
  * Connections without a first byte that are kept if there is no free descriptor. They may belong to
@@ -22,7 +25,7 @@ export const connectionsOverMax = 32;
 export const handshakesSpared = 16;
 /** The same refusal is logged once per client address within this time. */
 export const refusalsLogIntervalMs = 60_000;
-/** Refused connections logged within that time, over all addresses. */
+/** The maximum number of rejected connections logged per `refusalsLogIntervalMs`, across all addresses. */
 export const refusalsLoggedMax = 20;
 
 /** Decompressed data in one packet. Peers limit packets to 1,400 bytes before compression. */
@@ -30,15 +33,15 @@ export const gossipPacketInflatedBytesMax: number = 64 * KiB;
 /** One stream message, compressed and decompressed. It contains all members and Serf's state. */
 export const gossipStreamBytesMax: number = 24 * MiB;
 export const gossipStreamInflatedBytesMax: number = 24 * MiB;
-/** Serf's state in such a message; the limit of memberlist. */
+/** The maximum size of Serf's state in a stream message, as in memberlist. */
 export const gossipSerfStateBytesMax: number = 20 * MiB;
-/** Rows of a push/pull. With more, the whole message would be refused. */
+/** The maximum number of member rows in a push/pull. A message with more is rejected as a whole. */
 export const gossipRowsMax: number = gossipMembersMax;
 /** One row, with name and tags. */
 export const gossipRowBytesMax: number = 64 * KiB;
-/** Values in one message. All members' times and all remembered events need less than half. */
+/** The maximum msgpack values per message. All members' Lamport times and all remembered events need less than half. */
 export const gossipValuesMax: number = 256 * KiB;
-/** Bytes of incomplete stream values that are parsed repeatedly. */
+/** The total bytes per stream that may be parsed again because a value was still incomplete. */
 export const gossipStreamRereadBytesMax: number = 4 * MiB;
 /** Concurrent streams from other members, as in memberlist, and their total size. */
 export const gossipServedStreamsMax = 128;
@@ -59,7 +62,7 @@ export const ipcStreamsMax = 16;
 export const ipcBufferBytesMax: number = 1 * MiB;
 /** The time for a running request to finish when the server closes the port. */
 export const ipcLastAnswerMs = 1_000;
-/** An agent's answer to a command: all members with all tags. */
+/** The maximum size of an agent's response to a command. It must fit all members with all their tags. */
 export const ipcAnswerBytesMax: number = 64 * MiB;
 /** Unanswered queries that were sent to a client. */
 export const ipcQueriesMax = 256;
@@ -71,31 +74,34 @@ export const peerControlFrameBytesMax: number = 1 * KiB;
 /** Queued messages per connection, by number and by bytes. The oldest are dropped. */
 export const peerQueueMessagesMax = 64;
 export const peerQueueBytesMax: number = 8 * MiB;
-/** Both are so many times higher behind a large entry or append, which would displace all other messages. */
+/** Both queue limits grow by this factor behind a large entry or append, which would otherwise evict all messages. */
 export const peerQueueLargeFactor = 8;
-/** Payloads from this size are written to the socket without a copy. */
+/** Payloads up to this size are copied into the frame. Larger ones are written to the socket without a copy. */
 export const peerCopyBytesMax: number = 4 * KiB;
 /** The interval of pings, and the number of missing answers after which a connection is closed. */
 export const peerPingIntervalMs = 1_000;
 export const peerPingsMissedMax = 5;
-/** A data connection has hung if it was silent for this much longer than the control connection beside it. */
+/** A data connection counts as hung if it was silent for this much longer than the same peer's control connection. */
 export const peerHungMs = 3_000;
 /** Pending calls to other servers, and running calls of one method from one server. */
 export const peerCallsMax = 1_024;
 export const peerCallsServedMax = 64;
-/** Both limits for long polls, which are counted separately. */
+/** Replaces `peerCallsMax` and `peerCallsServedMax` for long polls, which are counted separately. */
 export const peerLongPollsMax = 20_000;
-/** The time that a stopping server waits until the others have the replies to their calls: as long as for clients. */
+/** How long a stopping server waits for its peers to receive the replies to their calls. Clients get the same time. */
 export const peerStoppingMsMax = 10_000;
-/** The time that the others send it no calls. It is longer, because a slow server closes its port late. */
+/**
+ * How long peers send no calls to a server that has announced its shutdown. This exceeds `peerStoppingMsMax`, because a
+ * slow server closes its port late.
+ */
 export const peerStoppedMsMax = 30_000;
 /**
- * The delay after a failed connection attempt. It doubles, with jitter, up to the second value,
- * which also applies after a refusal.
+ * The delay after a failed connection attempt. It doubles, with jitter, up to `peerRetryMsMax`, which also applies
+ * after a rejected handshake.
  */
 export const peerRetryMsMin = 50;
 export const peerRetryMsMax = 2_000;
-/** The time after which a connection to a silent address of a server is also tried at its other one. */
+/** If one address of a server does not respond for this long, its other address is tried in parallel. */
 export const peerNextHostMs = 250;
 /** The minimum interval of early connection attempts, made when the peer sends a hello. */
 export const peerWakePauseMs = 200;

@@ -1,13 +1,11 @@
 /**
- * The regular expressions of Serf's filters. Other members send them, and `RegExp` can take
- * exponential time, so RE2 matches them: its work is at most the size of the program times the
- * length of the text.
+ * The regular expressions of Serf's filters. Other members send them, and `RegExp` can take exponential time, so RE2
+ * matches them: its work is at most the size of the program times the length of the text.
  *
- * Compiling cannot be interrupted, and repetitions can make the program a thousand times as long as
- * its text. So the size is computed from the text first. That needs every token to be understood
- * here, and only a part of RE2's syntax is: literals, `.`, classes, groups, `|`, `* + ?`, `{n,m}`,
- * `^ $` and `\d \w \s`. The part has no Unicode classes and no case folding, which are slow to
- * compile whatever their size.
+ * Compiling cannot be interrupted, and repetitions can make the program a thousand times as long as its text. So the
+ * size is computed from the text first. That needs every token to be understood here, so only a subset of RE2's syntax
+ * is supported: literals, `.`, classes, groups, `|`, `* + ?`, `{n,m}`, `^ $` and `\d \w \s`. The subset has no Unicode
+ * classes and no case folding, which are slow to compile whatever their size.
  */
 import { createRequire } from "node:module";
 import type * as Re2 from "re2js";
@@ -19,8 +17,8 @@ const require = createRequire(import.meta.url);
 /** A class, an escape, the beginning of a group, a counted repetition, or any other character. */
 const TOKEN = /\[(?:\^|(?!\^))(?:\\.|[^\\])(?:\\.|[^\\\]])*\]|\\.|\(\?:|\{(\d+)(?:,(\d*))?\}|./gsu;
 /**
- * RE2 refuses a higher count, and nested counts whose product is higher. No tag or name is as long,
- * so a single higher count can be lowered to this one, with the same matches.
+ * RE2 rejects a higher repetition count, and nested counts whose product is higher. No tag or name is that long, so a
+ * single higher count can be lowered to this one, with the same matches.
  */
 const COUNT_MAX = 1_000;
 
@@ -96,7 +94,7 @@ function repeated(piece: Piece | undefined, min: number, max: number): Piece | u
 
 function atomOf(token: string): Piece | undefined {
   const withoutEscapes = token.replace(/\\(?:[dDwWsS]|[^a-zA-Z0-9])/gu, "_");
-  // An unfinished class or count, another escape, or a named class.
+  // Rejects an unterminated class or count, an unsupported escape, and a named class.
   if (/^[[{]$|\\|.\[:/su.test(withoutEscapes)) return undefined;
   // Any punctuation may be escaped, also beyond ASCII, and an escape never begins a range.
   const text = token.replace(

@@ -299,7 +299,7 @@ export function struct(type: number, value: Encodable): Uint8Array {
   return writer.finish();
 }
 
-/** The first byte of a value with a length: `short` contains it, and 16 bits follow `long`. */
+/** The type bytes of values with a length. `short` holds the length in its low bits; a 16-bit length follows `long`. */
 const HEADS = {
   raw: { short: 0xa0, shortMax: 31, long: 0xda },
   array: { short: 0x90, shortMax: 15, long: 0xdc },

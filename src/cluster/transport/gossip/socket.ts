@@ -77,7 +77,7 @@ export class GossipSocket implements AsyncDisposable {
     const parts = { keyring, clock, observer: this.#observer, complaints: this.#complaints };
     const onInput = (input: Input): void => {
       if (this.#onInput !== undefined) this.#onInput(input);
-      // Otherwise a member that joins during this one's start would wait for its timeout.
+      // Closes streams that arrive before `start`. Otherwise a joining member would wait for its timeout.
       else if (input.kind === "stream") this.reply({ stream: input.stream, message: undefined });
     };
     this.#server = new GossipServer({ ...parts, onInput });
@@ -197,8 +197,8 @@ async function bindBoth(ip: Uint8Array, port: number): Promise<Bound> {
     let udp: UdpSocket | undefined;
     let tcp: Server | undefined;
     try {
-      // The protocols choose in turns. Windows reserves hundreds of adjacent ports for one of them
-      // (`EACCES`), and hands out those of the other in sequence.
+      // TCP and UDP take turns choosing the port. Windows reserves hundreds of adjacent ports for one protocol
+      // (`EACCES`), and assigns the other protocol's ports sequentially.
       if (attempt % 2 === 0) udp = await bindUdp(ip, 0);
       tcp = await listen(ip, udp?.address().port ?? port);
       udp ??= await bindUdp(ip, (tcp.address() as AddressInfo).port);

@@ -34,16 +34,16 @@ export const PEER_METHODS = {
   forwardAppends: 16,
   /** An operator's request, forwarded by a follower. */
   control: 17,
-  /** The call of a worker, forwarded by a follower, and a piece of a long answer to it. */
+  /** A worker's call, forwarded by a follower, and a chunk of a long response to it. */
   work: 18,
   workPiece: 19,
   /** The leader asks which deleted and compacted records on a disk an erasure must cover. */
   findRemoved: 20,
-  /** The caller is about to close its connections. The reply follows the last call to it. */
+  /** The caller is about to close its connections. The receiver replies once its own calls to the caller have ended. */
   stopping: 21,
   /** A call with delays, forwarded by a follower. */
   schedule: 22,
-  /** A slow follower tells the leader why, for the status. */
+  /** A slow follower reports the cause of its slowness to the leader, for the status. */
   slowness: 23,
   /** Asks whether a server is in service, and for its warnings. */
   report: 24,
@@ -54,7 +54,7 @@ export const PEER_METHODS = {
 } as const;
 export type PeerMethod = keyof typeof PEER_METHODS;
 
-/** All that a server may call before it has joined a cluster. */
+/** The only methods that a server may call before it has joined a cluster. */
 const BOOTSTRAP_METHODS: ReadonlySet<number> = new Set([
   PEER_METHODS.bootstrapAsk,
   PEER_METHODS.bootstrapGrant,
@@ -107,7 +107,7 @@ interface Pending {
 
 /** A server that has announced its stop. */
 interface Stopping {
-  /** New calls to it are refused until this time, or until a connection to it ends or begins. */
+  /** New calls to the server are rejected until this time, or until a connection to it closes or opens. */
   readonly untilMs: number;
   /** Resolves when no call to it is pending. */
   readonly idle: Deferred<Uint8Array>;
@@ -219,16 +219,18 @@ export class PeerCalls {
   }
 
   /**
-   * Resolves when these servers have the replies to all their calls and send no further ones, or
-   * after `limits.peerStoppingMsMax`. A call that the end of a connection cuts has an unknown outcome.
-   * Servers before 0.4.0 reject the announcement.
+   * Resolves when these servers have the replies to all their calls and send no further ones, or after
+   * `limits.peerStoppingMsMax`. A call that is interrupted by a closed connection has an unknown outcome. Servers
+   * before 0.4.0 reject the announcement.
    */
   async announceStop(peers: readonly ConfigurationMember[]): Promise<void> {
     const options = { timeoutMs: limits.peerStoppingMsMax };
     await Promise.allSettled(peers.map((peer) => this.call(peer, "stopping", EMPTY, options)));
   }
 
-  /** A server has accepted a new connection. A stopping one has closed its port, so it has started again. */
+  /**
+   * Called when a server accepts a new connection. A stopping server has closed its port, so this implies a restart.
+   */
   connected(replicaId: ReplicaId): void {
     this.#stopping.delete(replicaId);
   }
@@ -291,7 +293,7 @@ export class PeerCalls {
   #confirmStop(replicaId: ReplicaId): void {
     const stopping = this.#stopping.get(replicaId);
     if (stopping === undefined) return;
-    // Two servers that stop together would each wait for the reply to their own announcement.
+    // Ignores `stopping` calls: two servers that shut down together would otherwise wait for each other's reply.
     const isIdle = [...this.#pending].every(
       ([, { to, method }]) =>
         to.replicaId !== replicaId || method === "stopping" || method === "longPoll",

@@ -49,7 +49,7 @@ export class PeerChannel {
   #failures = 0;
   #openedAt: number | undefined;
   #wasRefused = false;
-  /** The current attempt was ended for one to a new address. */
+  /** The current connection attempt was aborted because the peer has a new address. */
   #isOutdated = false;
 
   constructor(deps: ChannelDeps) {
@@ -95,8 +95,8 @@ export class PeerChannel {
   }
 
   /**
-   * Ends the current attempt or pause for a new attempt. An open connection stays: it may lead to the new address
-   * already, and otherwise its pings end it.
+   * Aborts the current attempt or backoff, and dials again. An open connection is kept: it may already lead to the new
+   * address, and otherwise its ping timeout closes it.
    */
   redial(): void {
     if (this.#state === "open") return;
@@ -114,8 +114,8 @@ export class PeerChannel {
   }
 
   /**
-   * Drops the oldest messages beyond the limits. Bytes in the socket's buffer count too. Replies go
-   * last: nothing repeats one, so its caller would wait for the deadline. The newest message stays.
+   * Drops the oldest messages beyond the limits. Bytes in the socket's buffer count too. Replies are dropped last: they
+   * are never resent, so the caller would wait for the deadline. The newest message stays.
    */
   #makeRoom(): void {
     const dropped: Frame[] = [];

@@ -33,7 +33,7 @@ export function firstReached(
       if (hasEnded) socket.on("error", () => undefined).destroy();
       else resolve({ host, socket });
       hasEnded = true;
-      // Both hosts may lead to the same server, which would warn of a TLS handshake that is cut short.
+      // Lets the other attempts finish: they may reach the same server, which would warn of an aborted TLS handshake.
       if (running.size > 0) cancelTimer = clock.after(baseLimits.handshakeTimeoutMs, end);
     };
     const failed = (host: string, error: Error): void => {

@@ -20,7 +20,7 @@ export interface Frame {
   readonly bytes: number;
   /** Called if the frame was dropped before any of its bytes were sent. */
   readonly onLost?: (() => void) | undefined;
-  /** A full queue drops it only after all other frames. */
+  /** A full queue drops replies only after all other frames. */
   readonly isReply?: boolean;
 }
 

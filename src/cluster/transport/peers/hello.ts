@@ -33,7 +33,7 @@ export interface PeerIdentity {
 
 /** The fields at the end of a hello and of a welcome. */
 export interface PeerProgram {
-  /** The operator does not allow a raise of the log above this feature level. */
+  /** The highest feature level to which the operator allows the log to be raised. */
   readonly heldLevel: number;
   readonly version: string;
 }

@@ -73,7 +73,7 @@ export class PeerLink implements AsyncDisposable {
     const { clock = systemClock, random = systemRandom, observer = silentObserver } = options;
     const complaints = new PeerComplaints(observer);
     const channelTo = (channel: Channel): PeerChannel => {
-      /** It has accepted a connection without a welcome, so another program may have that address. */
+      /** A host that accepted a connection but sent no welcome. It is tried last: another program may be there. */
       let doubtedHost: string | undefined;
       const reach = async (signal: AbortSignal): Promise<Duplex> => {
         const { host, port, otherHost } = await resolve(member);
@@ -139,7 +139,7 @@ export class PeerLink implements AsyncDisposable {
     this.#channels.data.wake();
   }
 
-  /** Begins the connections that are not open again, because the address of the peer has changed. */
+  /** Redials the connections that are not open, because the peer's address has changed. */
   redial(): void {
     this.#channels.control.redial();
     this.#channels.data.redial();

@@ -63,7 +63,7 @@ export class PeerLinks implements AsyncDisposable {
     (this.#members.get(replicaId) ?? this.#learned.get(replicaId))?.wake();
   }
 
-  /** Called when a server has a new address: its links do not wait for the old one. */
+  /** Called when a server has a new address, so that its links stop waiting for the previous address. */
   moved(name: string): void {
     for (const link of [...this.#members.values(), ...this.#learned.values()]) {
       if (link.member.name === name) link.redial();

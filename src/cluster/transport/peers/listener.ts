@@ -35,7 +35,7 @@ export interface PeerListenerOptions {
   readonly handle: (message: PeerMessage, hello: Hello) => void | Promise<void>;
   /** Called when a peer sent an unknown message (`UNSUPPORTED_FORMAT`) or a damaged one. */
   readonly onFailure?: ((hello: Hello | undefined, error: ProglogError) => void) | undefined;
-  /** Called when a data connection has ended that carried nothing more, although the peer's heartbeats passed. */
+  /** Called when a data connection has ended that had gone silent while the peer's heartbeats still arrived. */
   readonly onHung?: ((hello: Hello) => void) | undefined;
   readonly clock?: Clock | undefined;
   readonly observer?: Observer | undefined;

@@ -35,7 +35,7 @@ const AT = { code: 0, flags: 1, small: 2, count: 4, term: 8, freeBytes: 16 } as 
 const SMALL_MAX = 0xffff;
 /** Leaves space for headers and numbers. */
 const ENTRIES_BYTES_MAX = baseLimits.peerEntriesBytesMax - 1024;
-/** Fewer than half as many empty entries fit into these bytes. */
+/** A valid frame stays below half of this count, even if `ENTRIES_BYTES_MAX` is filled with empty entries. */
 const ENTRIES: ElementLimit = {
   max: baseLimits.requestElementsMax,
   error: () => corrupt("it has too many entries"),

@@ -6,7 +6,7 @@ export interface Layout {
   readonly code: number;
   /** The names of its u64 fields, in order. */
   readonly numbers: readonly string[];
-  /** The field that is stored as bit 1 of the flags. */
+  /** The field that is stored in the lowest bit of the flags. */
   readonly flag?: string;
   /** The content after the numbers. */
   readonly tail?: "entries" | "snapshot";

@@ -18,7 +18,7 @@ const OTHER_LOOPBACK: Readonly<Record<string, string>> = {
   "::1": "127.0.0.1",
 };
 
-/** The codes of a machine that does not have an address, such as one without IPv6. */
+/** The error codes for an address that the machine does not have, for example because it lacks IPv6. */
 const NO_SUCH_ADDRESS: readonly unknown[] = ["EADDRNOTAVAIL", "EAFNOSUPPORT", "EPROTONOSUPPORT"];
 
 /** The event for a port that has only one of the addresses of `localhost`. */
@@ -42,7 +42,7 @@ export interface OpenPort {
   stop(): void;
 }
 
-/** Stands between a port and its user. It calls `open` unless it has an open port already. */
+/** A hook around `openPort`. It calls `open`, unless it can supply a port that is already open. */
 export type PortOpener = (options: ListenOptions, open: typeof openPort) => Promise<OpenPort>;
 
 /**

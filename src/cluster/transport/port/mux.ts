@@ -50,7 +50,7 @@ export function http1Protocol(server: HttpServer): Protocol {
 }
 
 export interface MuxOptions {
-  /** An address of `localhost` stands for both, see `openPort`. */
+  /** Either address of `localhost` makes the port listen on both; see `openPort`. */
   readonly host: string;
   /** 0 for any free port. */
   readonly port: number;
