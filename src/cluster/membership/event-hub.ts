@@ -43,7 +43,7 @@ export class EventHub {
     this.#readers.add(inbox);
     try {
       for await (const events of inbox.read(signal)) yield* withLost(events);
-      // The events from before an abort.
+      // Delivers the events that were queued before an abort.
       yield* withLost(inbox.items.splice(0));
     } finally {
       unsubscribe();

@@ -2,10 +2,10 @@ const MiB = 1024 * 1024;
 
 /** Queued events per subscriber. The oldest are dropped, which is reported. */
 export const membershipEventsMax = 4_096;
-/** The delay before a failed join is repeated. It doubles up to the second value. */
+/** The delay before a failed join is retried. It doubles up to `joinRetryMsMax`. */
 export const joinRetryMsMin = 1_000;
 export const joinRetryMsMax = 30_000;
-/** Seeds contacted at once, and random members from the snapshot that are contacted too. */
+/** How many seeds are contacted concurrently, and how many random members from the snapshot are tried as well. */
 export const joinsAtOnceMax = 16;
 export const rememberedTriedMax = 16;
 /** Log lines about members in a burst. After that, there is one per `gossipComplaintIntervalMs`. */
@@ -17,8 +17,8 @@ export const snapshotIntervalMs = 500;
 export const snapshotBytesMax: number = 1 * MiB;
 export const snapshotMembersMax = 1_024;
 /**
- * A listener of membership events can cause further events, for example by sending a user event.
- * `Membership` handles them in the same call, and takes more than this many rounds for an endless loop.
+ * A listener of membership events can cause further events, for example by sending a user event. `Membership` handles
+ * them in the same call, and treats more than this many rounds as an infinite loop.
  */
 export const membershipRoundsMax = 1_000;
 

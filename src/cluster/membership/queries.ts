@@ -82,7 +82,7 @@ export class KeyQueries {
     this.#query = query;
   }
 
-  /** Takes until all members have answered or the query ends. `list` needs no key. */
+  /** Resolves when all members have responded or the query ends. `list` needs no key. */
   async run(
     operation: KeyOperation,
     key: Uint8Array | undefined,

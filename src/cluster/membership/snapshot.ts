@@ -7,7 +7,7 @@ import type { Clocks } from "#cluster/gossip";
 import { isSeed } from "./joiner.ts";
 import * as limits from "./limits.ts";
 
-/** State for the next start: the addresses of other members, and the Lamport times that tell old events. */
+/** State for the next start: the addresses of other members, and the Lamport times that identify old events. */
 export interface Snapshot {
   /** Name of the member. A snapshot of another name is ignored. */
   readonly name: string;
