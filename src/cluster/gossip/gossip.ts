@@ -137,10 +137,7 @@ export class Gossip {
     };
   }
 
-  /**
-   * Exchanges states with the member at `to`. Returns a number that the event `joined` or
-   * `join-failed` repeats.
-   */
+  /** Exchanges states with the member at `to`. Returns an id that the `joined` or `join-failed` event carries. */
   join(to: Address, options: JoinOptions = {}): number {
     const { outbox } = this.#context;
     const join: number = this.#pushPuller.join(to, options.ignoreOld ?? false, {
@@ -170,10 +167,7 @@ export class Gossip {
     this.#serf.userEvent(name, payload, coalesce);
   }
 
-  /**
-   * Returns the number that the query's events repeat. Throws `INVALID_ARGUMENT` or
-   * `RESOURCE_EXHAUSTED`.
-   */
+  /** Returns the id that the query's events carry. Throws `INVALID_ARGUMENT` or `RESOURCE_EXHAUSTED`. */
   query(options: QueryOptions): number {
     return this.#serf.query(options);
   }

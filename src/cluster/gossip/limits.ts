@@ -15,13 +15,13 @@ export const gossipRelaysMax = 1_024;
 /** Open TCP exchanges of the gossip core. */
 export const gossipStreamsMax = 128;
 /**
- * A member's incarnation. Accepted up to the first value, or up to the second above the known one.
- * The third is the maximum in 32 bits.
+ * A member's incarnation is accepted up to `gossipIncarnationStepMax` above `gossipIncarnationMax` or above its known
+ * incarnation, whichever is higher. It must stay below `gossipIncarnationLast`, the 32-bit maximum.
  */
 export const gossipIncarnationMax: number = 2 ** 31;
 export const gossipIncarnationStepMax = 64;
 export const gossipIncarnationLast: number = 2 ** 32 - 1;
-/** Lamport times. Accepted up to the first value, or up to the second ahead of the local clock. */
+/** A Lamport time is accepted up to `gossipTimeMax`, or up to `gossipTimeStepMax` ahead of the local clock. */
 export const gossipTimeMax: number = 2 ** 47;
 export const gossipTimeStepMax: number = 2 ** 20;
 /** Intents about unknown members, and how long they are kept. */
@@ -35,7 +35,7 @@ export const gossipEventTimes = 512;
  */
 export const gossipEventsPerTimeMax = 16;
 export const gossipEventBytesPerTimeMax: number = 16 * KiB;
-/** An encoded query or answer. */
+/** The maximum size of an encoded query or response. */
 export const gossipQueryBytesMax = 1_024;
 /** Filters of a query; queries with more are refused. */
 export const gossipQueryFiltersMax = 64;
@@ -43,7 +43,7 @@ export const gossipQueryFiltersMax = 64;
 export const gossipQueriesMax = 256;
 /** The maximum timeout of a query. */
 export const gossipQueryTimeoutMsMax: number = 10 * 60 * 1000;
-/** Members through which an answer is also sent. */
+/** The maximum number of members that relay a copy of a query response. */
 export const gossipRelayFactorMax = 5;
 /**
  * The intervals for contacting failed members and for removing old ones, and how long gone members

@@ -8,7 +8,7 @@ import type { Roster } from "./roster.ts";
 
 export const CONFLICT_QUERY: string = `${INTERNAL_PREFIX}conflict`;
 
-/** Asks for `ms` whether a member with this name answers at the address. */
+/** Pings the address for up to `ms` milliseconds, and calls `answered` if a member with this name responds. */
 export type Call = (to: Address, name: string, ms: number, answered: () => void) => void;
 
 /**

@@ -9,7 +9,7 @@ export interface Task {
 /** A timer in ticks. Tasks for the same tick run in the order of scheduling. */
 export class Schedule {
   now = 0;
-  /** Their deadlines are ticks. */
+  /** The deadlines are in ticks, although `Deadlines` names them milliseconds. */
   readonly #tasks = new Deadlines<{ readonly run: () => void }>();
 
   /** Runs a task once after `ticks`, but at least one tick later. */

@@ -173,7 +173,7 @@ export class MemberStates {
     return [...listed, ...this.tombstones.rows()].slice(0, limits.gossipMembersMax);
   }
 
-  /** Whether a member can be removed from the list, because its end was gossiped long enough. */
+  /** Whether a member can be removed from the list, because its death or leave was gossiped long enough. */
   forget(member: SwimMember): boolean {
     if (member.state !== "dead" && member.state !== "left") return false;
     const { now, profile } = this.#context;
@@ -310,7 +310,7 @@ function supports(one: Versions, other: Versions, first: number): boolean {
   return min > 0 && current >= min && current <= max;
 }
 
-/** The number of pings before a suspect is declared dead, half a second apart. */
+/** The number of pings before a suspect is declared dead, `probeTimeoutMs` apart. */
 const FINAL_PINGS = 4;
 
 /** The time from a suspicion until the member is declared dead, unless it refutes. */
