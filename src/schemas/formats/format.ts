@@ -28,9 +28,9 @@ export type Leniency = "none" | "spelling" | "all";
 /** Functions throw a `Refusal` for invalid input. */
 export interface Format<Parsed> {
   parse(schema: Schema): Parsed;
-  /** What may be read differently than its author means it. */
+  /** Describes a part of the schema that may be interpreted differently than its author intended. */
   doubt?(parsed: Parsed): string | undefined;
-  /** The canonical text. Sorted, it does not depend on any order that has no meaning. */
+  /** The canonical text. With `isSorted`, elements whose order has no meaning are sorted. */
   print(parsed: Parsed, isSorted: boolean): string;
   /** Why the reader cannot read all that the writer can write. */
   compare(reader: Parsed, writer: Parsed, leniency: Leniency): string[];
@@ -42,7 +42,7 @@ export interface Format<Parsed> {
 export interface ParsedTexts {
   readonly canonical: string;
   readonly normalized: string;
-  /** Why no new version may have the schema, although it can be used. */
+  /** Why the schema is rejected as a new version, although it is usable. */
   readonly doubt?: string;
 }
 
@@ -92,7 +92,7 @@ export function checkUnique(what: string, names: readonly (string | number)[]): 
   }
 }
 
-/** Remembers a value for two types, so that the comparison of recursive types ends. */
+/** Memoizes a result per pair of types, so that the comparison of recursive types terminates. */
 export class Pairs<Value> {
   readonly #values = new Map<object, Map<object, Value>>();
 

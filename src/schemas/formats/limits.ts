@@ -19,16 +19,19 @@ export const threadIdleMs = 60_000;
 export const waitingJobsMax = 4_096;
 /** Decompressed batches that wait for a thread. */
 export const inflatedBatchesMax = 4;
-/** The processor time for one schema, comparison or record. */
+/** The CPU time for one schema, comparison or record. */
 export const deadlineMs = 2_000;
-/** To parse a schema again. It has met `deadlineMs` before, perhaps narrowly or on a faster machine. */
+/** The CPU time to reparse a stored schema. It met `deadlineMs` once, but perhaps narrowly or on a faster machine. */
 export const loadDeadlineMs = 10_000;
-/** For all records of a batch. */
+/** The CPU time for all records of a batch. */
 export const batchDeadlineMs = 10_000;
-/** After this time, a thread begins no further record before other clients were served. */
+/** A thread's time slice: after it, the thread starts no further record until other clients have been served. */
 export const sliceMs = 20;
-/** What a thread gets at once. It also stops when it has made this much JSON. */
+/** The input that a thread gets per slice. A slice also ends when it has produced this much JSON. */
 export const sliceBytesMax: number = 1 * MiB;
 export const sliceRecordsMax = 8_192;
-/** Each is looked up on the event loop. With few, a batch that mixes more would need a slice for each few records. */
+/**
+ * The distinct schemas per slice. Each is looked up on the event loop. With a low limit, a batch that mixes many
+ * schemas would need a new slice every few records.
+ */
 export const sliceSchemasMax = 512;

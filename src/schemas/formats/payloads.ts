@@ -67,7 +67,7 @@ export class Payloads {
     this.#length = cursor.contentEnd - this.#start;
   }
 
-  /** A message to a thread would copy the whole buffer behind a view. */
+  /** Copies only these records, because posting a view to a thread would copy its whole underlying buffer. */
   copyBytes(): Uint8Array {
     return new Uint8Array(this.#batch.subarray(this.#start, this.#start + this.#length));
   }
@@ -98,7 +98,7 @@ export class Payloads {
     this.positions.push(position);
   }
 
-  /** The last one counts, as for Kafka's `lastHeader`. */
+  /** The schema header of a key or value. If it is repeated, the last one wins, as with Kafka's `lastHeader`. */
   #headerOf(cursor: RecordCursor, part: RecordPart): string | undefined {
     const [bytes, key] = [this.#batch, SCHEMA_HEADERS[part]];
     let value: string | undefined;

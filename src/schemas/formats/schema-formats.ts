@@ -46,7 +46,7 @@ export interface Outcome extends SchemaName {
   readonly result: string | Problem;
 }
 
-/** With null, there is no schema, and that is no problem. */
+/** Null means that the payload has no schema, and is skipped without an error. */
 type Found = Schema | Problem | null;
 
 const UNCHECKED = wholeProblem(
@@ -174,7 +174,7 @@ export class SchemaFormats implements AsyncDisposable {
     let spentMs = 0;
     let sliceCount = 0;
     const readSlice = async (thread: Thread, job: Job): Promise<ReadResult> => {
-      // Most batches have one slice, and the clock would double its cost.
+      // Do not time the first slice: most batches have only one, and reading the CPU time would double its cost.
       if (sliceCount++ === 0) return readIn(thread, job);
       const [beganAtMs, beganWithMs] = [performance.now(), thread.processorMs()];
       const result = await readIn(thread, job);
@@ -236,9 +236,9 @@ interface Job extends Pick<ReadJob, "goal" | "spans" | "from"> {
 }
 
 /**
- * Reads the payloads whose schemas the thread has, or can parse within one slice. If a schema or a payload ends
- * the thread, it gets the problem in place of its schema, and nothing counts as read. The next slice then reads
- * the others again.
+ * Reads the payloads whose schemas the thread has, or can parse within one slice. If a schema or a payload kills the
+ * thread, a problem replaces its entry in `schemas`, and nothing counts as read. The next slice then reads the other
+ * payloads again.
  */
 async function readIn(thread: Thread, job: Job): Promise<ReadResult> {
   const { goal, payloads, schemas, spans, from } = job;

@@ -16,14 +16,14 @@ export interface Candidate {
   readonly content: SchemaContent;
   readonly schema: Schema;
   readonly hash: string;
-  /** Without normalization. A client that turns that on must still find its version. */
+  /** The hash without normalization. A client that enables normalization must still find its version. */
   readonly plainHash: string;
-  /** Why no new version may have the schema. */
+  /** Why the schema is rejected as a new version. */
   readonly doubt: string | undefined;
   readonly normalizedText: string;
 }
 
-/** Of stored schemas, so that a lookup parses each of them at most once. */
+/** Caches the normalized text of stored schemas, so that lookups parse each schema at most once. */
 const normalizedTexts = new WeakMap<SchemaRow, string>();
 
 /** Throws unless the referenced versions exist, and the client may read them. */
@@ -93,7 +93,7 @@ export function versionsToCompare(table: RegistryTable, subject: string): Versio
     .reverse();
 }
 
-/** Why a schema cannot follow the first of the versions that it does not fit; empty if it fits all. */
+/** Why a schema is incompatible with the first of `versions` that fails; empty if it is compatible with all. */
 export async function incompatibilities(
   call: Call,
   table: RegistryTable,
@@ -110,7 +110,7 @@ export async function incompatibilities(
     const reasons = await call.formats.compare(reader, writer, options).catch(blameSchema);
     return reasons.map((reason) => `${what}: ${reason}`);
   };
-  // All are taken before the first wait, in which one could be deleted.
+  // Resolve all versions before the first `await`, during which a version could be deleted.
   const earlier = versions.map(({ version, id }) => ({
     version,
     old: table.resolved(table.schema(id)),
@@ -142,7 +142,7 @@ export async function lookUp(call: Call, subject: string): Promise<object> {
     versions.findLast(({ id }) => isSame(candidate, table.schema(id))) ??
     (await findReordered(call, table, candidate, versions)) ??
     (flag(call, "equivalent") ? await findEquivalent(call, table, candidate, versions) : undefined);
-  // A permanent deletion can have come in between.
+  // The schema may have been permanently deleted during an `await`.
   if (found === undefined || table.schemasNamed(found.id).length === 0) throw noSchema();
   return versionAnswer(call, table, subject, found);
 }
@@ -175,7 +175,10 @@ async function findReordered(
   return undefined;
 }
 
-/** The latest version that accepts the same values, apart from the spelling of a library's versions. */
+/**
+ * The latest version that accepts the same values, apart from differences in how the versions of a schema library spell
+ * the same type.
+ */
 async function findEquivalent(
   call: Call,
   table: RegistryTable,

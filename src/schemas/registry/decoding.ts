@@ -133,7 +133,7 @@ export class Decoding {
   }
 }
 
-/** The meter lets other answers wait for this memory. */
+/** Counts `bytes` in the memory meter while `work` runs, so that other responses wait for this memory. */
 async function holding<T>(bytes: number, work: () => Promise<T>): Promise<T> {
   heldEntries.bytes += bytes;
   try {

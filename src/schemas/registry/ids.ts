@@ -1,6 +1,6 @@
 /**
- * Keeps the registry from giving an id that another registry has given. Records and the caches of clients still have
- * such an id, and readers would decode those records with the wrong schema.
+ * Keeps the registry from assigning an id that another registry has assigned. Records and the caches of clients still
+ * have such an id, and readers would decode those records with the wrong schema.
  */
 import { randomInt } from "node:crypto";
 import { decodeBatch } from "#base";
@@ -11,8 +11,9 @@ import type { StubRow } from "./rows.ts";
 import type { RegistryTable } from "./table.ts";
 
 /**
- * The id for a new schema. Every restore and recovery makes a new cluster, and the former one may have given ids after
- * the rows that this one has. So may the source of an import. The first id of a cluster therefore skips those.
+ * The id for a new schema. Every restore and recovery makes a new cluster, and the previous cluster may have assigned
+ * ids beyond the rows that this one has. So may the source of an import. A cluster therefore skips ahead before it
+ * assigns its first id.
  */
 export function newId(table: RegistryTable, clusterId: string): number {
   const { nextId, lastGiven } = table;
@@ -24,15 +25,15 @@ export function newId(table: RegistryTable, clusterId: string): number {
 }
 
 /**
- * Skips as many ids as a registry can give, if there are that many. It skips a random number more, because two clusters
- * can continue the same rows, as after two restores of one backup.
+ * Skips as many ids as a registry can assign, unless that would exceed `idMax`. It adds a random distance, because two
+ * clusters can continue the same rows, as after two restores of one backup.
  */
 function skipFrom(id: number): number {
   const next = id + randomInt(limits.givenIdsMax, 2 * limits.givenIdsMax);
   return next <= limits.idMax ? next : id;
 }
 
-/** Says that another registry has given the ids up to this unused one. All of them stay free for imports. */
+/** A row that records that another registry has assigned the ids up to `id`. Imports can still use all of them. */
 export function reservation(id: number): StubRow {
   return { kind: "stub", id, hash: "", cluster: "" };
 }

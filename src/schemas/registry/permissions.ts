@@ -37,7 +37,7 @@ export class SubjectAccess {
     return topic === undefined ? access.allowsSomething : access.allows(topic);
   }
 
-  /** Those that the client may read. A registry can have 100,000, so other calls run in between. */
+  /** The subjects that the client may read. A registry can have 100,000, so this yields to the event loop. */
   async readable(subjects: readonly string[]): Promise<readonly string[]> {
     if (this.#access === undefined) return subjects;
     const allowed: string[] = [];
@@ -68,7 +68,7 @@ export class SubjectAccess {
     return table.subjectsById.of(id).some((subject) => this.allows("read", subject));
   }
 
-  /** It does not name the subjects, whose topics are hidden from the client. */
+  /** The error does not name the subjects, whose topics are hidden from the client. */
   denialOf(schema: number | string): ProglogError {
     const message = `${this.#access?.caller.subject} not permitted to read the schema ${schema}: that needs a permission for one of its topics`;
     return new ProglogError("PERMISSION_DENIED", message, { notAppended: true });

@@ -60,7 +60,7 @@ function requireSchema(call: Call, table: RegistryTable, name: number | string):
   throw table.schemasNamed(name).length === 0 ? noSchema() : call.access.denialOf(name);
 }
 
-/** An id keeps its schema, so a known one needs no leader. */
+/** The schema of an id never changes, so a locally known schema is served without contacting the leader. */
 export async function getSchema(call: Call, name: number | string): Promise<SchemaAnswer> {
   const local = await call.store.local();
   const isKnown = readableSchemas(call.access, local, name).length > 0;

@@ -16,7 +16,7 @@ export interface RefusedAppend {
 export class RefusalLog {
   readonly #observer: Observer;
   readonly #clock: Pick<Clock, "now" | "monotonic">;
-  /** By id, so that a new topic with the same name has none. Topics and refusals are in the order of their last use. */
+  /** Keyed by topic id, so that a recreated topic starts empty. Both topics and rejections are in LRU order. */
   readonly #byTopic = new Map<number, Refusal[]>();
   /** The events of the interval that ends at `#endsAtMs`. */
   #logged: RefusedAppend[] = [];

@@ -106,7 +106,7 @@ export function givenNumber(fields: Fields, name: "id" | "maxId" | "version"): n
   throw refusal("invalidRequest", `"${name}" must be an integer from 1 to ${limits.idMax}`);
 }
 
-/** Ignoring these would mislead: a rule can be the one that encrypts a field. */
+/** Rejects unsupported fields, because ignoring them would mislead: a rule might be meant to encrypt a field. */
 export function refuseUnsupported(fields: Fields, names: readonly string[]): void {
   const isEmpty = (value: unknown): boolean =>
     !value || (typeof value === "object" && Object.keys(value).length === 0);

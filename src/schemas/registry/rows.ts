@@ -114,7 +114,7 @@ export function decodeRow(value: Uint8Array | null, offset: number): OwnedRow {
   throw new ProglogError("UNSUPPORTED_FORMAT", message, { cause });
 }
 
-/** It has no ids in it, so it is the same in every cluster. */
+/** The hash covers no ids, so it is the same in every cluster. */
 export function hashOf(content: SchemaContent, hashOfId: (id: number) => string): string {
   const references = content.references.map(({ name, subject, version, id }) => [
     name,

@@ -107,7 +107,7 @@ export class RegistryStore {
     this.#closed.abort(new ProglogError("UNAVAILABLE", "the server is stopping"));
   }
 
-  /** Applies the rows together at the end: a part of a compacted topic is no state that ever existed. */
+  /** Applies the rows together at the end: a part of a compacted topic is not a state that ever existed. */
   async #read(log: PartitionReader, table: RegistryTable): Promise<void> {
     const latest = new Map<string, SizedRow>();
     const onBatch = (batch: Uint8Array, from: number): void => {
@@ -149,7 +149,7 @@ export class RegistryStore {
 
   #recordsOf(table: RegistryTable, rows: readonly Row[], client: string): RecordInput[] {
     let grownBytes = 0;
-    // An import or a deletion gives no id, so a skip that is due must remain due (`newId`).
+    // An import or a deletion assigns no id. Keep the last cluster id, so that `newId` still skips ahead if it must.
     const cluster = table.lastGiven?.cluster ?? this.clusterId;
     const records = rows.map((row) => {
       const former = table.rows.get(keyOf(row));

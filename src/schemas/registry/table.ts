@@ -103,7 +103,7 @@ export class RegistryTable {
     return row;
   }
 
-  /** With its references. It is one object for each schema, because the thread caches by identity. */
+  /** The schema with its references resolved. The object is reused, because threads cache schemas by identity. */
   resolved(content: SchemaContent): Schema {
     let schema = this.#resolved.get(content);
     if (schema === undefined) {

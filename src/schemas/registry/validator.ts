@@ -8,7 +8,7 @@ import type { RegistryTable } from "./table.ts";
 
 export interface ValidatorDeps {
   readonly topics: Topics;
-  /** With changes that are not committed yet, because an append comes after those. */
+  /** Includes uncommitted changes, because a new append follows them in the log. */
   readonly latestSettingsOf: (topic: string) => TopicSettings | undefined;
 }
 
@@ -39,7 +39,7 @@ export class Validator implements RecordValidator {
       return first === undefined ? [] : [first];
     });
     if (invalid === undefined) return;
-    // The same batch would take as long again.
+    // Not retryable, because the same batch would exceed the deadline again.
     const kind = invalid.kind === "unchecked" ? "costly" : invalid.kind;
     throw this.#refuse(topic, client, { ...invalid, kind });
   }
@@ -64,8 +64,8 @@ export class Validator implements RecordValidator {
   }
 
   /**
-   * A leader has all schemas, and if it was deposed, its append fails anyway. But a refusal is final, so
-   * it needs a read barrier.
+   * A leader can accept records from its local table: it has all schemas, and if it was deposed, its append fails
+   * anyway. A rejection is final, so it needs a read barrier.
    */
   async #check(topic: string, check: Check): Promise<readonly InvalidRecord[]> {
     const parts = validatedParts(this.#deps.latestSettingsOf(topic));
@@ -95,7 +95,7 @@ function finderIn(table: RegistryTable, topic: string): FindSchema {
   };
 }
 
-/** Only a record that does not fit is called invalid. An `unchecked` one can pass if it is sent again. */
+/** Only a schema mismatch is `INVALID_ARGUMENT`. An `unchecked` record can pass if it is sent again. */
 function errorOf(
   topic: string,
   { kind, message, position, part, field }: InvalidRecord,

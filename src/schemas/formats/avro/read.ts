@@ -5,7 +5,7 @@ import type { Payload } from "../format.ts";
 import * as limits from "../limits.ts";
 import type { AvroSchema, AvroType } from "./schema.ts";
 
-/** The bytes and the scale of a decimal that is shown with its digits. */
+/** The maximum byte length and scale of a decimal that can be decoded. */
 const DECIMAL_SIZE_MAX = 1_000;
 
 export function checkAvro({ root }: AvroSchema, payload: Payload): void {
@@ -29,7 +29,7 @@ class AvroOutput {
 
 class AvroReader {
   readonly #input: Payload;
-  /** Without it, the arguments of `add` are not computed. */
+  /** Undefined when only validating. Optional chaining then skips computing the arguments of `add`. */
   readonly #output: AvroOutput | undefined;
   #values = 0;
 

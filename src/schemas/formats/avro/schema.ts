@@ -47,7 +47,10 @@ interface Scope {
 const PRIMITIVE = /^(null|boolean|int|long|float|double|bytes|string)$/;
 /** Java accepts all letters, and schemas from there must be importable. */
 const NAME = /^[\p{L}_][\p{L}\p{N}_]*$/u;
-/** Java's parser accepts both kinds of comments. What has no end is one token, which keeps the search linear. */
+/**
+ * Java's parser accepts both kinds of comments. An unterminated string or comment is one token, which keeps the search
+ * linear.
+ */
 const STRING_OR_COMMENT = /"[^"\\]*(?:\\[^][^"\\]*)*"?|(\/\/[^\n\r]*|\/\*[^]*?\*\/)|\/\*[^]*/g;
 
 /** The types of a list of references, by name and by text. Schemas with the same list share them. */
@@ -76,7 +79,7 @@ export function parseAvro(source: Schema): AvroSchema {
   return { source, root: load(source) };
 }
 
-/** Spaces take their place, so that the position in an error is that in the file. */
+/** Replaces comments with spaces, so that positions in error messages match the original text. */
 function withoutComments(text: string): string {
   return text.replace(
     STRING_OR_COMMENT,

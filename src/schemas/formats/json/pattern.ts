@@ -5,14 +5,17 @@
  * So such a pattern is translated for the flag.
  */
 export class Pattern {
-  /** As it is compiled. Other members are private, because the comparison of schemas reads all public ones. */
+  /**
+   * The source of the compiled expression. Other members are private, because the comparison of schemas reads all
+   * public ones.
+   */
   readonly source: string;
   readonly #text: string;
   readonly #expression: RegExp;
   readonly #format: unknown;
   readonly #doubt: string | undefined;
 
-  /** Throws a `SyntaxError` if the text has no reading at all. */
+  /** Throws a `SyntaxError` if the text compiles neither with the flag `u`, nor translated, nor without the flag. */
   constructor(text: string, format?: unknown) {
     try {
       this.#expression = compiled(text, "u") ?? foreign(text);
@@ -27,7 +30,7 @@ export class Pattern {
     this.#format = format;
   }
 
-  /** As the schema has it. */
+  /** The pattern as written in the schema. */
   get text(): string {
     return this.#text;
   }
@@ -88,7 +91,7 @@ const POSIX_MEMBERS: ReadonlyMap<string, string> = new Map([
   ["xdigit", "0-9A-Fa-f"],
 ]);
 
-/** What is left as it is, but is not JavaScript, makes the constructor throw. */
+/** Translates a pattern from another language. Throws for syntax that is neither translated nor valid JavaScript. */
 function foreign(text: string): RegExp {
   const tokens = text.match(TOKEN) ?? [];
   const hasInnerBracket = (token: string): boolean => /^\[(\\[^]|[^\\])*\[/.test(token);

@@ -38,7 +38,7 @@ export interface JsonSchema {
   readonly text: string;
   readonly root: Rules;
   readonly withDefault: ReadonlySet<Rules>;
-  /** That of the first pattern that has one. */
+  /** The first `Pattern.doubt` in the schema. */
   readonly doubt: string | undefined;
 }
 
@@ -54,7 +54,7 @@ export const TYPES: readonly string[] = [
   "string",
 ];
 
-/** Equal for equal values. */
+/** A canonical JSON text, which is the same for equal values. */
 export function identityOf(value: unknown): string {
   return JSON.stringify(withSortedKeys(value));
 }

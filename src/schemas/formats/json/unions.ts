@@ -50,7 +50,7 @@ export class Union {
     }
   }
 
-  /** All other branches certainly refuse the value. Only an object has constants. */
+  /** The branches that can match a value. All others certainly reject it. Only an object has constants. */
   candidates(type: string, constantOf?: ConstantOf): readonly Rules[] {
     if (constantOf !== undefined && this.tag !== undefined) return this.#select(type, constantOf);
     return this.#byType.get(type) ?? remembered(this.#byType, type, () => this.#select(type));
@@ -99,7 +99,7 @@ function tagOf(branches: readonly Branch[]): string | undefined {
 const outlines = new WeakMap<Rules, Outline>();
 const constants = new WeakMap<Rules, Constants>();
 
-/** It ends, because the parser refuses a `$ref` that leads back to itself for the same value. */
+/** The recursion terminates, because the parser rejects a `$ref` that leads back to itself for the same value. */
 export function outlineOf(rules: Rules): Outline {
   return remembered(outlines, rules, () => {
     const types = rules.type?.map((type) => (type === "integer" ? "number" : type));

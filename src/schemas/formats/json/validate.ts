@@ -242,7 +242,7 @@ function attempt(check: Check, value: unknown, seen: Seen): Failure | undefined 
 function* combinedChecks(rules: Rules): Generator<Check> {
   const { $ref, allOf = [] } = rules;
   let target: Check | undefined;
-  // At first use, because references can form a cycle.
+  // Compile the target lazily, because references can form a cycle.
   if ($ref !== undefined) yield (value, seen) => (target ??= checkOf($ref))(value, seen);
   yield* allOf.map(checkOf);
   for (const key of ["anyOf", "oneOf"] as const) {
@@ -273,8 +273,8 @@ function unionCheck(key: "anyOf" | "oneOf", branches: readonly Rules[]): Check {
     if (matches === 0) return deepest ?? fail(reason);
     return matches > 1 && key === "oneOf" ? fail('matches several schemas of "oneOf"') : undefined;
   };
-  // If constants leave several branches, each may check the same children. Without the results of
-  // these, the time would grow exponentially with the depth of the record.
+  // If constants leave several branches, each may check the same children. Without memoization, the time would grow
+  // exponentially with the depth of the record.
   const results = new WeakMap<
     object,
     { failure: Failure | undefined; steps: Seen; round: number }
@@ -293,12 +293,15 @@ function unionCheck(key: "anyOf" | "oneOf", branches: readonly Rules[]): Check {
       results.set(value, result);
     }
     result.steps?.forEach((step) => seen?.add(step));
-    // Callers add to the path.
+    // Return a copy, because callers modify the path.
     return result.failure && fail(result.failure.reason, ...result.failure.path);
   };
 }
 
-/** The identity of an object or a list would cost its size at each level, so the branches check those. */
+/**
+ * A property's value as a constant. Objects and lists are left to the branches, because serializing them would cost
+ * their size at each level.
+ */
 function constantIn(object: JsonObject, name: string): string | undefined {
   const value = Object.hasOwn(object, name) ? object[name] : undefined;
   return value === null || typeof value !== "object" ? JSON.stringify(value) : undefined;

@@ -165,7 +165,7 @@ class ProtoParser {
     return message;
   }
 
-  /** A range of fields ends one `past` its last number, and a range of an enum at it. */
+  /** `past` is 1 for ranges of fields, whose `end` is exclusive, and 0 for ranges of an enum, where it is inclusive. */
   *#ranges(max: number, past: number, names?: string[]): Generator<{ start: number; end: number }> {
     const tokens = this.#tokens;
     do {
@@ -290,7 +290,7 @@ function fieldOf(typeName: string, name: string, number: number): pb.FieldDescri
   );
 }
 
-/** With the escapes of C, as descriptors have the default of bytes. */
+/** Escapes bytes as in C, which is how descriptors store the default of a `bytes` field. */
 export function escapeBytes(bytes: Buffer): string {
   return bytes.toString("latin1").replace(/[^ -~]|["'\\]/g, (char) => {
     const short = "nrt\"'\\"["\n\r\t\"'\\".indexOf(char)];

@@ -25,7 +25,7 @@ export function printProtobuf(
   const byNumber = <Item extends { number: number }>(items: Item[]): Item[] =>
     isSorted ? items.toSorted((a, b) => a.number - b.number) : items;
 
-  /** The shortest name that means the type. One of another package keeps the whole package. */
+  /** The shortest name that resolves to the type. A type from another package keeps its full package name. */
   function nameOf(full: string, scope: string, kinds?: ["extension"]): string {
     const parts = full.split(".").slice(1);
     const isNear = registry.get(full.slice(1))?.file.proto.package === file.package;

@@ -67,7 +67,10 @@ export function decodeProtobuf(schema: ProtoSchema, payload: Payload): string {
   });
 }
 
-/** Reads the message indexes. kafkajs writes none, so invalid ones are the start of the first message. */
+/**
+ * Reads the message indexes. kafkajs writes none, so if they are invalid, the bytes are read as the schema's first
+ * message type.
+ */
 function messageOf(schema: ProtoSchema, payload: Payload): DescMessage {
   const { indexes, at, end } = payload;
   const first = schema.file.messages[0] ?? refuse("the schema has no message");

@@ -20,7 +20,7 @@ function changedFlags(): (readonly [own: string, former: string])[] {
 let startingCount = 0;
 let changed: ReturnType<typeof changedFlags> = [];
 
-/** A thread that starts before the result is called has its own limits. */
+/** Clears the heap flags, so that new threads get their own limits. Returns a function that restores the flags. */
 export function setThreadFlags(): () => void {
   if (startingCount++ === 0) {
     changed = changedFlags();

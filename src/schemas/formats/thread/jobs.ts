@@ -1,4 +1,4 @@
-/** What a thread does. */
+/** The jobs that run in a schema thread. */
 import { compareAvro } from "../avro/compare.ts";
 import { checkAvro, decodeAvro } from "../avro/read.ts";
 import { parseAvro, printAvro } from "../avro/schema.ts";
@@ -57,7 +57,7 @@ export interface ReadJob {
   readonly spans: Int32Array;
   readonly from: number;
   readonly to: number;
-  /** A problem is that of all payloads that name this schema. Those with null are skipped. */
+  /** A `Problem` applies to all payloads that name this schema. Payloads whose entry is null are skipped. */
   readonly schemas: readonly (LoadedName | Problem | null)[];
 }
 
@@ -70,7 +70,7 @@ export interface ReadResult {
 }
 
 /**
- * A failure counts as a refusal: libraries throw plain errors, and input can exhaust the stack. Only a lack of
+ * Any error counts as invalid input: libraries throw plain errors, and input can exhaust the stack. Only a lack of
  * memory in the machine says nothing about the input. It is thrown again, and ends the thread.
  */
 export function problemOf(caught: unknown, isNamed = (_name: string): boolean => true): Problem {
@@ -129,7 +129,7 @@ export class Jobs {
     const format = FORMATS[schema.type];
     const shared = { ...schema, references: this.#sharedReferences(schema) };
     let names: Set<unknown> | undefined;
-    // The paths of the other formats have only the names of the schema.
+    // Only JSON paths can contain record content. Avro and Protobuf paths have only names from the schema.
     const isNamed = (name: string): boolean =>
       shared.type !== "JSON" || (names ??= namesIn(shared)).has(name);
     return this.#loaded.push({ format, parsed: format.parse(shared), isNamed }) - 1;

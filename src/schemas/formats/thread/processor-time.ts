@@ -13,9 +13,9 @@ export function ownStatFile(): string | undefined {
 }
 
 /**
- * Returns a function that reads the processor time of a thread in milliseconds, also while the thread is busy.
- * Without a readable `statFile`, it is the time of the whole process. That is an upper bound, and it too grows
- * slowly while other processes have the processors.
+ * Returns a function that reads a thread's CPU time in milliseconds, even while the thread is busy. Without a readable
+ * `statFile`, it reads the CPU time of the whole process. That is an upper bound, and it too grows slowly while other
+ * processes occupy the CPUs.
  */
 export function processorClock(statFile: string | undefined): () => number {
   let lastMs = statFile === undefined ? undefined : threadMs(statFile);

@@ -34,7 +34,7 @@ export function partyOf({ client, topic = "" }: Requester): string {
   return client ? `client ${client}` : `topic ${topic}`;
 }
 
-/** How often the processor time of a job is read. Most jobs end before the first time. */
+/** How often the CPU time of a job is sampled. Most jobs finish before the first sample. */
 const TICK_MS = 100;
 
 /** A job has needed too much time or memory, and would do so again. */
@@ -106,9 +106,9 @@ function stopped(cause?: unknown): ProglogError {
 export class Thread {
   /** See `Jobs`. */
   readonly progress: Int32Array = new Int32Array(new SharedArrayBuffer(4));
-  /** Its heap became full while it had the schemas of earlier uses, so the last job may not be the cause. */
+  /** The heap filled up while it held schemas from earlier uses, so the last job may not be the cause. */
   wasCrowded = false;
-  /** The processor time so far. A call takes as long as a small job. */
+  /** The thread's CPU time so far. Reading it takes as long as a small job. */
   processorMs: () => number = () => 0;
   readonly #worker: Worker;
   readonly #ready: Promise<unknown>;
@@ -181,8 +181,8 @@ export class Thread {
   }
 
   /**
-   * Rejects with `TooCostly` after the deadline. That counts processor time, so it says something about the job
-   * and nothing about the load of the machine. A thread waits for nothing else, so it needs no other deadline.
+   * Rejects with `TooCostly` after the deadline. The deadline is in CPU time, so it does not depend on the load of the
+   * machine. A thread waits for nothing else, so it needs no other deadline.
    */
   async run<Name extends keyof Jobs>(
     name: Name,
