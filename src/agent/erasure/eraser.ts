@@ -8,7 +8,7 @@
  * erasure by key like any other.
  *
  *     search.ts, sought.ts              find the offsets
- *     tombstones.ts                     keeps former values of a compacted topic from coming back
+ *     tombstones.ts                     keeps previous values of a compacted topic from coming back
  *     cluster/replica/range-eraser.ts   appends the entries with the ranges
  *     cluster/replica/forgetter.ts      appends the entries that forget them
  *
@@ -42,9 +42,9 @@
  *    readable batch in memory (`tryErasure`, `Search`). Otherwise, a compressed batch could turn out
  *    to be impossible to rewrite, and every read of it would fail.
  * 3. **An erasure by key finds removed records too.** Retention and compaction leave them on disks and in
- *    the archive for a time, and a restore to an earlier time would return them. The answer names what
+ *    the archive for a time, and a restore to an earlier time would return them. The response names what
  *    could not be searched, in `incomplete`.
- * 4. **A former value does not become current again.** In a compacted topic, an erased record has no key,
+ * 4. **A previous value does not become current again.** In a compacted topic, an erased record has no key,
  *    so it no longer replaces the records before it. An erasure by offset therefore first appends a
  *    tombstone. An erasure by key takes all values, in each partition the oldest first.
  * 5. **The same command completes an interrupted one.** Each search leaves out what is already erased, and
@@ -52,8 +52,8 @@
  *    and an error has the offset.
  *
  * There is one exception to 4 and 5. Content must go even if its tombstone fails, or takes longer than
- * `tombstonesWaitMsMax`. The answer of an erasure by offset says so. A repeated command cannot append that
- * tombstone, because the key is erased. An erasure by key leaves no former value, so it reports nothing.
+ * `tombstonesWaitMsMax`. The response of an erasure by offset says so. A repeated command cannot append that
+ * tombstone, because the key is erased. An erasure by key leaves no previous value, so it reports nothing.
  *
  * ## A worked failure
  *
@@ -81,7 +81,7 @@
  * 1. The ranges of delayed records. These will not be delivered, and the topic itself is unchanged.
  * 2. The tombstones. The key counts as deleted, but the content of its records can be read.
  * 3. The ranges of the records, and by key those of their dead letters. An entry has at most 10,000
- *    ranges (`REMOVALS_MAX`), so of more, only the first may be hidden. Errors can still quote them.
+ *    ranges (`REMOVALS_MAX`), so with more, only the first may be hidden. Errors can still quote them.
  * 4. The ranges of dead letters that consumers have written meanwhile.
  * 5. The state of consumers without the errors, and then the ranges of the records with those errors.
  *    Between the two, the errors are deleted but on the disk, where the next search finds them. An erasure
@@ -92,9 +92,9 @@
  *
  * 6. A server renames a rewritten segment over the old one. No file records which ranges are done, so each
  *    start reads all of them again, and the spans of forgotten ones, and rewrites what has content. So does
- *    a repair or a piece, whose source may not have rewritten its own segment yet.
+ *    a repair or a sparse snapshot, whose source may not have rewritten its own segment yet.
  * 7. The leader rewrites packs. The range stays in `head` until no listed pack has content, so the next
- *    leader continues from there. `cleaner.ts` has the single steps.
+ *    leader continues from there. `cleaner.ts` lists the individual steps.
  */
 import {
   CONSUMERS_TOPIC,

@@ -1,6 +1,6 @@
 /**
  * Calls of workers between a follower and the leader. They share a connection with Raft's entries, which drops
- * messages if too many bytes wait. So few calls run at a time, and the follower fetches a long answer in pieces.
+ * messages if too many bytes wait. So few calls run at a time, and the follower fetches a long response in chunks.
  *
  * `work`: the subject after its length u16, then a WorkRequest. The reply: 0 and a WorkResponse, or 1 · ticket u32 ·
  * length u32. `workPiece`: ticket u32 · position u32. The reply has the bytes from there on.
