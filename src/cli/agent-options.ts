@@ -6,7 +6,7 @@ import { OTHER_SETTINGS } from "./help.ts";
 import { notice } from "./output/notice.ts";
 import type { CommonOptions, Context } from "./run.ts";
 
-/** The options of `agent` and `dev`. Settings are among them by their names. */
+/** The options of `agent` and `dev`. They include the settings, keyed by name. */
 export interface ServerOptions extends CommonOptions, Partial<Record<SettingName, unknown>> {
   readonly configFile?: string;
 }

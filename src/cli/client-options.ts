@@ -57,7 +57,7 @@ export interface TopicChoice {
   readonly partition?: number | undefined;
 }
 
-/** The same for commands that can work on a whole topic. */
+/** Like `TopicChoice`, for commands that can work on a whole topic. */
 export interface PartitionsChoice {
   readonly topic?: string | undefined;
   readonly partition?: number | typeof ALL_PARTITIONS | undefined;
@@ -115,7 +115,7 @@ export function withDefaultPartition<Options extends PartitionsChoice>(
   const value = variable(context.env, "PROGLOG_PARTITION");
   if (value === undefined || partition !== undefined || topic === DEFAULT_TOPIC) return options;
   if (value === ALL_PARTITIONS) return { ...options, partition: value };
-  // No error, because a script may use the name for itself.
+  // Only a notice, because a script may use this environment variable for its own purposes.
   notice(
     context,
     `PROGLOG_PARTITION is ignored: it can only be "all", not ${JSON.stringify(value)}`,
@@ -137,7 +137,7 @@ export function formatOption(text: string, formats: readonly string[]): Option {
   });
 }
 
-/** Runs a check of the library. Commander prints its error as one of the command line. */
+/** Runs a validation from the client library, and converts its error so that Commander prints it as a usage error. */
 export function asArgument<T>(read: () => T, hint = ""): T {
   try {
     return read();
@@ -209,8 +209,8 @@ export function connectTo(
 }
 
 /**
- * A client for commands that run for days: it retries long enough to survive a restart of the server. Rejects at once
- * if no server answers at the beginning.
+ * A client for commands that run for days: it retries long enough to survive a restart of the server. Rejects
+ * immediately if no server responds to the first request.
  */
 export async function connectToFollow(
   context: Context,
@@ -294,7 +294,7 @@ function tlsOf({ env }: Context, options: ConnectionOptions): ClientTls | undefi
   return { ...files, serverName: serverName || undefined };
 }
 
-/** A pipe can be read only once, and a command may open several clients. */
+/** Caches passwords by file. A pipe can be read only once, and a command may open several clients. */
 const passwords = new WeakMap<Context, Map<string, string>>();
 
 /** No flag takes the password itself, because all users of a machine can read the arguments of a process. */

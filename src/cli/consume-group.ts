@@ -15,7 +15,7 @@ export interface GroupChoice extends ClientOptions, PartitionsChoice {
   readonly keySeparator?: string;
 }
 
-/** `consume --group`. A record is finished only after the operating system has its line. */
+/** `consume --group`. A record is finished only after its output line is flushed to the operating system. */
 export async function consumeGroup(
   context: Context,
   group: string,
@@ -39,7 +39,7 @@ export async function consumeGroup(
     onIncomplete: ({ message }) => notice(context, message),
     onError: (caught, record) => {
       const error = ProglogError.from(caught);
-      // Without --follow, a script waits for the command, which must end if the servers are away.
+      // Without --follow, a script waits for the command, which must exit if the servers are unreachable.
       if (!follow && record === undefined && error.retryable) {
         failure ??= error.cause instanceof ProglogError ? error.cause : error;
         void consumer.close({ timeoutMs: 0 });
@@ -58,7 +58,7 @@ export async function consumeGroup(
   if (!follow) signal.throwIfAborted();
 }
 
-/** Also fails at once for a wrong address, for which a consumer would keep trying. */
+/** Resolves the start position. This also fails fast on a wrong address, which a consumer would keep retrying. */
 async function startOf(
   log: WholeTopic,
   { from, follow }: GroupChoice,

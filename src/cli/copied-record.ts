@@ -58,10 +58,13 @@ export function oversizedBatch(
   );
 }
 
-/** Within a JSON string, the quotes would be escaped. */
+/** This cannot match inside a JSON string, where the quotes would be escaped. */
 const PARTITION_FIELD = Buffer.from(',"partition":');
 
-/** Says once that the JSON lines of `consume --partition all` do not return to their partitions. True for such a line. */
+/**
+ * Returns a check for JSON lines from `consume --partition all`. It is true for such a line, and warns once that the
+ * records do not return to their original partitions.
+ */
 export function watchOrigins(context: Context): (line: Uint8Array, where: string) => boolean {
   const warn = noticeOnce(context);
   return (line, where) => {
@@ -79,8 +82,8 @@ export function watchOrigins(context: Context): (line: Uint8Array, where: string
 }
 
 /**
- * The records of a batch from an offset on, as batches with consecutive offsets. Compaction leaves gaps within
- * batches, and an append cannot have those. The `erased` offsets become gaps too.
+ * The records of a batch from an offset on, as batches with consecutive offsets. Compaction leaves gaps within batches,
+ * and an append cannot contain gaps. The `erased` offsets become gaps too.
  */
 export async function splitAtGaps(
   batch: Uint8Array,

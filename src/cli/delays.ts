@@ -76,7 +76,7 @@ export async function produceScheduled(
       failed.abort(caught);
     }
   };
-  // The client makes one call for the records that wait, and answers them in their order.
+  // The client sends the queued records in one call, and resolves their promises in order.
   const calls: Promise<void>[] = [];
   let [count, bytes] = [0, 0];
   try {
@@ -97,7 +97,7 @@ export async function produceScheduled(
   failed.signal.throwIfAborted();
 }
 
-/** Of several records with one id, all but one would be lost. */
+/** Rejects an input with several records: they would share one id, so all but one would be lost. */
 async function atMostOne(records: AsyncIterable<RecordInput>): Promise<RecordInput[]> {
   const all: RecordInput[] = [];
   for await (const record of records) {

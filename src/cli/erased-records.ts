@@ -21,9 +21,10 @@ export async function erasedOffsets(
   isErased: ErasureCheck,
 ): Promise<ReadonlySet<number>> {
   const erased = new Set<number>();
-  // Erasing a placeholder does not change its batch, so that lacks the attribute. It is never compressed.
+  // Uncompressed batches are always scanned. Erasing a placeholder leaves its batch unchanged, so `hasErasedRecords` is
+  // false for it, but such a batch is never compressed.
   if (isGapBatch(batch) || (isCompressed(batch) && !hasErasedRecords(batch))) return erased;
-  // Cut batches have the attribute too. If one is unreadable, no erasure has rewritten it.
+  // `hasErasedRecords` is true for cut batches too. If a batch is unreadable, no erasure has rewritten it.
   const cursor = await openBatch(batch).catch((error: unknown) => {
     if (!isUnreadable(error)) throw error;
     return undefined;
@@ -44,7 +45,10 @@ interface SearchedRange {
   readonly writtenBlank: ReadonlySet<number>;
 }
 
-/** Asks a running cluster. Only search results mark erased records, and one page serves many checks. */
+/**
+ * An `ErasureCheck` that queries a running cluster. Only search results mark erased records, and one page serves many
+ * checks.
+ */
 export function erasureCheckIn(source: Topic, signal: AbortSignal): ErasureCheck {
   let range: SearchedRange = { from: 0, to: 0, writtenBlank: new Set() };
   return async (offset) => {

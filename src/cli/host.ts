@@ -1,6 +1,6 @@
 import type { Readable, Writable } from "node:stream";
 
-/** Signals that ask a command to end. `SIGHUP`: its terminal was closed. `SIGBREAK`: Ctrl-Break on Windows. */
+/** Termination signals. `SIGHUP`: its terminal was closed. `SIGBREAK`: Ctrl-Break on Windows. */
 export type EndSignal = "SIGINT" | "SIGBREAK" | "SIGTERM" | "SIGHUP";
 
 /** The environment in which a command line runs: the process, or a test. */
@@ -12,12 +12,12 @@ export interface Host {
   readonly stderr: Writable & { readonly isTTY?: boolean };
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly pid: number;
-  /** Calls `listener` for each signal that asks to end. The result unsubscribes. */
+  /** Calls `listener` for each termination signal. The result unsubscribes. */
   onEndSignal(listener: (signal: EndSignal) => void): () => void;
   /** Calls `listener` when standard output has no reader any more, if the host can detect it. The result unsubscribes. */
   onReaderGone?(listener: () => void): () => void;
   /** True when the process runs nothing but this command. */
   readonly ownsProcess?: boolean;
-  /** Ends the process immediately, with work in progress. */
+  /** Exits the process immediately, even if work is in progress. */
   exit(code: number): void;
 }

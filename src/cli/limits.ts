@@ -7,34 +7,40 @@ export const lastLinesTimeoutMs = 2_000;
 export const exportMarkBytesMax: number = 8 * topicSettingsBytesMax;
 /** The partitions of an export. A log can have a few more than `partitionsMax`, in its reserve. */
 export const exportPartitionsMax: number = 2 * partitionsMax;
-/** The reads of one partition, while rounds of compaction pass the end of its export. */
+/** How many times an export reads one partition, if compaction rounds keep advancing past the export's end offset. */
 export const exportReadsMax = 8;
-/** The partitions that an export reads at once. */
+/** The partitions that an export reads concurrently. */
 export const exportConcurrentPartitionsMax = 32;
-/** Their waiting output: in memory, and in a temporary file, which takes at most this fraction of the free space. */
+/**
+ * The output that an export may buffer for these partitions: in memory, and in a temporary file. The file also takes at
+ * most `exportSpoolFreeFraction` of the free disk space.
+ */
 export const exportSpoolMemoryBytesMax: number = 16 * 2 ** 20;
 export const exportSpoolFileBytesMax: number = 16 * 2 ** 30;
 export const exportSpoolFreeFraction = 0.25;
 
-/** The unacknowledged records of all partitions, and those that each one may have even above that total. */
+/**
+ * The unacknowledged bytes that `mirror` may have in flight over all partitions, and the amount that each partition may
+ * have even if that total is exceeded.
+ */
 export const mirrorSentBytesMax: number = 16 * 2 ** 20;
 export const mirrorPartitionSentBytesMin: number = 256 * 1024;
-/** What such a record counts besides its content: about the memory of its promises. */
+/** The overhead charged for each unacknowledged record: about the memory of its promises. */
 export const mirrorSentRecordBytes = 512;
 /** How often `mirror` looks for added partitions, and for new records in those without a stream. */
 export const mirrorPollMs = 500;
 /** How often `mirror` reads the end of the source, to show the lag. */
 export const mirrorLagMs = 1_000;
-/** How often `mirror` asks whether the source has got schemas, and how long it waits for the answer. */
+/** How often `mirror` checks whether the source has schemas, and the timeout of that request. */
 export const mirrorSchemasPollMs = 60_000;
 export const mirrorSchemasTimeoutMs = 10_000;
 
-/** How long the first request to an S3 server is repeated. Its address may be wrong. */
+/** How long the first request to an S3 server is retried. Short, because the address may be wrong. */
 export const firstContactMs = 5_000;
 
-/** After this time, `consume` looks whether it waits for an open transaction, and says so. */
+/** After this time, `consume` checks whether an open transaction is blocking it, and prints a notice if so. */
 export const heldNoticeMs = 2_000;
-/** A mirror appends gaps together with the batches between them, up to this size and number at once. */
+/** A mirror appends gaps together with the batches between them, up to this size and number per append. */
 export const mirrorPiecesBytesMax: number = 512 * 1024;
 export const mirrorPiecesMax = 512;
 /** Consecutive erased records that a copy handles in one call. A mirror of `default` checks as many when it resumes. */
@@ -42,14 +48,17 @@ export const erasedRunRecordsMax = 1_000;
 
 /** The open transactions that a description names for one topic. */
 export const describedTransactionsMax = 5;
-/** After this time, the description is printed without them. */
+/** After this time, a topic's description is printed without its open transactions. */
 export const describeTransactionsTimeoutMs = 10_000;
 
-/** A command that mentions them waits so long for the delayed records, which only the leader knows. */
+/** How long a command waits for information about delayed records, which only the leader has. */
 export const describeDelayedTimeoutMs = 10_000;
-/** After an erasure, the command waits so long for the groups that read the topic. */
+/** After an erasure, how long the command waits for the list of groups that read the topic. */
 export const erasureReadersTimeoutMs = 10_000;
-/** A file of `schema`, or an answer of another registry. An export repeats a schema for each of its subjects. */
+/**
+ * The size of an input file of `schema`, or of another registry's response. An export repeats a schema for each of its
+ * subjects.
+ */
 export const schemaInputBytesMax: number = 256 * 1024 * 1024;
 
 /** The default of `--timeout`. */
@@ -64,5 +73,5 @@ export const devReplicasMax = 9;
 /** Two signals within this time count as one: npm forwards Ctrl-C to its child, which has already received it. */
 export const repeatedSignalMs = 300;
 
-/** A record that runs for longer gets advice, also if it has not failed. */
+/** The CLI prints advice about a handler that has run for longer than this, even if the record has not failed. */
 export const slowHandlerAdviceMs = 30_000;

@@ -8,13 +8,13 @@ export const JSON_LINE_BYTES_MAX: number = 6 * baseLimits.recordBytesMax + 64 * 
 /** Initial size of the buffer for an incomplete line. */
 const BEGINNING_BYTES_MIN = 1024;
 
-/** A function if the lines so far decide how long the next may be. */
+/** The maximum line length in bytes, or a function if that depends on the lines read so far. */
 type LineLimit = number | (() => number);
 
 /**
- * Splits a text into lines, in UTF-8 and without a byte-order mark. `name` begins error messages about the encoding.
- * If the first line ends with a carriage return, the file is from Windows, and that of each line is removed.
- * `advice` ends the error about a line that is too long.
+ * Splits a text into lines, in UTF-8 and without a byte-order mark. `name` begins error messages about the encoding. If
+ * the first line ends with a carriage return, the file is from Windows, and the carriage return is removed from every
+ * line. `advice` ends the error about a line that is too long.
  */
 export async function* readTextLines(
   chunks: AsyncIterable<Uint8Array>,
@@ -31,8 +31,8 @@ export async function* readTextLines(
 }
 
 /**
- * Passes on the chunks. Calls `onOnlyReturns` if they had a carriage return and no newline, as some spreadsheets
- * export text. It does so also if the reader stops early, because such a text is often too long for one line.
+ * Passes on the chunks. Calls `onOnlyReturns` if they had a carriage return and no newline, as some spreadsheets export
+ * text. It does so even if the reader stops early, because such a text is often too long for one line.
  */
 export async function* watchLineEnds(
   chunks: AsyncIterable<Uint8Array>,
@@ -52,8 +52,8 @@ export async function* watchLineEnds(
 }
 
 /**
- * Splits a stream into lines without their newline. The bytes are not decoded, so a line can have any. The last line
- * needs no newline. Throws `RECORD_TOO_LARGE` as soon as a line is longer than `lineBytesMax`.
+ * Splits a stream into lines without their newline. The bytes are not decoded, so a line can contain any bytes. The
+ * last line needs no newline. Throws `RECORD_TOO_LARGE` as soon as a line is longer than `lineBytesMax`.
  */
 export async function* readLines(
   chunks: AsyncIterable<Uint8Array>,

@@ -10,7 +10,7 @@
  *
  * - Data goes to standard output, everything else to standard error.
  * - Exit codes are those of `exit-codes.ts`.
- * - The first Ctrl-C or SIGTERM shuts the command down in order, the second one ends it immediately.
+ * - The first Ctrl-C or SIGTERM shuts the command down gracefully, and a second one exits immediately.
  * - A message that cannot be written does not end the process.
  * - The process ends when its work is done, because commands leave nothing open.
  *

@@ -9,7 +9,7 @@ import type { Context } from "./run.ts";
 import { findTopic } from "./topic-shape.ts";
 
 export interface FoundPartition extends TopicPartition {
-  /** Undefined if the client may not see it. */
+  /** The partition's lowest offset; undefined if the client may not see it. */
   readonly lowest: number | undefined;
 }
 
@@ -21,7 +21,9 @@ export function addPartitionOptions(command: Command): void {
     );
 }
 
-/** Says that partition 0 is meant if there are others and none is named. Rejects `all` for several. */
+/**
+ * Resolves the partition to act on. If the topic has several, warns when defaulting to partition 0, and rejects `all`.
+ */
 export async function findPartition(
   context: Context,
   options: ClientOptions & PartitionsChoice,
@@ -45,7 +47,10 @@ export async function findPartition(
   return { topic, partition, lowest: all?.[partition] };
 }
 
-/** By partition. Undefined if the topic is not listed for this client: the command itself reports what is wrong. */
+/**
+ * The lowest offset of each partition. Undefined if the topic is not listed for this client: the command itself reports
+ * what is wrong.
+ */
 async function lowestOffsets(
   context: Context,
   options: ClientOptions,
@@ -57,7 +62,7 @@ async function lowestOffsets(
     if (topic === DEFAULT_TOPIC) return [(await client.offsets({ signal })).lowest];
     return (await findTopic(client, topic, signal))?.partitions.map(({ lowest }) => lowest);
   } catch (error) {
-    // The command may work nevertheless: for example, it needs another permission.
+    // The command itself may still succeed, for example because it needs a different permission.
     if (signal.aborted || !(error instanceof ProglogError)) throw error;
   }
   return undefined;

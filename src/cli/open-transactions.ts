@@ -62,7 +62,7 @@ export async function heldInGroup(
 ): Promise<HeldTopic[]> {
   const suspects = new Map<string, Set<number>>();
   for (const { topic, partition, committed, end, lagRecords } of partitions) {
-    // The lag ends at an open transaction, so there is none if it covers all offsets.
+    // Lag is counted only up to an open transaction. If the lag reaches the partition's end, no transaction is open.
     if (topic === DEFAULT_TOPIC || (committed ?? 0) + (lagRecords ?? 0) >= end) continue;
     suspects.set(topic, (suspects.get(topic) ?? new Set<number>()).add(partition));
   }
@@ -105,7 +105,7 @@ function adviceFor(held: Omit<HeldTopic, "advice">, address: string | undefined)
   }
   for (const { transactionalId: id, ageMs, timeoutMs, firstIndex } of transactions ?? []) {
     const flags = `--first-index ${firstIndex}${server}`;
-    // The id is a producer's text, and must not become a part of a shell's syntax.
+    // A producer chooses the id, so it must not be able to inject shell syntax into the suggested command.
     const argument = /^\w[\w.:-]*$/.test(id) ? id : "ID";
     lines.push(
       `The transaction of ${JSON.stringify(id)} is open for ${duration(ageMs)}, with a timeout of ${duration(timeoutMs)}. If its producer is gone, abort it:`,

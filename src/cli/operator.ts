@@ -56,7 +56,7 @@ export function clientOf(context: Context, options: ClientOptions): ClusterClien
   return new ClusterClient(addressOf(context, options), connectOptionsOf(context, options));
 }
 
-/** Warns of each flag of retention that is 0, and returns the options with numbers for `unlimited`. */
+/** Warns about each retention flag that is 0, and returns the options with `unlimited` converted to a number. */
 export function readRetention<Options extends RetentionOptions>(
   context: Context,
   options: Options,

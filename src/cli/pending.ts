@@ -77,7 +77,7 @@ function addPaging(command: Command): void {
     .option("--after <position>", "resume a list that --limit cut short");
 }
 
-/** Prints each page when it arrives, because a topic can have millions. */
+/** Prints each page when it arrives, because a topic can have millions of pending records. */
 async function list(
   context: Context,
   options: PendingOptions,
@@ -170,7 +170,7 @@ async function reschedule(
   else context.print({ topic: name, rescheduled: id }, `${printable(id)} was rescheduled`);
 }
 
-/** It succeeds for any id, because scripts repeat it. */
+/** Succeeds even if the id is not pending, because scripts retry the command. */
 async function cancel(
   context: Context,
   options: PendingOptions,
@@ -204,7 +204,10 @@ function isOfOlderServer(caught: unknown): boolean {
   return ProglogError.from(caught).code === "UNKNOWN_METHOD";
 }
 
-/** Undefined if there are none to show. The commands that mention them must also work without a leader, and for 0.3.0. */
+/**
+ * The topic's delayed records; undefined if there are none to show. The commands that mention them must also work
+ * without a leader, and against release 0.3.0.
+ */
 export async function pendingIn(
   context: Context,
   client: Client,

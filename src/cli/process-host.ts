@@ -70,12 +70,12 @@ interface TcpBinding {
 }
 
 /**
- * Calls `listener` when the last reader of standard output has closed its end of the pipe, also while nothing is written.
- * The result unsubscribes.
+ * Calls `listener` when the last reader of standard output has closed its end of the pipe, even while nothing is
+ * written. The result unsubscribes.
  *
- * Linux reports this by POLLERR (`man 2 poll`) for a watched descriptor. Node watches the write end of a pipe for reading
- * only if it is opened as a socket; the read then fails. On other systems, and if Node does not allow this, a closed pipe
- * is noticed at the next write.
+ * Linux reports this by POLLERR (`man 2 poll`) for a watched descriptor. Node watches the write end of a pipe for
+ * reading only if it is opened as a socket; the read then fails. On other systems, and if Node does not allow this, a
+ * closed pipe is noticed at the next write.
  */
 function onReaderGone(listener: () => void): () => void {
   if (process.platform !== "linux" || !fstatSync(1).isFIFO()) return ignore;

@@ -108,7 +108,7 @@ const COMMANDS: Readonly<Record<string, CommandEntry>> = {
   },
 };
 
-/** What takes the place of kcat's options. */
+/** Hints that name proglog's equivalents of kcat's options. */
 const KCAT_HINTS: ReadonlyMap<string, string> = new Map([
   ["-o", "(consume has --from OFFSET and --last N)"],
   ["-b", "(Did you mean --address? It takes the gRPC port, 8400 by default, not the Kafka port.)"],

@@ -4,7 +4,10 @@ import type { RetentionHold, TopicInfo } from "#base";
 import * as limits from "./limits.ts";
 import type { OperatorContext } from "./operator.ts";
 
-/** Only the leader knows it, and a description must also work without a leader or the permission for groups. */
+/**
+ * Ignores errors: only the leader knows the hold, and a description must also work without a leader or the permission
+ * for groups.
+ */
 export async function holdIn(
   context: OperatorContext,
   { name, settings }: TopicInfo,

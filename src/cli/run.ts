@@ -14,7 +14,7 @@ export interface CommonOptions {
 
 /** What a command gets from `runWork`. */
 export interface Context {
-  /** Aborted by the first signal that asks to end, and when standard output can no longer be written. */
+  /** Aborted by the first termination signal, and when standard output can no longer be written. */
   readonly signal: AbortSignal;
   readonly json: boolean;
   readonly out: Output;
@@ -33,7 +33,7 @@ export interface Context {
   readonly report: (caught: unknown) => number;
   /** True when the process runs nothing but this command. */
   readonly ownsProcess: boolean;
-  /** Ends the process immediately, with work in progress. */
+  /** Exits the process immediately, even if work is in progress. */
   readonly exit: (code: number) => void;
 }
 
@@ -49,8 +49,8 @@ const EXIT_BY_SIGNAL: Readonly<Record<EndSignal, number>> = {
 };
 
 /**
- * Runs a command's work. Errors are printed on standard error and become an exit code. The first signal that
- * asks to end aborts the context's signal, a second one ends the process. Resolves to the exit code.
+ * Runs a command's work. Errors are printed on standard error and become an exit code. The first termination signal
+ * aborts the context's signal, a second one exits the process. Resolves to the exit code.
  */
 export async function runWork(host: Host, options: CommonOptions, work: Work): Promise<number> {
   const controller = new AbortController();

@@ -17,8 +17,8 @@ export function devName(at: number): string {
 }
 
 /**
- * Runs a cluster in this process until a signal asks to end. The first server creates it, the others join. Each server
- * has its own directory, and ports that are ten higher than those of the one before.
+ * Runs a cluster in this process until a termination signal arrives. The first server creates it, the others join. Each
+ * server has its own directory, and ports that are ten higher than those of the one before.
  */
 export async function serveCluster(
   context: Context,
@@ -83,8 +83,8 @@ function nextSettings(
 }
 
 /**
- * Only the first server takes the usual port. Clients learn those of the others from it. If another program
- * uses the port, no server has one: clients could not write while the first one leads.
+ * Only the first server takes the standard Kafka port, and clients discover the other servers' ports from it. If the
+ * port is taken, no server gets a Kafka port, because clients could not write while the first server leads.
  */
 function kafkaPortOf(
   given: AgentConfig["kafkaPort"],

@@ -27,7 +27,7 @@ export async function untilSignal(context: Context, work: () => Promise<void>): 
   }
 }
 
-/** Runs a server until a signal asks to end, then completes running calls and closes everything. */
+/** Runs a server until a termination signal arrives, then completes running calls and closes everything. */
 export async function serve(
   context: Context,
   config: AgentConfig,
@@ -63,7 +63,7 @@ export async function serve(
   if (!isJson) terminal.say("shutting down: running calls are completed, new ones are rejected");
 }
 
-/** Prints the variables that make the command line the client `root` of this server, and the same for a browser. */
+/** Prints the environment variables that authenticate the CLI as `root`, and the equivalent steps for a browser. */
 export function sayVariables(
   terminal: Terminal,
   { rpcAddress, consoleUrl }: Agent,

@@ -35,7 +35,7 @@ export async function findTopic(
   name: string,
   signal: AbortSignal,
 ): Promise<TopicInfo | undefined> {
-  // A name comes before all others that begin with it.
+  // An exact match sorts before all other names with that prefix, so only the first result matters.
   for await (const topic of client.topics({ prefix: name, signal })) {
     return topic.name === name ? topic : undefined;
   }
@@ -67,7 +67,7 @@ export function currentTopicIfAny(
   });
 }
 
-/** Asks for the largest record that a topic takes. */
+/** Returns a function that fetches the topic's maximum record size. */
 export function recordLimitIn(
   client: Client,
   name: string,
@@ -97,7 +97,7 @@ export async function noticeOfPartitions(
   remedy: string,
 ): Promise<void> {
   if (name === DEFAULT_TOPIC) return;
-  // The command's own call reports the error, if it has one too.
+  // Ignore an error here. If it affects the command's own call too, that call reports it.
   const topic = await findTopic(client, name, context.signal).catch(() => undefined);
   if (topic !== undefined) noticeOfFirstPartition(context, shapeOf(topic), remedy);
 }
@@ -107,7 +107,7 @@ export function noticeOfFirstPartition(context: Context, topic: TopicShape, reme
   notice(context, `using only partition 0 of ${topic.partitions} of ${topic.name}: ${remedy}`);
 }
 
-/** For a copy of `default` that could be taken for a copy of everything. */
+/** Warns that only `default` is copied, in case the user expects a copy of all topics. */
 export async function noticeOfOtherTopics(
   context: Context,
   client: Client,
@@ -168,7 +168,7 @@ export async function createCopy(
   });
 }
 
-/** A copy does not change the settings of a topic that exists. */
+/** Warns if an existing target's settings differ from the original's, because copying does not change them. */
 export function noticeOfSettings(context: Context, original: TopicShape, copy: TopicShape): void {
   const [wanted, present] = [settingsOfCopy(original.settings), settingsOfCopy(copy.settings)];
   const names = new Set([...Object.keys(wanted), ...Object.keys(present)]);
@@ -178,7 +178,7 @@ export function noticeOfSettings(context: Context, original: TopicShape, copy: T
   notice(context, text);
 }
 
-/** For the target of a copy. */
+/** Warns if the target of a copy uses `LogAppendTime`, which replaces the timestamps of the copied records. */
 export function noticeOfAppendTimes(
   context: Context,
   { name, settings }: Pick<TopicShape, "name" | "settings">,

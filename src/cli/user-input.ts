@@ -1,4 +1,4 @@
-/** Parses typed values of flags, arguments and variables: removes quotes and spaces, and expands `~`. */
+/** Parses user input in flags, arguments and environment variables: removes quotes and spaces, and expands `~`. */
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
 import { asMeant, misconfigured, pathAsMeant, ProglogError } from "#base";
@@ -13,7 +13,10 @@ export function typedPath(text: string, name = "the path"): string {
   }
 }
 
-/** The value of a variable. Undefined also if it is empty, because compose files and charts set unused ones to nothing. */
+/**
+ * The value of an environment variable. An empty value counts as unset, because Compose files and charts leave unused
+ * variables empty.
+ */
 export function variable(env: Host["env"], name: string): string | undefined {
   const value = asMeant(env[name] ?? "");
   return value === "" ? undefined : value;

@@ -29,7 +29,10 @@ export interface StoreChoice extends CommonOptions {
   readonly archiveKmsKey?: string;
 }
 
-/** They have the names and variables of the agent's settings, so that one environment serves both. */
+/**
+ * Adds the S3 options. They share their names and environment variables with the agent's settings, so that one
+ * environment serves both.
+ */
 export function addStoreOptions(command: Command): Command {
   const options = [
     new Option(
@@ -51,7 +54,7 @@ export function addStoreOptions(command: Command): Command {
   return command.option("--json", "print one JSON object");
 }
 
-/** A typed location, with `~` expanded in a path. */
+/** A location as the user entered it, with `~` expanded in a path. */
 export function locationOf(text: string): string {
   const meant = asMeant(text);
   return meant === "" || meant === "-" || meant.includes("://") ? meant : typedPath(text);
@@ -129,7 +132,7 @@ export function pointJson({ index, appendedAt }: ArchivePoint): object {
   return { index, time: new Date(appendedAt).toISOString() };
 }
 
-/** A typed location for a suggested command, with its S3 options. */
+/** Formats the user's location for a suggested command, with its S3 options. */
 export function locationWords(location: string, options: StoreChoice): string {
   if (storeKind(location) !== "s3") return shellWord(location);
   return s3Words(location, {

@@ -1,4 +1,4 @@
-/** What `restore --allow-lost-packs` prints about the packs that it has passed. */
+/** What `restore --allow-lost-packs` prints about the packs that it has skipped. */
 import { internalContentOf, SCHEMAS_TOPIC } from "#base";
 import type { LossReport, LostRange } from "#storage/archive";
 

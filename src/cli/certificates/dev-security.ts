@@ -17,19 +17,19 @@ const POLICY = ["produce", "consume", "administer", "backup"]
 /** The settings for the files of `dev --secure`, and the options with which clients use them. */
 export interface DevSecurity {
   readonly settings: Partial<AgentConfig>;
-  /** By the name of a server: the settings for its certificate between servers. */
+  /** The peer certificate settings of each server, by server name. */
   readonly peers: ReadonlyMap<string, Partial<AgentConfig>>;
-  /** Variables that make the command line the client `root`. */
+  /** Environment variables that authenticate the CLI as the client `root`. */
   readonly variables: string;
   /** Options that do the same for curl. */
   readonly curl: string;
-  /** What a browser needs for the same. */
+  /** Instructions for authenticating a browser as `root`. */
   readonly browser: string;
 }
 
 /**
- * Creates a folder with an authority, a certificate for the ports of clients, one for each server, those of two
- * clients, and the access list of the book: one client has all permissions, the other has none.
+ * Creates a folder with a CA, a certificate for the client ports, one for each server, two client certificates, and the
+ * ACL of the book: one client has all permissions, the other has none.
  */
 export async function makeDevSecurity(
   folder: string,

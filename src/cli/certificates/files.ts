@@ -30,7 +30,7 @@ const AUTHORITY = "ca";
 /** File name of the certificate for all servers, whose own name is `*`. */
 const ALL_PEERS = "peers";
 
-/** Creates an authority. Rejects if the files exist, because replacing them would invalidate its certificates. */
+/** Creates a CA. Rejects if the files exist, because replacing them would invalidate its certificates. */
 export async function initAuthority(
   folder: string,
   name: string,
@@ -77,7 +77,7 @@ export async function writeBrowserFile(folder: string, name: string): Promise<Br
   const advice = "create one with proglog certs issue --kind client";
   const files = filesOf(folder, fileName);
   const pair = await readFiles(files, "the client's certificate", advice);
-  // Where file names ignore case, the name `CA` finds the authority.
+  // On a case-insensitive file system, the name `CA` matches the CA's own files.
   if (!isClientCertificate(pair.certificate)) {
     const message = `${files.cert} is not a client's certificate, and its key does not belong in a browser: ${advice}`;
     throw misconfigured(message);

@@ -35,7 +35,7 @@ export function defineGiveUp(parent: Command, run: Run): void {
       "\nWithout --confirm, nothing is changed. Afterwards, reads of these records fail with DATA_LOSS, even if\n" +
         "their archive file is recovered. Archiving, eviction and backups then resume.",
     );
-  // The leader reads what is left of each segment.
+  // The default timeout is long, because the leader reads what is left of each segment.
   const timeoutSeconds = apiLimits.erasureTimeoutMs / 1_000;
   command.options.find(({ long }) => long === "--timeout")?.default(timeoutSeconds);
   command.setOptionValueWithSource("timeout", timeoutSeconds, "default");
@@ -45,7 +45,7 @@ async function giveUp(context: OperatorContext, options: GiveUpOptions): Promise
   const { confirm: recordsMax = 0, archiveIsGone = false } = options;
   const loss = await context.ask("GiveUpRecords", { recordsMax, archiveIsGone });
   context.print({ ...loss }, [...linesOf(loss)].join("\n"));
-  // The list is buffered, and the lines about it are not.
+  // Flush the list first: stdout is buffered, and the messages about the list are not.
   await context.out.flush();
   if (loss.records === 0 && !context.json) context.terminal.say(NOT_NOTICED);
   for (const warning of warningsOf(loss)) context.terminal.warn(warning);

@@ -115,14 +115,14 @@ async function backUp(context: Context, location: string, options: BackupOptions
     };
     if (store !== undefined) {
       const added = await runBackup({ ...run, store, retentionMs: options.retention });
-      // Afterwards, so that erasures still reach a damaged backup.
+      // Check only after the backup, so that erasures still reach a damaged backup.
       await checkPacksListed({ store, signal }).catch(adviseNewDestination);
       return added;
     }
     const output = location === "-" ? standardOutput(context) : await tarFileOutput(location);
     await using tar = new TarWriter(output, systemClock);
     const written = await runOneTimeBackup({ ...run, output: tar }).catch((error: unknown) => {
-      // For other commands, a reader that leaves is a success.
+      // Other commands treat a closed stdout as success, but an incomplete tar file is a failure.
       throw context.out.isClosed ? outputClosed(context) : error;
     });
     await tar.finish();
@@ -142,7 +142,7 @@ function spoolDirectoriesFor({ env }: Context, location: string): string[] {
 
 async function reachSource(client: ClusterClient, first: AbortSignal): Promise<BackupSource> {
   const reader = client.backupReader();
-  // A wrong address fails at once. A cluster that elects a leader gets the time of the retries.
+  // A wrong address fails immediately. `NOT_LEADER` is left to the backup's retries, so that an election can finish.
   await reader.barrier(first).catch((error: unknown) => {
     if (ProglogError.from(error).code !== "NOT_LEADER") throw withAdvice(error);
   });

@@ -46,7 +46,7 @@ export function defineErase(parent: Command, run: Run): void {
         "If the command fails, run it again.",
     );
   addPartitionOptions(command);
-  // The server may read a whole topic.
+  // The default timeout is long, because the server may read a whole topic.
   const timeoutSeconds = apiLimits.erasureTimeoutMs / 1_000;
   command.options.find(({ long }) => long === "--timeout")?.default(timeoutSeconds);
   command.setOptionValueWithSource("timeout", timeoutSeconds, "default");
@@ -58,7 +58,7 @@ function checkChoice(command: Command): void {
   if (hasKey === command.args.length > 0) command.error("error: give either an offset or --key");
   if (hasKey && partition !== ALL_PARTITIONS)
     command.error("error: a key is erased in all partitions: leave out --partition");
-  // A variable that is not set must not look like a successful erasure.
+  // An unset shell variable must not look like a successful erasure.
   if (key === "")
     command.error('error: --key is empty. To erase the empty key, use --key-base64 ""');
 }
@@ -114,10 +114,10 @@ async function eraseKey(
   );
 }
 
-/** Some programs crash at a record without a key and a value. */
+/** Warns if Kafka groups read the topic, because some consumers crash on a record with a null key and value. */
 async function noticeOfKafkaGroups(context: OperatorContext, options: EraseOptions): Promise<void> {
   const { topic = DEFAULT_TOPIC } = options;
-  // It has no settings.
+  // The topic `default` has no settings, so the advice does not apply.
   if (topic === DEFAULT_TOPIC) return;
   const timeout = AbortSignal.timeout(limits.erasureReadersTimeoutMs);
   const signal = AbortSignal.any([context.signal, timeout]);

@@ -216,7 +216,7 @@ function archiveLine(archive: NonNullable<ClusterStatus["archive"]>): string {
   return `archive ${location} has index ${archivedIndex}${behind}, ${state}${why}`;
 }
 
-/** `from` is undefined if the former lowest offset is not known. */
+/** `from` is undefined if the previous lowest offset is not known. */
 function deletedInWords(from: number | undefined, to: number): string {
   if (from === to) return `there was no record below ${to}`;
   return `deleted ${from === undefined ? `the records below ${to}` : rangeInWords(from, to)}`;

@@ -53,7 +53,7 @@ interface ConsumeOptions extends GroupChoice {
   readonly in?: readonly SearchField[];
 }
 
-/** What all partitions are read with. */
+/** The read options that apply to every partition. */
 type Reading = Pick<
   RecordsOptions,
   "follow" | "limit" | "consistency" | "onIncomplete" | "decode"
@@ -61,7 +61,7 @@ type Reading = Pick<
   readonly signal: AbortSignal;
 };
 
-/** What is read, and from where on. */
+/** The partition or topic to read, and the start position. */
 interface Source {
   readonly log: Topic | WholeTopic;
   readonly from: SearchBound;
@@ -188,7 +188,7 @@ function conflictOfGroup(options: ConsumeOptions): string | undefined {
   return stale === true ? "a group gets its records from the leader: leave out --stale" : undefined;
 }
 
-/** Succeeds at the end of the log. With `--follow`, a signal to end is a success too. */
+/** Succeeds at the end of the log. With `--follow`, a termination signal is a success too. */
 async function consume(
   context: Context,
   options: ConsumeOptions,
@@ -309,7 +309,7 @@ async function* matches(
         yield found;
         continue;
       }
-      // Only records above 1 MiB are cut, which only compressed batches can have.
+      // The search truncates records above 1 MiB, so read this record in full.
       const { topic, partition, offset } = found;
       const range = { from: offset, limit: 1, signal: reading.signal, decode: reading.decode };
       for await (const record of client.topic(topic, { partition }).records(range)) yield record;
@@ -319,7 +319,7 @@ async function* matches(
 
 async function noticeOfWait(context: Context, log: Source["log"]): Promise<void> {
   if (log.name === DEFAULT_TOPIC) return;
-  // The read reports errors of the server.
+  // Ignore server errors here, because the read itself reports them.
   const offsets = await log.offsets({ signal: context.signal }).catch(() => []);
   if ([offsets].flat().some(({ stable }) => stable !== undefined)) {
     const result = "waiting for its end. --stale prints only the records before it";
@@ -335,7 +335,10 @@ async function warnOfWait(context: Context, log: Topic, from: number): Promise<v
   context.terminal.warn(sentence);
 }
 
-/** Without a leader, no server knows the end of the log, and the call times out without a reason. */
+/**
+ * Adds the reason to an error that a missing leader has caused. Without a leader, no server knows the end of the log,
+ * and the call times out without a reason.
+ */
 async function explained(client: Client, caught: unknown, signal: AbortSignal): Promise<unknown> {
   const error = ProglogError.from(caught);
   if (signal.aborted || !["DEADLINE_EXCEEDED", "NOT_LEADER"].includes(error.code)) return caught;

@@ -203,7 +203,7 @@ function ranges(text: string, earlier: readonly GroupRange[] = []): GroupRange[]
   return [...earlier, ...added];
 }
 
-/** Repeats a reset as long as its search by time is unfinished and gets further. */
+/** Retries a reset while its search by timestamp is unfinished and still making progress. */
 async function whileSearching<T>({ terminal }: OperatorContext, ask: () => Promise<T>): Promise<T> {
   for (let last: string | undefined; ;) {
     try {
@@ -322,7 +322,7 @@ async function deleteGroup(
   group: string,
 ): Promise<void> {
   const { json, out, terminal } = context;
-  // The deletion reports the error, if it has one too.
+  // Ignore an error here. If it affects the deletion too, the deletion reports it.
   const before = await context.ask("DescribeGroup", { group }).catch(() => undefined);
   if (topic === undefined) await context.ask("DeleteGroup", { group });
   // A server of 0.2.0 would ignore a topic in DeleteGroup, and delete all offsets.

@@ -30,7 +30,7 @@ async function readPassword(context: Context): Promise<string> {
   const stdin = context.stdin();
   const isTerminal = (stdin as Readable & { readonly isTTY?: boolean }).isTTY === true;
   const password = isTerminal ? await askTwice(stdin, context) : await readOnlyLine(stdin);
-  // Terminals send them for keys such as the arrows.
+  // Terminals send control characters for keys such as the arrows.
   if (/\p{Cc}/u.test(password)) throw invalid("the password has a control character");
   if (password === "") throw invalid("the password is empty");
   if (Buffer.byteLength(password) > authLimits.passwordBytesMax) {

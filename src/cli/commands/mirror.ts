@@ -107,7 +107,7 @@ async function mirror(context: Context, options: MirrorOptions): Promise<void> {
     typeof partition === "number" || topic === DEFAULT_TOPIC
       ? [await mirrorPartition(context, clusters, options)]
       : await mirrorTopic(context, clusters, topic, options);
-  // Before the start, no offsets are known.
+  // If a signal came before the copy started, there are no offsets to summarize.
   if (partitions[0]?.from === undefined) context.signal.throwIfAborted();
   summarize(context, topic, partitions);
   // After a signal the mirror lacks records, so the exit code must not be 0.
@@ -137,7 +137,7 @@ async function mirrorPartition(
   // An append creates a topic with partition 0 only. Any other partition must exist already.
   const target = topicOf(mirrored, choice, partition === 0);
   if (topic !== DEFAULT_TOPIC) {
-    // The copy itself reports the error, if it has one too.
+    // Ignore errors here. If they affect the copy too, the copy reports them.
     const [before, found] = await Promise.all(
       [original, mirrored].map((each) => findTopic(each, topic, signal).catch(() => undefined)),
     );
@@ -209,7 +209,7 @@ function showLag({ terminal }: Context, describe: () => Promise<string>): AsyncD
   const update = (): void => {
     reading ??= describe()
       .then((text) => progress.show(() => text))
-      // The copy reports errors of the source.
+      // Ignore errors of the source here, because the copy itself reports them.
       .catch(() => undefined)
       .finally(() => (reading = undefined));
   };

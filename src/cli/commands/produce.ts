@@ -180,7 +180,10 @@ async function produce(context: Context, options: ProduceOptions): Promise<void>
   if (isOutputClosed) throw acks.outputClosed();
 }
 
-/** A tombstone in another partition than its key deletes nothing, and no default is right for all writers. */
+/**
+ * Rejects a topic with several partitions. A tombstone deletes its key only in its own partition, and no default
+ * partition is right for all producers.
+ */
 async function requireOnePartition(
   client: Client,
   name: string,
@@ -309,7 +312,7 @@ class Acks {
     this.#onFailure = onFailure;
   }
 
-  /** `close` of the producer reports why an append failed. */
+  /** Tracks an acknowledgement. If the append fails, the producer's `close` reports the reason. */
   expect(ack: Promise<Ack & { readonly partition?: number }>): void {
     this.#sent += 1;
     ack.then(

@@ -152,7 +152,8 @@ async function register(
   const registry = ownRegistry(context);
   const path = versionsPath(subject);
   const body = await schemaIn(context, options, file);
-  // A registration sets the policy only with the first version. A schema that is refused must change nothing.
+  // A registration sets the policy only with the first version. Check compatibility before setting it here, because a
+  // rejected schema must change nothing.
   if (options.lenient === true && (await registry(path).catch(ifUnregistered)) !== undefined) {
     await checkCompatible(registry, subject, file, body);
     await registry(pathOf("config", subject), "PUT", LENIENT);

@@ -104,7 +104,8 @@ export function define(command: Command, run: Run): void {
     async (context, options, name) => {
       await using client = connectTo(context, options);
       const { signal, json, terminal } = context;
-      // The deletion reports the error, if it has one too. Its permission does not include the description.
+      // Ignore an error here: the permission to delete does not include describing, and the deletion reports its own
+      // errors.
       const topic = await findTopic(client, name, signal).catch(() => undefined);
       if (isInternalName(name, { named: () => topic }) && options.force !== true) {
         if (sourceIdOfDelayed(name) !== undefined)
@@ -215,7 +216,10 @@ function pair(text: string, before: TopicSettings = {}): TopicSettings {
   return { ...before, [text.slice(0, at)]: text.slice(at + 1) };
 }
 
-/** Only `--compact` depends on them. Reading them needs another permission than changing them. */
+/**
+ * The topic's current settings. They are read only for `--compact`, which depends on them, because reading needs a
+ * different permission than changing.
+ */
 async function presentSettings(
   context: OperatorContext,
   options: TopicOptions,
@@ -233,7 +237,7 @@ function settingsOf(options: TopicOptions, present: TopicSettings): TopicSetting
   if (policy !== undefined && !hasCompactPolicy(given)) {
     throw invalid(`--compact contradicts cleanup.policy=${policy}: leave one of them out`);
   }
-  // A leader of release 0.2.0 would not add it.
+  // Set explicitly, because a leader of release 0.2.0 would not add this setting.
   const enabled = { [COMPACTION_ENABLED]: "true" };
   const hasLimit = (settings: TopicSettings): boolean =>
     Object.values(retentionOf(settings)).some((limit) => limit >= 0);

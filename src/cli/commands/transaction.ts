@@ -11,7 +11,7 @@ import { table } from "../output/table.ts";
 import type { Run } from "../run.ts";
 
 const HEADINGS = ["transactional id", "age", "timeout", "owner", "first index", "readers stop at"];
-/** In a row of the table. */
+/** The number of partitions listed in one table row. */
 const PARTITIONS_SHOWN = 3;
 
 interface TransactionOptions extends ClientOptions, TopicChoice {

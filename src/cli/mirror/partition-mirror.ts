@@ -31,7 +31,7 @@ import { SendWindow } from "./send-window.ts";
 export interface CopyOptions {
   /** Wait for new records until the signal is aborted. */
   readonly follow: boolean;
-  /** Copy all records that are acknowledged now, also if that means waiting for an open transaction. */
+  /** Copy all records that are acknowledged now, even if that means waiting for an open transaction. */
   readonly isComplete: boolean;
   readonly signal: AbortSignal;
   readonly onStart?: ((from: number) => void) | undefined;
@@ -64,7 +64,7 @@ export class PartitionMirror {
   /** Continues at the end of the mirror, and leaves nothing open. An abort ends it without an error, once it has started. */
   async copy({ follow, isComplete, signal, onStart }: CopyOptions): Promise<void> {
     const producer = this.pair.target.producer({ name: this.#producerName });
-    // A failed append ends the read at once: the next record of the source may come much later.
+    // A failed append cancels the read immediately: the next record of the source may come much later.
     const stop = new AbortController();
     const release = onAbort(signal, () => stop.abort());
     try {
@@ -93,7 +93,7 @@ export class PartitionMirror {
     const placeholders = new Placeholders(this.pair, () => producer.flush());
     await placeholders.recover(this.next, isErased, stop.signal);
     const allowsGaps = target.name !== DEFAULT_TOPIC;
-    // The offset after everything that the producer or `pieces` has got.
+    // The offset after everything that was handed to the producer or to `pieces`.
     let taken = this.next;
     const flushPieces = async (): Promise<void> => {
       if (pieces.isEmpty) return;
@@ -113,7 +113,8 @@ export class PartitionMirror {
     // An incomplete read is harmless: `isComplete` waits for open transactions, and other copies run again.
     const range = { ...options, from: taken, signal: stop.signal, ...MAY_BE_INCOMPLETE };
     for await (const batches of source.batches(range)) {
-      // Otherwise, each transaction or erasure would cost two round trips.
+      // Send the complete batches between gaps through `pieces` too. Otherwise, each transaction or erasure would cost
+      // two round trips.
       const sendsPieces = batches.some(allowsGaps ? isIncompleteBatch : batchHasGaps);
       for (const batch of batches) {
         checkBatchChecksum(batch, readBatchHeader(batch));
@@ -184,7 +185,7 @@ function isPiece(batch: Uint8Array, from: number): boolean {
   return true;
 }
 
-/** Each partition has its own name, because a producer ends the earlier one of its name. */
+/** Each partition has its own producer name, because a new producer fences the previous one with the same name. */
 export function producerNameOf({ topic, partition }: TopicPartition): string {
   if (topic === DEFAULT_TOPIC) return "mirror";
   const name = `mirror/${partition}/${topic}`;

@@ -25,7 +25,7 @@ export class Pieces {
     return hasRoom && this.#batches.length < limits.mirrorPiecesMax;
   }
 
-  /** Returns the number of its offsets. */
+  /** Returns the number of offsets that the batch covers. */
   add(batch: Uint8Array): number {
     this.#batches.push(batch);
     this.#bytes += batch.length;
@@ -47,7 +47,7 @@ export class Pieces {
         break;
       } catch (caught) {
         const { code, retryable } = ProglogError.from(caught);
-        // An attempt without an answer may have appended them.
+        // An earlier attempt whose response was lost may have appended the batches.
         const isRepeated = code === "OFFSET_MISMATCH" && attempt > 1;
         if (isRepeated && (await endOf(this.#target, signal)) === end) break;
         if (!retryable || attempt >= baseLimits.followRetryAttemptsMax) throw caught;

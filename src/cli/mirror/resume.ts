@@ -22,7 +22,7 @@ import { endOf, findTopic } from "../topic-shape.ts";
 export interface PartitionPair {
   readonly source: Topic;
   readonly target: Topic;
-  /** Whether compaction can have removed records of one of them. */
+  /** Whether compaction may have removed records on the given side. */
   readonly isCompacted: (side: "source" | "target", signal: AbortSignal) => Promise<boolean>;
   /** The largest record that the target takes. Default: that of a topic without settings. */
   readonly recordLimit?: (signal: AbortSignal) => Promise<number>;
@@ -49,7 +49,10 @@ export function compactedIn(
   };
 }
 
-/** `resumesAt` gives the offset at which the mirror of a partition continues; `Infinity` if it is empty. */
+/**
+ * Warns if the source was compacted beyond the end of the mirror. `resumesAt` gives the offset at which the mirror of a
+ * partition continues; `Infinity` if it is empty.
+ */
 export function noticeOfRounds(
   context: Context,
   { name, partitions }: TopicInfo,
@@ -140,7 +143,10 @@ function hasSameContent(copy: LogRecord, { key, value, headers }: LogRecord): bo
   return isDeepStrictEqual([copy.key, copy.value, copy.headers], [key, value, headers]);
 }
 
-/** Whether the server replaced the time of a record. Its batch tells, because the topic's setting can change. */
+/**
+ * Whether the server replaced a record's timestamp. This checks the batch's attribute, because the topic's setting may
+ * have changed since.
+ */
 async function hasAppendTime(log: Topic, offset: number, signal: AbortSignal): Promise<boolean> {
   for await (const [batch] of log.batches(oneRecord(offset, signal))) {
     if (batch === undefined) continue;

@@ -7,8 +7,9 @@ import type { Context } from "../run.ts";
 import { ownRegistry } from "../schemas/registry.ts";
 
 /**
- * Warns once if the source has or gets schemas that the records of a topic can name. It runs beside the copy, because
- * the registry answers only with a leader, and a mirror must also read a cluster that has lost its majority.
+ * Warns once if the source has or gets schemas that the records of a topic can name. It runs concurrently with the
+ * copy, because the registry responds only with a leader, and a mirror must also read a cluster that has lost its
+ * majority.
  */
 export function watchSchemas(
   context: Context,
@@ -44,7 +45,10 @@ export function watchSchemas(
   };
 }
 
-/** A subject that is not named after a topic can belong to any. None if the source does not say, as one of 0.3.0. */
+/**
+ * The subjects that may belong to the topic. A subject that is not named after a topic can belong to any topic. Empty
+ * if the request fails, as it does with a source of release 0.3.0.
+ */
 async function subjectsOf(
   context: Context,
   source: ClusterClient,

@@ -20,7 +20,7 @@ export class SendWindow {
     );
   }
 
-  /** Negative for a record that is acknowledged or has failed. */
+  /** `bytes` is negative for a record that is acknowledged or has failed. */
   add(bytes: number): void {
     this.#bytes += bytes;
     this.#total.bytes += bytes;

@@ -27,7 +27,7 @@ export interface TopicMirrorOptions {
   readonly original: Client;
   readonly mirrored: Client;
   readonly topic: string;
-  /** By partition; 0 for those after the last. */
+  /** The shift of each partition; 0 for partitions beyond the end of the list. */
   readonly shifts: readonly number[];
   readonly producerName: string | undefined;
   readonly follow: boolean;
@@ -48,7 +48,9 @@ export class TopicMirror {
   readonly #streams: Promise<void>[] = [];
   readonly #window = new SendWindow();
   #failure: ProglogError | undefined;
-  /** The client may not create topics, so the first append does. */
+  /**
+   * Whether the first append must create the topic, because the client lacks the permission to create it explicitly.
+   */
   #createsByAppend = false;
   /** The target as it was at the start. */
   #before: TopicInfo | undefined;
@@ -115,7 +117,7 @@ export class TopicMirror {
     );
   }
 
-  /** Names the shifts of all partitions at once, before anything is created. */
+  /** Checks `--shift` before anything is created. A single error names the required shifts of all partitions. */
   #checkShifts({ partitions }: TopicInfo): void {
     const { shifts, topic } = this.#options;
     if (shifts.length > partitions.length) {
@@ -155,7 +157,10 @@ export class TopicMirror {
     }
   }
 
-  /** Partitions cannot be removed again, so they are added only to a topic that has copies of the source. */
+  /**
+   * Partitions cannot be removed again, so they are added only to a topic that is verified to be a mirror of the
+   * source.
+   */
   async #checkIsMirror({ name, partitions }: TopicInfo, count: number): Promise<void> {
     if (partitions.every(({ next }) => next === 0)) {
       throw invalid(
@@ -212,7 +217,7 @@ export class TopicMirror {
         await this.#visitAll(source, this.#due(source));
         failures = 0;
       } catch (error) {
-        // Like the streams, this outlasts the restart of a server. A visit finds its start again.
+        // Like the streams, this loop survives a server restart. Each visit looks up its resume offset again.
         failures += 1;
         if (!ProglogError.from(error).retryable || failures > baseLimits.followRetryAttemptsMax)
           throw error;
@@ -246,7 +251,7 @@ export class TopicMirror {
     return source;
   }
 
-  /** A poll needs no leader: if its server is behind, a later one shows the change. */
+  /** With `follow`, this needs no leader: if the server is behind, a later poll shows the change. */
   async #describe(): Promise<TopicInfo> {
     const { original, topic, follow } = this.#options;
     const { signal } = this.#stop;
@@ -254,7 +259,10 @@ export class TopicMirror {
     return listed ?? original.describeTopic(topic, { signal });
   }
 
-  /** Copies partitions to their present ends, a few at a time. Rejects when no copy runs any more. */
+  /**
+   * Copies partitions to their present ends, a few at a time. After a failure, rejects only once all running copies
+   * have stopped.
+   */
   async #visitAll(source: TopicInfo, partitions: readonly number[]): Promise<void> {
     const waiting = partitions.toReversed();
     const work = async (): Promise<void> => {
@@ -337,7 +345,7 @@ export class TopicMirror {
     return this.#endBefore(partition) + this.#shiftOf(partition);
   }
 
-  /** Keeps the first failure, and stops all copies. The errors of stopping are no failures. */
+  /** Keeps the first failure, and stops all copies. Cancellations caused by that stop do not count as failures. */
   #fail(caught: unknown): void {
     const error = ProglogError.from(caught);
     if (!this.#stop.signal.aborted || error.code !== "CANCELLED") this.#failure ??= error;

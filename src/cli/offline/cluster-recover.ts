@@ -24,7 +24,10 @@ const WARNING = [
   "NEW-DIRECTORY --take-over --force, and keep this directory.",
 ];
 
-/** The command knows no settings, and the take-over compares the log with the archive exactly. */
+/**
+ * Instructions for the operator. `recover` does not know the archive's settings, and it is the takeover that compares
+ * the log with the archive exactly.
+ */
 function archiveSteps(directory: string): string[] {
   return [
     "If the cluster has a continuous archive, run this before you start the server:",

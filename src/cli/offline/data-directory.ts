@@ -100,7 +100,7 @@ export interface TopicGap {
   readonly fromOffset: number;
   /** The first offset after the gap. */
   readonly toOffset: number;
-  /** An operator has given up entries in the gap, so the disk has all that it can have. */
+  /** An operator has given up entries in the gap, so the gap does not indicate damage on this disk. */
   readonly isGivenUp?: true;
   /** The leader had removed the records before this follower got them, and the log lacks that removal. */
   readonly isRemovedByLeader?: true;
@@ -156,7 +156,7 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
   const gaps = new GapList();
   /** The next expected offsets. Removed records are not expected. */
   const expected = new Map<Partition, number>();
-  /** The number of lost skips so far, and what it was at the last batch of each partition. */
+  /** The number of skip entries with `isLost` so far, and its value at the last batch of each partition. */
   let lostCount = 0;
   const lostBefore = new Map<Partition, number>();
   let needsIndex = 0;
@@ -202,7 +202,8 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
       for (const part of partsIn(entry)) {
         const partition = log.topics.partition(part);
         const { from, to } = offsetsOf(part.batch);
-        // A follower can lack the switch that has replaced them. Readers need them until then.
+        // Batches that compaction has replaced do not count as found. A follower can lack the switch to the compacted
+        // copy, and until then readers still need them.
         const isCopy = log.topics.copyWithId(part.topicId) !== undefined;
         const isReplaced = isCopy ? isEmptiedBatch(part.batch) : isCompactedAway(part.batch);
         if (partition !== undefined && !isReplaced)
@@ -214,7 +215,7 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
     for (const each of partitions) found(each, each.nextOffset, each.nextOffset);
   }
   for (const copy of log.topics.copies) found(copy, copy.nextOffset, copy.nextOffset);
-  // A follower has got a piece, and not yet the removals that explain its gaps.
+  // A follower has received a sparse snapshot, but not yet the removals that explain its gaps.
   const isBehind = needsIndex > log.lastIndex && damagedRanges === 0;
   if (!isBehind) return gaps.all;
   const explained = new GapList();

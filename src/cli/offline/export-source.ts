@@ -90,7 +90,9 @@ export class DirectorySource implements ExportSource {
     return Promise.resolve(shapeInLog(topic));
   }
 
-  /** Only a leader can count them: their topic also has the released and the cancelled ones. */
+  /**
+   * Only a leader can count delayed records, because their internal topic also contains released and cancelled records.
+   */
   pending({ name }: TopicShape): Promise<string | undefined> {
     const { topics } = this.#data.log;
     const id = topics.named(name)?.id;
@@ -145,7 +147,10 @@ export class DirectorySource implements ExportSource {
     return Promise.resolve();
   }
 
-  /** Errors of topics do not have the end of the damage, because it is known only after a scan of the log. */
+  /**
+   * Adds the end of the damaged range to a `DATA_LOSS` error. For topics other than `default`, that end is known only
+   * after a scan of the log.
+   */
   async #withEnd(
     caught: unknown,
     { topic, partition }: TopicPartition,
@@ -229,7 +234,10 @@ async function offsetOf(records: DurableRecords, from: Position): Promise<number
   return (await records.offsetAtTime(from.getTime())) ?? records.highWatermark;
 }
 
-/** Has all records that were acknowledged before the export began, even if the server is behind its leader. */
+/**
+ * Reads from a running cluster. Includes all records that were acknowledged before the export began, even if the server
+ * is behind its leader.
+ */
 export class ClusterSource implements ExportSource {
   readonly #context: Context;
   readonly #client: Client;
@@ -237,7 +245,7 @@ export class ClusterSource implements ExportSource {
   readonly #ids = new Map<string, string>();
   /** The topics that can have rounds of compaction. */
   readonly #compacted = new Set<string>();
-  /** Every error ends the export. */
+  /** Always false, because any error aborts the export. */
   readonly isDamaged = false;
 
   constructor(context: Context, client: Client) {
@@ -247,7 +255,7 @@ export class ClusterSource implements ExportSource {
 
   async topics(): Promise<TopicShape[]> {
     const { signal } = this.#context;
-    // The list is that of one server, which this call brings up to date.
+    // The topic list comes from one server. This linearizable read first brings that server up to date.
     await this.#client.offsets({ consistency: "linearizable", signal });
     const topics: TopicShape[] = [];
     for await (const topic of this.#client.topics({ signal })) topics.push(this.#seen(topic));

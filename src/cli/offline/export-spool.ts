@@ -1,6 +1,6 @@
 /**
- * An export lists its partitions one after the other, but the log has them interleaved. So it reads several at once, in
- * one pass, and spools the output of those whose turn has not come.
+ * An export lists its partitions one after the other, but the log has them interleaved. So it reads several partitions
+ * concurrently, in one pass, and spools the output of the partitions whose turn has not come.
  */
 import { randomBytes } from "node:crypto";
 import { type FileHandle, open, rm, statfs } from "node:fs/promises";
@@ -35,7 +35,10 @@ export class SpoolStore implements AsyncDisposable {
     this.#memoryBytesMax = memoryBytesMax;
   }
 
-  /** Takes over the chunk, unless there is no room. Never rejects, because an export also works without a spool. */
+  /**
+   * Takes ownership of the chunk, or returns undefined if it cannot be stored. Never rejects, because an export also
+   * works without a spool.
+   */
   async put(chunk: Buffer): Promise<Stored | undefined> {
     const { length } = chunk;
     if (this.#memoryBytes + length <= this.#memoryBytesMax) {
@@ -82,7 +85,7 @@ async function openSpoolFile(env: Host["env"]): Promise<SpoolFile | undefined> {
   const path = join(directory, `proglog-export-${randomBytes(8).toString("hex")}`);
   const handle = await open(path, "wx+", 0o600);
   try {
-    // The records then leave the disk with the process, even if it is killed.
+    // Unlink the open file, so that its records disappear when the process exits, even if it is killed.
     await rm(path);
   } catch (error) {
     await handle.close();

@@ -24,7 +24,7 @@ export type ImportItem = Mark | ExportedRecord;
 
 export interface ExportedRecord {
   readonly record: RecordInput & { readonly isErased?: true };
-  /** The offset that it had; undefined if the input does not tell it, or mixes partitions. */
+  /** The record's original offset; undefined if the input omits it, or mixes partitions. */
   readonly offset: number | undefined;
 }
 
@@ -112,7 +112,7 @@ export async function* batchItems(chunks: AsyncIterable<Buffer>): AsyncGenerator
     }
   }
   rest = Buffer.concat([rest, ...later]);
-  // The rest is not complete: this throws the reason.
+  // Any remaining bytes are an incomplete item. Parsing them throws the specific error.
   if (beginsMark(rest)) yield readMark(rest, BETWEEN_BATCHES);
   else if (rest.length > 0) batchSizeAt(rest, 0);
 }

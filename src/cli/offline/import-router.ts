@@ -40,11 +40,11 @@ export class ImportRouter {
   readonly #context: Context;
   readonly #sink: ImportSink;
   readonly #choice: ImportChoice;
-  /** What the input had last. */
+  /** The kind of the last item in the input. */
   #state: "nothing" | "plain" | Mark["export"] = "nothing";
   /** The topics of the export. */
   readonly #topics = new Map<string, TopicShape>();
-  /** The names that they get. A topic without one is skipped. */
+  /** Maps exported topic names to target names. A topic that is not in the map is skipped. */
   readonly #names = new Map<string, string>();
   /** Partitions of the export that have not begun yet. */
   #missing = 0;
@@ -70,7 +70,7 @@ export class ImportRouter {
     throw malformed("it has a record outside of a partition");
   }
 
-  /** Call it with the former offset of each record that has a target. */
+  /** Call it with the original offset of each record that has a target. */
   watchOffset(offset: number | undefined): void {
     const expected = this.#nextOffset;
     this.#nextOffset = offset === undefined ? undefined : offset + 1;
@@ -196,7 +196,7 @@ export class ImportRouter {
     noticeOfAppendTimes(this.#context, found);
   }
 
-  /** The topic as it is during the import. */
+  /** Returns the topic's shape for the duration of the import. `LogAppendTime` is deferred until the end. */
   #defer(topic: TopicShape): TopicShape {
     if (!hasAppendTimes(topic.settings)) return topic;
     const { [TIMESTAMP_TYPE]: type = "", ...settings } = topic.settings;
@@ -220,7 +220,10 @@ export class ImportRouter {
   }
 }
 
-/** With more partitions, new records of a key would go elsewhere than the imported ones. */
+/**
+ * The error for a target with a different partition count. Even with more partitions, new records of a key would go to
+ * a different partition than its imported records.
+ */
 function otherCount({ name, partitions }: TopicShape, exported: number): ProglogError {
   const canGrow = partitions < exported && name !== DEFAULT_TOPIC;
   const grow = canGrow ? `run proglog topic set ${name} --partitions ${exported}, or ` : "";

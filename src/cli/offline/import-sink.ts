@@ -34,7 +34,7 @@ export interface ImportSink {
   change(name: string, settings: TopicSettings): Promise<void>;
   /** Makes the records so far durable. The next ones go to `target`. */
   begin(target: ImportTarget): Promise<void>;
-  /** Resolves when there is room for the next one. */
+  /** Resolves when the sink can accept the next record. */
   send(record: RecordInput): Promise<void>;
   /** Appends a batch with one record. */
   sendBatch(batch: Uint8Array): Promise<void>;
@@ -49,7 +49,7 @@ export class ClusterSink implements ImportSink {
   readonly #erase: PlaceholderEraser;
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal;
-  /** One for all topics, because a log remembers a limited number of producers. */
+  /** One producer for all topics, because a log remembers a limited number of producers. */
   #producer: Producer | undefined;
   #target: ImportTarget | undefined;
   #isCurrent = false;
@@ -240,7 +240,7 @@ export class DirectorySink implements ImportSink, AsyncDisposable {
   }
 }
 
-/** Rejects the directory of a server that has others: they would not get the records. */
+/** Rejects the directory of a server whose cluster has other members, because they would not get the records. */
 function refuseShared({ directory, log }: OfflineLog, dataDir: string): void {
   const { clusterId, replicaId } = directory.meta;
   const others = membersOf(log.hardState.configuration).filter(

@@ -80,7 +80,7 @@ interface Line {
   readonly records?: Uint8Array;
 }
 
-/** Writes record by record, because those of one entry may not fit into a string. */
+/** Writes record by record, because the records of one entry may not fit into a string. */
 async function writeWithRecords(
   out: Output,
   { parts, records, ...facts }: Line,
@@ -125,7 +125,7 @@ class EntryLines {
   readonly #log: Log;
   readonly #topics: TopicTable;
   readonly #withRecords: boolean;
-  /** The topics include all entries before this one. */
+  /** `#topics` already reflects all entries before this index. */
   #nextIndex = 0;
 
   constructor(log: Log, topics: TopicTable, withRecords: boolean) {
@@ -138,7 +138,7 @@ class EntryLines {
   async passSkip({ index }: Entry): Promise<void> {
     if (index < this.#nextIndex) return;
     const marker = await this.#log.entries.markerAfter(index).catch((error: unknown) => {
-      // The names of the present topics are known without it.
+      // Tolerate a damaged marker: the names of the current topics are known without it.
       if (!hasCode(error, "DATA_LOSS")) throw error;
     });
     if (marker === undefined) return;
@@ -186,7 +186,7 @@ class EntryLines {
     });
   }
 
-  /** A batch of a copy is shown with the partition whose records it has. */
+  /** A batch of a compacted copy is shown under its original partition. */
   #positionOf(part: TopicPart): object {
     const origin = part.origin ?? this.#topics.copyWithId(part.topicId)?.origin;
     if (origin === undefined) return this.#nameOf(part);

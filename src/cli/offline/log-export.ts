@@ -69,7 +69,7 @@ async function openSource(
   return new ClusterSource(context, connectTo(context, options));
 }
 
-/** Undefined if the export is of one partition; then this says what it leaves out. */
+/** The topics to export whole. For an export of one partition, returns undefined and warns about what is left out. */
 async function wholeTopics(
   context: Context,
   source: ExportSource,
@@ -140,7 +140,7 @@ async function writeTopics(
   await write(source.isDamaged ? { export: "end", damaged: true } : { export: "end" });
 }
 
-/** Reads partitions at once, and writes them in their order. Yields each one with the number of its records. */
+/** Reads partitions concurrently, and writes them in their order. Yields each one with the number of its records. */
 async function* writePartitions<Of extends TopicPartition>(
   context: Context,
   source: ExportSource,
@@ -166,7 +166,7 @@ async function* writePartitions<Of extends TopicPartition>(
     const spool = new Spool(store, context.signal);
     return { of, spool, counting: write(of, spool) };
   });
-  // An error is thrown in the turn of its partition.
+  // Defer errors: each is thrown when its partition's output is due.
   const ended = Promise.allSettled(exports.map(({ counting }) => counting));
   try {
     for (const { of, spool, counting } of exports) {

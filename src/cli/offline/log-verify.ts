@@ -6,7 +6,7 @@ import { findTopicGaps, findUnreadable, gapInWords, openOffline } from "./data-d
 
 /**
  * Reads the whole log, and prints each damaged range with its file, bytes and lost offsets, and the missing offsets of
- * topics. Unreadable batches are listed too. They are no damage: the log has what their producer sent.
+ * topics. Unreadable batches are listed too. They do not count as damage: the log has what their producer sent.
  */
 export async function verify(context: Context, directory: string): Promise<number> {
   const { out, json, signal } = context;

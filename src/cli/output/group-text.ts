@@ -22,7 +22,7 @@ const LANES_SHOWN_MAX = 20;
 /** Stands for a value that does not exist. */
 export const NONE = "-";
 
-/** `address`: that of the command, which the suggested ones need too. */
+/** `address` is the command's `--address`, which the suggested commands need too. */
 export function groupText(details: GroupDetails, address?: string): string {
   const { name, kind, lagRecords, members, topics, partitions, omitted } = details;
   const state = topics.some(({ paused }) => paused) ? "Paused" : details.state;

@@ -53,7 +53,7 @@ export class Output {
     this.#add(Buffer.from(`${printableLines(text)}\n`));
   }
 
-  /** The same for a part of a line. */
+  /** Like `line`, but without the newline. */
   text(text: string): void {
     this.#add(Buffer.from(printableLines(text)));
   }
@@ -90,11 +90,11 @@ export class Output {
     const chunk = Buffer.concat(this.#parts, this.#partsBytes);
     this.#parts = [];
     this.#partsBytes = 0;
-    // The stream can free the chunk.
+    // Read the length first, because the stream may free the chunk.
     const { length } = chunk;
     this.#unwritten += length;
     this.#stream.write(chunk, (error) => {
-      // The event comes later, and `flush` must not look like a success until then.
+      // Close now: the `error` event comes later, and `flush` must not appear to succeed in the meantime.
       if (error) this.#close(error);
       this.#unwritten -= length;
       if (this.#unwritten === 0) this.#wakeAll();

@@ -48,7 +48,10 @@ function column(bytes: Uint8Array | null): string {
   return printable(Buffer.from(bytes ?? EMPTY).toString());
 }
 
-/** Writes the record at the cursor as JSON, and then `suffix`. A promise means: wait for the output. */
+/**
+ * Writes the record at the cursor as JSON, and then `suffix`. If it returns a promise, the caller must await it
+ * (backpressure).
+ */
 export function writeRecord(
   out: Output,
   cursor: RecordCursor,

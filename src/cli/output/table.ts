@@ -1,6 +1,6 @@
 import { printable } from "#base";
 
-/** A longer cell does not widen its column: one long name would be paid for in every row. */
+/** A longer cell does not widen its column: one long name would pad every row. */
 const COLUMN_CHARS_MAX = 250;
 
 /** Formats rows as aligned columns. Columns with only numbers below the heading are aligned right. */

@@ -12,7 +12,7 @@ export class Terminal {
   readonly #stderr: Host["stderr"];
   /** Only on a terminal, and not if `NO_COLOR` is set (https://no-color.org). */
   readonly #hasColour: boolean;
-  /** A message would continue its line, so it is removed first. */
+  /** The current progress line. It is cleared before each message, which would otherwise be appended to it. */
   #progress: ProgressLine | undefined;
 
   constructor({ stderr, env }: Pick<Host, "stderr" | "env">) {

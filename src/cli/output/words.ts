@@ -20,7 +20,7 @@ export function offsetsInWords(lowest: number, next: number): string {
   return `no records (the next offset is ${next})`;
 }
 
-/** The same, but shorter for a single offset. */
+/** Like `offsetsInWords`, but shorter for a single offset. */
 export function rangeInWords(from: number, to: number): string {
   return to - from === 1 ? `offset ${from}` : offsetsInWords(from, to);
 }

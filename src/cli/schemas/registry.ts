@@ -4,7 +4,7 @@ import * as limits from "../limits.ts";
 import type { OperatorContext } from "../operator.ts";
 import type { Context } from "../run.ts";
 
-/** Resolves with the JSON of the answer. Default method: GET. */
+/** Resolves with the JSON of the response. Default method: GET. */
 export type Registry = <Answer>(path: string, method?: string, body?: object) => Promise<Answer>;
 
 export const USER_VARIABLE = "PROGLOG_REGISTRY_USER_INFO";
@@ -16,7 +16,7 @@ export function ownRegistry({ ask, signal }: Pick<OperatorContext, "ask" | "sign
   };
 }
 
-/** It only reads, and never gets the credentials for the cluster. */
+/** A read-only client for an external registry. It never sends the cluster's credentials. */
 export function otherRegistry(context: Context, url: string, timeoutMs: number): Registry {
   if (!/^https?:\/\/[^@?#]+$/.test(url) || !URL.canParse(url)) {
     throw invalid(

@@ -9,7 +9,7 @@ import { about, ownRegistry, type Registry } from "./registry.ts";
 
 type VersionLine = SchemaVersion & { readonly deleted?: boolean };
 
-/** Without a subject, it is that of the whole registry. */
+/** A subject's configuration, or without `subject`, the registry's global configuration. */
 interface ConfigLine {
   readonly subject?: string;
   readonly config: object;
@@ -17,7 +17,10 @@ interface ConfigLine {
 
 export type ExportLine = VersionLine | ConfigLine;
 
-/** It goes by subjects, because not every registry has `/schemas`. Records may still use deleted versions. */
+/**
+ * Exports subject by subject, because not every registry has `/schemas`. Includes deleted versions, because records may
+ * still use them.
+ */
 export async function* exportOf(registry: Registry): AsyncGenerator<ExportLine, void, undefined> {
   yield { config: await registry("/config") };
   for (const subject of await registry<string[]>("/subjects?deleted=true")) {
@@ -77,11 +80,11 @@ export function inDefaultContext(context: Context, lines: readonly ExportLine[])
 
 export interface Imported {
   readonly versions: number;
-  /** The number of versions, deletions and configurations that were skipped. Each has had its warning. */
+  /** The number of versions, deletions and configurations that were skipped. A warning was printed for each. */
   readonly refused: number;
 }
 
-/** Skips what the registry refuses. After any other failure, the same import can be repeated. */
+/** Skips what the registry rejects. After any other failure, the same import can be repeated. */
 export async function importLines(
   context: OperatorContext,
   lines: readonly ExportLine[],
@@ -105,13 +108,13 @@ export async function importLines(
     }
   };
   const add = async (line: VersionLine): Promise<void> => {
-    // This registry can have another schema as that version.
+    // Do not resolve a reference to a skipped version: this registry may have a different schema under that version.
     const missing = line.references?.map(nameOf).find((name) => refused.has(name));
     if (missing !== undefined) throw invalid(`it refers to ${missing}, which was skipped`);
     const mode = pathOf("mode", line.subject);
     if (!modesBefore.has(mode)) {
       const before = await registry<{ mode: string }>(mode).catch(ifUnregistered);
-      // An import that was killed has left its mode behind.
+      // Do not restore the mode `IMPORT`: it was left behind by an import that was killed.
       modesBefore.set(mode, before?.mode === "IMPORT" ? undefined : before);
       await registry(`${mode}?force=true`, "PUT", { mode: "IMPORT", maxId });
     }
@@ -126,7 +129,7 @@ export async function importLines(
         registry(path, "DELETE").catch(unlessDeleted),
       );
     }
-    // A subject of this registry that got no version keeps its rules.
+    // A subject for which no version was imported keeps its existing configuration.
     const skipped = new Set<string | undefined>(versions.map(({ subject }) => subject));
     for (const { subject } of imported) skipped.delete(subject);
     const kept = lines.filter(({ subject }) => !skipped.has(subject));
@@ -137,7 +140,7 @@ export async function importLines(
     }
     return { versions: imported.length, refused: refused.size };
   } finally {
-    // Also after Ctrl-C: producers cannot register in this mode.
+    // Restore the modes even after Ctrl-C, because producers cannot register schemas in the mode `IMPORT`.
     const lasting = ownRegistry({ ...context, signal: new AbortController().signal });
     for (const [path, before] of modesBefore) {
       await lasting(path, before === undefined ? "DELETE" : "PUT", before).catch(ifUnregistered);
@@ -145,7 +148,10 @@ export async function importLines(
   }
 }
 
-/** The registry would keep the first schema of an id for good, and that can be the wrong one. */
+/**
+ * Rejects an input with different schemas under one id. The registry would keep the first permanently, and it may be
+ * the wrong one.
+ */
 function checkIds(versions: readonly VersionLine[]): void {
   const firstById = new Map<number, VersionLine>();
   for (const line of versions) {
