@@ -1,4 +1,4 @@
-/** The frame around all pages, and the page of each address. */
+/** The layout around all pages, and the mapping from URLs to pages. */
 import "./app.css";
 import type { ComponentChildren, VNode } from "preact";
 import { useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
@@ -25,7 +25,7 @@ const SECTIONS = [
 
 interface Screen {
   readonly section?: (typeof SECTIONS)[number]["name"];
-  /** A page with another key starts afresh. */
+  /** The page is remounted when this key changes. */
   readonly key: string;
   readonly page: VNode;
 }
@@ -53,7 +53,7 @@ function screenOf({ path, query }: Route): Screen {
 export function App(): VNode {
   const { section, key, page } = screenOf(useRoute());
   const isUp = useStore(isReachable);
-  // The examples of empty pages contain it.
+  // Re-render when the RPC address changes, because the examples on empty pages contain it.
   useStore(rpcAddress);
   const main = useRef<HTMLElement>(null);
   const shownKey = useRef(key);
@@ -161,7 +161,7 @@ function NotFound(): VNode {
   );
 }
 
-/** A bug in one page leaves the others usable. */
+/** An error boundary, so that a bug in one page leaves the other pages usable. */
 function Guarded({ children }: { readonly children: ComponentChildren }): ComponentChildren {
   const [error] = useErrorBoundary((caught) => reportError(caught)) as [unknown, unknown];
   if (error === undefined) return children;

@@ -4,23 +4,26 @@
 export const statusPollMs = 1_000;
 export const pagePollMs = 2_000;
 export const permissionsPollMs = 30_000;
-/** To filter or sort, the server looks at every topic. With more topics, such a list is polled less often. */
+/**
+ * To filter or sort, the server looks at every topic. Above this number of topics, a filtered or sorted list is polled
+ * less often.
+ */
 export const quickSearchTopicsMax = 10_000;
 export const searchPollMs = 6_000;
 /** To find a pending record, the leader may have to read all of its topic. */
 export const pendingRecordPollMs = 10_000;
 /** A failed poll is repeated after at most this time. */
 export const retryPollMs = 1_000;
-/** After a slow answer, a poll waits this many times its duration, so that it spares the server. */
+/** After a slow response, the next poll waits for this multiple of the response time, to limit the server's load. */
 export const pollPauseFactor = 4;
 export const pollPauseMsMax = 10_000;
-/** A server that accepts a connection and then stops is down after this time. */
+/** A server that accepts a connection but does not respond counts as down after this time. */
 export const pollTimeoutMs = 8_000;
 export const actionTimeoutMs = 30_000;
 
 /** The rows of one page of a list. */
 export const pageRows = 50;
-/** The requests for one page of topics, if the answers have mostly hidden ones. */
+/** The requests made to fill one page of topics, if the responses contain mostly hidden topics. */
 export const topicPageRequestsMax = 10;
 /** The time that a chart shows at first, and at most. */
 export const chartSpanMsMin = 60_000;
@@ -41,21 +44,24 @@ export const copiedMs = 1_500;
 export const recordRows = 10;
 export const previewBytes = 200;
 export const errorBytes = 2_000;
-/** The groups that a row of the list of topics names. */
+/** The number of consumer groups named in a row of the topic list. */
 export const readersShown = 2;
 /** A follower is shown as absent after this silence, and as behind with so many missing entries. */
 export const silentMsMax = 2_000;
 export const behindEntriesMax = 10_000;
 
-/** The interval of the live list, and the rows that it keeps. A list that a person extends keeps more. */
+/**
+ * The poll interval of the live record list, and the rows that it keeps. If the user loads more rows, the list keeps up
+ * to `recordRowsMax`.
+ */
 export const tailPollMs = 1_000;
 export const liveRows = 150;
 export const recordRowsMax = 1_000;
 /** A download is assembled in the memory of the page. */
 export const downloadBytesMax: number = 128 * 1024 * 1024;
-/** The newer records above the one to which a person has jumped. */
+/** The number of newer records shown above the record that the user has jumped to. */
 export const contextRows = 3;
-/** The part of a record that a row loads, that it shows, and that it shows before a match. */
+/** For each row: the bytes of the record that are loaded, the characters shown, and those shown before a match. */
 export const rowBytes = 4_096;
 export const rowChars = 180;
 export const rowLeadChars = 24;
@@ -67,12 +73,12 @@ export const hexBytes = 1_024;
 export const jsonLines = 60;
 export const jsonTextChars = 400;
 export const partGrowth = 8;
-/** Each open level of JSON reads its text once more. */
+/** Limits the expanded depth of a JSON tree, because each expanded level scans its text again. */
 export const jsonOpenDepthMax = 16;
 
-/** A younger transaction is normal, and a notice for it would flicker. */
+/** An open transaction is shown only from this age. A younger one is normal, and a notice for it would flicker. */
 export const transactionShownAfterMs = 10_000;
-/** The same for a running handler. */
+/** A running handler is shown only after this time, so that the notice does not flicker. */
 export const handlerShownAfterMs = 5_000;
 
 /** The lines of a schema that are shown at first, and the pairs of lines that a comparison looks at. */

@@ -1,4 +1,4 @@
-/** The records that a group has given up. */
+/** A group's dead letters: the records that it has given up on. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { type GroupTopic, type HttpRecord, textOf } from "#clients/browser";
@@ -24,7 +24,7 @@ import { type ListProps, previewOf, RecordRow } from "./record-row.tsx";
 
 interface Letter {
   readonly offset: number;
-  /** That of the original record. */
+  /** The timestamp of the original record. */
   readonly timestampMs: number;
   readonly title: string;
   readonly detail: string | null;
@@ -33,7 +33,7 @@ interface Letter {
 }
 
 interface Letters {
-  /** The offsets that were read, as a text to compare. */
+  /** The offset ranges that were read, serialised for comparison. */
   readonly read: string;
   readonly newestFirst: readonly Letter[];
 }
@@ -45,7 +45,7 @@ function letterOf({ offset, timestampMs, key, value, headers }: HttpRecord): Let
   const attempts = number("attempts");
   const partition = number("partition");
   const origin = number("offset");
-  // Clients can append to the topic too, so a letter may lack these headers.
+  // Clients can append to the topic too, so a dead letter may lack these headers.
   const facts = Number.isNaN(attempts + partition + origin)
     ? "Unknown origin"
     : `${plural(attempts, "attempt")} · partition ${partition}, offset ${formatCount(origin)}`;
@@ -95,7 +95,7 @@ export function DeadLetters(props: ListProps): VNode {
     mayRead && deadRecords > 0 ? JSON.stringify([rows.from, topic.settled]) : undefined,
     (signal, known) => loadLetters(topic, rows, signal, known),
   );
-  // Without letters, the list is emptied: their topic may be deleted, and a new one has the same offsets.
+  // Clear the list when there are no dead letters: their topic may be deleted, and a recreated one reuses the offsets.
   const letters = useLatest(deadRecords === 0 ? [] : loaded?.newestFirst);
   const failedAtMsOf = useFailureTimes(deadTopic, letters ?? []);
   const timeOf = (letter: Letter): string => {

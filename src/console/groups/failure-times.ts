@@ -16,7 +16,7 @@ export function useFailureTimes(
   deadTopic: string,
   letters: readonly Letter[],
 ): (letter: Letter) => number | undefined {
-  // Outside the poll, so that a timeout on a slow connection loses no progress.
+  // Cached outside the poll, so that a timeout on a slow connection loses no progress.
   const secondsById = useRef(new Map<string, number | null>()).current;
   const previous = useRef<number | null>(null);
   const ids = letters.map(idOf);

@@ -179,7 +179,7 @@ export function DeleteGroupDialog({ group, onClose }: GroupDialogProps): VNode {
   );
   const remove = async (signal: AbortSignal): Promise<void> => {
     if (kind === "kafka") await log.deleteGroup(name, { signal });
-    // Consumers have a group for each topic.
+    // A worker group exists separately for each topic.
     for (const { topic } of topics) await log.deleteGroup(name, { topic, signal });
     toast(`The group ${printable(name)} was deleted.`);
     navigate(hrefOf("/groups"));

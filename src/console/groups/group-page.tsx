@@ -77,7 +77,7 @@ export function GroupPage({ name }: { readonly name: string }): VNode {
   }
   const changeable = topics.filter((topic) => may?.get(topic)?.changeGroups);
   const mayChangeAll = changeable.length > 0 && changeable.length === topics.length;
-  // Kafka's groups are changed as a whole, groups of consumers topic by topic.
+  // Kafka groups are changed as a whole, and worker groups topic by topic.
   const mayReset = group?.kind === "consumer" ? changeable.length > 0 : mayChangeAll;
   const badges = group && (
     <>

@@ -14,7 +14,7 @@ export const KIND_COLUMN: Column<{ readonly kind: GroupKind }> = {
   cell: ({ kind }) => <span class="muted">{KIND_NAMES[kind]}</span>,
 };
 
-/** Says why a list lacks the groups of consumers. */
+/** Says why a list lacks the worker groups. */
 export function OnlyKafka({ problem }: { readonly problem: string | undefined }): VNode | null {
   if (problem === undefined) return null;
   return <Notice tone="warning">Only Kafka consumer groups are listed: {problem}</Notice>;

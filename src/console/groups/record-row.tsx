@@ -9,7 +9,7 @@ import type { Control } from "./group-dialogs.tsx";
 export interface ListProps {
   readonly group: string;
   readonly topic: GroupTopic;
-  /** For the topic, and for that of its dead letters. */
+  /** The client's permissions on the topic and on its dead-letter topic. */
   readonly may: ReadonlyMap<string, TopicPermissions>;
   /** Follows the title, if the group has several topics. */
   readonly suffix: string;

@@ -1,4 +1,4 @@
-/** The records that hold up the later ones of their keys: running, failing and postponed ones. */
+/** The running, failing and postponed records, which block later records with the same key. */
 import type { VNode } from "preact";
 import {
   type ChangeGroupRequest,
@@ -41,7 +41,7 @@ interface Row extends GroupLane {
 /** By the id of a record; null if it has no key, or cannot be read. */
 type Keys = ReadonlyMap<string, string | null>;
 
-/** A description can lack keys, and does not preserve binary ones, so each record is read, once. */
+/** A group's description can lack keys, and does not preserve binary keys, so each record is read, once. */
 async function loadKeys(
   rows: readonly Row[],
   signal: AbortSignal,
@@ -72,7 +72,10 @@ function positionOf({ redriven, partition, offset }: Row): string {
     : `Partition ${partition}, offset ${formatCount(offset)}`;
 }
 
-/** A short attempt is in no list of its own, so that the rows of a busy group keep their positions. */
+/**
+ * The list that shows a lane. A short attempt does not move it to the running list, so that the rows of a busy group
+ * keep their positions.
+ */
 function listOf(lane: GroupLane): GroupLaneState | undefined {
   const state = laneStateOf(lane);
   if (state !== "running" || runningMsOf(lane) >= limits.handlerShownAfterMs) return state;

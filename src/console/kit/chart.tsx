@@ -11,11 +11,11 @@ import { formatAge, formatClock } from "./format.ts";
 export interface ChartProps {
   readonly title: string;
   readonly note?: string | undefined;
-  /** What follows each figure. The first line has the accent colour, a second one is grey. */
+  /** The label after each line's current value. The first line has the accent colour, a second one is grey. */
   readonly lines: readonly string[];
   /** The second line is red instead. */
   readonly showsFailures?: boolean;
-  /** Undefined while they are loading. */
+  /** Undefined while the points are loading. */
   readonly points: readonly Point[] | undefined;
   readonly format: (value: number) => string;
   /** Shown while there is no line to draw. */
@@ -29,7 +29,7 @@ const TICK_SECONDS = [15, 30, 60, 120, 300];
 /** The next round number whose half is round too. */
 function axisEnd(max: number): number {
   const power = 10 ** Math.floor(Math.log10(max));
-  // The axis of a few records has no fractions.
+  // Avoid fractional ticks on an axis that ends at a few records.
   const factors = power === 1 ? [2, 4, 6, 8] : [1, 1.2, 1.6, 2, 3, 4, 6, 8];
   return power * (factors.find((factor) => factor * power >= max) ?? 10);
 }

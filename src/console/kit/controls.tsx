@@ -160,7 +160,8 @@ export function SearchBox({ label, value, onChange }: SearchBoxProps): VNode {
   const input = useRef<HTMLInputElement>(null);
   const latestOnChange = useRef(onChange);
   latestOnChange.current = onChange;
-  // `useEffect` runs after the next frame: it would undo a key, or leave the timer to the next page.
+  // `useEffect` would run only after the next frame, so it could overwrite a keystroke, or let the timer fire on the
+  // next page.
   useLayoutEffect(() => setTyped(value), [value]);
   useLayoutEffect(() => {
     if (typed === value) return undefined;

@@ -26,7 +26,7 @@ export type Confirmation = Pick<FormDialogProps, "title" | "action" | "children"
   readonly name: string;
 };
 
-/** A modal form, open while it is rendered. The browser keeps the focus inside, and returns it. */
+/** A modal form, open while it is rendered. The browser traps the focus inside, and restores it on close. */
 export function FormDialog(props: FormDialogProps): VNode {
   const { title, action, isDangerous = false, canSubmit = true, onSubmit, onClose } = props;
   const dialog = useRef<HTMLDialogElement>(null);
@@ -91,7 +91,7 @@ export function FormDialog(props: FormDialogProps): VNode {
   );
 }
 
-/** A deletion that a person confirms by typing the name. The children say what is lost. */
+/** A deletion that the user confirms by typing the name. The children say what is lost. */
 export function ConfirmDialog(props: FormDialogProps & { readonly name: string }): VNode {
   const [typed, setTyped] = useState("");
   const name = printable(props.name);

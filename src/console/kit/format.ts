@@ -50,7 +50,7 @@ export const TIME_UNIT_NAMES: Readonly<Record<string, string>> = {
   d: "days",
 };
 
-/** A time that a person has chosen: `1 day`, `45 minutes`. */
+/** A configured duration: `1 day`, `45 minutes`. */
 export function formatPeriod(ms: number): string {
   const [number = "", unit = ""] = formatDuration(ms).split(" ");
   const name = TIME_UNIT_NAMES[unit] ?? unit;
@@ -74,7 +74,7 @@ export function formatClock(timestampMs: number): string {
 /** `2026-01-31 14:05:09`, in the zone of the browser. */
 export function formatTime(timestampMs: number): string {
   const at = new Date(timestampMs);
-  // Producers choose the timestamps of records.
+  // Producers choose the timestamps of records, so a timestamp may be outside the range of `Date`.
   if (Number.isNaN(at.getTime())) return String(timestampMs);
   const day = `${padded(at.getFullYear(), 4)}-${padded(at.getMonth() + 1)}-${padded(at.getDate())}`;
   return `${day} ${formatClock(timestampMs)}`;

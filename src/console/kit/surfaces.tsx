@@ -20,7 +20,7 @@ export interface PageHeaderProps extends Parent {
   readonly badges?: ComponentChildren;
 }
 
-/** Also names the tab. The children are the actions of the page. */
+/** Also sets the title of the browser tab. The children are the actions of the page. */
 export function PageHeader({ title, parent, badges, children }: PageHeaderProps): VNode {
   useEffect(() => {
     document.title = `${title} · proglog`;
@@ -97,11 +97,13 @@ export function Fact({ name, children }: Parent & { readonly name: ComponentChil
 interface PrintableProps {
   readonly text: string;
   readonly class: string;
-  /** Makes it a link. */
+  /** If set, the text is rendered as a link. */
   readonly href?: string;
 }
 
-/** A name that a user has chosen, with escapes. A narrow cell cuts it off, so its tooltip repeats it. */
+/**
+ * A user-chosen name, with unprintable characters escaped. A narrow cell truncates it, so the tooltip shows it in full.
+ */
 export function Printable({ text, href, class: classNames }: PrintableProps): VNode {
   const shown = printable(text);
   const attributes = { class: classNames, title: shown, children: shown };
@@ -136,7 +138,10 @@ export function Notice(props: Parent & { readonly tone: Tone; readonly title?: s
   );
 }
 
-/** The server's messages begin in lower case and have no full stop. A path keeps its case. */
+/**
+ * Formats a server message as a sentence. Such messages begin in lower case and have no full stop. A path keeps its
+ * case.
+ */
 export function sentence(message: string): string {
   const text = printableLines(message);
   return (
@@ -144,7 +149,7 @@ export function sentence(message: string): string {
   );
 }
 
-/** The failure of a poll. Shows nothing while the server is down, which the shell says once. */
+/** The failure of a poll. Shows nothing while the server is down, which `App` reports once for the whole page. */
 export function Problem({ error }: { readonly error: ProglogError | undefined }): VNode | null {
   const isUp = useStore(isReachable);
   if (error === undefined || !isUp) return null;
@@ -178,7 +183,7 @@ interface MissingProps {
   readonly href: string;
 }
 
-/** Whether an error replaces the whole page, including the data of its last answer. */
+/** Whether an error replaces the whole page, including the data of the last response. */
 export function isMissing({ code }: ProglogError): boolean {
   return ["UNKNOWN_LOG", "UNKNOWN_GROUP", "INVALID_ARGUMENT", "PERMISSION_DENIED"].includes(code);
 }

@@ -10,7 +10,10 @@ import { Skeleton } from "./surfaces.tsx";
 export interface Column<Row> {
   readonly title: string;
   readonly cell: (row: Row) => ComponentChildren;
-  /** Widths are fixed, so that changing figures move nothing. Without one, a column shares the rest. */
+  /**
+   * Widths are fixed, so that changing numbers do not shift the layout. Columns without a width share the remaining
+   * space.
+   */
   readonly width?: "xs" | "s" | "m" | "l" | "xl";
   readonly isNumber?: boolean;
   /** The column is left out on a screen of this kind, and on smaller ones. */
@@ -45,9 +48,9 @@ export function sizeColumn<Row>(
 export interface TableProps<Row> {
   readonly label: string;
   readonly columns: readonly Column<Row>[];
-  /** Undefined while they are loading. */
+  /** Undefined while the rows are loading. */
   readonly rows: readonly Row[] | undefined;
-  /** Rows with a link need it, so that the focus stays with its row. Default: the position. */
+  /** Rows with a link need a stable key, so that the focus stays with its row. Default: the position. */
   readonly keyOf?: (row: Row) => string | number;
   /** The order that the rows have. */
   readonly sorting?: Sorting;
@@ -123,7 +126,7 @@ export function usePages<Row>(
   return { shown: rows.slice(from, to), pager };
 }
 
-/** The same for a list of which only the length is known. `suffix` follows the count. */
+/** Like `usePages`, for a list of which only the length is known. `suffix` follows the count. */
 export function usePageRange(
   count: number,
   pageRows: number,

@@ -101,7 +101,7 @@ function withCommands(text: string): (VNode | string)[] {
     .map((part, at) => (at % 2 === 0 ? part : <code class="literal">{part}</code>));
 }
 
-/** It is no live region, because the times in its texts change every second. */
+/** Not an ARIA live region, because the durations in the messages change every second. */
 function Warnings({ status }: { readonly status: ServerStatus }): VNode {
   return (
     <ul class="card warnings" aria-label="Warnings">

@@ -8,12 +8,12 @@ export interface Filter {
   readonly fields: readonly SearchField[];
 }
 
-/** From a position in a text up to another. */
+/** A range of positions in a text. The end is exclusive. */
 export type Range = readonly [start: number, end: number];
 
 const STRICT = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const LENIENT = new TextDecoder("utf-8", { ignoreBOM: true });
-/** Control characters that text does not have. Logs have ESC for their colours. */
+/** Control characters that indicate binary data. ESC is excluded, because logs use it for colours. */
 const BINARY = /[\0-\x08\x0e-\x1a\x1c-\x1f]/;
 
 /** Undefined if the bytes are not UTF-8. */

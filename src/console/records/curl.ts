@@ -15,9 +15,9 @@ interface Destination {
 const BASE64_CHUNK_BYTES = 8_192;
 
 /**
- * A command that appends the record. Its content is one line of JSON in a quoted here-document: the shell
- * interprets nothing in it, and it can be longer than an argument. Characters that a terminal would
- * interpret are escapes of JSON.
+ * A command that appends the record. Its content is one line of JSON in a quoted here-document: the shell interprets
+ * nothing in it, and it can be longer than an argument. Characters that a terminal would interpret are written as JSON
+ * escapes.
  */
 export function curlOf(record: Content, { origin, topic, partition, user }: Destination): string {
   const body = JSON.stringify(jsonOf(record));

@@ -23,10 +23,10 @@ import { showView, type View } from "./view.ts";
 interface PartitionSelectProps {
   readonly topic: TopicInfo;
   readonly value: number | undefined;
-  /** The text of an additional choice, which selects no partition. */
+  /** The label of an additional option that selects no partition. */
   readonly none?: string;
   readonly onChange: (partition: number | undefined) => void;
-  /** The attributes that give it a name. */
+  /** The attributes that give the `<select>` its accessible name. */
   readonly control: object;
 }
 

@@ -10,14 +10,17 @@ import { isDecoded } from "./content.ts";
 import { jsonOf } from "./curl.ts";
 import type { Item } from "./feed.ts";
 
-/** The stored record: the list may have its beginning, or its JSON. Undefined if the record is erased or deleted. */
+/**
+ * Fetches the record as stored, because the list may have a truncated or decoded form. Undefined if the record is
+ * erased or deleted.
+ */
 async function wholeOf(found: FoundRecord): Promise<HttpRecord | undefined> {
   if (found.isErased) return undefined;
   if (!found.isCut && !isDecoded(found)) return found;
   const { topic, partition, offset } = found;
   const signal = AbortSignal.timeout(limits.actionTimeoutMs);
   const record = await log.topic(topic, { partition }).read(offset, { signal });
-  // An erased record has no content, and this one had some.
+  // The listed record had content. If it has none now, it was erased meanwhile.
   const hasContent = record.key !== null || record.value !== null || record.headers.length > 0;
   return record.offset === offset && hasContent ? record : undefined;
 }

@@ -1,4 +1,4 @@
-/** A key, a value or a header while a person edits it. */
+/** A key, a value or a header while the user edits it. */
 import { type DecodedRecord, invalid } from "#base";
 import { bytesOfHex, decode, hexOf } from "./content.ts";
 

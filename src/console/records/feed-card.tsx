@@ -29,7 +29,7 @@ import type { View } from "./view.ts";
 
 interface FeedCardProps extends Appendable {
   readonly topic: TopicInfo;
-  /** It never changes: another view gets another card. */
+  /** Constant for the lifetime of the card: a different view mounts a new card. */
   readonly view: View;
   /** Replaces the card by one with the newest records. */
   readonly onNewest: () => void;
@@ -113,7 +113,7 @@ export function FeedCard({ topic, view, onAppendAgain, onNewest }: FeedCardProps
       />
     );
   };
-  // Rows must not move away while a person points at them, reads them, or tabs through them.
+  // Pauses live updates, so that rows do not move while the user points at them, reads them, or tabs through them.
   const hold = (): void => setLive(false);
   // The server has rejected the view itself, so there is nothing to pause or to continue.
   if (state.error?.retryable === false && count === 0 && state.searched === 0)
@@ -219,7 +219,7 @@ function StatusBar(props: StatusBarProps): VNode {
     state.isHeldBack && "An open transaction is blocking newer records",
   ].filter(Boolean);
   const mode = modeOf(state, { isSearching, isUp, isLive });
-  // Figures that change all the time are not announced.
+  // Screen readers do not announce the counts, which change constantly.
   const announced =
     isSearch && !isSearching
       ? `${mode}. ${count === 0 ? "No matches" : "Matches were found"}.`
@@ -236,7 +236,7 @@ function StatusBar(props: StatusBarProps): VNode {
       {isSearching && <progress aria-label="Records searched" max={total || 1} value={searched} />}
       {count > 0 && <DownloadButton topic={topic.name} items={items} />}
       {isSearching || head !== undefined || (view.anchor === undefined && isLive) ? (
-        // One button for all three, so that it keeps the focus.
+        // One button for Stop, Pause and Resume, so that it keeps the focus.
         <Button
           small
           icon={isSearching ? "stop" : isLive ? "pause" : "play"}

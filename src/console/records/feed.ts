@@ -16,7 +16,7 @@ export interface Gap {
   readonly id: string;
   readonly from: SearchBound;
   readonly to: SearchBound;
-  /** The number of its offsets; undefined if the server has not told it. */
+  /** The number of offsets in the gap; undefined if the server has not reported it. */
   readonly size: number | undefined;
 }
 
@@ -27,12 +27,14 @@ export type Item =
 
 export interface FeedState {
   readonly items: readonly Item[];
-  /** The offsets after the first item. Undefined before the first answer, and below a gap. */
+  /**
+   * The offsets after the newest item. Undefined before the first response, and while a `newer` gap is above the list.
+   */
   readonly head: readonly number[] | undefined;
   /** The id of the gap that is being loaded. */
   readonly loading: string | undefined;
   readonly error: ProglogError | undefined;
-  /** Offsets that were searched, and that the last poll has skipped. */
+  /** `searched` counts all offsets searched so far, and `skipped` those that the last poll skipped. */
   readonly searched: number;
   readonly skipped: number;
   /** Records that retention has deleted before they were loaded. */
@@ -45,7 +47,7 @@ export interface FeedState {
 
 export interface FeedOptions {
   readonly source: Pick<HttpLog, "search">;
-  /** The partition with which lists of offsets begin. */
+  /** The partition that index 0 of an offset list refers to. */
   readonly firstPartition: number;
   readonly filter: Pick<SearchOptions, "text" | "ignoreCase" | "fields">;
   /** The list begins around this offset or time. Default: at the newest record. */
@@ -56,7 +58,7 @@ export function idOf({ partition, offset }: { partition: number; offset: number 
   return `${partition}/${offset}`;
 }
 
-/** Only one request runs at a time: `follow` must not be called while a gap is loaded. */
+/** Only one request runs at a time: `follow` must not be called while a gap is being loaded. */
 export class RecordFeed {
   state: FeedState;
   onChange: (state: FeedState) => void = () => undefined;
@@ -215,7 +217,7 @@ export class RecordFeed {
     return [newerGap(from), ...items.slice(-limits.recordRowsMax)];
   }
 
-  /** One end of an item, by the positions of its partitions in a list of offsets. */
+  /** The start or end of an item, as pairs of an index into an offset list and an offset. */
   #offsetsOf(item: Item, side: "from" | "to"): Iterable<readonly [number, number]> {
     if (item.kind === "time") return [];
     if (item.kind === "record") {

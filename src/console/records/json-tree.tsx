@@ -9,7 +9,7 @@ import { LongText, type Marked, usePart } from "./text.tsx";
 interface NodeProps extends Member {
   readonly of: Marked;
   readonly depth: number;
-  /** The lines that it may take while a person has not opened it. */
+  /** The number of lines that the node may take until the user expands it. */
   readonly lines: number;
   readonly comma: string;
 }
@@ -86,7 +86,7 @@ function Container(props: NodeProps): VNode {
         <Name {...props} />
         {opening}
         {!isOpen && !isEmpty && (
-          // The button before it does the same for the keyboard.
+          // Keyboard users have the preceding button for the same action.
           <span class="json-count" onClick={() => setOpen(true)}>
             {count}
           </span>

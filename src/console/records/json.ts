@@ -1,6 +1,6 @@
 /**
- * Finds the parts of a JSON text by their positions. They are shown as they are written, so large numbers,
- * repeated names and the order of names stay exact. Only the levels that a person opens are read.
+ * Finds the parts of a JSON text by their positions. They are shown as they are written, so large numbers, repeated
+ * names and the order of names stay exact. Only the levels that the user expands are read.
  */
 import type { Range } from "./content.ts";
 
@@ -10,7 +10,7 @@ export interface Member {
   readonly value: Range;
 }
 
-/** The object or array that the text is; undefined for all other texts. */
+/** The range of the root object or array; undefined if the text is not a valid JSON object or array. */
 export function rootOf(text: string): Range | undefined {
   const start = text.search(/\S/);
   if (!isContainer(text, start)) return undefined;
@@ -55,7 +55,7 @@ export function membersOf(text: string, [start, end]: Range): Members {
 }
 
 const [OTHER, SEPARATOR, OPENING, CLOSING, QUOTE, ESCAPE] = [0, 1, 2, 3, 4, 5] as const;
-/** By the code of a character. */
+/** The kind of each ASCII character, indexed by its code. */
 const KINDS = Uint8Array.from({ length: 128 }, (_, code) => {
   const character = String.fromCharCode(code);
   return 1 + [" \t\r\n,:", "{[", "}]", '"', "\\"].findIndex((each) => each.includes(character));

@@ -35,7 +35,10 @@ export interface Appendable {
   readonly onAppendAgain?: ((record: Original) => void) | undefined;
 }
 
-/** The list has decoded records, and only the beginning of large ones. Undefined while a record is loaded. */
+/**
+ * Fetches the whole record if needed, because the list has only decoded records, and truncates large ones. Undefined
+ * while loading.
+ */
 function useWhole(
   record: FoundRecord,
   form: "decoded" | "stored",

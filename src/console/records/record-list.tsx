@@ -39,7 +39,7 @@ export function RecordRow({
   onToggle,
   onAppendAgain,
 }: RecordRowProps): VNode {
-  // The same nodes are not rendered again, which matters for a list that changes every second.
+  // Memoised nodes are not re-rendered, which matters for a list that changes every second.
   const cells = useMemo(() => <Cells record={record} filter={filter} />, [record, filter]);
   const details = useMemo(
     () => <RecordDetails record={record} filter={filter} onAppendAgain={onAppendAgain} />,

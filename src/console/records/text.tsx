@@ -1,4 +1,4 @@
-/** The text of users, with marked matches, and in parts if it is long. */
+/** Renders user-supplied text with highlighted matches, in parts if it is long. */
 import type { ComponentChildren, VNode } from "preact";
 import { useState } from "preact/hooks";
 import { printable, printableLines } from "#base";
@@ -12,13 +12,13 @@ export interface Marked {
   readonly marks: readonly Range[];
 }
 
-/** A part of a text. Characters that would be invisible, or turn the text around, are escapes. */
+/** Renders a range of a text. Characters that are invisible, or change the text direction, are escaped. */
 export function markedPart(
   { text, marks }: Marked,
   [start, end]: Range,
   escape: (text: string) => string = printable,
 ): ComponentChildren[] {
-  // Both ends move behind a character that they would divide.
+  // A boundary that would split a surrogate pair moves to the end of the pair.
   const whole = (at: number): number => ((text.codePointAt(at - 1) ?? 0) > 0xffff ? at + 1 : at);
   const part = (from: number, to: number): string => escape(text.slice(whole(from), whole(to)));
   const parts: ComponentChildren[] = [];

@@ -1,4 +1,4 @@
-/** What the address of the page selects, so that each view has a link. */
+/** The record selection, which is stored in the URL so that each view can be linked to. */
 import { SEARCH_FIELDS } from "#base";
 import type { SearchField } from "#clients/browser";
 import { navigate, topicHref } from "../state/router.ts";

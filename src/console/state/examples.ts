@@ -7,7 +7,7 @@ declare const PACKAGE_NAME: string;
 
 const DEFAULT_ADDRESS = "127.0.0.1:8400";
 
-/** As in a checkout. Without the package, `npx proglog` would download and run another project. */
+/** Uses `./proglog`, as in a checkout. Without the package, `npx proglog` would download and run another project. */
 function command(words: string): string {
   const address = rpcAddress.value;
   const isNeeded = /^[\w.:[\]-]+$/.test(address) && address !== DEFAULT_ADDRESS;
@@ -36,7 +36,7 @@ export function appendExamples(topic: string, create = false): Record<string, st
   };
 }
 
-/** Both use the order `key`, because a group rejects a worker with another order. */
+/** Both examples use the order `key`, because a group rejects a worker with another order. */
 export function consumeExamples(topic: string): Record<string, string> {
   return {
     CLI: command(`consume -t ${topic} --group billing --order key --follow`),

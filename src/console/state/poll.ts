@@ -5,13 +5,13 @@ import { isReachable, isVisible } from "./server.ts";
 import { StateStore } from "./store.ts";
 
 export interface Polled<T> {
-  /** The last answer. It stays while later requests fail. */
+  /** The last response. It stays while later requests fail. */
   readonly data: T | undefined;
   /** The failure of the last request. */
   readonly error: ProglogError | undefined;
 }
 
-/** `previous` is the last answer for the same key, from which a load can compute rates. */
+/** `previous` is the last response for the same key, from which a load can compute rates. */
 export type Load<T> = (signal: AbortSignal, previous: T | undefined) => Promise<T>;
 
 const changes = new StateStore(0);
@@ -67,8 +67,8 @@ function poll<T>(load: Load<T>, everyMs: number, report: (polled: Polled<T>) => 
 }
 
 /**
- * The latest answer of `load`. `key` names what is loaded: another key starts again without data,
- * and undefined loads nothing.
+ * The latest result of `load`. `key` identifies what is loaded: a new key restarts the poll without data, and undefined
+ * loads nothing.
  */
 export function usePoll<T>(
   key: string | undefined,
@@ -78,14 +78,14 @@ export function usePoll<T>(
   const [state, setState] = useState<{ readonly key: string; readonly polled: Polled<T> }>();
   const latest = useRef(load);
   latest.current = load;
-  // `useEffect` would end the poll only after the next frame, and an answer could move a paused list.
+  // `useEffect` would end the poll only after the next frame, and a late response could move a paused list.
   useLayoutEffect(() => {
     if (key === undefined) return undefined;
     const loadLatest: Load<T> = (signal, previous) => latest.current(signal, previous);
     const end = poll(loadLatest, everyMs, (polled) => setState({ key, polled }));
     return () => {
       end();
-      // The same key can return later, when this answer is out of date.
+      // Drop the result: the same key may be polled again later, when this result is stale.
       setState(undefined);
     };
   }, [key, everyMs]);
@@ -93,7 +93,9 @@ export function usePoll<T>(
   return isCurrent ? state.polled : { data: undefined, error: undefined };
 }
 
-/** The value, or while it is undefined the one before. It keeps a list in place while its next page loads. */
+/**
+ * Returns `value`, or the last defined value while it is undefined. It keeps a list in place while its next page loads.
+ */
 export function useLatest<T>(value: T | undefined): T | undefined {
   const latest = useRef<T | undefined>(undefined);
   return (latest.current = value ?? latest.current);

@@ -1,4 +1,4 @@
-/** The address of the page. Names of topics and groups are in the query, because they can have any text. */
+/** Routing by the page's URL. Names of topics and groups are in the query, because they can have any text. */
 import { useRef } from "preact/hooks";
 import type { SortedPageOptions } from "#clients/browser";
 import * as limits from "../limits.ts";
@@ -44,7 +44,7 @@ export function groupHref(group: string): string {
   return hrefOf("/group", { group });
 }
 
-/** `replace` adds no entry to the history, as is right for a filter that changes with each key. */
+/** `replace` adds no entry to the history, as is right for a filter that changes with each keystroke. */
 export function navigate(href: string, { replace = false } = {}): void {
   if (replace) history.replaceState(null, "", href);
   else history.pushState(null, "", href);
@@ -65,7 +65,7 @@ addEventListener("click", (event) => {
 export interface Sorting {
   readonly sort: string;
   readonly descending: boolean;
-  /** The same order again reverses it. */
+  /** Choosing the current sort column again reverses the direction. */
   readonly sortBy: (sort: string) => void;
 }
 
@@ -81,7 +81,7 @@ export interface Paging<Sort extends string, Row> {
   readonly next: (last: Row & { readonly name: string }) => void;
 }
 
-/** The filter, the order and the page of a list that the server sorts. All are in the address. */
+/** The filter, the order and the page of a list that the server sorts. All are stored in the URL. */
 export function usePaging<Sort extends string, Row>(
   sorts: Readonly<Record<Sort, (row: Row) => number>>,
 ): Paging<Sort, Row> {
@@ -97,14 +97,15 @@ export function usePaging<Sort extends string, Row>(
   const hrefWith = (changes: Query): string =>
     hrefOf(path, { filter, sort: asked, order: descending ? "descending" : "", ...changes });
   const here = hrefWith({ after, value: afterValue });
-  // The server can only go forward. From a page that was opened by its address, "previous" is the first.
+  // Maps each page's URL to the previous page's, because the server pages only forward. On a page that was opened
+  // directly, "previous" leads to the first page.
   const earlier = useRef(new Map<string, string>()).current;
   const open = (href: string): void => {
     navigate(href);
     scrollTo(0, 0);
   };
   const sortBy = (wanted: string): void => {
-    // Numbers begin with the largest.
+    // Numeric columns sort in descending order first.
     const descends = wanted === sort ? !descending : wanted !== "name";
     navigate(hrefWith({ sort: wanted, order: descends ? "descending" : "" }), { replace: true });
   };
@@ -117,7 +118,7 @@ export function usePaging<Sort extends string, Row>(
     previous: after === undefined ? undefined : () => open(earlier.get(here) ?? hrefWith({})),
     next: (last) => {
       const href = hrefWith({ after: last.name, value: sorts[sort](last) || undefined });
-      // After a double click, the list still shows the page before.
+      // On the second click of a double click, the list still shows the previous page.
       if (href === here) return;
       earlier.set(href, here);
       open(href);

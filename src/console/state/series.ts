@@ -39,7 +39,7 @@ export function withSample<T>(
   return [...samples.filter(isNeeded), sample];
 }
 
-/** The growth of a total in a second; null until two samples have it. */
+/** The increase of a counter per second; null until two samples contain it. */
 export function rateOf<T>(
   samples: readonly Sample<T>[],
   totalOf: (value: T) => number | undefined,

@@ -1,20 +1,20 @@
-/** The server that has sent the page. */
+/** The connection to the server that served this page. */
 import { basicAuthorization, type PasswordOptions, ProglogError, registryJson } from "#base";
 import { connect, type HttpLog } from "#clients/browser";
 import * as limits from "../limits.ts";
 import { StateStore } from "./store.ts";
 
-/** False from a request without an answer until the next answer. */
+/** Becomes false when a request gets no response, and true again with the next response. */
 export const isReachable: StateStore<boolean> = new StateStore(true);
 
-/** Its address for the command line; empty until a status has named it. */
+/** The server's RPC address, for CLI examples; empty until a status response has reported it. */
 export const rpcAddress: StateStore<string> = new StateStore("");
 
 /** False while the tab is in the background. */
 export const isVisible: StateStore<boolean> = new StateStore(!document.hidden);
 document.addEventListener("visibilitychange", () => isVisible.set(!document.hidden));
 
-/** What a proxy answers for a server that is down. The server's own errors are JSON. */
+/** Whether this is a proxy's response for a server that is down. The server's own errors are JSON. */
 function isOfProxy({ status, headers }: Response): boolean {
   return status >= 502 && status <= 504 && headers.get("content-type")?.includes("json") !== true;
 }
@@ -29,14 +29,14 @@ function tabStorage(): Storage | undefined {
   try {
     return sessionStorage;
   } catch {
-    // The browser blocks the data of sites, so a password lasts until the page is loaded again.
+    // The browser blocks site data, so the password lasts only until the page is reloaded.
     return undefined;
   }
 }
 
 let authorization = tabStorage()?.getItem(AUTHORIZATION_ITEM) ?? "";
 
-/** Undefined unless a person has signed in with a password. */
+/** Undefined unless the user has signed in with a password. */
 export function signedInUser(): string | undefined {
   if (authorization === "") return undefined;
   const pair = atob(authorization.slice("Basic ".length));
@@ -83,7 +83,7 @@ async function watchedFetch(input: RequestInfo | URL, init?: RequestInit): Promi
   }
 }
 
-/** It makes one attempt for each call: polls repeat themselves, and actions show their error. */
+/** The console's client. It does not retry, because polls repeat anyway, and actions show their error. */
 export const log: HttpLog = connect(location.origin, { fetch: watchedFetch, attemptsMax: 1 });
 
 /** Reads a route of the schema registry. */

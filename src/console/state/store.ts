@@ -1,6 +1,6 @@
 import { useLayoutEffect, useState } from "preact/hooks";
 
-/** A value outside of components. */
+/** An observable value that lives outside the component tree. */
 export class StateStore<T> {
   #value: T;
   readonly #listeners = new Set<() => void>();

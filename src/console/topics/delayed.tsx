@@ -1,4 +1,4 @@
-/** The delayed records and the schedules of one topic: a list in pages, or the one whose id is in the address. */
+/** The delayed records and the schedules of one topic: a list in pages, or the one whose id is in the URL. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { printable } from "#base";
@@ -100,7 +100,7 @@ function List(
   },
 ): VNode {
   const { topic, mayChange, schedules, hrefWith } = props;
-  // Where each page after the first begins. The server can only go forward.
+  // The cursor of each page after the first, kept because the server pages only forward.
   const [positions, setPositions] = useState<readonly string[]>([]);
   const after = positions.at(-1);
   const polled = usePoll(`${topic} ${after}`, (signal) =>

@@ -5,7 +5,10 @@ export interface ChangedLine {
   readonly text: string;
 }
 
-/** The lines of both texts, by their longest common subsequence. A middle that is too large is replaced whole. */
+/**
+ * A line diff by longest common subsequence. If the part between the common prefix and suffix is too large, it is shown
+ * as replaced.
+ */
 export function lineChanges(before: readonly string[], after: readonly string[]): ChangedLine[] {
   const shorter = Math.min(before.length, after.length);
   let [head, tail] = [0, 0];

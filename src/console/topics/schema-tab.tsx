@@ -1,4 +1,4 @@
-/** The schemas of a topic's values and keys, what changed between two versions, and why records were refused. */
+/** The schemas of a topic's values and keys, what changed between two versions, and why records were rejected. */
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import {
@@ -184,7 +184,7 @@ export function Versions(
   );
 }
 
-/** Two versions can differ only in their references. */
+/** Includes the references, because they may be the only difference between two versions. */
 function linesOf(schema: SchemaVersion): string[] {
   const references = (schema.references ?? []).map(
     ({ name, subject, version }) => `// ${name} is version ${version} of ${subject}`,

@@ -1,4 +1,4 @@
-/** The subjects of the schema registry, also those that belong to no topic. */
+/** The subjects of the schema registry, including those that belong to no topic. */
 import type { VNode } from "preact";
 import { printable } from "#base";
 import {

@@ -38,7 +38,10 @@ interface Closable {
 const NAME_RULE = `Up to ${limits.topicNameCharsMax} letters, digits, dots, underscores and hyphens.`;
 const NEW_TOPIC = formOf(DEFAULT_PARTITIONS, {});
 
-/** On the command line, 0 keeps all records, so a person may expect that here too. */
+/**
+ * Asks the user to confirm a retention of 0, which deletes all records. On the command line, 0 keeps all records, so
+ * the user may expect that here too.
+ */
 function confirmationOf(name: string, from: TopicForm, to: TopicForm): Confirmation | undefined {
   // The server rejects 0 for this topic.
   if (name === DEFAULT_TOPIC || !deletesAllRecords(from, to)) return undefined;

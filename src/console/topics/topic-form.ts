@@ -9,7 +9,10 @@ import {
 } from "#base";
 import { BYTE_UNITS, TIME_UNITS } from "../kit/format.ts";
 
-/** `number` is as it was typed. Empty or `unlimited` means no limit. */
+/**
+ * `number` is the text as typed. `unlimited` means no limit. So does an empty text, except for a new topic, which then
+ * gets the server's default.
+ */
 export interface Amount {
   readonly number: string;
   readonly unit: string;
@@ -28,7 +31,7 @@ export type Units = Readonly<Record<string, number>>;
 
 const [AGE, SIZE] = ["retention.ms", "retention.bytes"];
 
-/** In the largest unit that loses nothing. */
+/** Converts a setting to the largest unit that represents it exactly. */
 function amountOf(setting: string | undefined, units: Units, usualUnit: string): Amount {
   const value = Number(setting ?? -1);
   const exact = Object.entries(units).findLast(([, size]) => value % size === 0);
@@ -79,8 +82,8 @@ function settingsOf(form: TopicForm): Map<string, string> {
 }
 
 /**
- * Only the settings that the person has changed, so that those of another operator stay. An empty
- * value removes one. Throws `INVALID_ARGUMENT` for a line that is no setting.
+ * Only the settings that the user has changed, so that another operator's changes are kept. An empty value removes a
+ * setting. Throws `INVALID_ARGUMENT` for a line that is not a setting.
  */
 export function changedSettings(from: TopicForm, to: TopicForm): TopicSettings {
   const [before, after] = [settingsOf(from), settingsOf(to)];

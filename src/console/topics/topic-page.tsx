@@ -173,7 +173,7 @@ function OpenTransaction({ topic }: { readonly topic: string }): VNode | null {
   const { data, error } = usePoll(mayMonitor ? topic : undefined, (signal) =>
     log.openTransactions({ topic, limit: 1, signal }),
   );
-  // Without a leader there is no answer, and the shell says that already.
+  // Errors are not shown here: the request fails without a leader, which the console already reports.
   const oldest = error === undefined ? data?.transactions[0] : undefined;
   const position = oldest?.partitions[0];
   if (oldest === undefined || position === undefined) return null;

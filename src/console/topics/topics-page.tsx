@@ -87,7 +87,7 @@ const COLUMNS: readonly Column<RatedTopic>[] = [
 ];
 
 const SCOPES = { own: "Hide internal", all: "All" } as const;
-/** It stays while other pages are open. */
+/** Stored outside the component, so that the choice survives navigation to other pages. */
 const chosenScope = new StateStore<keyof typeof SCOPES>("own");
 
 export function TopicsPage(): VNode {

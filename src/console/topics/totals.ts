@@ -7,7 +7,7 @@ import { rateOf, type Sample, withSample } from "../state/series.ts";
 import { log } from "../state/server.ts";
 
 export interface RatedTopic extends TopicTotals {
-  /** Null until it was loaded twice. */
+  /** Null until the topic's totals have been loaded twice. */
   readonly recordsPerSecond: number | null;
 }
 
@@ -20,11 +20,14 @@ interface ShownPage extends TopicTotalsPage {
 
 export interface RatedPage extends ShownPage {
   readonly topics: readonly RatedTopic[];
-  /** By id, because a topic that is created again counts from 0. */
+  /** Keyed by topic id, because a recreated topic counts from 0 again. */
   readonly samples: readonly Sample<ReadonlyMap<string, number>>[];
 }
 
-/** Each topic with delayed records has an internal one, so these can fill many of the server's pages. */
+/**
+ * Loads one page of visible topics, with several requests if needed. Each topic with delayed records has an internal
+ * topic, so hidden topics can fill many of the server's pages.
+ */
 async function shownPage(
   options: SortedPageOptions<TopicSort>,
   hidesInternal: boolean,
@@ -63,7 +66,7 @@ export async function loadTotals(
   return { ...rest, topics: rated, samples };
 }
 
-/** `7 d`, `7 d, 1 GiB`; undefined if all records are kept. */
+/** `7 days`, `7 days, 1 GiB`; undefined if all records are kept. */
 export function retentionText(settings: TopicInfo["settings"]): string | undefined {
   const { retentionMs, retentionBytes } = retentionOf(settings);
   const limits = [
