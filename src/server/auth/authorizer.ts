@@ -12,11 +12,11 @@ import * as limits from "./limits.ts";
 const ANONYMOUS = "anonymous";
 
 export interface AuthorizerOptions {
-  /** Called for each connection, since certificate authorities can be replaced. */
+  /** Called for each connection, since the CAs can be replaced. */
   readonly rules: () => IdentityRules;
   /** If absent, every client may do everything. */
   readonly policy?: Current<Policy> | undefined;
-  /** Given if all ports accept passwords. Then TLS admits anonymous clients, and they may do nothing. */
+  /** Set if all ports accept passwords. Then TLS admits anonymous clients, and they may do nothing. */
   readonly users?: Current<unknown> | undefined;
 }
 
@@ -50,8 +50,8 @@ export class AuthorizedCaller {
   }
 
   /**
-   * The client's name in log lines, and the owner of its producers. A certificate may have the name
-   * that stands for clients without one, so it gets a text that no common name can be.
+   * The client's name in log lines, and the owner of its producers. A certificate may have the name that stands for
+   * clients without one, so that name gets the prefix `CN=`, which no valid common name has.
    */
   get subject(): string {
     const { kind, subject } = this.identity;
@@ -143,7 +143,7 @@ export class AuthorizedCaller {
     return refused("PERMISSION_DENIED", sentence);
   }
 
-  /** Whether the policy says yes for one of the actions; undefined if it cannot answer. */
+  /** Whether `question` is true for any of the actions; undefined if the policy cannot decide. */
   #ask(
     actions: readonly Action[],
     question: (policy: Policy, subject: string, action: Action) => boolean,

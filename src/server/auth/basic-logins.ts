@@ -13,7 +13,7 @@ export interface BasicLoginsOptions {
   readonly clock: Clock;
 }
 
-/** The check of one value of the header. */
+/** The check of one `Authorization` header value. */
 interface Attempt {
   readonly caller: AuthorizedCaller | Promise<AuthorizedCaller>;
   readonly isAccepted: boolean;
@@ -51,8 +51,8 @@ export class BasicLogins {
   }
 
   /**
-   * Registers a new connection, and returns true if it has no client certificate. It then counts for its first
-   * user, and is closed if no user logs in within the time limit, or if `admit` refuses that user.
+   * Registers a new connection, and returns true if it has no client certificate. It then counts for its first user,
+   * and is closed if no user logs in within the time limit, or if `admit` rejects that user.
    */
   accept(socket: Duplex, admit: (subject: string) => boolean): boolean {
     const { authorizer, clock } = this.#options;
@@ -126,7 +126,7 @@ export class BasicLogins {
   }
 }
 
-/** Only accepted passwords give way, so a connection has a limited number of guesses. */
+/** Only accepted passwords are evicted, so a connection has a limited number of guesses. */
 function makeRoom(attempts: Map<string, Attempt>): boolean {
   if (attempts.size < limits.connectionPasswordsMax) return true;
   const [oldest] = [...attempts].find(([, { isAccepted }]) => isAccepted) ?? [];
@@ -140,7 +140,7 @@ function plainMessageOf(authorization: string): Buffer {
   return Buffer.from(`\0${name.replaceAll(ESCAPED_COLON, ":")}\0${password}`);
 }
 
-/** The reason would show whether the user exists. */
+/** Omits the specific reason, which would reveal whether the user exists. */
 function wrongPassword(): ProglogError {
   const message = "the user or the password is wrong";
   return new ProglogError("UNAUTHENTICATED", message, { notAppended: true });

@@ -1,22 +1,21 @@
 import type { X509Certificate } from "node:crypto";
 import * as limits from "./limits.ts";
 
-/** The authorities that a server trusts, by what they sign. */
+/** The CAs that a server trusts, by what they sign. */
 export interface SigningAuthorities {
-  /** Of `--server-tls-ca-file`. Absent: no certificate is a client's. */
+  /** The CAs from `--server-tls-ca-file`. If absent, no certificate identifies a client. */
   readonly clientAuthorities?: readonly X509Certificate[] | undefined;
-  /** Of `--peer-tls-ca-file`. An authority that is in both lists signs clients. */
+  /** The CAs from `--peer-tls-ca-file`. A CA that is in both lists counts as a client CA. */
   readonly peerAuthorities: readonly X509Certificate[];
 }
 
-/** `both`: the chain leads to an authority of either kind. `unknown`: it leads to none. */
+/** `both`: the chain leads to a client CA and to a peer CA. `unknown`: it leads to neither. */
 export type ChainOrigin = "clients" | "peers" | "both" | "unknown";
 
 /**
- * The kind of authority that a certificate descends from. TLS has verified one path from the
- * certificate to a trusted authority, but Node does not tell which. This function therefore follows
- * every path that TLS could have taken, by name and signature alone, and gives an answer only if
- * all of them agree. On each path the authority nearest to the certificate decides: a
+ * The kind of CA that a certificate descends from. TLS has verified one path from the certificate to a trusted CA, but
+ * Node does not tell which. This function therefore follows every path that TLS could have taken, by name and signature
+ * alone, and gives an answer only if all of them agree. On each path the CA nearest to the certificate decides: a
  * cross-signature above it changes nothing.
  *
  * `presented` are the other certificates that were sent with it, in any order.
@@ -28,7 +27,7 @@ export function chainOrigin(
 ): ChainOrigin {
   const origins = new Set<ChainOrigin>();
   const path = new Set([certificate]);
-  // A set that grows is iterated to its new end, and holds each certificate once.
+  // Iterating a `Set` also visits the elements added meanwhile, and visits each certificate once.
   for (const next of path) {
     const hasSignedNext = (authority: X509Certificate): boolean => hasSigned(authority, next);
     if (clientAuthorities.some(hasSignedNext)) origins.add("clients");
@@ -52,8 +51,8 @@ function presentedWith(certificate: X509Certificate): X509Certificate[] {
 }
 
 /**
- * Whether the authority's name and key match. Its own certificate may be a renewed one:
- * `checkIssued` alone would reject that where the signed certificate quotes the old serial number.
+ * Whether the CA's name and key match. Its own certificate may be a renewed one: `checkIssued` alone would reject that
+ * where the signed certificate quotes the old serial number.
  */
 function hasSigned(authority: X509Certificate, certificate: X509Certificate): boolean {
   if (certificate.issuer !== authority.subject && !certificate.checkIssued(authority)) return false;

@@ -146,9 +146,7 @@ function alternativeNames(text: string): AlternativeName[] | undefined {
   return names;
 }
 
-/**
- * Quoted values are JSON strings. One that is not stays quoted, and no rule accepts it as a name.
- */
+/** Quoted values are JSON strings. A value that is not valid JSON stays quoted, so no rule accepts it as a name. */
 function unquoted(value: string): string {
   try {
     return String(JSON.parse(value));

@@ -1,9 +1,9 @@
 /**
  * # server/auth: identity and permissions
  *
- * A caller is identified by its certificate, or by a password (SASL, or Basic). A Casbin model
- * and its policy decide what it may do. Certificates, users and the policy are read again when their
- * files change. Clusters without an authority of their own can issue certificates here.
+ * A caller is identified by its certificate, or by a password (SASL, or Basic). A Casbin model and its policy decide
+ * what it may do. Certificates, users and the policy are read again when their files change. Clusters without a CA of
+ * their own can issue certificates here.
  *
  * Invariants:
  * - A server is never a client, and a client never a server, whatever their names are.

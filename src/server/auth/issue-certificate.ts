@@ -36,13 +36,13 @@ export interface IssueOptions extends ValidityOptions {
 }
 
 const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
-/** Only for the keys of authorities that other tools have made. */
+/** Only for CA keys that other tools have created. */
 const RSA_ALGORITHM = { name: "RSASSA-PKCS1-v1_5", hash: "SHA-256" };
 const DAY_MS = 86_400_000;
 const AUTHORITY_DAYS = 3_650;
 const DAYS = 365;
 
-/** Creates an authority: a key and a self-signed certificate. */
+/** Creates a CA: a key and a self-signed certificate. */
 export async function createAuthority(
   name: string,
   options: ValidityOptions = {},
@@ -66,7 +66,7 @@ export async function createAuthority(
   return { cert: certificatePem(certificate), key: await keyPem(keys.privateKey) };
 }
 
-/** Creates a key and its certificate. Rejects with `CONFIGURATION` if the authority is invalid. */
+/** Creates a key and its certificate. Rejects with `CONFIGURATION` if the CA is invalid. */
 export async function issueCertificate(options: IssueOptions): Promise<KeyPairPem> {
   const x509 = await library();
   const { authority, kind, name, clusterName = "" } = options;
@@ -88,7 +88,7 @@ export async function issueCertificate(options: IssueOptions): Promise<KeyPairPe
       new x509.BasicConstraintsExtension(false, undefined, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
       new x509.ExtendedKeyUsageExtension(usages[kind]),
-      // Tools derive this id in different ways, and OpenSSL finds the issuer only by the issuer's own.
+      // Tools derive the key id in different ways, and OpenSSL finds the issuer only by the id in its certificate.
       issuerKeyId === undefined
         ? await x509.AuthorityKeyIdentifierExtension.create(issuer.publicKey)
         : new x509.AuthorityKeyIdentifierExtension(issuerKeyId),
@@ -143,7 +143,7 @@ function newKeys(): Promise<webcrypto.CryptoKeyPair> {
   return webcrypto.subtle.generateKey(ALGORITHM, true, ["sign", "verify"]);
 }
 
-/** With a line end, so that the files of two authorities can be concatenated. */
+/** Ends with a newline, so that two CA files can be concatenated. */
 function certificatePem(certificate: X509.X509Certificate): string {
   return `${certificate.toString("pem")}\n`;
 }
@@ -155,8 +155,7 @@ async function keyPem(key: webcrypto.CryptoKey): Promise<string> {
 }
 
 /**
- * Reads an authority, also one made by other tools: the key may be in SEC 1, PKCS #1 or PKCS #8. Throws
- * `CONFIGURATION`.
+ * Reads a CA, including one made by other tools: the key may be in SEC 1, PKCS #1 or PKCS #8. Throws `CONFIGURATION`.
  */
 function readSigner({ cert, key }: KeyPairPem) {
   const pair = readAnyPair(

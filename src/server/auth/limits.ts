@@ -1,18 +1,18 @@
 const MiB = 1024 * 1024;
 
-/** Iterations of PBKDF2 for new passwords, and those that are accepted. RFC 7677 requires 4,096. */
+/** The PBKDF2 iteration count for new passwords, and the accepted range. RFC 7677 requires 4,096. */
 export const scramIterations = 16_384;
 export const scramIterationsMin = 4_096;
 export const scramIterationsMax = 1_000_000;
-/** Passwords that are checked at the same time, and those that wait for it. Each takes about 10 ms. */
+/** Concurrent password checks, and checks that wait in the queue. Each takes about 10 ms. */
 export const passwordChecksMax = 1;
 export const passwordChecksWaitingMax = 1_000;
 export const passwordBytesMax = 1_024;
-/** The header `Authorization`, with the longest name and password in base64. */
+/** The length of an `Authorization` header: enough for the longest name and password in base64. */
 export const authorizationCharsMax = 2_048;
-/** Passwords whose result a connection of HTTP or gRPC keeps. It is closed if it sends more wrong ones. */
+/** The password results that an HTTP or gRPC connection caches. A connection with more wrong passwords is closed. */
 export const connectionPasswordsMax = 8;
-/** A configuration file. A larger one is probably a wrong path. */
+/** The size of a configuration file. A larger file probably means that the path is wrong. */
 export const configFileBytesMax: number = 1 * MiB;
 /** A warning is logged for certificates that expire within this time. */
 export const certificateEndsSoonMs = 2_592_000_000;
@@ -30,7 +30,7 @@ export const policyLinesPerTurn = 200;
 /** A new certificate is valid from this time before it is issued, because the clock of a peer may be behind. */
 export const certificateClockSkewMs = 300_000;
 
-/** More certificates beside the leaf than any real chain has. Each costs signature checks. */
+/** The certificates in a chain besides the leaf. No real chain has this many, and each costs signature checks. */
 export const chainCertificatesMax = 8;
 
 /** Topics whose decisions are kept for one caller. */

@@ -17,7 +17,7 @@ export interface PemSource {
 /** A certificate with its key, checked to belong together. */
 export interface PemPair {
   readonly certificate: X509Certificate;
-  /** The other certificates of the same file: those of intermediate authorities. */
+  /** The other certificates of the same file: intermediate CAs. */
   readonly chain: readonly X509Certificate[];
   readonly key: KeyObject;
   /** For a TLS context. */
@@ -64,7 +64,7 @@ export function readPair(cert: PemSource, key: PemSource): PemPair {
   return pair;
 }
 
-/** Like `readPair`, also for an authority, whose certificate Bun rejects in a TLS context. */
+/** Like `readPair`, but also accepts a CA, whose certificate Bun rejects in a TLS context. */
 export function readAnyPair(cert: PemSource, key: PemSource): PemPair {
   const [certificate, ...chain] = readCertificates(cert) as [X509Certificate, ...X509Certificate[]];
   const keyText = pemText(key, "a private key");
@@ -82,9 +82,8 @@ export function readAnyPair(cert: PemSource, key: PemSource): PemPair {
 }
 
 /**
- * The certificates of trusted authorities. Throws `CONFIGURATION` if one of them is not an
- * authority's. With `allowsSelfSigned`, a server's self-signed certificate may be trusted itself,
- * and one usable certificate is enough.
+ * The certificates of trusted CAs. Throws `CONFIGURATION` if one of them is not a CA certificate. With
+ * `allowsSelfSigned`, a server's self-signed certificate may be trusted itself, and one usable certificate is enough.
  */
 export function readAuthorities(
   source: PemSource,

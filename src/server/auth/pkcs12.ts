@@ -28,11 +28,11 @@ const OID = {
 } as const;
 
 const VERSION = 3;
-/** As many as Node uses for the key. They do not protect a weak password, so this file makes its own. */
+/** The iteration count that Node uses for the key. It cannot protect a weak password, so the password is generated. */
 const ITERATIONS = 2_048;
 const PASSWORD_BYTES = 12;
 const SHA256_BLOCK_BYTES = 64;
-/** Tells the key of the MAC from other derived keys (appendix B.3). */
+/** Distinguishes the MAC key from other derived keys (appendix B.3). */
 const MAC_PURPOSE = 3;
 
 export interface Pkcs12 {

@@ -146,7 +146,7 @@ async function readBounded(path: string): Promise<Buffer> {
     const { size } = await stat(path);
     if (size <= limits.configFileBytesMax) return await readFile(path);
   } catch (cause) {
-    // The caller recognises it by its code, and its message already has the path.
+    // The caller recognises a resource shortage by its error code, and the message already has the path.
     if (isShortage(cause)) throw cause;
     throw new Error(`${path} cannot be read: ${ProglogError.from(cause).message}`, { cause });
   }

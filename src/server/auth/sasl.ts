@@ -8,7 +8,7 @@ import { shown } from "./untrusted-text.ts";
 import { saltedPassword, SCRAM_HASHES } from "./users.ts";
 import type { ScramMechanism, User, Users } from "./users.ts";
 
-/** The answer to a message of a client. */
+/** The response to a client's SASL message. */
 export interface SaslStep {
   readonly answer: Uint8Array;
   /** The authenticated user, after the last message. */
@@ -66,7 +66,7 @@ export class Passwords {
       : new ScramLogin(this.#users, mechanism as ScramMechanism);
   }
 
-  /** Slots go by the claimed name, so that a client that logs in again and again keeps out only its own user. */
+  /** Checks are queued by the claimed name, so that a flood of logins blocks only that user. */
   async #inSlot<T>(work: () => Promise<T>, name: string): Promise<T> {
     if (!this.#slots.mayWait(name, limits.passwordChecksWaitingMax)) {
       reportLimit(this.#observer, "password_checks", this.#users.value.find(name)?.name);

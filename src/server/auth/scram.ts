@@ -55,7 +55,7 @@ export class ScramExchange {
   readonly #keys: ScramKeys;
   readonly #opening: ScramOpening;
   readonly #nonce: string;
-  /** The answer to the first message. */
+  /** The response to the first message. */
   readonly challenge: string;
 
   /** `serverNonce` must be random, and have only printable ASCII characters without a comma. */
@@ -69,8 +69,8 @@ export class ScramExchange {
   }
 
   /**
-   * Checks the proof in the client's last message, and returns the answer, which proves that the server
-   * knows the user. Undefined: the password is wrong. Throws `UNAUTHENTICATED` for a malformed message.
+   * Checks the proof in the client's last message, and returns the response, which proves that the server knows the
+   * user. Undefined: the password is wrong. Throws `UNAUTHENTICATED` for a malformed message.
    */
   finish(message: string): string | undefined {
     const [, unproved = "", binding = "", nonce = "", proof = ""] = CLOSING.exec(message) ?? [];

@@ -9,20 +9,20 @@ import { Reloaded } from "./reloaded.ts";
 export interface TlsPaths {
   readonly certFile: string;
   readonly keyFile: string;
-  /** The authorities that sign clients' certificates. Empty: clients need no certificate. */
+  /** The CAs that sign clients' certificates. Empty: clients need no certificate. */
   readonly caFile: string;
 }
 
 /** The use of a certificate: servers present one to clients, and peers use one at both ends. */
 export type TlsRole = "server" | "peer";
 
-/** A certificate with its key and the trusted authorities, checked to belong together. */
+/** A certificate with its key and the trusted CAs, checked to belong together. */
 export interface TlsMaterial {
   readonly certificate: X509Certificate;
-  /** The other certificates of the same file: those of intermediate authorities. */
+  /** The other certificates of the same file: intermediate CAs. */
   readonly chain: readonly X509Certificate[];
   readonly authorities: readonly X509Certificate[];
-  /** For a TLS context; `ca` is absent if there is no authority. */
+  /** For a TLS context; `ca` is absent if there is no CA. */
   readonly options: SecureContextOptions;
 }
 
@@ -82,7 +82,7 @@ function checkValidity(file: string, certificate: X509Certificate, nowMs: number
   if (nowMs > Date.parse(validTo)) throw misconfigured(`${file} expired on ${validTo}`);
 }
 
-/** Whether a client can present it. */
+/** Whether a client can present this certificate. */
 export function isClientCertificate(certificate: X509Certificate): boolean {
   return !certificate.ca && isValidFor(certificate, [CLIENT_AUTH]);
 }
@@ -96,7 +96,7 @@ function isValidFor(certificate: X509Certificate, needed: readonly string[]): bo
 
 /** Whether the extended key usages of a certificate allow a role. */
 export function allowsRole(certificate: X509Certificate, role: TlsRole): boolean {
-  // Deno has the names of the basic usages there. A wrong certificate then fails at the handshake.
+  // In Deno, `keyUsage` names the basic usages instead. A wrong certificate then fails at the handshake.
   const isUnknown = (certificate.keyUsage as string[] | undefined)?.some((use) => !/^\d/.test(use));
   return isUnknown === true || isValidFor(certificate, USAGES[role]);
 }

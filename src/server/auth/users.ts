@@ -69,7 +69,7 @@ const NAME_RULE =
 export class Users {
   readonly #users: ReadonlyMap<string, User>;
   readonly #all: readonly User[];
-  /** Only the server knows it, and all servers with the same file have the same one. */
+  /** The HMAC key for `standIn`. Clients cannot know it, and all servers with the same file derive the same key. */
   readonly #secret: Buffer;
 
   private constructor(users: ReadonlyMap<string, User>, secret: string) {
@@ -122,8 +122,8 @@ export class Users {
   }
 
   /**
-   * Keys for a name without a user, so that the server's answers do not show which users exist. They are
-   * the same each time, and no password matches them.
+   * Keys for a name without a user, so that the server's responses do not show which users exist. They are the same
+   * each time, and no password matches them.
    */
   standIn(name: string, mechanism: ScramMechanism): ScramKeys {
     const bytes = (purpose: string): Buffer =>

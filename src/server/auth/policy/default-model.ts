@@ -14,7 +14,7 @@ e = some(where (p.eft == allow))
 m = r.sub == p.sub && r.obj == p.obj && r.act == p.act
 `;
 
-/** Also if it comes from a file, as in the book. */
+/** Whether the model equals `DEFAULT_MODEL`, even if it comes from a file, as in the book. */
 export function isDefaultModel({ request, fields, matcher, isAllowOnly }: PolicyModel): boolean {
   const hasParts = [...request, ...fields].join() === "r_sub,r_obj,r_act,p_sub,p_obj,p_act";
   return hasParts && isAllowOnly && matcher === "r_sub==p_sub&&r_obj==p_obj&&r_act==p_act";

@@ -10,7 +10,7 @@ import type { PolicyModel } from "./model.ts";
 import { samplesOf } from "./pattern-samples.ts";
 
 type Match = (name: string, pattern: string) => boolean;
-/** Answers in place of one of Casbin's functions for patterns. */
+/** Overrides the result of one of Casbin's pattern-matching functions. */
 type MatchRule = (match: Match, name: string, pattern: string) => boolean;
 
 /** Patterns for all names, in the notation of any of Casbin's functions. */
@@ -82,9 +82,9 @@ export class PolicyEnforcer {
   }
 
   /**
-   * Whether there is a topic for which the subject has the action, also one that does not exist yet.
-   * Casbin decides only about names, so this tries the names and patterns in the subject's lines.
-   * False after `limits.policyLinesTriedMax` evaluated lines. Throws like `decide`.
+   * Whether there is a topic for which the subject has the action, even one that does not exist yet. Casbin decides
+   * only about names, so this tries the names and patterns in the subject's lines. False after
+   * `limits.policyLinesTriedMax` evaluated lines. Throws like `decide`.
    */
   allowsSomewhere(subject: string, action: Action): boolean {
     const { matcher, fields, request: parts } = this.#model;
@@ -148,7 +148,7 @@ export class PolicyEnforcer {
       (name !== action || pattern.split(/[()|^$]/).includes(action)) && match(name, pattern);
     return this.#index.candidates(request).some((line) => {
       if (line[effect] === "deny") return false;
-      // If lines can deny, Casbin may report only the match of a line that does.
+      // If the model has deny rules, Casbin may report a match only for a deny line, so the line is tried as one.
       const tried = this.#model.isAllowOnly || effect === -1 ? line : line.with(effect, "deny");
       const matches = (name: string): boolean =>
         this.#enforce([subject, object, name as Action], [tried], rule)[1].length > 0;

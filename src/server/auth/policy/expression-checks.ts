@@ -9,7 +9,7 @@ const PLACEHOLDERS: readonly (readonly [functions: RegExp, start: string, whole:
   [/\bkey(?:Match|Get)2\(/, "/:", /(.*):[^/]+(.*)/],
   [/\bkeyMatch[345]\(/, "/{", /(.*)\{[^/]+\}(.*)/],
 ];
-/** What Casbin puts in place of a placeholder. It can complete the one before it. */
+/** The text with which Casbin replaces a placeholder. It can complete an unfinished placeholder before it. */
 const REPLACEMENT = "[^/]+";
 const LITERAL = /"[^"]*"|'[^']*'/g;
 
@@ -54,7 +54,7 @@ export function problemOfPattern(expression: string, pattern: string): string | 
   return undefined;
 }
 
-/** Whether a matcher uses a field of the policy in one place only, and that is one of these. */
+/** Whether a matcher uses a policy field exactly once, and in one of `contexts`. */
 export function isOnlyUsedIn(matcher: string, field: string, contexts: readonly string[]): boolean {
   const uses = matcher.match(/\w+/g)?.filter((name) => name === field) ?? [];
   return uses.length === 1 && contexts.some((context) => matcher.includes(context));

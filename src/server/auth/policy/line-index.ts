@@ -69,10 +69,7 @@ export class LineIndex {
     return index;
   }
 
-  /**
-   * All lines that match the request, in their order, and perhaps others. Never none if there are
-   * any.
-   */
+  /** All lines that match the request, in order, and perhaps others. Empty only if the policy has no lines. */
   candidates(request: Request): readonly Line[] {
     if (this.#tables === undefined || this.#named.has(request[0])) return this.#lines;
     const positions = new Set<number>();
@@ -107,7 +104,7 @@ export class LineIndex {
   }
 }
 
-/** Does something for each line, for some thousands in several turns of the event loop. */
+/** Calls `work` for each line, and yields to the event loop after every `limits.policyLinesPerTurn` lines. */
 async function inTurns(
   lines: readonly Line[],
   work: (line: Line, position: number) => void,
@@ -124,14 +121,14 @@ function addTo<T>(lists: Map<string, T[]>, key: string, value: T): void {
   else known.push(value);
 }
 
-/** Of the terms with several keys for a request, one is enough. It bounds the number of keys. */
+/** Uses at most one term that gives a request several lookup keys, which bounds the number of keys. */
 function tableOf(terms: readonly Term[]): TermTable {
   const equations = terms.filter(({ by }) => by === "==");
   const others = terms.filter(({ by }) => by !== "==");
   return { terms: [...equations, ...others.slice(0, 1)], positions: new Map() };
 }
 
-/** `keyMatch` compares what stands before the first star. */
+/** `keyMatch` compares only the prefix before the first `*`. */
 function keyOf(line: Line, terms: readonly Term[]): string {
   const parts = terms.map(({ field, by }) => {
     const value = line[field] ?? "";

@@ -86,10 +86,7 @@ function checkStars(lines: readonly PolicyLine[], model: PolicyModel): void {
   }
 }
 
-/**
- * A cell in double quotes, in which two of them stand for one, or one without quotes; then a comma
- * or the end.
- */
+/** A CSV cell, either unquoted or in double quotes with `""` for a quote, followed by a comma or the end. */
 const CELL = /\s*(?:"((?:[^"]|"")*)"|([^,"]*))\s*(?:,|$)/y;
 
 /**

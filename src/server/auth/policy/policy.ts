@@ -22,7 +22,7 @@ const TRIALS_MAX = 20;
 /** A subject that probably no line names, so that a decision about it evaluates all lines. */
 const UNKNOWN_SUBJECT = "unknown subject";
 
-/** One version of an access list. */
+/** One version of an ACL. */
 export interface Policy {
   /** Lines can only add permissions; there are none that deny. */
   readonly isAllowOnly: boolean;
@@ -161,7 +161,7 @@ class CasbinPolicy implements Policy {
     string,
     { readonly request: Request; readonly isAllowed: boolean }
   >();
-  /** The answers to the other questions, which are not prepared for the next version. */
+  /** Cached results of the methods other than `allows`. They are not precomputed for the next version. */
   readonly #answers = new Map<string, boolean>();
 
   constructor(enforcer: PolicyEnforcer, model: PolicyModel, lines: readonly PolicyLine[]) {

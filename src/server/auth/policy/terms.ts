@@ -16,7 +16,7 @@ export type Alternative =
   /** Every line matches, but only for this subject. */
   | { readonly subject: string };
 
-/** What the matcher would need another parser for. Casbin gives `in` the precedence of `||`. */
+/** Matcher syntax that this simple parser cannot handle. Casbin gives `in` the precedence of `||`. */
 const UNSUPPORTED = /[\\?]|\bin\b|\beval\(/;
 const LITERAL = /"[^"]*"|'[^']*'/g;
 
@@ -32,8 +32,8 @@ export function alternativesOf(model: PolicyModel): Alternative[] | undefined {
 }
 
 /**
- * The matcher as alternatives (`||`) of conditions (`&&`), without white space. One alternative
- * without a condition where that would need another parser.
+ * The matcher as alternatives (`||`) of conditions (`&&`), without white space. For unsupported syntax, returns one
+ * alternative without conditions.
  */
 export function splitMatcher(model: PolicyModel): string[][] {
   const matcher = model.casbin.model.get("m")?.get("m")?.value ?? "";

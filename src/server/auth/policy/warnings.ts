@@ -16,7 +16,7 @@ export interface UnmatchedLine {
 }
 
 interface Condition extends Pick<Term, "part" | "field"> {
-  /** Whether some request meets it with this value in the field. */
+  /** Whether some request meets the condition with this value in the field. */
   readonly canHold: (value: string) => boolean;
 }
 
