@@ -20,8 +20,8 @@ import * as limits from "./limits.ts";
 import type { Topics } from "./topics.ts";
 
 /**
- * A header is three objects of about 200 bytes together, whatever its content. The log counts only
- * its size in a batch.
+ * A decoded header takes three objects of about 200 bytes in total, whatever its content, but the log counts only its
+ * encoded size. Records with more headers than this are therefore encoded early.
  */
 const HEADERS_AS_OBJECTS_MAX = 4;
 
@@ -44,7 +44,7 @@ function hasManyHeaders({ headers }: RecordInput): boolean {
   return headers !== undefined && headers.length > HEADERS_AS_OBJECTS_MAX;
 }
 
-/** It has no `await`, because a suspended function would keep the decoded headers in memory. */
+/** This function has no `await`, because a suspended function would keep the decoded headers in memory. */
 async function appendEncoded(
   topics: Topics,
   record: RecordInput,
@@ -56,7 +56,7 @@ async function appendEncoded(
   const givenMs = record.timestampMs;
   return topics.appendBatch(builder.finish({ stamp: options.stamp }), options).then((answer) => {
     if (replacesTimestamps(topics, answer)) return answer;
-    // The server assigned the time of a duplicate at the first attempt, shortly after that time.
+    // A duplicate's timestamp was assigned at the first attempt, so that attempt's append time approximates it.
     const timestampMs = givenMs || (answer.duplicate ? answer.timestampMs : nowMs);
     const { baseOffset, recordCount, term, duplicate, topicEpoch } = answer;
     return { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch };

@@ -39,7 +39,7 @@ export function checkOffsets(log: PartitionReader, request: ConsumeRequest): Rea
 }
 
 type Encode<T> = (cursor: RecordCursor, term: number) => T;
-/** Runs the function when there is room for its answer. */
+/** Runs the function when there is memory for its response. */
 type InSlot<T> = (make: () => Promise<T | undefined>) => Promise<T | undefined>;
 
 /** The call that reads a single record. */
@@ -51,10 +51,10 @@ export interface RecordReader<T> {
 }
 
 /**
- * Reads and encodes the first record at or after an offset. Throws `OFFSET_OUT_OF_RANGE`: below the
- * lowest offset at once; at or above the high watermark only after a read barrier, because this server
- * may be behind. Waits while an open transaction holds the record back. `inSlot` limits only the read
- * itself, so that calls that wait for a record do not block others.
+ * Reads and encodes the first record at or after an offset. Throws `OFFSET_OUT_OF_RANGE`: below the lowest offset
+ * immediately; at or above the high watermark only after a read barrier, because this server may be behind. Waits while
+ * an open transaction holds the record back. `inSlot` limits only the read itself, so that calls that wait for a record
+ * do not block others.
  */
 export async function readRecord<T>(
   tails: PartitionTails,
@@ -81,7 +81,7 @@ export async function readRecord<T>(
       await error.fetch(subject ?? "", signal());
     }
   }
-  // With the detail `offset`, clients would get the sentence for an offset outside of the log.
+  // With the detail `offset`, clients would get the message for an offset outside of the log.
   const details = { lowest: String(log.lowestOffset), next: String(end) };
   const message = `there is no record at or after offset ${offset}: the offsets up to the end are a gap, such as the marker of a transaction or compacted records`;
   throw new ProglogError("OFFSET_OUT_OF_RANGE", message, { details });

@@ -23,13 +23,13 @@ export interface WorkCaller {
   readonly subject: string;
   /** Ends a wait. Results may still be committed. */
   readonly signal?: AbortSignal | undefined;
-  /** For a forwarded poll: how long it waits on the follower after an answer without leases. */
+  /** For a forwarded poll: how long it waits on the follower after a response without leases. */
   readonly heldMs?: number | undefined;
 }
 
-/** Answers the calls of workers. On the leader, `consumers` does; other servers forward the calls. */
+/** Handles the calls of workers. On the leader, `consumers` implements this; other servers forward the calls. */
 export interface WorkControl {
-  /** A call that failed can be repeated with the same `requestId`, whatever its outcome was. */
+  /** A call that failed can be retried with the same `requestId`, whatever its outcome was. */
   work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse>;
   /** After a failure without `notAppended`, the changes may be applied. The request has passed `checkSchedule`. */
   schedule(request: ScheduleRequest, caller: WorkCaller): Promise<ScheduleResult[]>;
@@ -42,7 +42,7 @@ export interface ConsumerKey {
 }
 
 export interface ConsumerSummary extends ConsumerKey, Omit<GroupTopic, "lanes" | "settled"> {
-  /** The subject in whose share of the tables the group is. */
+  /** The subject whose quota the group counts against. */
   readonly owner: string;
   readonly sizeBytes: number;
   /** The largest `ageMs` of its lanes; 0 without any. */
@@ -95,7 +95,7 @@ export interface ConsumerTable {
   keysAt(lanes: readonly LanePosition[], subject: string): Promise<(string | null)[]>;
   /** Rejects with `GROUP_IN_USE` while the group has leases or polls, as `delete` does. */
   reset(request: ConsumerReset): Promise<void>;
-  /** The topic of its dead letters stays, or is kept for `deadKeptMs`. */
+  /** The group's dead-letter topic remains, either indefinitely or for `deadKeptMs`. */
   delete(key: ConsumerKey): Promise<void>;
   /** Lets the group handle its dead letters, up to their present end. Resolves with their number. */
   redrive(key: ConsumerKey): Promise<number>;

@@ -1,8 +1,8 @@
 import { AssertionError, ProglogError } from "#base";
 
 /**
- * Converts a caught error to a `ProglogError`. An `AssertionError` is also thrown outside of any
- * handler, so that it ends the process.
+ * Converts a caught error to a `ProglogError`. An `AssertionError` is also thrown outside of any handler, so that it
+ * crashes the process.
  */
 export function failureOf(caught: unknown): ProglogError {
   if (caught instanceof AssertionError) {
@@ -13,7 +13,7 @@ export function failureOf(caught: unknown): ProglogError {
   return ProglogError.from(caught);
 }
 
-/** The same for an append that was not proposed yet: sets `notAppended`. */
+/** Like `failureOf`, for an append that was not proposed yet: sets `notAppended`. */
 export function refusalOf(caught: unknown): ProglogError {
   const failure = failureOf(caught);
   if (failure.notAppended) return failure;

@@ -1,9 +1,9 @@
 /**
  * # server/service: what all protocols share
  *
- * `http`, `grpc` and `kafka` translate requests and answers. This folder has the rest: the interfaces
- * to the topics and to the operator's methods, reads that wait for new records, searches, the permission of
- * each operation, and the memory that a server holds for its callers.
+ * `http`, `grpc` and `kafka` translate requests and responses. This folder has the rest: the interfaces to the topics
+ * and to the operator's methods, reads that wait for new records, searches, the permission of each operation, and the
+ * memory that a server holds for its callers.
  *
  * Invariants:
  *
@@ -14,8 +14,8 @@
  * - The work for a call ends with the call.
  * - `notAppended` is set only for appends that were rejected before they were proposed.
  *
- * Not in this folder: the identity of callers and the access list (`auth`), the ports (`transport`),
- * and the implementation of the topics (`replica`).
+ * Not in this folder: the identity of callers and the ACL (`auth`), the ports (`transport`), and the implementation of
+ * the topics (`replica`).
  */
 export type { CallAccess, Caller, GroupClaims } from "./access/call-access.ts";
 export { Gate, type GateOptions } from "./access/gate.ts";

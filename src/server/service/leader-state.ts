@@ -8,28 +8,28 @@ import type { Clock } from "#base";
 import * as limits from "./limits.ts";
 import type { PartitionReader, Topics } from "./topics.ts";
 
-/** One reading of the state in a term, and its use. */
+/** One load of the state within a term, and the period in which that state is used. */
 export interface LeaderSession<State> {
   readonly term: number;
   /** Aborted at the end of the session. */
   readonly signal: AbortSignal;
-  /** Undefined during the reading. */
+  /** Undefined while the state is loading. */
   readonly state: State | undefined;
   /** Whether this server still leads in `term`. */
   isLeading(): boolean;
-  /** Ends the reading. */
+  /** Completes the load, and passes the state to the waiting callers. */
   provide(state: State): void;
   /** Ends the session, and begins the next one. Does nothing if it has ended. */
   fail(caught: unknown): void;
 }
 
-/** What follows a failure. By default, the state is read again at once. */
+/** What follows a failure. By default, the state is read again immediately. */
 export interface Recovery {
   /** For the callers that wait. */
   readonly error: ProglogError;
-  /** The time until the next session, during which callers are refused. */
+  /** The time until the next session, during which callers are rejected. */
   readonly pauseMs?: number;
-  /** The time by which the next session delays its reading, during which callers wait. */
+  /** The time by which the next session delays its load, during which callers wait. */
   readonly delayMs?: number;
 }
 
@@ -70,7 +70,7 @@ export class LeaderState<State> {
     return this.#session?.state;
   }
 
-  /** Waits for `current`. Rejects if this server does not lead, or if the reading fails. */
+  /** Waits for `current`. Rejects if this server does not lead, or if the load fails. */
   loaded(signal?: AbortSignal): Promise<State> {
     this.follow();
     const session = this.#session;

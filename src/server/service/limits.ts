@@ -1,9 +1,9 @@
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** Topics in one answer to a client that lists them. */
+/** Topics in one response to a client that lists them. */
 export const topicsListedMax = 1_000;
-/** The approximate size of such an answer. */
+/** The approximate size of a response that lists topics. */
 export const topicsListedBytesMax: number = 1 * MiB;
 
 /** The buffer of a stream before its source is paused. */
@@ -14,21 +14,24 @@ export const tailTurnMs = 2;
 export const tailServingBytesMax: number = 64 * KiB;
 /** Concurrent disk reads for waiting streams. */
 export const tailReadsMax = 8;
-/** The same for calls that request a single record, because each holds a whole batch. */
+/** Concurrent disk reads for calls that request a single record. Each read holds a whole batch in memory. */
 export const recordReadsMax = 16;
 /** Streams and calls that wait for new records on one server. */
 export const tailWaitersMax = 100_000;
-/** The part of these that streams of whole topics can take, so that other streams have room. */
+/** The part of `tailWaitersMax` that whole-topic streams can use, so that capacity remains for other streams. */
 export const wholeTopicWaitersMax: number = tailWaitersMax / 2;
-/** Concurrent calls and requests of a process, over all connections; further ones are refused. */
+/** Concurrent calls and requests of a process, over all connections; further ones are rejected. */
 export const callsMax = 200_000;
-/** A connection with less unread data receives answers even above the memory limit. */
+/** A connection with less unread data than this receives responses even above the memory limit. */
 export const answersBytesMin: number = 64 * KiB;
-/** Such answers per check. A client may read one stream only after data of another. */
+/**
+ * The responses per check that are sent despite the memory limit on a connection that reads none. Its client may read
+ * one stream only after it has received data on another.
+ */
 export const answersForcedPerCheck = 8;
-/** After answers of this size, a connection gets further ones in the next event loop turn. */
+/** After this many bytes of responses, a connection's further responses wait for the next event loop turn. */
 export const answersBytesPerTurn: number = 8 * MiB;
-/** While memory is short, one large answer for a worker passes after this time. */
+/** While memory is short, one large response to a worker is allowed through after this time. */
 export const workAnswerPatienceMs = 1_000;
 /** The time from a revoked permission to closing a stream whose client does not read. */
 export const revokedLingerMs = 500;
@@ -50,21 +53,24 @@ export const heldEntriesMeterFraction: number = 1 / 2;
  */
 export const largeBatchStayMs = 1_000;
 export const largeBatchStayPerLoad = 16;
-/** A large batch that is not read leaves the memory after this time in any case. */
+/** A large batch that is not read for this long is evicted, even if no other batch waits. */
 export const largeBatchIdleMs = 5_000;
 /** The interval at which waiting readers of large batches check the free memory. */
 export const largeBatchCheckMs = 10;
 /**
- * If no memory became free for this time, one of them continues, and the meter closes the
- * connections that hold it.
+ * If no memory has become free for this long, one waiting reader continues anyway, and the meter closes the connections
+ * that hold the memory.
  */
 export const largeBatchPatienceMs = 10_000;
 
-/** One read of a search by the timestamps of records, and so the usual size of a span of its index. */
+/** The size of one read in a search by timestamp, and so the usual size of a span in the timestamp index. */
 export const timeSpanBytes: number = 1 * MiB;
-/** A step of such a search ends with the batch that brings it to this size after decompression. */
+/** A step of a search by timestamp ends with the batch that brings its decompressed bytes to this size. */
 export const timeStepInflatedBytesMax: number = 16 * MiB;
-/** The spans of one index, and of all in a process. The latter leaves one to each of two per partition. */
+/**
+ * The spans of one index, and of all indexes in a process. The total allows one span for each of the two indexes of
+ * every partition.
+ */
 export const timeSpansPerIndexMax = 16_384;
 export const timeSpansMax = 500_000;
 /** Searches by time of one subject that wait for their next step. */
@@ -74,8 +80,9 @@ export const kafkaSearchMs = 20_000;
 /** One read of the stored groups or consumers. */
 export const stateReadBytes: number = 256 * KiB;
 /**
- * Such a state is rewritten after so many changes, and one more for each `stateBytesPerChange` of its size. That is
- * about what a small change takes on the disk, so rewrites add about as many bytes as the changes.
+ * The stored state of groups or consumers is rewritten after this many changes, and one more for each
+ * `stateBytesPerChange` of its size. That is about what a small change takes on the disk, so rewrites add about as many
+ * bytes as the changes.
  */
 export const stateChangesMin = 128;
 export const stateBytesPerChange = 256;
@@ -84,14 +91,14 @@ export const stateRewritePauseMs = 5_000;
 /** Records that a search looks at in one turn of the event loop. */
 export const searchRecordsPerTurn = 20_000;
 
-/** One page of a search for text ends after this time, or when it has read and decompressed so much. */
+/** One page of a text search ends after this time, or after reading and decompressing `searchPageBytesMax`. */
 export const searchPageMs = 500;
 export const searchPageBytesMax: number = 128 * MiB;
-/** The records in its answer. A single larger one is allowed, and fits into a gRPC message. */
+/** The size of the records in a search response. A single larger record is allowed, and fits into a gRPC message. */
 export const searchAnswerBytesMax: number = 1 * MiB;
-/** The bytes that it compares between two looks at the clock. */
+/** The bytes that a text search compares between two checks of the clock. */
 export const searchWindowBytes: number = 16 * KiB;
-/** Pages that a server works on at a time, those of one subject, and those of one subject that wait. */
+/** Concurrent search pages per server and per subject, and queued pages per subject. */
 export const searchesMax = 4;
 export const searchesPerSubjectMax = 2;
 export const searchesWaitingPerSubjectMax = 64;

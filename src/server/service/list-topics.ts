@@ -31,10 +31,10 @@ import type { ListedTopic, Topics } from "./topics.ts";
 /** The permission of a list; undefined without access control. */
 type ListAccess = Pick<CallAccess, "allows" | "hiddenAmong"> | undefined;
 
-/** The size of a topic in an answer without its texts, and that of a partition. */
+/** The size of a topic in a response, excluding its strings, and the size of a partition. */
 const TOPIC_BYTES = 64;
 const PARTITION_BYTES = 32;
-/** With its state of compaction, a partition takes so many times as much. */
+/** A partition with compaction state takes this many times `PARTITION_BYTES`. */
 const COMPACTED_FACTOR = 3;
 
 /** The topics that a caller may use, in the order of their names. */
@@ -49,7 +49,7 @@ export async function listTopics(
   return { topics: found.map((topic) => describe(from, topic, ids)), more, ...from.reclaimStatus };
 }
 
-/** The same with sums in place of partitions, and with `default`. */
+/** Like `listTopics`, but with sums in place of partitions, and with `default`. */
 export async function listTotals(
   from: Topics,
   query: GetTopicTotalsRequest,
@@ -71,7 +71,7 @@ export async function listTotals(
   return { topics: topics.slice(0, count), more: more || topics.length > count };
 }
 
-/** A page for which every topic is looked at. Other requests run in between. */
+/** Builds a page that needs a scan of all topics. Yields to the event loop in between. */
 async function searchTotals(
   from: Topics,
   query: GetTopicTotalsRequest,
@@ -81,7 +81,7 @@ async function searchTotals(
   const valueOf = TOPIC_SORTS[sort];
   const count = countOf(query);
   const ids = new TopicIds(from.servers().clusterId);
-  // One more shows whether there are more.
+  // One extra topic shows whether there is another page.
   const page = new PageSelector<{ name: string; value: number; totals: () => TopicTotals }>(
     withFields(query, { after: query.after || undefined }),
     count + 1,
@@ -98,7 +98,7 @@ async function searchTotals(
     if (steps >= limits.topicChecksPerTurn) {
       steps = 0;
       await nextTurn();
-      // The access list may have changed.
+      // The ACL may have changed.
       hidden = access?.hiddenAmong(sorted);
     }
     if (hidden?.[at] === 1) continue;
@@ -108,7 +108,7 @@ async function searchTotals(
       if (hidden !== undefined) hidden[at] = 1;
       continue;
     }
-    // The answer has the sums by which it was sorted, because the next page begins after them.
+    // The response repeats the sums that it was sorted by, because the next page begins after them.
     const sums = sort === "name" ? undefined : sumsOf(from, topic);
     steps += sums?.partitions ?? 0;
     page.add({
@@ -151,7 +151,7 @@ async function findPage(
     const topic = sorted[at] as ListedTopic;
     if (access !== undefined && ++checks % limits.topicChecksPerTurn === 0) {
       await nextTurn();
-      // The access list may have changed.
+      // The ACL may have changed.
       hidden = access.hiddenAmong(sorted);
     }
     if (hidden !== undefined && access?.allows(topic.name) === false) {

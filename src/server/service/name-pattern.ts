@@ -3,15 +3,15 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { invalid } from "#base";
 import * as limits from "./limits.ts";
 
-/** It can cache 8 MiB of states, so keep it only for one use. */
+/** A compiled pattern can cache 8 MiB of states, so discard it after one use. */
 export interface NamePattern {
   /** The items whose whole name matches. Lets other work run in between. */
   filter<Item>(items: Iterable<Item>, nameOf: (item: Item) => string): Promise<Item[]>;
 }
 
-/** RE2 refuses repetitions that multiply to more. */
+/** RE2 rejects nested repetitions whose counts multiply to more than this. */
 const REPEATS_MAX = 1_000;
-/** Compiling a class of Unicode takes about as long as this many instructions. */
+/** Compiling a Unicode character class takes about as long as this many instructions. */
 const UNICODE_CLASS_COST = 4_000;
 
 /** Rejects with `INVALID_ARGUMENT` if the text does not have RE2's syntax, or is too large. */

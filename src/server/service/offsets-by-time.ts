@@ -51,7 +51,7 @@ export interface TimeSearch {
    * share one pass over interleaved partitions.
    */
   readonly turns?: Semaphore | undefined;
-  /** Hears if a limit refuses the search. */
+  /** Notified if a limit rejects the search. */
   readonly observer?: Observer | undefined;
 }
 
@@ -142,7 +142,7 @@ async function firstBefore(
 }
 
 function unfinished({ topic, partition }: PartitionReader, at: number): ProglogError {
-  // Callers repeat the search while this text changes, so it has nothing else that grows.
+  // Callers retry the search as long as this text changes, so it must change only with progress.
   const reached = `offset ${at} in partition ${partition} of ${topic}`;
   const message = `the search by time has reached only ${reached}: try again, and it continues there`;
   return new ProglogError("DEADLINE_EXCEEDED", message, {
@@ -197,7 +197,7 @@ class Step {
       this.bytes = Math.max(this.bytes, limits.timeSpanBytes);
   }
 
-  /** Passes the cold records that are too old. If the first one may not be, throws for a fetch. */
+  /** Skips the cold records that are too old to match. If the first one may match, throws `ColdRead` to fetch it. */
   async #pass(cold: ColdRead): Promise<void> {
     const spans = await cold.spans();
     for (const { from, to, newestMs } of spans) {
@@ -208,7 +208,7 @@ class Step {
       this.bytes += limits.timeSpanBytes;
     }
     if (this.to > this.#from) return;
-    // A longer read-ahead would carry the search through records that it can pass.
+    // A longer read-ahead would carry the search through records that it can skip.
     const limit = spans.find(({ to }) => to > this.#from)?.to;
     throw new ColdRead((subject, signal) => cold.fetch(subject, signal, limit));
   }

@@ -4,8 +4,8 @@ import type { CallAccess } from "./access/call-access.ts";
 /** Confluent's REST API for schemas. HTTP has its routes, and gRPC carries them in one method. */
 export interface RegistryControl {
   /**
-   * Checks the permissions for the subjects of the request. Errors that the API defines are answers; it
-   * rejects with all others, such as `PERMISSION_DENIED` and `UNAVAILABLE`.
+   * Checks the permissions for the subjects of the request. Errors that the API defines are returned as responses; the
+   * call rejects with all others, such as `PERMISSION_DENIED` and `UNAVAILABLE`.
    */
   call(
     request: CallSchemaRegistryRequest,

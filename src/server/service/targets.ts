@@ -46,7 +46,7 @@ export function targetOf(
   const { log, partition } = request;
   access?.check(log);
   checkNotInternal(log, topics);
-  // If a user's topic with a reserved name is deleted meanwhile, the append must not create the server's.
+  // If a user's topic with a reserved name is deleted meanwhile, the append must not create the internal topic.
   return partitionIn(isInternalName(log) ? { log, partition } : request);
 }
 
@@ -57,10 +57,9 @@ export function checkReadable(topics: Topics): void {
 }
 
 /**
- * The readers of the partition that a request names. Returns a promise if this server must first
- * catch up: for a linearizable request, and if it does not know the topic, or only an earlier one
- * with its name. Throws or rejects with `PERMISSION_DENIED`, like `checkReadable`, and with
- * `UNKNOWN_LOG` also if another topic has the name now.
+ * The readers of the partition that a request names. Returns a promise if this server must first catch up: for a
+ * linearizable request, and if it does not know the topic, or only an earlier one with its name. Throws or rejects with
+ * `PERMISSION_DENIED`, like `checkReadable`, and with `UNKNOWN_LOG` as well if another topic has the name now.
  */
 export function tailsOf(
   tails: Tails,

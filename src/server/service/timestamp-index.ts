@@ -11,11 +11,11 @@ import * as limits from "./limits.ts";
 
 /** The offsets from the end of the previous span on. */
 export interface Span {
-  /** The offset after its last one. */
+  /** The exclusive end offset of the span. */
   readonly to: number;
-  /** No record in it has a later timestamp. */
+  /** No record in the span has a later timestamp. */
   readonly newestMs: number;
-  /** The cost of reading it. */
+  /** The cost of reading the span. */
   readonly bytes: number;
 }
 
@@ -79,7 +79,7 @@ export class TimestampIndex {
       this.shrinkTo(limits.timeSpansPerIndexMax / 2);
   }
 
-  /** Joins spans. Answers stay exact, and the next search in a joined span divides it again. */
+  /** Joins spans. Search results stay exact, and the next search in a joined span divides it again. */
   shrinkTo(countMax: number): void {
     if (this.spanCount <= countMax) return;
     const totalBytes = this.#spans.reduce((sum, { bytes }) => sum + bytes, 1);
@@ -103,7 +103,7 @@ function joined(spans: readonly Span[], bytesMax: number): Span[] {
       result[result.length - 1] = { to: span.to, newestMs, bytes: last.bytes + span.bytes };
     }
   }
-  // An array that has grown has room for 16 more elements.
+  // The copy drops the spare capacity: an array that has grown reserves 16 more elements.
   return result.slice();
 }
 

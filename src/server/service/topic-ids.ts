@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 
-/** Instead of an id. */
+/** The all-zero UUID, which means that there is no topic id. */
 export const NO_TOPIC_ID = "00000000-0000-0000-0000-000000000000";
 
 const HALF_DIGITS = 16;

@@ -107,7 +107,7 @@ export interface Topics {
   /** Whether the log has `LARGE_RECORDS_LEVEL`, or all servers support it. */
   readonly takesLargeRecords?: boolean;
 
-  /** Whether the leader is known, and any leader refuses appends with an outdated `partitionCount`. */
+  /** Whether the leader is known, and any leader rejects appends with an outdated `partitionCount`. */
   readonly isPlacementAlwaysChecked?: boolean;
 
   /**
@@ -173,15 +173,15 @@ export interface PartitionReader extends TopicPartition {
   readonly stableOffset: number;
   /** The offset after the last record that is neither aborted nor in an open transaction. */
   readonly visibleEnd?: number | undefined;
-  /** Whether it has ever had a marker, an aborted record or a gap batch. */
+  /** Whether the partition has ever had a marker, an aborted record or a gap batch. */
   readonly hasHiddenOffsets?: boolean;
 
   /**
-   * Whole batches of committed records from `offset` on: about `maxBytes`, but at least one batch.
-   * A read that takes long returns fewer, so a short result does not mean the end of the partition.
-   * The first may begin before `offset`. The arrays are shared and must not be modified. Rejects with
-   * `OFFSET_OUT_OF_RANGE` below the lowest offset and above the high watermark, and with `DATA_LOSS`
-   * if the stored records are damaged. For records in the archive, it rejects at once: see `withFetches`.
+   * Whole batches of committed records from `offset` on: about `maxBytes`, but at least one batch. A read that takes
+   * long returns fewer, so a short result does not mean the end of the partition. The first may begin before `offset`.
+   * The arrays are shared and must not be modified. Rejects with `OFFSET_OUT_OF_RANGE` below the lowest offset and
+   * above the high watermark, and with `DATA_LOSS` if the stored records are damaged. For records in the archive, it
+   * rejects immediately: see `withFetches`.
    *
    * Without `isolation`, it is empty from the stable offset on, and has a gap batch in place of each
    * aborted batch and marker. Those count towards `maxBytes` with their stored size.
@@ -196,7 +196,7 @@ export interface PartitionReader extends TopicPartition {
     form?: "joined",
   ): Promise<readonly Uint8Array[]>;
 
-  /** The same from memory; undefined if the disk would have to be read. */
+  /** Like `read`, but from memory; undefined if the disk would have to be read. */
   readCached(
     offset: number,
     maxBytes: number,
@@ -213,8 +213,8 @@ export interface PartitionReader extends TopicPartition {
   onCommit(listener: () => void): () => void;
 
   /**
-   * Another number after each erasure of records, and after each round of compaction. Batches that were
-   * read before may have records that are gone, and other boundaries.
+   * Changes after each erasure of records, and after each round of compaction. Batches that were read before may have
+   * records that are gone, and other boundaries.
    */
   readonly erasures: number;
 
@@ -238,7 +238,7 @@ export interface PartitionReader extends TopicPartition {
 
   /** If this is a result of `Tails.decoded`: the same view of another partition. */
   viewOf?(other: PartitionReader): PartitionReader;
-  /** In such a view: the size that a replaced record of a batch from `read` has in the log. */
+  /** In a decoded view: the size that a replaced record of a batch from `read` has in the log. */
   storedBytesOf?(batch: Uint8Array, offset: number): number | undefined;
 }
 
@@ -256,9 +256,9 @@ export function offsetsOf(log: PartitionReader, next: number = log.highWatermark
 }
 
 /**
- * The same, and the first offset appended at or after a time. If there is none,
- * `next` is the end of the log before the search: records appended during the search are also newer
- * than the time, and a client that continues from `next` must get them.
+ * Like `offsetsOf`, plus the first offset appended at or after a time. If there is none, `next` is the end of the log
+ * before the search: records appended during the search are also newer than the time, and a client that continues from
+ * `next` must get them.
  */
 export async function offsetsSince(
   log: PartitionReader,

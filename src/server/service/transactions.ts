@@ -17,10 +17,10 @@ export type TransactionCall = Pick<AppendOptions, "origin" | "signal">;
 /**
  * The transactions of Kafka's producers. `ClusterLog.transactions` implements this.
  *
- * Changes are decided in the order of the calls, together with appends, and only by the leader: other
- * servers reject them with `NOT_LEADER`. Each resolves when it is committed, and can be repeated.
- * `transactionRefusalOf` names the reason for a refusal by the rules. Other errors are those of an
- * append: `UNAVAILABLE`, `RESOURCE_EXHAUSTED`, `STORAGE_FAILED`, and those of the signal.
+ * Changes are decided in the order of the calls, together with appends, and only by the leader: other servers reject
+ * them with `NOT_LEADER`. Each resolves when it is committed, and can be retried. `transactionRefusalOf` names the
+ * reason for a rejection by the rules. Other errors are those of an append: `UNAVAILABLE`, `RESOURCE_EXHAUSTED`,
+ * `STORAGE_FAILED`, and those of the signal.
  *
  * Batches are appended by `Topics.appendBatch` with `AppendOptions.transaction`. The caller checks the
  * permissions for topics and groups.

@@ -48,7 +48,7 @@ export function inPartition(error: ProglogError, partition: number): ProglogErro
   });
 }
 
-/** The requests with records without a key so far, by the first partition of their topic. */
+/** Counts the requests with keyless records for each topic, keyed by the topic's first partition. */
 const keylessRequests = new WeakMap<PartitionReader | Topics, number>();
 
 /**

@@ -35,7 +35,7 @@ import type { Holding, Meter } from "./memory/meter.ts";
 import type { Tails } from "./tails/tails.ts";
 
 export interface WorkCallsOptions {
-  /** Default: `Work` is refused with `UNKNOWN_METHOD`. */
+  /** Default: `Work` is rejected with `UNKNOWN_METHOD`. */
   readonly work?: WorkControl | undefined;
   /** Counts the leased records as read. */
   readonly tails?: Pick<Tails, "countRead"> | undefined;
@@ -49,11 +49,11 @@ export interface WorkCallsOptions {
 export interface WorkCall<T> {
   /** Undefined without access control. */
   readonly access: CallAccess | undefined;
-  /** Aborted when the client has left. */
+  /** Aborted when the client has disconnected. */
   readonly signal: () => AbortSignal;
   readonly holding: Pick<Holding, "hold"> | undefined;
   readonly answerSlots: AnswerSlots | undefined;
-  /** Encodes the answer, and counts it as held. */
+  /** Encodes the response, and counts it as held. */
   readonly encode: (response: WorkResponse) => T;
 }
 
@@ -223,7 +223,7 @@ export class WorkCalls {
     const bytes = recordBytesOf(response);
     if (answerSlots === undefined || bytes <= limits.answersBytesMin) return make();
     this.#checkMemory(bytes, access?.caller.subject);
-    // The records are in memory while the answer waits for its slot.
+    // The records are in memory while the response waits for its slot.
     holding?.hold(bytes);
     return answerSlots.run(signal, () => {
       holding?.hold(-bytes);
@@ -232,8 +232,8 @@ export class WorkCalls {
   }
 
   /**
-   * One append can answer thousands of polls, and the meter would close the connections of workers that do read.
-   * Now and then an answer passes in any case, so that the meter closes those that hold the memory.
+   * One append can complete thousands of polls, and the meter would then close the connections of workers that do read.
+   * An occasional response is allowed anyway, so that the meter closes the connections that hold the memory.
    */
   #checkMemory(bytes: number, subject: string | undefined): void {
     const nowMs = this.#clock.monotonic();
@@ -275,7 +275,7 @@ async function failDenied(
   };
 }
 
-/** The answer with the refusals of this port, and without names of topics that the caller may not see. */
+/** The response with the rejections of this port, and without names of topics that the caller may not see. */
 function shownTo(
   access: CallAccess | undefined,
   response: WorkResponse,
@@ -291,8 +291,8 @@ function shownTo(
 }
 
 /**
- * Gives back the leases of an answer that is not sent. With a request id they stay until they expire: the worker may
- * have repeated the call, also at another server, and be handling the records now.
+ * Releases the leases of a response that is not sent. With a request id they stay until they expire: the worker may
+ * have retried the call, possibly on another server, and be handling the records now.
  */
 function release(
   control: WorkControl,
@@ -309,7 +309,7 @@ function release(
   control.work(Object.assign({}, request, onlyResults), { subject }).catch(failureOf);
 }
 
-/** The port counts the bytes of the request. A few of them can decode to an object. */
+/** The memory of a request's decoded objects. The port counts only its bytes, and a few bytes can become an object. */
 function objectBytesOf({ results }: WorkRequest): number {
   let count = results.length;
   for (const { outputs = [] } of results) {

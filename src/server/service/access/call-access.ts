@@ -16,7 +16,7 @@ import type { HiddenTopics, SortedTopics } from "./hidden-topics.ts";
 import { OPERATIONS } from "./permissions.ts";
 import type { Action, Permission } from "./permissions.ts";
 
-/** The client of a connection. One action of a list is enough. */
+/** The client of a connection. Where a method takes a list of actions, any one of them is enough. */
 export interface Caller {
   /** The name for log lines, in ASCII. */
   readonly subject: string;
@@ -24,25 +24,25 @@ export interface Caller {
   readonly peer: string;
   /** The reason why the caller has none of these actions for a topic; undefined if it has one. */
   refusal(actions: readonly Action[], topic: string): ProglogError | undefined;
-  /** The same, but only if the caller has none of them for any topic. */
+  /** Like `refusal`, but only if the caller has none of the actions for any topic. */
   refusalEverywhere(actions: readonly Action[], topic: string): ProglogError | undefined;
-  /** Whether a line for this topic allows one, or a line for all topics where no line can deny. */
+  /** Whether an action is allowed by a line that names this topic, or by a line for all topics if no line can deny. */
   isAllowedByName(actions: readonly Action[], topic: string): boolean;
-  /** Whether a line denies one for this topic in particular, or for it as the source of `derived`. */
+  /** Whether a line denies an action for this topic in particular, or for it as the source of `derived`. */
   isDeniedFor(actions: readonly Action[], topic: string, derived?: string): boolean;
 }
 
 /** What decides about the permission for a consumer group. */
 export interface GroupClaims {
-  /** The topics that it reads. A list is the same object as long as it gets no further topic. */
+  /** The topics that the group reads. Each list keeps its identity until a topic is added. */
   readonly topics: readonly Iterable<string>[];
   /** Empty if it is not known. */
   readonly owner: string;
-  /** Whether the group is its owner's if it has no topics. Otherwise, any consumer can take it. */
+  /** Whether a group without topics is reserved for its owner. Otherwise, any consumer can take it. */
   readonly isTaken: boolean;
 }
 
-/** A line for the log. */
+/** An access decision to be logged. */
 export interface Decision {
   readonly outcome: "allowed" | "denied" | "revoked";
   readonly caller: Caller | undefined;
@@ -55,7 +55,10 @@ export interface Decision {
 /** What all calls share. */
 export interface AccessContext {
   readonly auditAll: boolean;
-  /** The subjects that may consume all topics of a list. A group can have thousands, and many heartbeats. */
+  /**
+   * Caches the subjects that may consume all topics of a list. A group can have thousands of topics, and many
+   * heartbeats.
+   */
   consumers: WeakMap<Iterable<string>, Set<string>>;
   hidden: HiddenTopics;
   /** See `GateOptions.topics`. */
@@ -65,10 +68,10 @@ export interface AccessContext {
   report(decision: Decision): void;
 }
 
-/** In the log, for a caller that may use no topic. */
+/** Logged in place of a topic when a decision is not about one particular topic. */
 const ANY_TOPIC = "*";
 
-/** A caller remembers its decisions by the list. */
+/** Constant single-action lists, because a caller caches its decisions by the identity of the list. */
 const ALONE: Readonly<Record<Action, readonly Action[]>> = {
   produce: ["produce"],
   consume: ["consume"],
@@ -156,7 +159,7 @@ export class CallAccess {
     return this.#refusalFor(this.#permission, topic) === undefined;
   }
 
-  /** See `HiddenTopics.marksOf`. The marks are valid until the access list changes. */
+  /** See `HiddenTopics.marksOf`. The marks are valid until the ACL changes. */
   hiddenAmong(topics: SortedTopics): Uint8Array {
     assert(this.#permission === OPERATIONS.list, "only lists share these decisions");
     return this.#context.hidden.marksOf(this.caller.subject, topics);
@@ -328,7 +331,7 @@ export class CallAccess {
     if (claims?.isTaken !== true || claims.owner === subject) return undefined;
     // A group of 0.2.0 gets its owner by the next request of a member.
     if (claims.owner === "" && this.#permission === OPERATIONS.joinGroup) return undefined;
-    // Without an access list, every client is an administrator.
+    // Without an ACL, every client is an administrator.
     return this.#has(OPERATIONS.administerCluster.actions) ? undefined : {};
   }
 

@@ -53,7 +53,7 @@ export class Gate {
   readonly #context: AccessContext;
   /** Open calls, with the function that ends each. */
   readonly #open = new PendingMap<{ access: CallAccess; revoke: (error: ProglogError) => void }>();
-  /** The topics whose names may be shortened ones, so that only their settings may show their source. */
+  /** Topics whose names may have been shortened, so that only their settings reveal their source. */
   readonly #watched = new Set<string>();
   readonly #topics: GateTopics | undefined;
   #lastId = 0;
@@ -85,7 +85,10 @@ export class Gate {
     return this.#context.auditAll;
   }
 
-  /** Whether the lines for the topic itself let a subject produce. For what the server writes in its name. */
+  /**
+   * Whether the lines for the topic itself let a subject produce. Used for records that the server writes on the
+   * subject's behalf.
+   */
   mayProduce(subject: string, topic: string): boolean {
     return this.callerAt(subject, "").refusal(OPERATIONS.produce.actions, topic) === undefined;
   }
@@ -122,7 +125,7 @@ export class Gate {
     if (log === undefined) return sources;
     this.#watched.add(topic);
     const settings = topics?.named(topic)?.settings;
-    // It gets its source by an entry before its first copy, and this listens before any reader does.
+    // The topic's source is set by an entry before its first copied record, and this listener runs before any reader's.
     const unsubscribe = log.onCommit(() => {
       const isSame = topics?.partition?.(log) === log;
       if (isSame && topics.named(topic)?.settings === settings) return;

@@ -10,7 +10,7 @@ interface Marked {
 }
 
 /**
- * The topics that lists have hidden from each subject, under one access list. Otherwise, a client with few of
+ * The topics that lists have hidden from each subject, under one version of the ACL. Otherwise, a client with few of
  * 100,000 topics would cause as many decisions with each request.
  */
 export class HiddenTopics {
@@ -29,7 +29,7 @@ export class HiddenTopics {
   }
 }
 
-/** Decisions depend only on names, so they outlast the topics. Those about derived topics do not. */
+/** Carries the marks over to a new list of topics. A decision depends only on the name, except for derived topics. */
 function carriedOver(known: Marked | undefined, topics: SortedTopics): Uint8Array {
   const marks = new Uint8Array(topics.length);
   if (known === undefined) return marks;

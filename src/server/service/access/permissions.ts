@@ -16,15 +16,15 @@ export interface Permission {
    *
    * - `none`: nothing is needed.
    * - `cluster`: the topic `default`, which stands for the whole cluster.
-   * - `anyTopic`: some topic, which need not exist. An answer has only the topics that are allowed.
+   * - `anyTopic`: some topic, which need not exist. A response has only the topics that are allowed.
    * - `topic`: each topic that the request names.
-   * - `group`: each topic that the consumer group reads. A group without topics is its owner's.
+   * - `group`: each topic that the consumer group reads. A group without topics belongs to its owner.
    */
   readonly scope: "none" | "cluster" | "anyTopic" | "topic" | "group";
   readonly actions: readonly Action[];
   /**
-   * These are enough instead if the client has them for the cluster. For a topic, they can also be
-   * for that topic, and do not count if a line denies one of `actions` for it in particular.
+   * Actions that suffice instead of `actions` if the client has them for the cluster, or for the requested topic. They
+   * do not count if a line denies one of `actions` for that topic in particular.
    */
   readonly operators: readonly Action[];
 }
@@ -80,7 +80,7 @@ const LOG: Readonly<Record<LogMethodName, Operation>> = {
   ConsumeBatches: "consume",
   ConsumeTopic: "consume",
   Search: "consume",
-  // Its outputs need `produce` for their topics.
+  // A worker's outputs need `produce` for their topics.
   Work: "consume",
   WorkStream: "consume",
   GetOffsets: "describeTopic",
@@ -124,7 +124,7 @@ const KAFKA = {
   ApiVersions: "connect",
   SaslHandshake: "connect",
   SaslAuthenticate: "connect",
-  // These five only say that the access list and the users are files, and that there are no quotas.
+  // These five only say that the ACL and the users are files, and that there are no quotas.
   CreateAcls: "connect",
   DeleteAcls: "connect",
   AlterUserScramCredentials: "connect",

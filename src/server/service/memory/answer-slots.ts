@@ -5,13 +5,12 @@ import { Linked, LinkedList } from "../linked-list.ts";
 import type { Account } from "./meter.ts";
 
 /**
- * Delays answers until there is memory for them. A server produces answers faster than a socket
- * sends them. So a connection with many requests waits until some of its answers are sent, and slow
- * readers are not disconnected.
+ * Delays responses until there is memory for them. A server produces responses faster than a socket sends them. So a
+ * connection with many requests waits until some of its responses are sent, and slow readers are not disconnected.
  *
- * A connection may hold as much memory as is still free for all connections. One connection alone
- * fills half of it, several share it, and the next one always has room. A connection that holds
- * almost nothing always has room.
+ * A connection may hold as much memory as is still free for all connections. A single connection fills half of the
+ * memory, several share it, and capacity always remains for the next one. A connection that holds almost nothing always
+ * has capacity.
  *
  * That half can be hundreds of megabytes, which take seconds to copy. So a connection gets only
  * `limits.answersBytesPerTurn` in one turn of the event loop.
@@ -19,11 +18,11 @@ import type { Account } from "./meter.ts";
 export class AnswerSlots {
   readonly #account: Account;
   readonly #waiting = new LinkedList<Waiter>();
-  /** Reserved slots whose answers are not counted yet. */
+  /** Reserved slots whose responses are not counted yet. */
   #reservedCount = 0;
   /** The unsent bytes of the account when they were last read. */
   #unread = 0;
-  /** The bytes of answers since the last wait for a turn. */
+  /** The response bytes produced since the last yield to the event loop. */
   #producedBytes = 0;
   #isTurnAwaited = false;
 
@@ -33,8 +32,7 @@ export class AnswerSlots {
   }
 
   /**
-   * Reserves a slot for one answer; call `release` once the answer is counted. If it returns
-   * false, call `wait`.
+   * Reserves a slot for one response; call `release` once the response is counted. If it returns false, call `wait`.
    */
   reserve(): boolean {
     if (!this.#waiting.empty || this.#isFull() || this.#isTurnOver()) return false;
@@ -54,10 +52,7 @@ export class AnswerSlots {
     this.#admitWaiting(1);
   }
 
-  /**
-   * Produces an answer when there is room for it. Rejects with the signal's reason if it is aborted
-   * before.
-   */
+  /** Produces a response when there is memory for it. Rejects with the signal's reason if it is aborted before. */
   async run<T>(signal: () => AbortSignal, make: () => Promise<T>): Promise<T> {
     if (!this.reserve()) await this.#reserved(signal());
     try {
@@ -68,9 +63,9 @@ export class AnswerSlots {
   }
 
   /**
-   * Lets some answers through without room on a connection that reads none. Its client may read one
-   * stream only after it has received data of another. If it reads nothing at all, it soon holds
-   * the most memory and is closed.
+   * Lets some responses through despite the memory limit, on a connection that reads none. Its client may read one
+   * stream only after it has received data of another. If it reads nothing at all, it soon holds the most memory and is
+   * closed.
    */
   force(): void {
     for (let count = 0; count < limits.answersForcedPerCheck; count++) this.#admit();
@@ -92,7 +87,7 @@ export class AnswerSlots {
 
   #isFull(): boolean {
     const { unread, meter, isClosed } = this.#account;
-    // A closed account counts no answers, so it would never fill up.
+    // A closed account counts no responses, so it would never fill up.
     if (isClosed) return true;
     const coming = this.#reservedCount * baseLimits.recordBytesMax;
     return unread + coming >= Math.max(limits.answersBytesMin, meter.free - coming);
@@ -102,7 +97,7 @@ export class AnswerSlots {
     return this.#producedBytes >= limits.answersBytesPerTurn;
   }
 
-  /** The size of an answer is known only afterwards, so only a few are admitted at once. */
+  /** The size of a response is known only after it is produced, so only a few are admitted at a time. */
   #admitWaiting(countMax: number): void {
     const { unread } = this.#account;
     this.#producedBytes += Math.max(0, unread - this.#unread);
@@ -140,7 +135,7 @@ class Waiter extends Linked {
   }
 }
 
-/** The reservation of one stream, which needs one before each part of its answer. */
+/** One stream's slot, which the stream must reserve before each part of its response. */
 export class AnswerSlot {
   readonly #slots: AnswerSlots;
   readonly #onReserved: () => void;

@@ -11,11 +11,11 @@ const GOAL_FRACTION = 15 / 16;
 const RESERVED_FRACTION = 1 / 8;
 
 export interface MeterOptions {
-  /** The limit for requests and answers. Default: from the memory plan. */
+  /** The limit for requests and responses. Default: from the memory plan. */
   readonly bytesMax?: number | undefined;
   /** The limit for the calls themselves. Default: from the memory plan. */
   readonly callsBytesMax?: number | undefined;
-  /** Entries that the server holds itself, and that take from the same room. Default: none. */
+  /** Entries that the server holds itself, and that count against the same limit. Default: none. */
   readonly held?: typeof heldEntries;
 }
 
@@ -24,12 +24,11 @@ export interface MeterOptions {
  *
  * - The initial cost of a call, for its objects and headers. It is known before the call is
  *   processed. Beyond the limit new calls are rejected, and running calls continue.
- * - The growth of calls: requests, and answers that are not sent. This cannot be rejected. Beyond
- *   the limit the connections with the largest growth are closed, of the subject that holds most.
+ * - The growth of calls: requests, and unsent responses. This cannot be rejected. Beyond the limit the meter closes the
+ *   largest connections of the subject that holds the most.
  *
- * Connections that do not read are closed before slow ones: among the connections that hold at
- * least half as much as the largest, the first to be closed is the one whose last answer was sent
- * the longest ago.
+ * Connections that do not read are closed before slow ones: among the connections that hold at least half as much as
+ * the largest, the first to be closed is the one whose last response was sent the longest ago.
  */
 export class Meter {
   readonly bytesMax: number;
@@ -58,7 +57,7 @@ export class Meter {
     return this.bytesMax - this.#bytes - ownBytes;
   }
 
-  /** The room that a large batch needs, because its size is not known before it is decompressed. */
+  /** The memory to reserve for a large batch, because its size is not known before it is decompressed. */
   get largeBatchBytes(): number {
     const fractionBytes = Math.floor(limits.largeBatchMeterFraction * this.bytesMax);
     return Math.min(baseLimits.readableBatchBytesMax, fractionBytes);
@@ -152,7 +151,7 @@ export class Account {
   #held = 0;
   #unread = 0;
   #isClosed = false;
-  /** The value of `Meter.changes` when an answer was last sent. */
+  /** The value of `Meter.changes` when a response was last sent. */
   movedAt: number;
   #onSent: (() => void) | undefined;
 
@@ -175,12 +174,12 @@ export class Account {
     this.#subject = subject;
   }
 
-  /** The growth of the connection's calls in bytes, including answers. */
+  /** The growth of the connection's calls in bytes, including responses. */
   get held(): number {
     return this.#held;
   }
 
-  /** Answers that are not sent yet, in bytes. */
+  /** Responses that are not sent yet, in bytes. */
   get unread(): number {
     return this.#unread;
   }
@@ -217,7 +216,7 @@ export class Account {
     this.meter.change(bytes);
   }
 
-  /** The same for an answer: positive when it is created, negative when it is sent. */
+  /** Like `hold`, for a response: positive when it is created, negative when it is sent. */
   holdAnswer(bytes: number): void {
     if (this.#isClosed || bytes === 0) return;
     this.#unread += bytes;
@@ -228,8 +227,8 @@ export class Account {
   }
 
   /**
-   * Calls back when answers were sent, which may have freed memory for others. The one listener lets the connection's
-   * answers wait for that, and needs this account to decide.
+   * Calls back when responses were sent, which may have freed memory for others. The only listener is the connection's
+   * `AnswerSlots`, which itself needs this account.
    */
   onSent(listener: () => void): void {
     this.#onSent = listener;
@@ -265,8 +264,7 @@ export class Holding {
     this.#account = account;
     this.#callBytes = bytes;
     this.isRefused = !account.begin(bytes);
-    // Refused calls count as growth. Otherwise a client that does not read the errors could fill
-    // the memory.
+    // Rejected calls count as growth. Otherwise a client that does not read the errors could fill the memory.
     if (this.isRefused) this.hold(bytes);
   }
 
@@ -277,7 +275,7 @@ export class Holding {
     this.#account.hold(bytes);
   }
 
-  /** The same for an answer: positive when it is created, negative when it is sent. */
+  /** Like `hold`, for a response: positive when it is created, negative when it is sent. */
   holdAnswer(bytes: number): void {
     if (this.#isOver) return;
     this.#unread += bytes;

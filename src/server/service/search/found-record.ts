@@ -3,19 +3,19 @@ import type { FoundRecord, RecordCursor, RecordHeader } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import type { PartitionReader } from "../topics.ts";
 
-/** What a record and a header add to an answer besides their content, at most. */
+/** The maximum overhead of a record and of a header in a response, besides their content. */
 const RECORD_OVERHEAD_BYTES = 64;
 const HEADER_OVERHEAD_BYTES = 16;
 
-/** A record for an answer, with its size there. */
+/** A record for a response, with its size in that response. */
 export interface SizedRecord {
   readonly record: FoundRecord;
   readonly bytes: number;
 }
 
 /**
- * A copy of the record at the cursor, so that its batch can leave the memory. If it is above `bytesMax`,
- * the key and the headers get up to a quarter each, and the value gets the rest.
+ * A copy of the record at the cursor, so that its batch can be freed. If the record is above `bytesMax`, the key and
+ * the headers get up to a quarter each, and the value gets the rest.
  */
 export function copyRecord(
   cursor: RecordCursor,
@@ -84,7 +84,7 @@ function copyHeaders(
   return { headers, bytes: total };
 }
 
-/** The cut is not within a character of UTF-8, so that text stays text. */
+/** Copies a prefix of up to `bytesMax`. It never splits a UTF-8 character, so that valid text stays valid. */
 function copyStart(
   bytes: Uint8Array,
   start: number,

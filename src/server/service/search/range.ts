@@ -9,7 +9,7 @@ export class SearchRange {
   to: number;
   /** No record of the range ranks before this. It only rises, which keeps the order of the partition. */
   rank: number = -Infinity;
-  /** One of its records did not fit into the answer, so the next page continues there. */
+  /** A record of the range did not fit into the response, so the next page continues there. */
   isClosed = false;
   deleted = 0;
   readonly #isBackward: boolean;
@@ -38,7 +38,7 @@ export class SearchRange {
     else this.from = Math.min(this.to, Math.max(this.from, boundary));
   }
 
-  /** Takes back a record and all that were covered after it. */
+  /** Closes the range for this page, and marks this record and all that were covered after it as uncovered again. */
   closeAt(offset: number): void {
     this.isClosed = true;
     if (this.#isBackward) {

@@ -7,8 +7,8 @@ interface Entry extends SizedRecord {
 }
 
 /**
- * The records of one answer: those with the lowest ranks, as many as fit, but at least one. Of equal
- * ranks, the earlier added comes first.
+ * The records of one response: those with the lowest ranks, as many as fit, but at least one. Of equal ranks, the
+ * earlier added comes first.
  */
 export class Ranking {
   readonly #countMax: number;

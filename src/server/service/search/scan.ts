@@ -31,7 +31,7 @@ export interface ScanHost {
   readonly holding: Pick<Holding, "hold"> | undefined;
 }
 
-/** The memory of an answer, or of the matches of one batch. */
+/** The memory of a response, or of the matches of one batch. */
 export const ANSWER_MEMORY_BYTES: number = limits.searchAnswerBytesMax + baseLimits.recordBytesMax;
 /** One read, a small batch after decompression, and its matches. */
 const STEP_MEMORY_BYTES =
@@ -44,9 +44,9 @@ const STEP_MEMORY_BYTES =
 const RECORD_WORK_BYTES = 64;
 
 /**
- * The work for one page of a search. It always continues in the range whose next record comes first by
- * its time, until no range can improve the answer. So it merges any number of partitions, and holds only
- * one read and the answer in memory.
+ * The work for one page of a search. It always continues in the range whose next record comes first by its time, until
+ * no range can improve the response. So it merges any number of partitions, and holds only one read and the response in
+ * memory.
  */
 export class SearchScan {
   readonly #host: ScanHost;
@@ -120,7 +120,7 @@ export class SearchScan {
     return this.#host.clock.monotonic() >= this.#endsAtMs ? "time" : undefined;
   }
 
-  /** A promise means: the turn of the event loop is over. Throws if the caller has left. */
+  /** Returns a promise if the scan must yield to the event loop. Throws if the call was aborted. */
   #pause(): Promise<void> | undefined {
     const { clock, signal } = this.#host;
     signal.throwIfAborted();
@@ -178,7 +178,7 @@ export class SearchScan {
     );
   }
 
-  /** Offers the matches of a batch to the answer, and moves the range past it. */
+  /** Offers the matches of a batch to the response, and moves the range past it. */
   async #visit(
     range: SearchRange,
     batch: Uint8Array,
@@ -190,7 +190,7 @@ export class SearchScan {
     const to = Math.min(range.to, endOffset);
     this.#spentBytes += inflated?.length ?? 0;
     const cursor = cursorIn(batch, inflated);
-    // One match more than the answer can take is kept: it closes the range at the right offset.
+    // One match more than the response can take is kept: it closes the range at the right offset.
     const matches = new Deque<SizedRecord>();
     const findsLast = newestFirst && this.#finder === undefined && recordCount > lastOffsetDelta;
     cursor.skipTo(Math.max(range.from, findsLast ? to - this.#countMax - 1 : 0));
@@ -228,7 +228,7 @@ export class SearchScan {
     this.#hasAdvanced = true;
   }
 
-  /** Whether the matches are too many for an answer even without the first. */
+  /** Whether the matches are too many for a response even without the first. */
   #isSurplus(matches: Deque<SizedRecord>, bytes: number): boolean {
     const firstBytes = matches.at(0)?.bytes ?? 0;
     return !fitsAnswer(matches.length - 1, bytes - firstBytes, this.#countMax);

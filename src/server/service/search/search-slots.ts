@@ -19,7 +19,7 @@ export class SearchSlots {
     search: () => Promise<T>,
     observer: Observer = silentObserver,
   ): Promise<T> {
-    // Searches take the processor from all other calls, so clients without names get no more than others.
+    // Searches take CPU time from all other calls, so anonymous clients are limited like one named subject.
     const name = subject || "anonymous";
     const count = this.#slots.countOf(name);
     if (count < limits.searchesPerSubjectMax + this.#waitingMax)

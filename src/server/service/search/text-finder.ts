@@ -51,7 +51,7 @@ export class TextFinder {
     return isFound;
   }
 
-  /** The same for a record of any size. Yields after each window. */
+  /** Like `isIn`, for a record of any size. Yields after each window. */
   *isInLarge(cursor: RecordCursor): Generator<void, boolean> {
     const { bytes } = cursor;
     const step = limits.searchWindowBytes;

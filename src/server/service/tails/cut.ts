@@ -37,7 +37,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Run } from "./page.ts";
 
-/** One large batch at a time is in memory for this, in the whole process. */
+/** The whole process decompresses only one large batch at a time for cutting. */
 const largeLock = new Semaphore(1);
 
 /**
@@ -57,8 +57,8 @@ export async function cutRun(
 }
 
 /**
- * A batch stays whole if clients cannot decode it, or if its pieces do not fit into a message. Neither
- * happens to a batch of several records that a round has made.
+ * A batch stays whole if clients cannot decode it, or if its pieces do not fit into a message. Neither happens to a
+ * batch of several records that compaction has produced.
  */
 async function cut(batch: Uint8Array, offset: number, subject?: string): Promise<Uint8Array[]> {
   if (isGapBatch(batch)) return [batch];

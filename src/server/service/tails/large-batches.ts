@@ -24,9 +24,9 @@ export function isStoredLarge(batch: Uint8Array): boolean {
 /** A reader of a large batch. */
 export interface LargeReader {
   readonly subject: string;
-  /** It passes the batch on as it is stored, and needs no decompression. */
+  /** The reader passes the batch on as it is stored, and needs no decompression. */
   readonly isRaw?: boolean;
-  /** The batch is in memory or has failed, or there may be room for the reader's answer. */
+  /** Called when the batch has loaded or failed, or when there may be memory for the reader's response. */
   wake(): void;
   /** The batch is no longer in memory. The reader must drop all views of it. */
   onDropped(): void;
@@ -44,14 +44,14 @@ export class LargeBatch {
   /** The offset of one of its records. */
   readonly offset: number;
   readonly endOffset: number;
-  /** The same for the readers that can share it. */
+  /** Readers with the same key can share the batch. */
   readonly key: string;
   readonly readers: Set<LargeReader> = new Set<LargeReader>();
   /** The subjects in whose queues it waits. */
   readonly subjects: Set<string> = new Set<string>();
   content: Content | undefined;
   failure: { readonly error: unknown } | undefined;
-  /** The log has replaced it by another batch. */
+  /** The log has replaced this batch by another batch. */
   #isGone = false;
   /** `erasures` of the log at a time at which the batch was not outdated. */
   #erasures: number;
@@ -106,8 +106,8 @@ export class LargeBatch {
  * on the disk can be 64 MiB in memory, so:
  *
  * - Readers of the same batch share one copy, which the meter counts.
- * - Batches are decompressed one after another, when the meter has room, and subjects are served round robin.
- *   A waiting one holds no memory, because it is read from the log when it is next.
+ * - Batches are decompressed one after another, when the meter has capacity, and subjects are served round robin. A
+ *   waiting batch holds no memory, because it is read from the log when it is next.
  * - While others wait, a batch stays only for a limited time, and only while it is read. Its remaining
  *   readers then wait for it again, so that a slow reader blocks no other one.
  */
@@ -117,26 +117,26 @@ export class LargeBatches {
   readonly #clock: Clock;
   readonly #meter: Meter;
   readonly #onRefused: (subject: string) => void;
-  /** The most that one batch or answer waits for. */
+  /** The most memory that one batch or response waits for. */
   readonly #batchBytesMax: number;
   readonly #known = new WeakMap<PartitionReader, Map<string, LargeBatch>>();
   readonly #waiting = new Set<LargeBatch>();
-  /** Their order: once for each subject that reads them. It can still have batches that no longer wait. */
+  /** The load order, with each batch once for each subject that reads it. Can include batches that no longer wait. */
   readonly #order = new RoundRobinQueue<LargeBatch>();
   readonly #held = new Set<LargeBatch>();
   #loading: LargeBatch | undefined;
   #account: Account | undefined;
-  /** Readers that wait for room for an answer, with its size; and those that were woken for it. */
+  /** Readers that wait for memory for a response, with its size; and readers that were woken to produce theirs. */
   readonly #answers = new Map<LargeReader, number>();
   readonly #called = new Set<LargeReader>();
-  /** Answers that were allowed since the last check, and that the meter may not count yet. */
+  /** The bytes of responses that were allowed since the last check, and that the meter may not count yet. */
   #promisedBytes = 0;
-  /** Since when the first of each queue waits in vain. */
+  /** Since when the first waiting batch, and the first waiting response, have been blocked by lack of memory. */
   #batchStuckAtMs: number | undefined;
   #answerStuckAtMs: number | undefined;
   #next: { readonly inMs: number; readonly cancel: () => void } | undefined;
 
-  /** `onRefused` hears of each subject whose read fails for lack of memory. */
+  /** `onRefused` is called for each subject whose read fails for lack of memory. */
   constructor(clock: Clock, meter: Meter, onRefused: (subject: string) => void = () => undefined) {
     this.#onRefused = onRefused;
     this.#clock = clock;
@@ -175,8 +175,8 @@ export class LargeBatches {
   }
 
   /**
-   * Whether a reader may make an answer of this size now. If not, `wake` follows. The meter would
-   * close connections if all readers of a large record got it at once.
+   * Whether a reader may make a response of this size now. If not, `wake` follows. The meter would close connections if
+   * all readers of a large record got it at once.
    */
   hasRoomFor(reader: LargeReader, answerBytes: number): boolean {
     if (this.#called.delete(reader)) return true;
@@ -203,7 +203,7 @@ export class LargeBatches {
   }
 
   #callAnswers(nowMs: number): void {
-    // A reader that has not used its call since the last check asks again.
+    // A reader that was woken but has not used its allowance since the last check must ask again.
     this.#called.clear();
     this.#promisedBytes = 0;
     for (const [reader, bytes] of this.#answers) {
@@ -231,7 +231,7 @@ export class LargeBatches {
     void this.#load(large);
   }
 
-  /** The size of a batch is not known in advance, so it needs room for the largest one. */
+  /** The size of a batch is not known in advance, so it needs memory for the largest possible batch. */
   #makeRoom(): boolean {
     const nowMs = this.#clock.monotonic();
     const hasRoom = (): boolean =>
@@ -287,7 +287,7 @@ export class LargeBatches {
     this.#account?.hold(change);
   }
 
-  /** The meter needs the memory. The readers lose nothing but time. */
+  /** Evicts all batches because the meter needs the memory. Their readers only have to wait for a reload. */
   #onCut(): void {
     this.#account = undefined;
     for (const large of this.#held) this.#drop(large);

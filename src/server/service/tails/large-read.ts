@@ -11,8 +11,8 @@ export interface RecordEncoding<T> {
   /** Encodes the record at the cursor, which was accepted in `term`. */
   encode(cursor: RecordCursor, term: number): T;
   /**
-   * The same in one or more pieces, for an oversized record. The result must not keep the cursor or
-   * its bytes: it calls `bytes` for each piece.
+   * Like `encode`, but in one or more pieces, for an oversized record. The result must not keep the cursor or its
+   * bytes: it calls `bytes` for each piece.
    */
   encodeInPieces?(cursor: RecordCursor, bytes: () => Uint8Array): Iterator<T, void>;
 }
@@ -41,7 +41,7 @@ interface Unfinished<T> {
   readonly crc: number;
 }
 
-/** The position of one reader in a large batch, which can leave the memory and come back. */
+/** The position of one reader in a large batch, which can be evicted and loaded again. */
 export class LargeRead<T> implements LargeReader {
   readonly endOffset: number;
   readonly subject: string;
@@ -138,7 +138,7 @@ export class LargeRead<T> implements LargeReader {
 
   #step(cursor: RecordCursor, offset: number, encoding: RecordEncoding<T>): Step<T> | undefined {
     if (this.#unfinished !== undefined) return this.#nextPiece(this.#unfinished);
-    // The cursor stays at a record that waits for room.
+    // The cursor stays at a record that waits for memory.
     while (cursor.offset < offset) {
       if (!cursor.next()) return { chunk: undefined, nextOffset: this.endOffset, isPartial: false };
     }
@@ -203,8 +203,8 @@ export async function readLargeRecord<T>(
 }
 
 /**
- * Runs `work` on a whole large batch, when it is in memory. If its stay ends before the work does, its
- * memory counts for the caller from then on. Resolves with false if compaction has replaced the batch.
+ * Runs `work` on a whole large batch, when it is in memory. If the batch is evicted before `work` ends, its memory
+ * counts for the caller from then on. Resolves with false if compaction has replaced the batch.
  */
 export async function withLargeBatch(
   { large: all, log }: { readonly large: LargeBatches; readonly log: PartitionReader },

@@ -156,7 +156,7 @@ export class RecordPage implements Page {
   }
 }
 
-/** How many of the rising numbers are below `limit`. */
+/** How many of the ascending numbers are below `limit`. */
 function countBelow(numbers: readonly number[], limit: number): number {
   return firstIndexWhere(numbers.length, (at) => (numbers[at] as number) >= limit);
 }

@@ -12,7 +12,7 @@ export class TailRead {
   error: unknown;
   /** `erasures` of the log when the read began. */
   erasures = 0;
-  /** The subjects that wait for a slot for it, and the one whose slot it has got. */
+  /** The subjects that have requested a slot for this read, and the subject whose slot it uses. */
   readonly askers: Set<string> = new Set<string>();
   holder: string | undefined;
   /** Streams that have not processed the result yet. */

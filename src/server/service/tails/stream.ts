@@ -50,8 +50,8 @@ export interface TailHost {
 /** The destination of a stream's chunks: a gRPC call or an HTTP response. */
 export interface TailSink {
   /**
-   * Called before each chunk, if it exists. If it returns false, there is no memory for an answer
-   * yet, and the sink calls `TailStream.resume()` later.
+   * Called before each chunk, if it exists. If it returns false, there is no memory for a response yet, and the sink
+   * calls `TailStream.resume()` later.
    */
   hasRoom?(): boolean;
   /** Called instead of `write` if there is no chunk after all. */
@@ -110,14 +110,14 @@ export class TailStream extends TailEntry implements TailReader {
   readonly #mayRepeat: boolean;
   #recordsLeft: number;
   #bytesLeft: number;
-  /** In this turn. */
+  /** The records sent in the current call of `serve`. */
   #sentRecords = 0;
   #pageKey = -1;
   #read: TailRead | undefined;
   #large: LargeRead<Buffer> | undefined;
   /** Ends the wait for records from the archive. */
   #fetching: AbortController | undefined;
-  /** Since the offset last advanced. */
+  /** The archive fetches since the offset last advanced. */
   #fetches = 0;
   #ended = false;
 
@@ -177,7 +177,7 @@ export class TailStream extends TailEntry implements TailReader {
     this.#sentRecords = 0;
   }
 
-  /** Waits without a slot for a read, a large batch or an answer. */
+  /** Waits for a fetch from the archive, without holding a read slot, a large batch or a response slot. */
   async #fetch(cold: ColdRead): Promise<void> {
     this.#fetching = new AbortController();
     this.#tails.hold(this);
@@ -231,7 +231,7 @@ export class TailStream extends TailEntry implements TailReader {
         if (!this.#deliver(chunk, nextOffset, isPartial)) return;
       }
     } finally {
-      // The cache ends with its last stream.
+      // The cache is discarded with its last stream, so that stream must not add a page after it has ended.
       if (page !== undefined && (shared || !this.#ended)) this.#keep(page);
     }
     this.#tails.ready(this);
@@ -290,7 +290,7 @@ export class TailStream extends TailEntry implements TailReader {
     if (read?.isCut === true) return this.#enter(this.#pageOf(read));
     const { kind } = this.format;
     const isFirst = this.#pageKey < 0;
-    // The client may have the earlier records from a server on the other side of a switch.
+    // The client may have the earlier records from a server with other batch boundaries, due to compaction.
     let needsCut = kind === "batches" && isFirst && this.#mayRepeat && log.isCompacted === true;
     const known = needsCut || read !== undefined ? undefined : this.#knownPage();
     if (known !== undefined) return this.#enter(known);

@@ -26,7 +26,7 @@ import { TailEntry, TailStream } from "./stream.ts";
 import type { TailHost, TailOptions, TailSink } from "./stream.ts";
 
 export interface TailsOptions {
-  /** Counts the records that readers get, and hears of reads that a limit refuses. */
+  /** Counts the records that readers get, and is notified of reads that a limit rejects. */
   readonly observer?: Observer | undefined;
   /** A view with JSON in place of the keys and values whose schemas the caller may read. Default: the partition itself. */
   readonly decoded?: (log: PartitionReader, access: CallAccess | undefined) => PartitionReader;
@@ -131,7 +131,7 @@ export class Tails {
     this.#take(this.#entries, subject, 1, "follow the log");
   }
 
-  /** Like `admit`, for a slot that the subject has left just now. Others may have made its share smaller. */
+  /** Like `admit`, for a slot that the subject has just released. Skips the quota, which may have shrunk meanwhile. */
   readmit(subject: string): void {
     if (this.#closed !== undefined) throw this.#closed;
     this.#entries.add(subject, 1);

@@ -23,11 +23,11 @@ export interface TopicSink extends TailSink {
 export interface TopicStreamOptions extends Pick<TailOptions, "subject"> {
   /** All partitions of a topic, in their order. */
   readonly partitions: readonly PartitionReader[];
-  /** The first offset of each. */
+  /** The first offset of each partition. */
   readonly offsets: readonly number[];
   /**
-   * The offset of each before which the stream ends; some must be above their first offsets. Without
-   * them, it waits for new records, also in partitions that are added.
+   * The offset of each partition before which the stream ends; some must be above their first offsets. Without them, it
+   * waits for new records, also in partitions that are added.
    */
   readonly endOffsets: readonly number[] | undefined;
   /** Over all partitions; 0: no limit. Only for formats of records. */
@@ -65,7 +65,10 @@ export class WholeTopicStream implements ChangeListener {
   #visit: { readonly partition: number; readonly stream: TailStream } | undefined;
   /** The partitions that wait for the archive outside of `#queue`, in the order of their fetches. */
   readonly #cold = new Map<number, ColdRead>();
-  /** The next fetch begins after the visit of this one, so a slow client causes no downloads that expire unread. */
+  /**
+   * The current fetch. The next one begins only after this partition's visit, so that a slow client causes no downloads
+   * that expire unread.
+   */
   #fetch:
     { readonly partition: number; readonly stop: AbortController; isDone: boolean } | undefined;
   #recordsLeft: number;
@@ -74,7 +77,7 @@ export class WholeTopicStream implements ChangeListener {
   #roundRecords = 0;
   /** The slots in the share of whole topics: one for the visits, and one for each watch. */
   #shareSlots = 0;
-  /** Between visits, the stream keeps their slot, so that it continues on a full server. */
+  /** Between visits, the stream keeps the slot that visits use, so that it continues on a full server. */
   #keepsSlot = false;
   #isFull = false;
   #ended = false;
@@ -103,7 +106,7 @@ export class WholeTopicStream implements ChangeListener {
     }
   }
 
-  /** The next offset of each partition. During `write`, it is behind the record that is written. */
+  /** The next offset of each partition. During `write`, it is already past the record being written. */
   get position(): readonly number[] {
     return this.#offsets;
   }
