@@ -76,10 +76,7 @@ export class LineWriter {
 
 const survived = new WeakSet<EventEmitter>();
 
-/**
- * Without a listener, an `error` event ends the process. One listener serves all writers of a
- * stream.
- */
+/** Without a listener, an `error` event crashes the process. One listener serves all writers of a stream. */
 function surviveErrorsOf(stream: EventEmitter): void {
   if (survived.has(stream)) return;
   survived.add(stream);

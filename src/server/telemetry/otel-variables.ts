@@ -4,7 +4,7 @@ import * as limits from "./limits.ts";
 /** The default share of traced calls, for callers without a sampling decision. */
 const SAMPLE_RATIO = 0.01;
 
-/** The OpenTelemetry variables that are read here. The exporter reads its own variables. */
+/** The OpenTelemetry environment variables that are read here. The exporter reads its own variables. */
 export interface OtelVariables {
   readonly sendsOtlp: boolean;
   readonly sampleRatio: number;

@@ -10,9 +10,8 @@ import { otlpTimeoutMs } from "./otel-variables.ts";
 const require = createRequire(import.meta.url);
 
 /**
- * Sends spans to the collector in the variables `OTEL_EXPORTER_OTLP_*`. Spans that it does not
- * accept are counted, and logged at an interval. An unreachable collector does not affect the
- * server.
+ * Sends spans to the collector named in the environment variables `OTEL_EXPORTER_OTLP_*`. Spans that it does not accept
+ * are counted, and logged at an interval. An unreachable collector does not affect the server.
  */
 export class OtlpExporter implements SpanExporter {
   readonly #otlp: Otlp.OTLPTraceExporter;

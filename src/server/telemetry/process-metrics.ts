@@ -15,7 +15,7 @@ const STATISTICS: readonly [percentile: number, labels: Labels][] = [
   [100, { statistic: "max" }],
 ];
 
-/** The load of the process: event loop, processor time and memory. */
+/** The load of the process: event loop, CPU time and memory. */
 export class ProcessMetrics {
   readonly #registry: Registry;
   readonly #loop: IntervalHistogram;

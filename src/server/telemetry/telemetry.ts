@@ -49,7 +49,7 @@ export interface Telemetry {
   readonly observesCalls: boolean;
   /** Returns the content of `/metrics`; undefined without metrics. */
   readonly render: (() => string) | undefined;
-  /** The series of one metric, also if metrics are not exported. Gauges of `onCollect` may be outdated. */
+  /** The series of one metric, even if metrics are not exported. Gauges of `onCollect` may be outdated. */
   readonly read: Registry["read"];
   /** Continues a trace that another server has begun; undefined without tracing. */
   resumeTrace(traceparent: string, name: string): Span | undefined;

@@ -147,7 +147,7 @@ const GRPC_CODES: readonly string[] = [
 const GRPC_SERVER_ERRORS: ReadonlySet<string> = new Set([
   ...["UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS"],
 ]);
-/** The client disconnected before the answer was complete. No response has this status. */
+/** The client disconnected before the response was complete. No response has this status. */
 const CLIENT_LEFT = "499";
 
 /**
