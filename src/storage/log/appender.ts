@@ -191,8 +191,8 @@ export class Appender {
   }
 
   /**
-   * Makes everything durable that was written, also if fsync is relaxed. Rejects if the log is closed, and after
-   * a failure: an fsync could then succeed although the kernel has dropped the pages.
+   * Makes everything durable that was written, even if fsync is relaxed. Rejects if the log is closed, and after a
+   * failure: an fsync could then succeed although the kernel has dropped the pages.
    */
   async syncWritten(): Promise<void> {
     if (this.#failure !== undefined) throw this.#failure;
@@ -238,7 +238,7 @@ export class Appender {
     });
   }
 
-  /** `syncWritten` can be called at any time, so `#file` is never one that is being closed. */
+  /** `syncWritten` can be called at any time, so `#file` is replaced before the previous file is closed. */
   #switchTo(file: DiskFile): Promise<void> {
     const former = this.#file;
     this.#file = file;
@@ -253,7 +253,7 @@ export class Appender {
     this.#plannedBytes = active.sizeBytes;
   }
 
-  /** Ends the active segment, unless it is empty. The next entry begins another one. */
+  /** Seals the active segment, unless it is empty. The next entry goes into a new segment. */
   async endSegment(): Promise<void> {
     if (this.#failure !== undefined || this.#exclusive || this.#isTruncating) return;
     this.#planRoll();
@@ -275,7 +275,7 @@ export class Appender {
     do {
       await this.#exclusiveEnded;
       await this.#settle();
-      // With relaxed fsync, only a fence makes entries durable, so later ones need another.
+      // With relaxed fsync, only a fence makes entries durable, so entries written after it need another fence.
       fenced = this.#written;
       if (this.#failure === undefined && this.#unfenced && !this.#exclusive) {
         this.#fenceWanted = true;
@@ -556,8 +556,9 @@ export class Appender {
       // Entries reported as not appended must not reappear after a power failure.
       await durably(this.#file.sync());
       this.#queue.clear();
-      // The side state is incomplete during a replay. If only a new segment failed, no `sync` is
-      // pending that keeps a leader from deciding meanwhile, and the state is still correct.
+      // The side state is incomplete during a replay, so replay only if entries were dropped. If only the creation of a
+      // segment failed, the state is still correct, and no pending `sync` would keep a leader from making decisions
+      // during the replay.
       if (this.#appended.index > this.#written.index) {
         await this.#replay((control) => (this.#control = control));
       }

@@ -7,8 +7,8 @@ import * as limits from "./limits.ts";
 import type { LogOptions } from "./options.ts";
 
 /**
- * Monitors the free disk space. Below a reserve, appends are refused before the disk is full. Reads
- * continue, and appends are accepted again when there is enough space.
+ * Monitors the free disk space. Below a reserve, appends are rejected before the disk is full. Reads continue, and
+ * appends are accepted again when there is enough space.
  */
 export class SpaceGuard {
   readonly #options: Required<LogOptions>;
@@ -26,7 +26,7 @@ export class SpaceGuard {
     this.reserveBytes = Math.max(options.freeBytesMin, options.segmentBytesMax);
   }
 
-  /** The free space when it was last read, minus the bytes written since. It includes what is lent. */
+  /** The free space when it was last read, minus the bytes written since. Space from `lend` counts as free. */
   get freeBytes(): number {
     return this.#freeBytes;
   }
@@ -88,7 +88,8 @@ export class SpaceGuard {
       const lentBytesMax = Math.floor(this.reserveBytes * limits.reserveLentFractionMax);
       const lentBytes = Math.min(this.#lentBytes, lentBytesMax);
       const foundBytes = await this.#options.disk.free(this.#options.directory);
-      // The temporary files may not be written yet, so a loan can excuse a decrease, but never adds space.
+      // The temporary files may not be written yet, so lent bytes can offset a decrease of the free space, but never
+      // increase it.
       this.#freeBytes = Math.max(foundBytes, Math.min(this.#freeBytes, foundBytes + lentBytes));
       this.#tell();
     } catch (error) {
@@ -110,15 +111,15 @@ export class SpaceGuard {
   }
 }
 
-/** A follower can fill its disk while the archive is down, and must write these before it can evict. */
+/** A follower can fill its disk while the archive is down, and must write these files before it can evict. */
 const EVICTION_FILE = /(cold\.list|\.kept)\.tmp$/;
 
 /**
  * A disk on which existing bytes can be overwritten even if the file system is full.
  *
  * The log needs this: it overwrites `raft.state` and the end of the newest segment, also while
- * appends are refused. But btrfs, ZFS and bcachefs write new bytes to a free block before they free
- * the old one. XFS and APFS do the same for files that are shared with a snapshot or clone.
+ * appends are rejected. But btrfs, ZFS and bcachefs write new bytes to a free block before they free the old one. XFS
+ * and APFS do the same for files that are shared with a snapshot or clone.
  *
  * Therefore the file `sparePath` reserves space. If overwriting or truncating a file fails with
  * `ENOSPC`, a part of the spare file is freed and the call is repeated. The spare file is restored

@@ -4,24 +4,39 @@ const KiB = 1024;
 const MiB = 1024 * KiB;
 const DAY_MS = 24 * 60 * 60 * 1000;
 
-/** Ranges of erased records that a log remembers. It can forget one when its records are removed. */
+/** The ranges of erased records that a log tracks. The log can forget a range once its records are removed. */
 export const erasedRangesMax = 50_000;
-/** The pause between two looks for ranges to forget; and the same while the archive is erasing them. */
+/** The pause between searches for erased ranges to forget, and the shorter pause while the archive is erasing them. */
 export const forgettingPauseMs = 5_000;
 export const forgettingBusyPauseMs = 500;
-/** Unless an erasure lacks room, a leader forgets ranges only if they are this fraction of a crowded table. */
+/**
+ * A leader waits until it can forget this fraction of `Forgetter.crowdedRanges` in one pass, unless a new erasure would
+ * exceed `erasedRangesMax`.
+ */
 export const forgottenFractionMin = 0.1;
-/** How long an erasure without room waits for the archive. Clients of 0.3.0 wait 30 s. */
+/**
+ * How long an erasure that would exceed `erasedRangesMax` waits for the archive to finish earlier erasures. Clients of
+ * 0.3.0 wait 30 s.
+ */
 export const forgettingWaitMsMax = 20_000;
-/** Erasures and rounds of compaction that a log compares with a running read. After more, the read is repeated. */
+/**
+ * The recent erasures and compaction rounds that a log keeps, to check whether they affect a running read. If more than
+ * this happen during a read, the read is retried.
+ */
 export const recentChangesMax = 4_096;
-/** Damaged bytes in which the server looks for the topics of lost entries. */
+/** The largest damaged range that recovery parses to find out which partitions the lost entries belonged to. */
 export const lostBytesSearchedMax: number = 32 * MiB;
-/** More offsets than an entry for topics has. */
+/**
+ * An upper bound on the offsets in one entry of topic records. If the partitions of lost entries are unknown, every
+ * partition skips this many offsets per lost entry, so that no offset is reused.
+ */
 export const lostOffsetsPerEntry: number = 2 ** 24;
 /** Topics or partitions that retention and rewriting look at in one turn of the event loop. */
 export const looksPerTurn = 5_000;
-/** The partitions or rows of an index that a merge or a rewrite handles in one turn: below 1 ms, also in cold code. */
+/**
+ * The partitions or index rows that a merge or a rewrite handles in one turn of the event loop. A slice takes less than
+ * 1 ms, even before V8 has optimized the code.
+ */
 export const rowsPerSlice = 512;
 /** The blocks of live entries that a merge finds in the indexes in one turn. Each needs a binary search. */
 export const blocksPerTurn = 256;
@@ -31,30 +46,39 @@ export const topicsEmptiedMax = 100;
 /** The initial size of the buffer for a write. */
 export const writeBufferBytesInitial: number = 256 * KiB;
 
-/** Zeros are written ahead after this many groups of at most this size, without an idle fence. */
+/**
+ * The appender starts to write zeros ahead after `zerosAfterGroups` consecutive group commits of at most
+ * `zerosGroupBytesMax` each. An idle fence resets the count.
+ */
 export const zerosAfterGroups = 8;
 export const zerosGroupBytesMax: number = 64 * KiB;
-/** The zeros that are written at once. The append that waits for them is slower. */
+/** The size of one write of zeros. That write adds latency to the append that triggers it. */
 export const zerosBytesMin: number = 64 * KiB;
 export const zerosBytesMax: number = 1 * MiB;
 
-/** The offset index also gets a row after this many entries, because thousands of emptied ones fit into 4 KiB. */
+/** The offset index also gets a row after this many entries, because thousands of emptied entries fit into 4 KiB. */
 export const indexIntervalEntries = 1_000;
-/** After this time, a server's read of a partition begins no further disk call if it has a batch. */
+/** The time budget of a partition read. After it, a read that has found a batch starts no further disk call. */
 export const partitionReadMs = 250;
-/** The range of a segment that readers of interleaved partitions load together, and its size with its last entry. */
+/**
+ * The size of a window: the range of a segment that is loaded once for all readers of interleaved partitions. The last
+ * entry can extend a window up to `windowBytesMax`.
+ */
 export const windowBytes: number = 4 * MiB;
 export const windowBytesMax: number = windowBytes + 1 * MiB;
-/** A window is read and verified in such steps, which fit into the processor's cache. */
+/** A window is read and verified in steps of this size, which fit into the CPU cache. */
 export const windowStepBytes: number = 256 * KiB;
-/** A smaller window is not worth a thread. */
+/** A smaller window is scanned on the event loop, because a worker thread would not pay off. */
 export const windowThreadBytesMin: number = 1 * MiB;
-/** Windows that are loaded at a time, and by one read. */
+/** The windows that a log loads concurrently, and the windows that one read may load. */
 export const windowLoadsMax = 2;
 export const windowsPerReadMax = 16;
-/** The first topic of a reader must not get so far ahead that the cache cannot hold the distance for the others. */
+/**
+ * A read that caches its whole topic stops after scanning this fraction of the window cache's size. Otherwise the
+ * topic's first reader could get so far ahead that batches are evicted before the other readers reach them.
+ */
 export const windowFirstReadFraction: number = 1 / 4;
-/** The windows whose batches are kept, and how long they stay unused. */
+/** The number of cached windows, and the idle time after which a window is dropped. */
 export const windowsMax = 1_024;
 export const windowIdleMs = 2_000;
 /** Loading this much of a window costs as much as reading one batch through the index. */
@@ -65,53 +89,68 @@ export const windowBatchBytesMax: number = 16 * KiB;
 export const windowReadBytesMin: number = 1 * KiB;
 /** The number of partitions with which a first read expects to share its window, unless its topic has more. */
 export const windowReadersExpected = 16;
-/** In this many reads of a partition, windows keep its whole topic. Later they keep only the partitions that are read. */
+/**
+ * For this many loading reads of a partition, windows cache the batches of its whole topic. Later loads cache only the
+ * partitions that are being read.
+ */
 export const windowWholeTopicReadsMax = 4;
-/** A window keeps the batches of another topic's partition if its reader is within this many of its bytes. */
+/**
+ * A window also caches a partition of another topic if that partition's reader has at most about this many bytes to
+ * read before it reaches the window.
+ */
 export const windowNearBytes: number = 2 * MiB;
-/** The index rows that one scan follows for a lone reader. Fewer are not worth a job. */
+/**
+ * The index rows that one row scan (`read/row-scan.ts`) follows for a reader that shares no window. Fewer rows than the
+ * minimum do not justify a job.
+ */
 export const rowScanRowsMin = 64;
 export const rowScanRowsMax = 1_024;
 /**
- * Such a scan reads one entry at a time, which is fast only in the page cache. It ends when it has taken longer than
+ * A row scan reads one entry at a time, which is fast only in the page cache. It ends when it has taken longer than
  * this allowance, which grows with each read and with its size.
  */
 export const rowScanAllowanceMs = 5;
 export const rowScanMsPerRead = 0.05;
 export const rowScanBytesPerMs: number = 512 * KiB;
-/** Fewer batches at known places are not worth a thread. */
+/** `BatchPlaces` uses a worker thread only to load at least this many batches. */
 export const placesThreadRowsMin = 16;
-/** A run of a sorted chunk ends at this size. A read verifies whole runs, so this bounds what a short one wastes. */
+/** A run of a sorted chunk ends at this size. A read verifies whole runs, so this bounds what a short read wastes. */
 export const sortedRunBytes: number = 32 * KiB;
 /** Larger batches are cheap to read wherever they are, and so are no reason to sort. */
 export const sortedBatchBytesMax: number = 8 * KiB;
-/** Entries are sorted if that saves readers a disk call or a request for each this many bytes. */
+/** Entries are sorted only if that saves readers at least one disk call or archive request per 128 KiB. */
 export const sortedBytesPerGatheredBatchMax: number = 128 * KiB;
-/** A partition counts only if its batches are this many times their size apart, and a chunk has this many of them. */
+/**
+ * A partition is a reason to sort only if the distance between its batches is at least `sortedSpacingRatioMin` times
+ * their size, and it has at least `sortedBatchesPerChunkMin` batches per chunk.
+ */
 export const sortedSpacingRatioMin = 3;
 export const sortedBatchesPerChunkMin = 3;
-/** A smaller segment is not sorted, as a fraction of the size of a chunk. */
+/** A segment that is smaller than this fraction of the chunk size is not sorted. */
 export const sortedSegmentFractionMin: number = 1 / 8;
-/** Records do not count if retention removes them within this time, or within this many segments. */
+/** Records are no reason to sort if retention removes them within this time, or within this many segments. */
 export const sortedLifetimeMsMin: number = 5 * 60 * 1000;
 export const sortedLifetimeSegmentsMin = 3;
-/** Sorting runs at least as fast as rewrites with this backlog, which is about 50 MB/s. */
+/** Added to the backlog from which the sorter's write rate is computed, so the rate is at least about 50 MB/s. */
 export const sortBacklogBytesMin: number = 256 * MiB;
 /** The pause before a pass of the sorter, so that one pass serves a burst of commits. */
 export const sortPauseMs = 10;
-/** How long a sort waits until the archive has the segment. */
+/** How long a sort waits for the segment's upload to the archive. */
 export const sortUploadWaitMsMax = 15_000;
 /** The pause before a failed or postponed sort is tried again. */
 export const sortRetryMs = 10_000;
 /** The part of a sorted chunk that is written and fsynced at once. An append can wait for that fsync. */
 export const sortedWriteBytes: number = 1 * MiB;
-/** The room in a chunk's buffer for the frames up to the next fence. */
+/** Extra capacity in a chunk's buffer, because a chunk ends only at the first fence after its target size. */
 export const sortedChunkSlackBytes: number = 256 * KiB;
-/** Frames that need more parts of a sorted chunk than this are restored from the whole chunk. */
+/** If restoring a range of frames needs more slices of a sorted chunk than this, the whole chunk is loaded. */
 export const sortedSlicesMax = 48;
-/** If the cache has no room for that chunk, this multiple of parts is still cheaper than loading it for one read. */
+/**
+ * If the whole chunk does not fit into the cache, a read loads up to this multiple of the slice limit. That is still
+ * cheaper than loading the whole chunk for a single read.
+ */
 export const sortedSliceRoundsMax = 4;
-/** How long such a chunk stays in memory unused. */
+/** The idle time after which a sorted chunk is dropped from the cache. */
 export const sortedChunkIdleMs = 1_000;
 /** The chunks from which one read of a partition loads runs concurrently. */
 export const sortedReadsMax = 16;
@@ -132,7 +171,9 @@ export const largeEntryReadsMax = 2;
 export const scanChunkBytes: number = 1 * MiB;
 /** The entries that a copy of the log reads or decodes in one turn of the event loop. */
 export const copyStepBytes: number = 512 * KiB;
-/** A copy of the log uses the stored frame of an entry with this payload, instead of encoding it again. */
+/**
+ * A copy of the log reuses an entry's stored frame, without encoding it again, if the payload has at least this size.
+ */
 export const reusedFrameBytesMin: number = 32 * KiB;
 /** A segment's side or index file; larger files are invalid. */
 export const sideFileBytesMax: number = 64 * MiB;
@@ -140,52 +181,67 @@ export const sideFileBytesMax: number = 64 * MiB;
 export const idleFenceMs = 20;
 /** The maximum age of the synced mark during appends. */
 export const syncedMarkIntervalMs = 1_000;
-/** The rate of the background check of sealed segments. */
+/** The read rate of the scrub, which verifies sealed segments in the background. */
 export const scrubBytesPerSecond: number = 8 * MiB;
-/** The interval of the background check's reads, and its pause after checking the whole log. */
+/** The interval between the scrub's reads, and its pause after it has checked the whole log. */
 export const scrubStepMs = 125;
 export const scrubPauseMs: number = 60 * 60 * 1000;
 /** The scrub stores its position this often. A restart repeats about that much of its work. */
 export const scrubSaveIntervalMs = 2_000;
-/** The time after a start at which the check of the `.side` files begins. */
+/** The delay after startup before the scrub begins to check the `.side` files. */
 export const scrubSideStartMs = 15_000;
 /** How long a sole voter waits for its archive to repair the active segment, before it seals that segment. */
 export const archiveRepairWaitMs = 60_000;
-/** The interval if threads verify what is read. A step then costs the event loop the same at any size. */
+/**
+ * The interval between scrub steps while worker threads verify the data. A step then takes the same time on the event
+ * loop regardless of its size.
+ */
 export const scrubThreadStepMs = 500;
-/** After appends at this rate, threads verify the next steps. A burst of appends is usually not the last. */
+/**
+ * After appends at this rate, the next `scrubBusySteps` scrub steps use worker threads, because one burst of appends is
+ * usually followed by another.
+ */
 export const scrubBusyEntriesPerSecond = 20;
 export const scrubBusySteps = 20;
 /** Changes that a read-only log keeps in memory: recovery makes a few writes, and indexes. */
 export const overlayBytesMax: number = 256 * MiB;
 /** `meta.json`, which has only a few names and numbers. */
 export const metaBytesMax: number = 64 * KiB;
-/** A process that does not answer within this time is treated as the holder of a data directory. */
+/** A process that does not respond on its lock socket within this time counts as the holder of the data directory. */
 export const lockAnswerTimeoutMs = 250;
-/** The answer of such a process: a pid and a host name. */
+/** The size of a response on a lock socket, which contains a pid and a host name. */
 export const lockAnswerBytesMax = 1_024;
-/** Concurrent requests to a lock holder. Further ones are closed, which shows that it is alive. */
+/** Concurrent connections to a lock holder. It closes further connections, which still shows that it is alive. */
 export const lockConnectionsMax = 16;
-/** If two processes request one directory: number and interval of the first one's checks. */
+/**
+ * If two processes compete for a directory: how often, and at what interval, the winner checks whether the other has
+ * withdrawn its claim.
+ */
 export const lockRoundsMax = 50;
 export const lockRoundMs = 10;
-/** Free space below which new data is refused; or the size of one segment, if that is larger. */
+/** New data is rejected if free space is below this, or below the size of one segment. */
 export const freeBytesMin: number = 64 * MiB;
 /** The interval for reading the free space. */
 export const freeBytesCheckIntervalMs = 1_000;
-/** The number of written bytes after which the free space is read earlier. */
+/** After this many written bytes, the free space is read again without waiting for the interval. */
 export const freeBytesCheckBytes: number = 4 * MiB;
 /** The fraction of segments that one retention pass may delete; at least one segment. */
 export const retentionFractionMax = 0.1;
-/** It may also delete as many as were filled in this time. That is several passes, so it catches up. */
+/**
+ * A retention pass may also delete as many segments as were filled in this time. The time spans several passes, so
+ * retention catches up with appends.
+ */
 export const retentionCatchUpMs = 30_000;
-/** The emptied entries that a segment stores as one, before their compression. */
+/** The uncompressed size of a run of emptied entries, which a segment stores as a single frame. */
 export const emptiedRunBytesMax: number = 128 * KiB;
-/** The size at which such a run ends. Compressing it blocks the event loop. */
+/** The target size of a run of emptied entries. It is small because compressing a run blocks the event loop. */
 export const emptiedRunBytesWanted: number = 16 * KiB;
 /** A segment is rewritten if it has at least this fraction of removed records. */
 export const reclaimFractionMin = 0.25;
-/** The same while the disk is filling up, and while appends are rejected (`reclaim/shortage.ts`). */
+/**
+ * These replace `reclaimFractionMin` while the disk is filling up, and while appends are rejected
+ * (`reclaim/shortage.ts`).
+ */
 export const reclaimShortFractionMin = 0.05;
 export const reclaimFullFractionMin = 0.001;
 /** The part of the reserve that rewrites can use without causing rejected appends. The rest is for appends in flight. */
@@ -194,9 +250,12 @@ export const reserveLentFractionMax: number = 7 / 8;
 export const rewriteMarginBytes: number = 1 * MiB;
 /** On a full disk, the active segment is sealed if it has this size, and this much is free for its indexes. */
 export const earlySealBytesMin: number = 1 * MiB;
-/** A merge of several segments plans to use at most this part of the free space, for the same reason. */
+/**
+ * A merge of several segments plans to use at most this fraction of the free space, because the size of its result is
+ * an estimate.
+ */
 export const mergeRoomFractionMax = 0.5;
-/** The pause between two searches for such segments; and the same while they are being found. */
+/** The pause between searches for segments to reclaim, and the shorter pause after recent work or on a filling disk. */
 export const reclaimPauseMs = 10_000;
 export const reclaimBusyPauseMs = 1_000;
 /** The time for which a rewrite waits if the next pass of retention may make it unnecessary. */
@@ -204,52 +263,67 @@ export const reclaimWaitMs = 15_000;
 /** Searches that find nothing to rewrite use at most this part of the time, unless the pause would exceed the maximum. */
 export const reclaimSearchTimeRatioMax = 0.05;
 export const reclaimSearchPauseMsMax = 60_000;
-/** A cold segment is merged on its own if this fraction of it would go, because that needs a download. */
+/** A cold segment is merged on its own only if that frees this fraction of it, because the merge needs a download. */
 export const mergeColdFractionMin = 0.5;
 /** The segments of one merge. Their readers wait while their files are deleted. */
 export const mergeInputsMax = 64;
-/** Neighbours are merged if the result is below this size, or has this multiple of its largest input. */
+/**
+ * Adjacent segments are merged if the result is smaller than `mergeSmallBytes`, or at least `mergeGrowthMin` times as
+ * large as its largest input.
+ */
 export const mergeSmallBytes: number = 1 * MiB;
 export const mergeGrowthMin = 4;
-/** The multiple that is enough if the next neighbour does not fit into the result. */
+/** Replaces `mergeGrowthMin` if the next segment would not fit into the result. */
 export const mergeFullGrowthMin = 1.5;
-/** With tiering, a result with records spans at most this fraction of its age, or this time if that is more. */
+/**
+ * With tiering, the records of a merged segment may span at most this fraction of the segment's age, or
+ * `mergeSpanMsMin` if that is longer. Cold records expire only with their whole segment.
+ */
 export const mergeSpanFractionMax = 0.1;
 export const mergeSpanMsMin: number = 10 * 60 * 1000;
-/** The most bytes of a sparse segment for one byte of a batch: the smallest batch, its two headers, and a skip. */
+/**
+ * The highest ratio of a sparse segment's size to the size of its batches. In the worst case, each batch has the
+ * minimum size and needs two headers and a skip.
+ */
 export const mergeFramedRatioMax = 3.5;
 /** How often one pass merges the results of its own merges. */
 export const mergeRoundsMax = 4;
-/** The time for which merges leave out a segment that could not be read, and those of a merge that was refused. */
+/**
+ * The backoff before merges retry a segment that could not be read, and the backoff for the inputs of a merge whose
+ * result was rejected.
+ */
 export const mergeRetryMs = 30_000;
 export const mergeRefusedRetryMs: number = 10 * 60 * 1000;
-/** The time for which a large download for a merge waits if retention is in the middle of its segment. */
+/** How long a merge postpones a large download if retention is partway through the cold segment. */
 export const mergeColdWaitMs: number = 60 * 60 * 1000;
 /** The time for which a running merge keeps its segments from being evicted or fetched back. */
 export const mergeHoldMsMax = 30_000;
 /** Sparse segments below `mergeSmallBytes` are not evicted, up to this fraction of `localBytes`. */
 export const sparseLocalFractionMax = 0.25;
-/** Those of one page are never evicted, unless that is more than this fraction of a segment. */
+/** Sparse segments of at most one disk page are never evicted, unless they exceed this fraction of the segment size. */
 export const sparseTinyFractionMax: number = 1 / 16;
 /** How often one read or task starts again because an edit has changed its segments. */
 export const editRetriesMax = 16;
-/** How often, and at which interval, an erasure looks whether the segment that it has ended is committed. */
+/** How often, and at what interval, an erasure checks whether the segment that it has sealed is committed. */
 export const erasureCommitChecksMax = 50;
 export const erasureCommitCheckMs = 100;
-/** Rewrites write at this rate, or faster if all that are due would take longer than this time. */
+/** The minimum write rate of rewrites. The rate is raised if the backlog would take longer than `rewriteBacklogMs`. */
 export const rewriteBytesPerSecondMin: number = 8 * MiB;
 export const rewriteBacklogMs = 5_000;
 /** Small segments that are rewritten at a time to free their space. */
 export const rewritesMax = 4;
-/** What a rewrite reads in one turn of the event loop: without appends, and at most. */
+/** How much a rewrite reads in one turn of the event loop: while the log is idle, and at most. */
 export const rewriteStepAtRest: StepLimit = { entries: 128, bytes: 256 * KiB };
 export const rewriteStepMax: StepLimit = { entries: 4_096, bytes: 8 * MiB };
-/** The same for a step in another thread. Each costs the event loop several calls, and delays the thread's other jobs. */
+/**
+ * The corresponding limits for a step in a worker thread. Each step costs the event loop several calls, and delays the
+ * thread's other jobs.
+ */
 export const threadStepAtRest: StepLimit = { entries: 8_192, bytes: 4 * MiB };
 export const threadStepMax: StepLimit = { entries: 16_384, bytes: 8 * MiB };
-/** A smaller chunk stays on the event loop, so that little work starts no thread. */
+/** A smaller chunk is processed on the event loop, so that a small task does not start a worker thread. */
 export const threadChunkBytesMin: number = 64 * KiB;
-/** A merge loads the removed entries between live ones up to this size, which costs less than another chunk. */
+/** A merge reads through a gap of removed entries up to this size, which is cheaper than starting another chunk. */
 export const chunkGapBytesMax: number = 256 * KiB;
 /** The stretches of live entries in one chunk. Each needs a binary search on the event loop. */
 export const chunkStretchesMax = 512;
@@ -257,13 +331,13 @@ export interface StepLimit {
   readonly entries: number;
   readonly bytes: number;
 }
-/** The mean time between two rounds of erasing, and the rounds that can run ahead of that rate. */
+/** The rate limit for erasure rounds: the mean interval between rounds, and the burst size. */
 export const erasingPauseMs = 600_000;
 export const erasingBurstRounds = 30;
-/** Bytes that are read or written at once for the new file of a segment, and until its next fsync. */
+/** For the file that replaces a segment: the size of one read or write, and the bytes written between fsyncs. */
 export const replacementStepBytes: number = 32 * KiB;
 export const replacementSyncBytes: number = 4 * MiB;
-/** The part of a deleted segment that is given back to the file system at once. */
+/** A deleted segment's file is truncated in steps of this size, because freeing it in one call would delay fsyncs. */
 export const freedStepBytes: number = 1 * MiB;
 
 /** On Windows: how long a call is repeated while another program holds its file, and the pause between attempts. */
@@ -280,7 +354,9 @@ export const socketPathBytesMax = 103;
  */
 export const spareBytes: number = 1024 * 1024;
 export const sparePieceBytes: number = 128 * 1024;
-/** This much of it is kept for overwriting. The rest makes room for entries that delete records. */
+/**
+ * The part of the spare file that is reserved for overwrites. The rest can be freed for entries that delete records.
+ */
 export const spareKeptBytes: number = spareBytes - 2 * sparePieceBytes;
 
 /**
@@ -311,7 +387,7 @@ export const configurationBytesMax: number = 8 * KiB - 56;
 /** The page size of disks and of the page cache, which is the unit of read errors. */
 export const diskPageBytes = 4_096;
 
-/** Large batches without their erased records, which are kept for the next read. */
+/** The large batches that are cached after their records were erased, so that the next read need not erase again. */
 export const erasedBatchesKeptMax = 8;
 
 /**
@@ -321,7 +397,7 @@ export const erasedBatchesKeptMax = 8;
 export const retentionSlackFraction = 0.01;
 export const retentionSlackMsMax: number = 10 * 60 * 1000;
 export const retentionSlackBytesFraction = 0.1;
-/** What one retention pass reads for this, and the least that it counts for each read. */
+/** The read budget of one retention pass, and the minimum that each read is charged against it. */
 export const retentionReadBytesMax: number = 32 * MiB;
 export const retentionReadBytesMin: number = 16 * 1024;
 /** The size of the segments in which one pass counts the bytes of `default`, and the size of one such read. */
@@ -335,28 +411,33 @@ export const retentionFailedPasses = 60;
  * another subject has filled the table. They need at most 1 MiB.
  */
 export const topicsReserved = 2_000;
-/** A larger table gets no further copies, because a full one refuses every change of a topic. */
+/**
+ * Once the topic table exceeds this size, compaction creates no copies for further partitions, because a full table
+ * rejects every topic change.
+ */
 export const copyingStateBytesMax: number = topicStateBytesMax - 1 * MiB;
 
-/** The points of 16 bytes in which `RecordCounts` remembers hidden offsets: of a partition, and of all. */
+/** The points (16 bytes each) with which `RecordCounts` tracks hidden offsets: per partition, and in total. */
 export const hiddenPointsMax = 1_024;
 export const hiddenPointsTotalMax = 1_000_000;
 
 /** The interval at which a log looks for segments to evict or to fetch back, and its pause after a failure. */
 export const tieringStepMs = 250;
 export const tieringRetryMs = 5_000;
-/** The shortest time between two warnings about such failures. */
+/** The minimum interval between two warnings about a tiering failure. */
 export const tieringReportMs = 60_000;
 /** The interval at which a log asks whether the archive has applied its pending erasures. */
 export const coldErasuresPollMs = 5_000;
-/** Above this multiple of `localBytes`, an eviction saves the time to decompress batches for their timestamps. */
+/**
+ * Above this multiple of `localBytes`, an eviction saves time by not decompressing batches to find their timestamps.
+ */
 export const hurriedEvictionRatio = 1.5;
 /**
  * The newest segments, which are never evicted. If the `.side` file of the active one is damaged, recovery computes that
  * state from the entries of the one before it.
  */
 export const unevictedSegmentsMin = 2;
-/** Cold segments of one log. Each eviction writes the list of all. */
+/** The cold segments of one log. The number is limited because each eviction rewrites the whole `cold.list`. */
 export const coldSegmentsMax = 100_000;
 /** Delayed records of cold segments stay on the disk up to this fraction of `localBytes`. */
 export const keptDelayedFractionMax = 0.5;
@@ -364,43 +445,49 @@ export const keptDelayedFractionMax = 0.5;
 export const fetchedIdleMs = 30_000;
 /** The cold segments that a read-ahead looks at. */
 export const coldReadAheadSegmentsMax = 8;
-/** The parts of the cold cache for entries that were fetched ahead and not read yet: of all subjects, of one, and of one reader. */
+/** The fractions of the cold cache that prefetched, unread entries may use: in total, per subject, and per reader. */
 export const aheadFraction: number = 3 / 4;
 export const subjectAheadFraction: number = 5 / 12;
 export const readerAheadFraction: number = 1 / 3;
-/** After this time without a read, a reader's entries no longer use the share of its subject: it may have ended. */
+/**
+ * After a reader has been idle this long, its prefetched entries no longer count against its subject's share, because
+ * the reader may have finished.
+ */
 export const aheadClaimMs = 500;
-/** After this time without a read, they are freed like entries that were read. */
+/** After a reader has been idle this long, its prefetched entries can be freed like entries that were already read. */
 export const coldReaderIdleMs = 5_000;
 /** The size of a request for consecutive entries, unless one entry is larger. */
 export const fetchBytesMin: number = 256 * KiB;
 export const fetchBytesMax: number = 4 * MiB;
-/** Entries of other partitions that are cheaper to download than a further request. */
+/** A download includes a gap of other partitions' entries up to this size, which is cheaper than another request. */
 export const fetchGapBytesMax: number = 32 * KiB;
 /** A read-ahead counts a shorter run as this size, because it may need a request of its own. */
 export const coldRunBytesMin: number = 16 * KiB;
-/** A request for a run also gets the waiting ones that begin within this distance. */
+/** The request for a run also downloads the queued runs that begin within this distance of it. */
 export const coldRunSpanBytes: number = 1 * MiB;
-/** Running requests for cold entries, those of one subject, and waiting ones. */
+/** Archive requests for cold entries: running in total, running per subject, and queued. */
 export const fetchesMax = 24;
 export const subjectFetchesMax = 16;
 export const waitingFetchesMax = 2_048;
-/** The time for which such a request may wait, or receive nothing. */
+/** An archive request times out after this long in the queue, or without receiving data. */
 export const fetchMsMax = 30_000;
 /** The interval at which the archive is asked again for entries that it has lost. */
 export const lostRetryMs = 10_000;
 /** The interval at which a log asks the archive which entries it has lost, and the other replicas for them. */
 export const lostPollMs = 30_000;
-/** The pause between two looks for segments to salvage, and until one with lost live records is surveyed again. */
+/**
+ * The pause between searches for segments to salvage, and the delay before a segment that has lost live records is
+ * surveyed again.
+ */
 export const salvagePauseMs = 2_000;
 export const salvageRetryMs = 600_000;
 /** Readers get `DATA_LOSS` for this time after a loss was last confirmed. Then the entries may be back. */
 export const lossFinalMs = 300_000;
-/** Entries that replicas have missed in the archive, and whose packs the leader has not checked yet. */
+/** Entries that replicas could not find in the archive, and whose packs the leader has not checked yet. */
 export const doubtedEntriesMax = 1_024;
 /** The time for which a segment with entries from another replica is not evicted. */
 export const copyKeptMs = 30_000;
-/** A copy of such entries leaves room for this many segments, so that appends continue. */
+/** Copying lost entries from another replica must leave disk space for this many segments, so that appends continue. */
 export const spareSegmentsMin = 2;
 /** Cold segments whose indexes stay in memory. */
 export const coldIndexesMax = 16;

@@ -45,7 +45,7 @@ export interface LogOptions {
   readonly hasColdSegments?: boolean;
   /** The replica that opens the log. Default: its first voter. */
   readonly replicaId?: number;
-  /** Opens a damaged log also if its state then differs from that of other replicas for good. */
+  /** Opens a damaged log even if its state will then permanently differ from that of other replicas. */
   readonly salvages?: boolean;
   /**
    * The approximate maximum size of a segment, at most 2 GiB.

@@ -22,14 +22,17 @@ export interface LogParts {
   readonly committed: CommittedTopics;
   readonly space: SpaceGuard;
   readonly hold: Hold;
-  /** These two read no cold segment, so they never cause a download. */
+  /** `reader` and `finder` do not read cold segments, so they never cause a download. */
   readonly reader: Reader;
   readonly finder: BatchFinder;
 }
 
 type RemovalParts = Pick<LogParts, "committed" | "start">;
 
-/** What a copy may empty. Uncommitted removals and deletions do not count, because they may be truncated. */
+/**
+ * The removed records, whose batches a copy may empty. Uncommitted removals and deletions do not count, because they
+ * may be truncated.
+ */
 export function removedFor({ committed, start }: RemovalParts): Removed {
   return {
     topics: committed.table,
@@ -39,7 +42,10 @@ export function removedFor({ committed, start }: RemovalParts): Removed {
   };
 }
 
-/** What a skip may replace. `VisibleStart.committedOffset` explains the difference. */
+/**
+ * The removed records that a skip may replace. `VisibleStart.committedOffset` explains how this differs from
+ * `removedFor`.
+ */
 export function skippableFor({ committed, start }: RemovalParts): Removed {
   return {
     topics: committed.table,

@@ -61,16 +61,16 @@ type ReleasedEntries = Pick<
   | "stateAt"
 >;
 
-/** Assigned in the class, which alone can use its constructor and its field. */
+/** Assigned inside `ReleasedLog`, because its constructor and `#log` are private. */
 let wrap: (log: Log) => ReleasedLog;
 let unwrap: (released: ReleasedLog) => Log;
 
-/** Call this only for a log that a program is to get. */
+/** Wraps a log in the released API. Call this only for a log that is returned to a user's program. */
 export function releasedLogOf(log: Log): ReleasedLog {
   return wrap(log);
 }
 
-/** The log behind one that a program has passed in. */
+/** Unwraps a `ReleasedLog` that a user's program has passed in. */
 export function realLogOf(released: ReleasedLog): Log {
   return unwrap(released);
 }
@@ -86,7 +86,7 @@ export class ReleasedLog implements AsyncDisposable {
   static {
     wrap = (log) => new ReleasedLog(log);
     unwrap = (released) => released.#log;
-    // Programs import it under this name, and see it in what `console.log` prints.
+    // Programs import the class under this name, and see it in what `console.log` prints.
     Object.defineProperty(this, "name", { value: "Log" });
   }
 
@@ -156,7 +156,7 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.hardState;
   }
 
-  /** The size of all segments, also of cold ones. */
+  /** The size of all segments, including cold ones. */
   get sizeBytes(): number {
     return this.#log.entries.sizeBytes;
   }
@@ -258,7 +258,7 @@ export class ReleasedLog implements AsyncDisposable {
    * segments.
    */
   async readEntries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
-    // A program that continues at the index after a skip's own would get that skip for ever.
+    // Skips are filtered out: a program that continues at a skip's index plus one would get the same skip forever.
     for (let index = fromIndex; ;) {
       const entries = await this.#log.entries.read(index, options);
       const kept = entries.filter((entry) => !isSkip(entry));
@@ -308,8 +308,7 @@ export class ReleasedLog implements AsyncDisposable {
   }
 
   /**
-   * Gives back the space of removed records now, at full speed. It also happens in the background,
-   * after `startReclaiming`.
+   * Frees the space of removed records now, at full speed. It also happens in the background, after `startReclaiming`.
    */
   reclaim(): Promise<void> {
     return this.#log.retention.reclaim.run();
@@ -374,16 +373,16 @@ export class ReleasedLog implements AsyncDisposable {
   }
 
   /**
-   * The same inside segments. It reads records, so call it only to carry it out, and after the removals
-   * of `planTopicRemovals` are committed.
+   * Like `planTopicRemovals`, but for batches inside segments. It reads records, so call it only if you will apply the
+   * result, and only after the removals of `planTopicRemovals` are committed.
    */
   planBatchRemovals(nowMs: number, mayContinue?: () => boolean): Promise<Removal[]> {
     return this.#log.retention.planBatchRemovals(nowMs, mayContinue);
   }
 
   /**
-   * The lowest offset of `default` by its retention time, within the segment of the present one, so
-   * that a pass deletes no more than `planRetention` allows. Undefined if it stays.
+   * The new lowest offset of `default` according to its retention time; undefined if it does not change. The result
+   * stays within the segment of the current lowest offset, so that a pass deletes no more than `planRetention` allows.
    */
   planExpiry(nowMs: number, commitIndex?: number): Promise<number | undefined> {
     return this.#log.retention.planExpiry(nowMs, commitIndex);
@@ -446,7 +445,7 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.truncation.reset(marker);
   }
 
-  /** The same for an empty log, with a cold segment for each of the consecutive packs before the marker. */
+  /** Like `reset`, for an empty log, with a cold segment for each of the consecutive packs before the marker. */
   resetCold(packs: ColdPacks, marker: PrefixMarker): Promise<void> {
     return this.#log.truncation.resetCold(packs, marker);
   }

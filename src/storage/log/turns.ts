@@ -3,7 +3,7 @@ import * as limits from "./limits.ts";
 
 /**
  * Calls `work` for consecutive slices of `count` rows, each in its own turn of the event loop. Slices are counted and
- * not timed, so that the simulator repeats them.
+ * not timed, so that the simulator stays deterministic.
  */
 export async function inSlices(
   count: number,

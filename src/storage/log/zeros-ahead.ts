@@ -10,20 +10,19 @@ export interface ZerosAheadDeps {
 }
 
 /**
- * Zeros behind the last frame of the active segment, while small groups follow each other. A group
- * that overwrites them changes neither the length of the file nor its blocks, so one durable write
- * without a commit of the file system's journal replaces a write and an fsync.
+ * Preallocates zeros after the last frame of the active segment during a series of small group commits. A group that
+ * overwrites the zeros changes neither the file's length nor its block allocation. One durable write, which needs no
+ * commit of the file system's journal, then replaces a write and an fsync.
  *
- * Recovery does not know these zeros. Only fences and the synced mark say what was durable, never the
- * length of a file, so zeros in the place of durable entries are damage as without this class, and
- * other zeros are a torn write.
+ * Recovery has no special case for these zeros. Only fences and the synced mark say what was durable, never the length
+ * of a file. So zeros in place of durable entries count as damage, and any other zeros as a torn write.
  *
- * Invariants: zeros are written only behind the frames, and are not part of a segment's size; the
- * appender cuts them before it rests, ends a segment or truncates the log.
+ * Invariants: zeros are written only after the frames, and are not part of a segment's size; the appender truncates
+ * them before it goes idle, seals a segment or truncates the log.
  */
 export class ZerosAhead {
   readonly #deps: ZerosAheadDeps;
-  /** The small groups in a row, and their size. */
+  /** The number of consecutive small groups, and their total size. */
   #groups = 0;
   #groupBytes = 0;
   /** The length of the file with its zeros; 0 if it has none. */
@@ -53,7 +52,7 @@ export class ZerosAhead {
     if (bytes <= 0) return;
     this.#writer ??= await file.openDurable?.().catch(() => undefined);
     if (this.#writer === undefined) {
-      // Do not ask again for each group.
+      // Do not retry `openDurable` for each group.
       this.#groups = Number.NEGATIVE_INFINITY;
       return;
     }
@@ -63,7 +62,7 @@ export class ZerosAhead {
       await file.write(zeros.subarray(0, bytes), position);
     } catch (error) {
       if (!isDiskFull(error)) throw error;
-      // The group itself has fitted.
+      // Only the zeros did not fit on the disk. The group itself was written.
       this.rest();
       await this.cut(file, position);
     }
@@ -88,13 +87,13 @@ export class ZerosAhead {
     const writer = this.#writer;
     this.#end = 0;
     this.#writer = undefined;
-    // Each of its writes has reported its own result.
+    // An error from `close` can be ignored, because each durable write has reported its own result.
     await writer?.close().catch(() => undefined);
   }
 
   /**
-   * Zeros never take from the reserve. Near it, even overwrites use the two calls that tell a full disk
-   * from a failed fsync, because they need space if a clone shares the file's blocks.
+   * Zeros never use the disk's reserve. Near the reserve, even an overwrite uses a separate write and fsync, so that a
+   * full disk can be told from a failed fsync. An overwrite needs space if a clone shares the file's blocks.
    */
   get #hasRoom(): boolean {
     const { freeBytes, reserveBytes } = this.#deps.space;

@@ -29,12 +29,12 @@ export interface Block {
   readonly to: number;
   /** `to`, or one less if the last entry is large and probably belongs to another partition. */
   readonly likelyTo: number;
-  /** The position of the entries up to `likelyTo` in the former file. */
+  /** The position of the entries up to `likelyTo` in the evicted `.log` file. */
   readonly position: number;
   readonly bytes: number;
-  /** Where a reader continues after it: an offset, or an index for a reader of entries. Infinite if unknown. */
+  /** Where a reader continues after the block: an offset, or an index for a reader of entries. Infinite if unknown. */
   readonly end: number;
-  /** Whether it is one skip, which `skipAt` gives without the archive. */
+  /** Whether the block is a single skip, which `skipAt` can rebuild without the archive. */
   readonly isSkip?: boolean;
   /** Whether the segment has any skip. With this field and `part`, a reader of cached blocks needs no index file. */
   readonly hasSkips?: boolean;

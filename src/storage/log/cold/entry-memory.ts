@@ -1,7 +1,7 @@
 import type { Entry } from "#base";
 
 /**
- * Holds the payloads of fetched entries in buffers that can be freed at once.
+ * Holds the payloads of fetched entries in buffers that can be freed immediately.
  *
  * They live long enough to reach V8's old generation, where each 64 MB of dead buffers cause a full garbage
  * collection. During a replay, those would delay appends several times a second.
@@ -20,7 +20,7 @@ export class EntryMemory {
     return true;
   }
 
-  /** Copies whose payloads are valid until `free`. */
+  /** Returns copies of the entries. Their payloads are valid until `free`. */
   copy(entries: readonly Entry[]): Entry[] {
     const { buffer } = Buffer.allocUnsafeSlow(
       entries.reduce((sum, { payload }) => sum + payload.length, 0),

@@ -8,7 +8,7 @@ import type { ResolvedLogOptions } from "../options.ts";
 import { EntryMemory } from "./entry-memory.ts";
 import { type ColdSource, frozenRangeOf, type IndexRange, lostRangeOf } from "./source.ts";
 
-/** About the memory of an entry besides its payload, and of a chunk besides its entries. */
+/** The estimated memory overhead per entry and per chunk. */
 const ENTRY_MEMORY_BYTES = 200;
 const CHUNK_MEMORY_BYTES = 16 * 1024;
 
@@ -35,9 +35,12 @@ export function newDemand(subject: string): Demand {
 
 /** The result of one request. */
 export interface Chunk extends Span, Demand {
-  /** Undefined during the download. They begin after `from` only if the archive does. Skips can reach beyond the span. */
+  /**
+   * Undefined during the download. The entries begin after `from` only if the archive itself begins later. Skips can
+   * reach beyond the span.
+   */
   entries: readonly Entry[] | undefined;
-  /** Has their payloads, until the chunk is dropped. */
+  /** Holds the payloads of `entries` until the chunk is dropped. */
   readonly memory: EntryMemory;
   loaded: Promise<void>;
   /** See `ColdSource.read`. */
@@ -67,7 +70,10 @@ export class Fetcher {
   readonly #running = new Set<AbortController>();
   /** In order, and without overlaps. */
   #chunks: Chunk[] = [];
-  /** The entries that neither the archive nor a replica has: by the end of each range, and when that was last found. */
+  /**
+   * The index ranges that neither the archive nor a replica has, keyed by their end. `atMs` is when the loss was last
+   * confirmed.
+   */
   readonly #lost = new Map<number, { from: number; atMs: number }>();
   #lostAskedAtMs = 0;
   #isFailing = false;
@@ -117,7 +123,7 @@ export class Fetcher {
     throw new ProglogError("UNAVAILABLE", message);
   }
 
-  /** Begins downloads as far as the subject has room for entries that it has not read yet. */
+  /** Starts prefetching the spans, as far as the subject's share of the cache for unread entries allows. */
   fetchAhead(spans: readonly Span[], demand: Demand): void {
     const isClaimed = this.#isAwaited(limits.aheadClaimMs);
     const isAwaited = this.#isAwaited(limits.coldReaderIdleMs);
@@ -187,8 +193,8 @@ export class Fetcher {
   }
 
   /**
-   * A request for other bytes than entries, in a slot of its subject. `download` resolves with their size. It runs
-   * only if `isStillNeeded` agrees when the slot is free.
+   * Runs a request for data other than entries, in one of the subject's slots. `download` resolves with the downloaded
+   * size. It runs only if `isStillNeeded` returns true once a slot is free.
    */
   request(
     subject: string,
@@ -252,7 +258,7 @@ export class Fetcher {
       for (const entry of entries) {
         this.totals.fetchedBytes += frameBytes(entry.payload.length);
         next = indexAfter(entry);
-        // Another replica sends only its skips, which have these facts too.
+        // Another replica does not send `requiredCommitIndex` and `isSparse`, so they are derived from its skips.
         if (isSkip(entry))
           [requiredCommitIndex, isSparse] = [
             Math.max(requiredCommitIndex, decodeSkip(entry).requiredCommitIndex),
@@ -431,7 +437,10 @@ export class Fetcher {
   }
 }
 
-/** A download takes one slot for each this many bytes, so that all running ones hold at most about twice the cache. */
+/**
+ * The download size that one slot stands for. Larger downloads take several slots, so that all running downloads
+ * together hold at most about twice the cache size.
+ */
 function slotBytes(): number {
   return (2 * memoryPlan().coldCacheBytes) / limits.fetchesMax;
 }
@@ -445,8 +454,8 @@ function bytesOf(chunks: readonly Chunk[]): number {
 }
 
 /**
- * The server's own reads have the empty subject, which a semaphore does not limit. With a prefix it
- * does.
+ * The server's own reads have the empty subject, which a semaphore exempts from its per-subject limit. The prefix makes
+ * the limit apply to them too.
  */
 function limitedSubject(subject: string): string {
   return `:${subject}`;

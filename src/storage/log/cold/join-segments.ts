@@ -14,8 +14,8 @@ interface Stage {
   /** The first index after the marker. */
   readonly installIndex: number;
   /**
-   * That of the empty log. A pack that begins at index 1 overwrites the `.side` file of that log, which
-   * must still open if the join is interrupted.
+   * The salt of the empty log. A pack that begins at index 1 overwrites the `.side` file of that log, which must still
+   * open if the join is interrupted.
    */
   readonly salt: Uint8Array;
 }

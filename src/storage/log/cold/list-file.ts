@@ -169,14 +169,14 @@ export async function findCold(where: LogDirectory, files: FoundFiles): Promise<
   return found;
 }
 
-/** Whether a head matches the cold segment before it, which saves a start from reading every `.side` file. */
+/** Whether a head matches the cold segment before it, which saves recovery from reading every `.side` file. */
 function describesPrevious(head: SideHead, previous: FoundSegment | undefined): boolean {
   if (head.previousFirstIndex !== previous?.firstIndex) return false;
   return head.followsSparse === true || head.previousBytes === previous.fileBytes;
 }
 
 /**
- * The cold segments between the log start and `first`. `findCold` takes them for deleted if their `.side` files are
+ * The cold segments between the log start and `first`. `findCold` treats them as deleted if their `.side` files are
  * missing, because the log start is known only after the active segment was read.
  */
 export async function findColdFront(
@@ -210,7 +210,7 @@ export async function storeRebuiltList(
   });
 }
 
-/** For the list, and for the indexes of cold segments. They were fsynced, so the disk has changed them. */
+/** Reports damage to `cold.list` or to a cold segment's indexes. These files were fsynced, so the disk is at fault. */
 export function reportDamage(observer: Observer, file: string): void {
   observer.count("log_scrub_damaged_ranges_total");
   observer.log("error", "log.cold-file-damaged", { file });
@@ -234,7 +234,7 @@ export async function removeCold(where: LogDirectory, installIndex: number): Pro
   return true;
 }
 
-/** What the head of a segment says about the one before it. */
+/** The fields that link a segment's head to the previous segment, `row`. */
 export function linkTo(row?: ColdRow): { previousFirstIndex: number; previousBytes: number } {
   return { previousFirstIndex: row?.head.firstIndex ?? 0, previousBytes: row?.sizeBytes ?? 0 };
 }

@@ -40,7 +40,7 @@ export interface WalkResult {
   isPaused: boolean;
   /** Whether entries were passed over because the archive has lost them. */
   hasLost: boolean;
-  /** Whether a lost skip from the archive was among them. */
+  /** Whether the read met a lost skip from the archive. */
   hasGivenUp?: boolean;
 }
 
@@ -115,7 +115,7 @@ export class ColdReads {
       const demand = this.#shared(this.#widened(fresh.demand));
       if (request.offset < limit) void runs.fetchAhead(request, demand);
     }
-    // Nothing here waits for a disk, so a stream would send all fetched runs while appends wait.
+    // Yield, because nothing here waits for I/O. Otherwise a stream would send all fetched runs while appends wait.
     return nextTurn();
   }
 
@@ -159,7 +159,7 @@ export class ColdReads {
       }
     }
     if (fresh !== undefined) await this.#readAhead(segment, walk, fresh);
-    // Nothing here waits for a disk, so a stream would send all fetched entries while appends wait.
+    // Yield, because nothing here waits for I/O. Otherwise a stream would send all fetched entries while appends wait.
     await nextTurn();
     return result;
   }
@@ -241,7 +241,7 @@ export class ColdReads {
     if (walk.next() >= walk.limit) return;
     const demand = this.#widened(former);
     const spans = await this.#plan(segment, walk, demand);
-    // The reader changes to runs where its entries end.
+    // Entries in sorted packs are not prefetched, because the reader switches to runs when its fetched entries end.
     const source = this.#usesRuns(walk.id) ? this.#deps.runs.source : undefined;
     const plain = spans.filter(({ from }) => source?.mayBeSorted(from) !== true);
     this.#deps.fetcher.fetchAhead(plain, demand);
@@ -251,7 +251,7 @@ export class ColdReads {
     return id !== undefined && id.topicId !== DEFAULT_TOPIC_ID && this.#deps.mayHaveRuns();
   }
 
-  /** The demand of a reader that has used what was fetched for it. */
+  /** Increases the read-ahead of a reader that has consumed its prefetched data. */
   #widened(former: Demand): Demand {
     const aheadBytes = Math.min(
       former.aheadBytes * AHEAD_FACTOR,
@@ -283,7 +283,8 @@ export class ColdReads {
         count++
       ) {
         let open: Span | undefined;
-        // Near blocks leave no holes, so that the readers of other partitions need no requests of their own.
+        // Gaps between nearby blocks are fetched too, so that readers of other partitions need no requests of their
+        // own.
         let last = { likelyTo: segment.firstIndex, position: count > 0 ? 0 : -Infinity, bytes: 0 };
         for await (const blocks of this.#blocks(segment, walk.id, walk.next())) {
           if (blocks.length === 0) break;

@@ -6,7 +6,7 @@ import { type Block, blocksOf, type Indexed } from "./blocks.ts";
 
 type Source = Indexed & Pick<Segment, "firstIndex" | "generation">;
 
-/** About the memory of a block, and of a list without its blocks. */
+/** The estimated memory of a block, and the overhead of a list of blocks. */
 const BLOCK_BYTES = 200;
 const LIST_BYTES = 300;
 
@@ -34,7 +34,7 @@ export class RecentBlocks {
     this.#bytesMax = bytesMax;
   }
 
-  /** Like `blocksOf`, but it can return fewer. Undefined if they must be loaded. */
+  /** Like `blocksOf`, but may return fewer blocks. Undefined on a cache miss. */
   get(segment: Source, id: PartitionId | undefined, next: number): Block[] | undefined {
     if (id === undefined) return undefined;
     const key = keyOf(segment, id);

@@ -8,15 +8,15 @@ import { PartitionMap } from "../topics/partition-map.ts";
 import type { Demand, Fetcher } from "./fetcher.ts";
 import type { ArchivedRun, RunSource } from "./source.ts";
 
-/** About the memory of a run besides its bytes. */
+/** The estimated memory overhead per run. */
 const RUN_MEMORY_BYTES = 500;
 
 export interface FetchedRun extends ArchivedRun {
-  /** Undefined during the download. They are intact, and readers may keep views of them. */
+  /** Undefined during the download. The bytes are verified, and readers may keep views of them. */
   bytes: Uint8Array | undefined;
   /** Resolves when the download has ended, in whatever way. */
   readonly ended: Deferred<void>;
-  /** That of the reader for which it was fetched. */
+  /** The demand of the reader for which the run was fetched. */
   readonly demand: Demand;
   isRead: boolean;
   usedAtMs: number;
@@ -35,7 +35,8 @@ export interface RunRequest {
  * Downloads the runs of sorted packs, and keeps them in memory for a short time. Neighbouring runs that wait for a
  * request share it, so the readers of a whole topic need no more requests than one of them.
  *
- * Nothing depends on a run. If one cannot be had, the reader fetches its entries, and that reports errors and losses.
+ * Runs are only an optimization. If a run is unavailable, the reader fetches its entries instead, and that path reports
+ * errors and losses.
  */
 export class ColdRuns {
   source: RunSource | undefined;
@@ -45,7 +46,7 @@ export class ColdRuns {
   readonly #byPartition = new PartitionMap<FetchedRun[]>();
   /** The least recently used first. */
   readonly #loaded = new Set<FetchedRun>();
-  /** Those whose request has not begun, by the key of their pack. */
+  /** The runs whose request has not begun, by the key of their pack. */
   readonly #waiting = new Map<string, Set<FetchedRun>>();
   #loadedBytes = 0;
   /** The runs that are being downloaded, or were not read yet. */
@@ -105,7 +106,10 @@ export class ColdRuns {
     }
   }
 
-  /** Frees the runs that are idle. Before that, those of a reader that has paused leave its read-ahead to others. */
+  /**
+   * Frees runs after `fetchedIdleMs`. After the shorter `coldReaderIdleMs`, a run counts as read, so that a paused
+   * reader releases its part of the read-ahead budget.
+   */
   tidy(): void {
     const nowMs = this.#clock.monotonic();
     for (const run of this.#loaded) {
@@ -220,7 +224,7 @@ export class ColdRuns {
     this.#count(memoryOf(run));
   }
 
-  /** Frees runs that were read first, and then those whose readers have paused the longest. */
+  /** Evicts runs that were already read, and then unread runs, in least recently used order. */
   #makeRoom(bytes: number): void {
     for (const sparesUnread of [true, false]) {
       for (const run of this.#loaded) {

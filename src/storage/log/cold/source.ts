@@ -91,12 +91,15 @@ export function lostRangeOf(error: unknown): IndexRange | undefined {
   return hasCode(error, "DATA_LOSS") ? rangeIn(error) : undefined;
 }
 
-/** The entries that it names as frozen. */
+/** The entries that an error of `ColdSource.read` names as frozen. */
 export function frozenRangeOf(error: unknown): IndexRange | undefined {
   return hasCode(error, "UNAVAILABLE") && "frozen" in error.details ? rangeIn(error) : undefined;
 }
 
-/** The entries that it names because the location has no archive with them. They may be in another location. */
+/**
+ * The entries that an error of `ColdSource.read` names as absent, because the location has no archive with them. They
+ * may be in another location.
+ */
 export function absentRangeOf(error: unknown): IndexRange | undefined {
   return hasCode(error, "UNAVAILABLE") && "absent" in error.details ? rangeIn(error) : undefined;
 }
@@ -119,7 +122,7 @@ export interface ColdPack {
 /** Entries whose indexes the archive has lost. */
 export interface LostPack {
   readonly start: Cursor;
-  /** The states before and after them. The first one can be lost too. */
+  /** The states before and after the lost entries. `side` is undefined if that state is lost too. */
   readonly side: PrefixMarker | undefined;
   readonly next: PrefixMarker;
   readonly sizeBytes: number;
@@ -129,7 +132,7 @@ export type ColdPacks = AsyncIterable<ColdPack | LostPack> | Iterable<ColdPack |
 
 /** The counters are totals since the log was opened. */
 export interface TieringStatus {
-  /** The limit for the next two together; 0: none. */
+  /** The limit for the sum of `localBytes` and `indexBytes`; 0 if there is no limit. */
   readonly limitBytes: number;
   /** The entries on the disk. */
   readonly localBytes: number;

@@ -22,7 +22,10 @@ import { ReplayedState } from "./replayed-state.ts";
 
 /** A position, as far as the log still knows it. */
 export interface KnownCursor extends Cursor {
-  /** Set if the entry before it is skipped. The offset is then between this and `offset`, and the time is unknown. */
+  /**
+   * Set if a skip has replaced the previous entry. The true offset is then between `offsetMin` and `offset`, and the
+   * time is unknown.
+   */
   readonly offsetMin?: number;
 }
 
@@ -104,7 +107,7 @@ export class CommittedEntries {
     throw new ProglogError("OFFSET_OUT_OF_RANGE", message);
   }
 
-  /** The same, but undefined inside a sparse segment. */
+  /** Like `stateAt`, but returns undefined inside a sparse segment. */
   async knownStateAt(
     index: number,
     above: SideState,
@@ -142,7 +145,7 @@ export class CommittedEntries {
     });
   }
 
-  /** The index of the first entry in the segment with this one. */
+  /** The first index of the segment that contains the entry `index`. */
   segmentStart(index: number): number {
     this.#refuseDeleted(index);
     return (this.#deps.segments.forIndex(index) as Segment).firstIndex;
@@ -182,7 +185,7 @@ export class CommittedEntries {
     const unchanged = segments.expect(used);
     const isPlain = (segment: Segment): boolean =>
       !segment.isCold && !segments.isSparse(segment) && segment.damage.length === 0;
-    // An erasure is after its records.
+    // An erasure's entry follows the records that it erases, so only erasures after `fromIndex` matter.
     const isLater = ({ index }: KnownErasure): boolean => index > fromIndex;
     const { erasures } = committed.table;
     const [first] = used;
@@ -208,7 +211,7 @@ export class CommittedEntries {
     return unchanged.holds() ? result : undefined;
   }
 
-  /** See `removedBatches`. They can have the content of erased records. */
+  /** See `removedBatches`. The batches can still have the content of erased records. */
   removedBatches(topicIds: readonly number[], withDeleted = true): AsyncIterable<StoredBatch> {
     return removedBatches(this.#deps, topicIds, withDeleted);
   }

@@ -17,7 +17,7 @@ export interface EntriesInFiles {
   readonly fromIndex: number;
   readonly toIndex: number;
   readonly files: readonly FilePart[];
-  /** Default: that of the operating system. No other one can be sent to a thread. */
+  /** Default: `realDisk`. No other disk can be passed to a worker thread. */
   readonly disk?: Disk | undefined;
 }
 

@@ -118,7 +118,7 @@ export class FrameReader {
     return this.#cursor;
   }
 
-  /** The frames that the chunk completes, in steps of about `copyStepBytes`. They are views of it. */
+  /** The frames that the chunk completes, in steps of about `copyStepBytes`. The frames are views of the chunk. */
   *take(chunk: Uint8Array): Generator<Frames, void, undefined> {
     let rest = chunk;
     while (rest.length > 0) {

@@ -58,7 +58,7 @@ export class LogEntries {
   get syncedOffset(): number {
     return this.#appender.written.offset;
   }
-  /** The size of all segments, also of cold ones. */
+  /** The size of all segments, including cold ones. */
   get sizeBytes(): number {
     return this.#segments.all.reduce((sum, segment) => sum + segment.sizeBytes, 0);
   }
@@ -137,7 +137,8 @@ export class LogEntries {
   ): Promise<ConfigurationAt | undefined> {
     const segments = this.#segments;
     for (const segment of [...segments.all].reverse()) {
-      // If `upToIndex` ends a segment, the next one has the state there. A cold or sparse one has it nowhere else.
+      // If `upToIndex` ends a segment, the next segment's `.side` file has the state at that index. For a cold or
+      // sparse segment, that file is the only source.
       if (segment.firstIndex > upToIndex + 1) continue;
       let found: ConfigurationAt | undefined;
       await segment.scan({

@@ -32,7 +32,7 @@ export async function* removedBatches(
 ): AsyncGenerator<StoredBatch, void> {
   const { segments } = deps;
   if (topicIds.includes(DEFAULT_TOPIC_ID)) yield* removedOfDefault(deps);
-  // By index, so that a merge repeats only the search of its own segments.
+  // Iterate by entry index, so that after a merge only the merged segments are searched again.
   for (let index = 0, attempts = 1; ;) {
     const segment = segments.forIndex(index) ?? segments.first;
     const isLast = segment === segments.active;
@@ -102,7 +102,7 @@ async function* removedOfDefault(deps: RemovedBatchesDeps): AsyncGenerator<Store
   }
 }
 
-/** Each step finds its position by offset, so the segment may be rewritten between two. */
+/** Each step finds its position by offset, so the segment may be rewritten between steps. */
 async function* batchesIn(
   segment: Segment,
   id: PartitionId,

@@ -43,11 +43,9 @@ const LOG_NAME = /^[a-z0-9][a-z0-9._-]{0,127}$/;
 const LOG_FILE = /^(\d{20}\.(log|index|time|side)|raft\.state)$/;
 
 export interface DataDirectoryOptions {
-  /** The configured cluster name. A directory of another cluster is refused. Default: any. */
+  /** The configured cluster name. A directory of another cluster is rejected. Default: any. */
   readonly clusterName?: string | undefined;
-  /**
-   * The configured name of this replica. The directory of another replica is refused. Default: any.
-   */
+  /** The configured name of this replica. The directory of another replica is rejected. Default: any. */
   readonly name?: string | undefined;
   /** The name for a new directory if `name` is not set. */
   readonly nameIfNew?: string | undefined;
@@ -101,7 +99,7 @@ export interface DataDirectory extends AsyncDisposable {
   leaveCluster(): Promise<string>;
   /** Gives a restored directory its final names, with the replica id that they have in the log. */
   name(names: Names): Promise<void>;
-  /** Stores the archive on which cold segments depend. Earlier releases refuse the directory meanwhile. */
+  /** Stores the archive on which cold segments depend. Earlier releases reject the directory while this is set. */
   setColdArchive(id: string | undefined): Promise<void>;
   /** Call this once the log is durable. After that, a missing log is a data loss. */
   finishFirstStart(): Promise<void>;
@@ -148,7 +146,7 @@ export async function openDataDirectory(
         ? beginRestore(disk, directory, options)
         : identify(disk, directory, options));
       await disk.makeDirectory(log);
-      // Also if everything exists: a process that was killed may have created it without an fsync.
+      // Fsync even if everything exists: a process that was killed may have created it without an fsync.
       await disk.syncDirectory(join(directory, LOGS));
       await disk.syncDirectory(directory);
       return new HeldDirectory(disk, directory, identity, lock, spares);
@@ -300,8 +298,8 @@ async function createIdentity(
 }
 
 /**
- * Every version starts from a directory without `meta.json`, also if it has `meta.json.tmp` and a
- * part of a log. So an invalid `meta.json` comes first, and `finishFirstStart` replaces it.
+ * Every release starts up in a directory without `meta.json`, even if it has `meta.json.tmp` and a partial log. A
+ * restore therefore first writes an invalid `meta.json`, which `finishFirstStart` replaces.
  */
 async function beginRestore(
   disk: Disk,
@@ -510,7 +508,7 @@ class HeldDirectory implements DataDirectory {
     this.fresh = true;
     const logs = join(this.path, LOGS);
     const directories = await emptyLogs(this.disk, this.path);
-    // Removed last, because a log without its identity is refused.
+    // Removed last, because a log without its identity is rejected.
     await this.disk.unlink(join(this.path, UNFINISHED_META_FILE));
     if (this.#lock !== undefined) await unlinkIfThere(this.disk, join(this.path, SPARE_FILE));
     await this.disk.syncDirectory(this.path);

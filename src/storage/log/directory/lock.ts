@@ -34,7 +34,7 @@ export interface DirectoryLock extends AsyncDisposable {
   release(): Promise<void>;
 }
 
-/** The process behind another claim, according to its answer. */
+/** The process behind another claim, according to its response. */
 interface Rival {
   readonly name: string;
   readonly pid: number | undefined;
@@ -158,9 +158,9 @@ async function ask(folder: LockFolder, name: string): Promise<Rival | undefined>
 }
 
 /**
- * macOS and the BSDs also refuse a connection if the socket's queue is full, as that of a stopped
- * process becomes; Linux returns `EAGAIN`. So there a claim counts while a process has its pid,
- * unless it was made before the machine started.
+ * macOS and the BSDs also return `ECONNREFUSED` if the socket's accept queue is full, which happens when its process is
+ * stopped; Linux returns `EAGAIN`. On those systems, a claim therefore counts as alive while a process with its pid
+ * exists, unless the claim predates the last boot.
  */
 async function mayBeStopped(folder: LockFolder, name: string): Promise<boolean> {
   if (process.platform === "linux") return false;
@@ -175,7 +175,7 @@ async function mayBeStopped(folder: LockFolder, name: string): Promise<boolean> 
   }
 }
 
-/** The pid is taken from the answer, or from the name of the claim. */
+/** The pid is taken from the response, or from the name of the claim. */
 function rivalFrom(name: string, answer: Answer): Rival {
   const fields = /^proglog (\d+) (holds|asks) (.*)\n$/.exec(answer.text);
   const pid = Number(fields?.[1] ?? CLAIM_FILE.exec(name)?.[1] ?? NaN);
@@ -190,7 +190,7 @@ function rivalFrom(name: string, answer: Answer): Rival {
 
 interface Answer {
   readonly text: string;
-  /** False if the answer was too late or too long; the process may be stopped or busy. */
+  /** False if the response was too late or too long; the process may be stopped or busy. */
   readonly inTime: boolean;
 }
 
@@ -252,8 +252,7 @@ class Claim {
         resolve();
       });
     });
-    // Without a free descriptor, the connection gets no answer, which other processes treat as
-    // "holds".
+    // Without a free descriptor, the connection gets no response, which other processes treat as "holds".
     server.on("error", () => undefined);
     server.unref();
     return claim;

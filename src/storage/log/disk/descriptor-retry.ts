@@ -18,10 +18,10 @@ export interface RetryingDiskOptions {
 }
 
 /**
- * A disk that repeats calls which fail because the system has no file descriptors or memory left
- * (`isShortage`). Otherwise a log would stop at the next segment, and readers would report lost
- * records. After `baseLimits.shortageWaitMs` the error is thrown, because a process that leaks
- * descriptors recovers only by a restart. File fsyncs are never repeated.
+ * A disk that retries calls which fail because the system has no file descriptors or memory left (`isShortage`).
+ * Otherwise a log would stop at the next segment, and readers would report lost records. After
+ * `baseLimits.shortageWaitMs` the error is thrown, because a process that leaks descriptors recovers only by a restart.
+ * File fsyncs are never retried.
  */
 export function retryingDisk(below: Disk, options: RetryingDiskOptions = {}): Disk {
   const retries = new DescriptorRetries(options);
@@ -81,7 +81,7 @@ class DescriptorRetries {
   }
 }
 
-/** `openDurable` is not repeated, because the log also works without it. */
+/** `openDurable` is not retried, because the log also works without it. */
 function retryingFile(file: DiskFile, retries: DescriptorRetries): DiskFile {
   return {
     ...callsOf(file),

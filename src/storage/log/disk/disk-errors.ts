@@ -123,7 +123,7 @@ export function recordsLost(from: number, to: number, what: string, more?: objec
   return new ProglogError("DATA_LOSS", message, { details });
 }
 
-/** The same for cold records, which the other replicas lack too. */
+/** `recordsLost` for cold records, which the other replicas lack too. */
 export function lostInArchive(from: number, to: number): ProglogError {
   const what =
     "were only in the archive, where their pack is missing or damaged: put it back if you have a copy, " +
@@ -131,7 +131,7 @@ export function lostInArchive(from: number, to: number): ProglogError {
   return recordsLost(from, to, what, { cold: "true" });
 }
 
-/** The same after an operator has given them up. */
+/** `recordsLost` for cold records that an operator has given up. */
 export function givenUp(from: number, to: number, more?: object): ProglogError {
   const what = `were lost in the archive, and an operator has given them up: continue at offset ${to}`;
   return recordsLost(from, to, what, { cold: "true", ...more });
@@ -141,7 +141,7 @@ export function isMissingFile(error: unknown): boolean {
   return isError(error) && "code" in error && error.code === "ENOENT";
 }
 
-/** For `catch`. */
+/** A `catch` handler that ignores `ENOENT` and rethrows all other errors. */
 export function ignoreMissing(error: unknown): undefined {
   if (!isMissingFile(error)) throw error;
 }

@@ -23,7 +23,7 @@ export interface Disk {
   makeDirectory(directory: string): Promise<void>;
   /** Replaces `to` atomically. If that file is open, it keeps its content until it is closed. */
   rename(from: string, to: string): Promise<void>;
-  /** The name is free at once. An open file keeps its content until it is closed. */
+  /** The name is free immediately. An open file keeps its content until it is closed. */
   unlink(path: string): Promise<void>;
   /** Makes the names in a directory durable, after files were created, renamed or removed. */
   syncDirectory(directory: string): Promise<void>;
@@ -34,12 +34,14 @@ export interface Disk {
    * true. Undefined if the disk has no such limit.
    */
   readonly idleFileClosers?: Set<() => boolean> | undefined;
-  /** A scheduling hint: appends wait for other calls, until the returned function is called. */
+  /**
+   * A scheduling hint that appends are blocked on other disk calls. It applies until the returned function is called.
+   */
   readonly expedite?: (() => () => void) | undefined;
 }
 
 export interface DiskFile {
-  /** That of the operating system, with which another thread can read while the file is open. */
+  /** The file descriptor, with which another thread can read while the file is open. */
   readonly descriptor?: number | undefined;
   /**
    * Fills `into` from `position`. Returns the number of bytes, which is smaller only at the end of

@@ -20,9 +20,9 @@ export class FilePool {
   readonly #slots = new Map<string, Slot>();
   /** Files that were dropped while they had users. */
   readonly #leaving = new Set<Slot>();
-  /** Called when the last user of such a file is gone. */
+  /** Called when the last user of a file in `#leaving` is gone. */
   #onLeft: (() => void)[] = [];
-  /** The last file whose space is freed. They are freed one after another. */
+  /** Resolves when the space of the last removed file is freed. Files are freed one after another. */
   #freed: Promise<void> = Promise.resolve();
   /** The files that are being freed, or wait for it. */
   #unfreed = 0;
@@ -129,7 +129,7 @@ export class FilePool {
       await new Promise<void>((resolve) => this.#onLeft.push(resolve));
     }
     if ((await file.hasName?.()) !== false) return;
-    // Each step takes a turn of the event loop, and a busy one has few. So steps grow with the queue.
+    // Each step takes a turn of the event loop, and a busy loop has few turns. So the step size grows with the queue.
     const stepBytes = (): number => this.#unfreed * limits.freedStepBytes;
     let bytes = (await file.size()) - stepBytes();
     for (; bytes > 0 && !this.#isClosed; bytes -= stepBytes()) await file.truncate(bytes);

@@ -109,8 +109,7 @@ async function openFile(path: string, mode: keyof typeof FLAGS): Promise<number>
 export async function giveToOwner(descriptor: number, directory: string): Promise<void> {
   if (!isRoot()) return;
   const { uid, gid } = await stat(directory);
-  // A file with a second name may belong to root; the owner of the directory could have linked it
-  // there.
+  // A file with another hard link may belong to root; the owner of the directory could have linked it there.
   const stats = await fstat(descriptor);
   if (!stats.isDirectory() && stats.nlink > 1) return;
   await fchown(descriptor, uid, gid).catch(() => undefined);
@@ -322,7 +321,7 @@ const DIRECTORY_FLAGS = process.platform === "win32" ? "r+" : "r";
 /**
  * Makes the names in a directory durable, after files were created, renamed or removed. Resolves
  * with false if the file system does not support this; a power failure may then undo the latest
- * changes. Rejects with the error of the operating system, also if the directory cannot be read.
+ * changes. Rejects with the error of the operating system, including when the directory cannot be read.
  */
 export async function syncDirectory(directory: string): Promise<boolean> {
   let descriptor: number | undefined;
@@ -378,8 +377,7 @@ interface SpaceStats {
  * `bavail` counts fragments (`frsize`), while `bsize` is the preferred transfer size. On Linux they
  * differ only on FUSE file systems: Docker Desktop reports transfers of 1 MiB and fragments of 4
  * KiB, so that `bavail * bsize` would be 256 times too much. If Node does not return `frsize`, 4
- * KiB are assumed for FUSE. If fragments are larger, appends are refused too early, which is the
- * safe error.
+ * KiB are assumed for FUSE. If fragments are larger, appends are rejected too early, which errs on the safe side.
  */
 export function freeBytesOf(stats: SpaceStats): number {
   const { bavail, bsize, type, frsize } = stats;

@@ -80,10 +80,10 @@ async function settle(disk: Pick<Disk, "list" | "rename" | "unlink">, path: stri
 
 class Names {
   readonly #below: Disk;
-  /** Ends the names of the files that this disk has deleted. Such a file is gone when it is closed. */
+  /** The name suffix of files that this disk has deleted. Such a file disappears when it is closed. */
   readonly #deleted = `-${randomBytes(8).toString("hex")}${DELETED}`;
   #deletions = 0;
-  /** The paths whose former file is still aside. */
+  /** The paths whose previous file still exists with the suffix `ASIDE`. */
   readonly #unsettled = new Set<string>();
   #lastCall: Promise<unknown> = Promise.resolve();
 

@@ -34,7 +34,7 @@ const RUNS_AT = SIDE_HEAD_BYTES + 28;
 const RUN_BYTES = 16;
 const NO_BODY = { configuration: NO_MEMBERS, configurationIndex: 0, state: new Uint8Array(0) };
 
-/** Each eviction writes all rows, and must not delay appends by encoding them again. */
+/** Caches encoded rows. Each eviction writes all rows, and encoding them again would delay appends. */
 const encoded = new WeakMap<ColdRow, Uint8Array>();
 
 export function encodeColdList({ installIndex, rows }: ColdList): Uint8Array {

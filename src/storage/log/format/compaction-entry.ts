@@ -18,13 +18,13 @@ export interface CompactionBegin extends PartitionId {
   readonly offset: number;
 }
 
-/** Makes the copy current. Removes the former copy, and the partition's own records below `offset`. */
+/** Makes the copy current. Removes the previous copy, and the partition's own records below `offset`. */
 export interface CompactionSwitch extends PartitionId {
   readonly kind: "switch";
   readonly copyId: number;
   /** The end of the copy. */
   readonly offset: number;
-  /** The size of all own batches that were ever appended below it, approximately. */
+  /** The approximate size of all batches ever appended to the partition itself below `offset`. */
   readonly removedBytes: number;
   /** The records that this round has left out. */
   readonly removedRecords: number;

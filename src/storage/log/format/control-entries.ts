@@ -66,8 +66,8 @@ export interface SideState {
   /** Applies an entry; called in index order, on append and on replay. */
   apply(entry: Entry): void;
   /**
-   * Entries are damaged. The argument is where their topics ended, or the number of entries if that is
-   * unknown.
+   * Called for damaged entries. `ends` has the end offsets of the affected partitions or, if they are unknown, the
+   * number of lost entries.
    */
   lost?(ends: readonly LostEnd[] | number): void;
   /** Encodes the state after the last applied entry. */

@@ -17,8 +17,9 @@ import { DEFAULT_PARTITION, offsetsOf, partsIn, payloadWithParts } from "./topic
 import type { PartitionId } from "./topic-entry.ts";
 
 /**
- * Whether all records of a partition below an offset are removed for good. `compacted`: they are, but
- * a copy has the survivors, so a replica that gets the emptied batch must not take its offsets for deleted.
+ * Whether all records of a partition below an offset are permanently removed. `compacted` means that they are removed,
+ * but a copy has the surviving records, so a replica that receives the emptied batch must not treat its offsets as
+ * deleted.
  */
 export type IsRemoved = (
   id: PartitionId & { readonly origin?: PartitionId | undefined },
@@ -26,9 +27,9 @@ export type IsRemoved = (
 ) => boolean | "compacted";
 
 /**
- * The entry without its removed records; the same one if there are none. All fields stay, and of each
- * batch its offsets and the stamp of its producer. Everything that is computed from entries is
- * therefore the same on a replica that has the records and on one that has not.
+ * Returns the entry without its removed records, or the same object if it has none. The entry keeps all its fields, and
+ * each batch keeps its offsets and its producer stamp. State that is computed from entries is therefore the same
+ * whether or not a replica has the records.
  */
 export function withoutRemoved(entry: Entry, isRemoved: IsRemoved): Entry {
   const { type, payload, baseOffset, recordCount } = entry;
@@ -49,8 +50,8 @@ export function withoutRemoved(entry: Entry, isRemoved: IsRemoved): Entry {
 }
 
 /**
- * Whether an entry belongs into a run: it had records, and all of them are removed. The steps of
- * transactions continue a run, because they stand between such entries, but do not begin one.
+ * Whether an entry belongs in a run of emptied entries: it had records, and all of them are removed. A transaction
+ * entry without batches can continue a run, because it often lies between emptied entries, but cannot start a run.
  */
 export function isForRun(entry: Entry, isInRun: boolean): boolean {
   if (entry.type === ENTRY_TYPE.records) return isEmptiedBatch(entry.payload);
@@ -68,9 +69,8 @@ export function runBytes(entry: Entry): number {
 }
 
 /**
- * Packs consecutive emptied entries of one term into one, which a segment's file has in their place.
- * The entries are very similar, so each is stored as its difference to the one before, compressed:
- * a few bytes for each.
+ * Packs consecutive emptied entries of one term into a single entry, which replaces them in the segment's file. The
+ * entries are very similar, so they are delta-encoded and then compressed, which leaves a few bytes per entry.
  */
 export function packRun(run: readonly Entry[]): Entry {
   const rows = new Uint8Array(run.reduce((sum, entry) => sum + runBytes(entry), 0));
@@ -83,7 +83,7 @@ export function packRun(run: readonly Entry[]): Entry {
     rows.set(payload, end + HEAD_BYTES);
     end += HEAD_BYTES + payload.length;
   }
-  // Backwards, so that the row before still has its own bytes.
+  // Iterate backwards, so that the previous row is not delta-encoded yet.
   for (let i = run.length - 1; i > 0; i--) {
     const bytes = runBytes(run[i] as Entry);
     const bytesBefore = runBytes(run[i - 1] as Entry);

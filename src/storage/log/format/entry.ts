@@ -129,7 +129,7 @@ export function writeFence(into: Uint8Array, at: number, fence: Fence, salt: Uin
   return at + FENCE_BYTES;
 }
 
-/** Turns the fence at `at` into that of a range, which has `rangeBytes` after it. */
+/** Turns the fence at `at` into a range fence. `rangeBytes` is the length of the range that follows it. */
 export function markRangeFence(bytes: Uint8Array, at: number, rangeBytes: number): void {
   bytes[at + FLAGS_AT] = RANGE_FLAG;
   putU64(bytes, at + FENCE_COMMIT_AT, rangeBytes);

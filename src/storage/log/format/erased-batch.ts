@@ -43,11 +43,11 @@ const WRITE_BYTES_MIN = 64 * 1024;
 const LAST_OFFSET_DELTA_AT = 23;
 const RECORD_COUNT_AT = 57;
 
-/** One large batch at a time is in memory for this, in the whole process. */
+/** Limits memory: the whole process decompresses only one large batch at a time for erasures. */
 const largeSlot = new Semaphore(1);
 /**
  * The latest results for large batches, by a hash of batch and ranges; undefined: nothing to erase.
- * Every read of an erased record needs one, also after its segment was rewritten.
+ * Every read of an erased record needs such a result, even after its segment was rewritten.
  */
 const largeResults = new Map<string, Uint8Array | undefined>();
 
@@ -169,7 +169,7 @@ async function eraseCompressed(
   );
 }
 
-/** A result above `batchBytesMax` counts as several. The latest one stays. */
+/** Evicts the least recently used results, but never the latest. A result above `batchBytesMax` counts as several. */
 function dropOldResults(): void {
   let count = 0;
   for (const [key, result] of [...largeResults].reverse()) {
@@ -178,13 +178,16 @@ function dropOldResults(): void {
   }
 }
 
-/** Only a large batch shows that the log has the level for one. */
+/**
+ * The size limit of a re-encoded batch. It may be large only if the original was, because nothing else here shows that
+ * the log's feature level allows large batches.
+ */
 function storedBytesMax(batch: Uint8Array): number {
   const { batchBytesMax, largeBatchBytesMax } = baseLimits;
   return batch.length > batchBytesMax ? largeBatchBytesMax : batchBytesMax;
 }
 
-/** The batch with other records. Stops as soon as they are too large. */
+/** Replaces the batch's records with the gzipped `pieces`. Throws as soon as the result exceeds `bytesMax`. */
 async function withGzip(
   batch: Uint8Array,
   pieces: readonly Uint8Array[],
@@ -276,7 +279,7 @@ async function visitRecords(
       await nextTurn();
     }
     const { offset } = cursor;
-    // Both are sorted.
+    // Records and ranges are both sorted by offset.
     while (range < ranges.length && (ranges[range] as OffsetRange).to <= offset) range += 1;
     visit(cursor, offset >= (ranges[range]?.from ?? Infinity), at, end);
   }

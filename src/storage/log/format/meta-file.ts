@@ -1,9 +1,9 @@
 import { ProglogError, putU32, randomId } from "#base";
 import type { Random } from "#base";
 
-/** The format of a data directory. Other versions are refused. */
+/** The format of a data directory. Other versions are rejected. */
 export const FORMAT_VERSION = 1;
-/** The format while segments can be cold, which earlier releases would take for lost. */
+/** The format version while segments can be cold. Earlier releases would treat cold segments as lost. */
 const COLD_FORMAT_VERSION = 2;
 
 /**

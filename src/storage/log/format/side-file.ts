@@ -58,7 +58,7 @@ export interface SideHead {
 export interface Side extends SideHead {
   readonly configurationIndex: number;
   readonly configuration: Configuration;
-  /** The encoded side state (the producer table). */
+  /** The encoded side state: the topics and the producer table (`topics/log-state.ts`). */
   readonly state: Uint8Array;
 }
 
@@ -68,7 +68,10 @@ export type PrefixMarker = Omit<
   "salt" | "previousFirstIndex" | "previousBytes" | "previousDefaultBytes" | "followsSparse"
 >;
 
-/** A `.side` file after a sparse segment. That one is committed, so no start and no truncation goes back into it. */
+/**
+ * Marks a `.side` file as following a sparse segment. A sparse segment is committed, so neither recovery nor a
+ * truncation goes back into it.
+ */
 export function followingSparse(side: Side): Side {
   return { ...side, followsSparse: true, commitIndex: side.firstIndex - 1 };
 }

@@ -34,7 +34,7 @@ export function isSkip({ type }: Pick<Entry, "type">): boolean {
 
 /**
  * The skip for the entries between two positions, which all have the term of `to`. A merge does not read
- * the entries that it drops, so the time of `to` need only be one at or before that of the last one.
+ * the entries that it drops, so `to.appendedAt` need only be a lower bound on the time of the last entry.
  */
 export function skipBetween(
   from: Pick<Cursor, "index" | "offset">,
@@ -82,9 +82,9 @@ export function clippedToSegment(entry: Entry, from: Cursor, end: Cursor): Entry
 
 /**
  * The part of a skip between two positions; any other entry as it is. Servers merge at different times,
- * so a skip from another one can begin before the entries that were asked for, and end after them. Only
- * the caller knows the offsets at these positions. If they contradict the skip, it is returned unchanged,
- * and the caller's check that it continues the log fails.
+ * so a skip from another server can begin before the entries that were asked for, and end after them. Only the caller
+ * knows the offsets at these positions. If they contradict the skip, it is returned unchanged, and the caller's check
+ * that it continues the log fails.
  */
 export function clipped(entry: Entry, from: Pick<Cursor, "index" | "offset">, to?: Cursor): Entry {
   if (!isSkip(entry)) return entry;

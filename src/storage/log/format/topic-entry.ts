@@ -53,13 +53,13 @@ export interface TopicPart extends PartitionId {
   readonly batch: Uint8Array;
   /** The size that the batch had when it was appended, if records of it were erased. */
   readonly formerBytes?: number | undefined;
-  /** Every batch of a copy has it, until it is emptied. */
+  /** Set on every batch of a compacted copy, until the batch is emptied. */
   readonly origin?: PartOrigin | undefined;
 }
 
 /**
- * The partition whose records a batch of a copy has. With it, an erasure finds them in former copies
- * too, which no table knows any more.
+ * The partition from which compaction copied a batch's records. It lets an erasure find the records even in previous
+ * copies, which are no longer in any topic table.
  */
 export interface PartOrigin extends PartitionId {
   /** When the newest of its source batches was appended. */
@@ -103,8 +103,8 @@ export function readPartHead(
 export const FRAME_HEAD_BYTES: number = ENTRY_HEADER_BYTES + PART_HEAD_BYTES;
 
 /**
- * Whether a frame claims to have no batch of this partition. It is then not read as a whole, because
- * it can be a thousand times as large as the wanted one. If the claim is wrong, a batch is missing.
+ * Whether a frame's unverified head says that it has no batch of this partition. Readers then skip the frame, which can
+ * be a thousand times as large as the frame that they want. If the head is wrong, the reader misses a batch.
  */
 export function isForOthers(
   bytes: Uint8Array,
@@ -188,7 +188,7 @@ export function partsStart({ type, payload }: Content): number {
   return type === ENTRY_TYPE.transaction ? transactionHeadBytes(payload) : 0;
 }
 
-/** The payload of such an entry with other parts. */
+/** The entry's payload with its parts replaced by `parts`. */
 export function payloadWithParts(entry: Content, parts: readonly TopicPart[]): Uint8Array {
   const start = partsStart(entry);
   const encoded = encodeParts(parts);
@@ -223,7 +223,7 @@ export function partsOf(payload: Uint8Array, start = 0): TopicPart[] {
   return parts;
 }
 
-/** Separates a batch from the numbers that follow it. */
+/** Splits a batch from its trailer, which has its original size and, in a copy, its origin. */
 export function withoutTrailer({ topicId, partition, batch: bytes }: TopicPart): TopicPart {
   const formerAt = bytes.length - FORMER_BYTES;
   const former = getU32(bytes, formerAt);
@@ -257,7 +257,7 @@ export type TopicChange =
   | {
       readonly kind: "change";
       readonly topicId: number;
-      /** At least the present number. */
+      /** At least the current partition count. */
       readonly partitions: number;
       readonly settings: TopicSettings;
     }
@@ -317,7 +317,7 @@ export function encodeSettings(settings: TopicSettings): Uint8Array {
   return encoder.encode(JSON.stringify(Object.fromEntries(pairs)));
 }
 
-/** Throws `UNSUPPORTED_FORMAT` unless the bytes are pairs of texts. */
+/** Throws `UNSUPPORTED_FORMAT` unless the bytes are a JSON object with string values. */
 export function decodeSettings(bytes: Uint8Array): TopicSettings {
   if (bytes.length === 0) return {};
   let value: unknown;
@@ -333,7 +333,7 @@ export function decodeSettings(bytes: Uint8Array): TopicSettings {
   return settingsFromStore(value as TopicSettings);
 }
 
-/** ASCII needs no view, for which V8 would move a small array out of its heap. */
+/** Decodes ASCII without `subarray`, because creating a view makes V8 move a small array off its heap. */
 function textOf(bytes: Uint8Array, from: number, to: number): string {
   const codes: number[] = [];
   for (let at = from; at < to; at++) codes.push(bytes[at] as number);

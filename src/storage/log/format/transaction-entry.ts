@@ -19,10 +19,10 @@ import type { Entry, ProducerIdentity, TransactionResult } from "#base";
 import { encodeParts, partsIn, transactionHeadBytes } from "./topic-entry.ts";
 import type { PartitionId, TopicPart } from "./topic-entry.ts";
 
-/** As a producer id in `init` and in `next`: the index of this entry. */
+/** A placeholder in `init` and in `next`: the producer's id is the index of this entry. */
 export const NEW_PRODUCER_ID = 0;
 
-/** Gives a transactional id a producer, and forgets its last result. No transaction of it is open. */
+/** Assigns a producer to a transactional id that has no open transaction, and clears the id's last result. */
 export interface TransactionInit {
   readonly kind: "init";
   /** The producer from now on. Its id may be `NEW_PRODUCER_ID`. */

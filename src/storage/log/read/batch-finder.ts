@@ -196,7 +196,8 @@ export class BatchFinder {
       return;
     }
     if (segment.cold?.indexBytes === 0) {
-      // Without indexes, only the next state shows that a frozen segment need not stop this read.
+      // Without indexes, only the next segment's state can show that this segment has no wanted batch. A frozen pack
+      // then need not block the read.
       const after = await this.#segments.after(segment)?.topicsBefore();
       if (endsBy(after?.find(id), found.next)) return;
     }

@@ -39,7 +39,10 @@ export class BatchPlaces {
     this.#ports = ports;
   }
 
-  /** If there is no room, the earlier places stay, because their readers arrive first. */
+  /**
+   * Records the positions of a run's batches. At the memory limit, the new positions are dropped and the earlier ones
+   * stay, because their readers arrive first.
+   */
   keep(segment: Segment, generation: number, run: BatchRun): void {
     const { topicId, partition, from, to, isPlain } = run;
     if (!isPlain || this.#memoryBytes >= memoryPlan().windowPlacesBytes) return;
@@ -92,7 +95,8 @@ export class BatchPlaces {
     if (loadedCount > 0 && segment.generation === generation)
       new BatchRun(run, scanned).addTo(found);
     freeBuffer(scanned.bytes.buffer);
-    // The batches have left the page cache, or are damaged. A window is then cheaper, and leads to the error.
+    // The batches have left the page cache, or are damaged. Fall back to a window, which is then cheaper. That path
+    // also leads to the error for damaged batches.
     if (2 * loadedCount <= rowCount) for (const places of chain) this.#drop(places);
   }
 
@@ -129,7 +133,7 @@ function wantedRows(chain: readonly Places[], { next, roomBytes }: FoundBatches)
   return wanted.subarray(0, end);
 }
 
-/** Loads batches one by one, up to the first that is not as the scan has seen it, or as long as the disk is fast. */
+/** Loads batches one by one. Stops at the first batch that has changed since the scan, or when the disk is too slow. */
 export const loadPlaces: Job<FileInput & { readonly rows: Float64Array }, ScannedWindow> = {
   name: "log.load-places",
   async run({ file, rows }) {
@@ -157,7 +161,7 @@ export const loadPlaces: Job<FileInput & { readonly rows: Float64Array }, Scanne
   },
 };
 
-/** The batch's own checksum covers all but its first fields, and the row has those. */
+/** The batch's CRC does not cover its first header fields, so they are compared with the row. */
 function isUnchanged(batch: Buffer, rows: Float64Array, at: number): boolean {
   return (
     batchEndOffset(batch) === rows[at + BATCH_FIELD.endOffset] &&

@@ -59,7 +59,7 @@ export class BatchRun implements PartitionId {
     return end - first;
   }
 
-  /** Its part of `ScannedWindow.batches`. */
+  /** A copy of this run's rows in `ScannedWindow.batches`. */
   copyRows(): Float64Array {
     const start = this.#firstRow * BATCH_FIELDS;
     return this.#window.batches.slice(start, start + this.#count * BATCH_FIELDS);

@@ -12,7 +12,10 @@ import type { BatchFinder } from "./batch-finder.ts";
 import type { FoundBatch, PartitionShape } from "./found-batches.ts";
 import { isUntracked } from "./transaction-filter.ts";
 
-/** How often one read begins again because of a switch. Only a replica that catches up has so many. */
+/**
+ * How often one read restarts because compaction has switched to a new copy. Only a replica that is catching up sees
+ * this many switches.
+ */
 const ROUTES_MAX = 8;
 
 /** The records of one partition. `LogRecords` has the same methods for `default`. */
@@ -108,7 +111,7 @@ export class CommittedPartition implements PartitionReads, PartitionId {
     );
   }
 
-  /** The same batches with their offsets, times and former sizes. Reads from the disk. */
+  /** Like `readBatches`, but includes each batch's offsets, time and original size. Bypasses the tail cache. */
   async readFound(offset: number, options: TimedReadOptions): Promise<FoundBatch[]> {
     if (offset >= options.limitOffset) return [];
     return this.#routed(offset, this.#belowOpen(options), async (found, id) => {
@@ -149,7 +152,7 @@ export class CommittedPartition implements PartitionReads, PartitionId {
     const around = this.#finder.offsetsAround(this, timestampMs);
     if (around !== undefined) {
       const { from, to } = await around;
-      // The batches of a copy are not in the segments of their times.
+      // A copy's batches were appended after their records, so their times do not identify their segments.
       if (from > this.ownLowestOffset) low = from;
       high = Math.min(high, Math.max(to, this.ownLowestOffset));
     }
@@ -226,8 +229,8 @@ export class CommittedPartition implements PartitionReads, PartitionId {
 
   /**
    * A replica that catches up can lack records that its table still has, because the others have
-   * removed them since. If a round has done that, a reader must not skip them. The policy can have
-   * become `compact` in the entries that are missing too.
+   * removed them since. If compaction has removed them, a reader must not skip them. The policy can have become
+   * `compact` in the entries that are missing too.
    */
   #markedIfBehind(error: ProglogError, offset: number): ProglogError {
     if (error.code !== "OFFSET_OUT_OF_RANGE" || offset < this.lowestOffset) return error;

@@ -8,7 +8,7 @@ import type { EntryPlace } from "../sorted/chunk-format.ts";
 import type { TimedReadOptions } from "./reader.ts";
 import type { PlacedBatch } from "./transaction-filter.ts";
 
-/** A larger batch does not fit into what is read behind a row if its size is not known. */
+/** The bytes that are read from an index row's position if the batch size is unknown. A larger batch does not fit. */
 export const ROW_READ_BYTES: number = 2 * baseLimits.indexIntervalBytes;
 
 /** What the topic table knows about a partition, for the choice between windows and the index. */
@@ -20,9 +20,9 @@ export interface PartitionShape {
 }
 
 export interface FoundBatch extends PlacedBatch {
-  /** That of its entry, and so an offset of `default`. */
+  /** The base offset of the batch's entry, which is an offset of `default`. */
   readonly baseOffset: number;
-  /** In a copy, that of its newest source batch. */
+  /** When the batch was appended. In a copy, this is the time of its newest source batch. */
   readonly appendedAt: number;
   /** Its size when it was appended. */
   readonly formerBytes: number;
@@ -35,7 +35,7 @@ export interface FoundBatch extends PlacedBatch {
 export interface TopicReadOptions extends TimedReadOptions {
   /** Gets the sizes of reads from the disk, which include batches of other partitions. */
   readonly onRead?: ((bytes: number) => void) | undefined;
-  /** Without it, the read uses no window. */
+  /** Without a shape, the read uses no window. */
   readonly shape?: PartitionShape | undefined;
 }
 
@@ -56,7 +56,7 @@ export class FoundBatches {
   readonly companions: TopicReadOptions["companions"];
   readonly limitOffset: number;
   readonly joinsBatches: boolean;
-  /** A reader near the end of its partition gets less than it asks for. */
+  /** The estimated size of the result. Near the end of the partition, it is less than the reader has requested. */
   readonly expectedBytes: number;
   readonly #maxBytes: number;
   readonly #isDue: TopicReadOptions["isDue"];
@@ -71,11 +71,11 @@ export class FoundBatches {
   gapEnd: number | undefined;
   /** The offset after the wanted records, if they are removed. */
   removedTo: number | undefined;
-  /** Whether some of those were compacted, so that a copy has their survivors. */
+  /** Whether some of the removed records were compacted, so that a copy has the surviving ones. */
   isCompacted = false;
   /** Whether entries were passed over that the archive has lost. */
   hasLost = false;
-  /** Whether the archive has answered with a lost skip. */
+  /** Whether the archive has returned a lost skip. */
   hasGivenUp = false;
   /** Whether a scan has seen a skip. */
   hasSkips = false;
@@ -118,7 +118,7 @@ export class FoundBatches {
     return this.#lastBatchBytes > 0 ? this.largeBytes : 0;
   }
 
-  /** The offset at which the room ends, if further records are as large as those that were found. */
+  /** The estimated offset at which the read reaches `maxBytes`, assuming the average record size so far. */
   get expectedEnd(): number {
     const [first] = this.batches;
     if (first === undefined) return this.next;
@@ -139,7 +139,7 @@ export class FoundBatches {
   take(batch: FoundBatch, keeps: "view" | "copy" = "view"): boolean {
     if (this.#isFull || this.gapEnd !== undefined) return false;
     if (batch.to <= this.next) return true;
-    // A follower can get it before the entry that removes its records.
+    // A follower can receive an emptied batch before the entry that removes its records.
     if (isEmptiedBatch(batch.batch)) {
       this.removedTo = batch.to;
       this.isCompacted ||= isCompactedAway(batch.batch);

@@ -18,7 +18,7 @@ export const INDEX_ROWS_MAX = 128;
 const GAP_BYTES_MAX = 64 * 1024;
 /** A longer group is divided, so that one part is verified while the next one is read. */
 const GROUP_BYTES_MAX = 256 * 1024;
-/** The same with `lastBatchBytes`, where the event loop's time counts and not that of the read. */
+/** Replaces `GROUP_BYTES_MAX` for reads with `lastBatchBytes`, where event loop time matters more than read latency. */
 const BULK_GROUP_BYTES_MAX = 1024 * 1024;
 /** Groups of rows that are read concurrently. */
 export const GROUPS_MAX = 8;
@@ -68,8 +68,9 @@ export async function readRows(
 }
 
 /**
- * The first rows, as far as their batches probably fit; at least one. The index has no sizes. But
- * the batches before a row are at most as large as its distance, and usually as large as those before.
+ * The leading rows whose batches probably fit into the read; at least one. The index stores no sizes, so this uses two
+ * estimates: the batches before a row are no larger than its distance from the first row, and records are usually as
+ * large as those already read.
  */
 function wantedOf(rows: readonly PartRow[], found: FoundBatches): readonly PartRow[] {
   const { roomBytes, expectedEnd, largeBytes } = found;
@@ -166,7 +167,10 @@ export function readGroup(
 
 const largeReads = new Semaphore(limits.largeEntryReadsMax);
 
-/** Large frames are read one at a time, which limits their memory, and the checksums in one turn of the event loop. */
+/**
+ * Only `largeEntryReadsMax` large frames are read at a time. That limits their memory, and the checksum work in one
+ * turn of the event loop.
+ */
 function loadFrame(window: FileWindow, position: number, bytes: number): Promise<boolean> {
   if (bytes <= baseLimits.entryPayloadBytesMax) return window.load(position, bytes);
   return largeReads.run(() => window.load(position, bytes));

@@ -13,7 +13,7 @@ export interface LogRecordsDeps {
   readonly start: VisibleStart;
   readonly committed: CommittedTopics;
   readonly tail: TailCache;
-  /** These two also read cold segments. */
+  /** `reader` and `finder` also read cold segments. */
   readonly reader: Reader;
   readonly finder: BatchFinder;
 }

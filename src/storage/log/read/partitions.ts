@@ -38,7 +38,7 @@ export function partitionNamed(table: TopicTable, of: TopicPartition): Partition
   return topicNamed(table, of.topic)?.partitions[of.partition];
 }
 
-/** The same, but throws `UNKNOWN_LOG`. */
+/** Like `partitionNamed`, but throws `UNKNOWN_LOG` if the partition does not exist. */
 export function findPartition(table: TopicTable, of: TopicPartition): PartitionId {
   const found = partitionNamed(table, of);
   if (found !== undefined) return found;
@@ -47,7 +47,10 @@ export function findPartition(table: TopicTable, of: TopicPartition): PartitionI
 
 /** The committed records of a partition. The offsets throw `UNKNOWN_LOG` after its deletion. */
 export interface PartitionRecords extends PartitionReads, PartitionId {
-  /** Whether it has a copy, or its policy allows one, so that the batch with an offset can change. */
+  /**
+   * Whether the partition has a compacted copy, or its policy allows compaction. The batch at an offset can then
+   * change.
+   */
   readonly isCompacted: boolean;
   /** One past the highest committed offset. */
   readonly highWatermark: number;
@@ -55,9 +58,9 @@ export interface PartitionRecords extends PartitionReads, PartitionId {
   readonly stableOffset: number;
   /** The offset after the last record that is neither aborted nor in an open transaction. */
   readonly visibleEnd?: number;
-  /** Whether it has ever had a marker, an aborted record or a gap batch. */
+  /** Whether the partition has ever had a marker, an aborted record or a gap batch. */
   readonly hasHiddenOffsets?: boolean;
-  /** Calls back after each commit that changes the partition. Returns a function that ends this. */
+  /** Calls back after each commit that changes the partition. Returns a function that unsubscribes. */
   onCommit(listener: () => void): () => void;
 }
 
@@ -101,7 +104,7 @@ class DefaultRecords implements PartitionRecords {
   readonly topicId: number = DEFAULT_TOPIC_ID;
   readonly partition: number = 0;
   readonly isCompacted: boolean = false;
-  /** The owner of the high watermark calls them when it rises. */
+  /** The owner of the high watermark calls these listeners when it advances. */
   readonly listeners: Set<() => void> = new Set<() => void>();
   readonly #log: PartitionReads;
   readonly #end: () => number;

@@ -26,7 +26,7 @@ export interface ReadBatchesOptions {
   readonly maxBytes: number;
   /** Records at or above this offset are not read, because they are not committed. */
   readonly limitOffset: number;
-  /** Without it, a read of a topic has no open or aborted records, and no markers. */
+  /** By default, a read of a topic returns no open or aborted records, and no markers. */
   readonly isolation?: Isolation | undefined;
 }
 
@@ -37,11 +37,14 @@ export interface TimedReadOptions extends ReadBatchesOptions {
    * because they load no further chunk once they have a batch.
    */
   readonly isDue?: (() => boolean) | undefined;
-  /** For a reader of a whole partition: the size of its last batch. If that is large, one disk call gets several. */
+  /**
+   * For a reader of a whole partition: the size of its last batch. If that is large, one disk call reads several
+   * batches.
+   */
   readonly lastBatchBytes?: number | undefined;
   /**
-   * For a reader that takes partitions one after the other: those that it reads next. The log keeps their batches if it
-   * passes them, so together they must fit into `windowCacheBytes`.
+   * For a reader that reads partitions one after another: the partitions that it will read next. The log caches their
+   * batches as it scans past them, so together they must fit into `windowCacheBytes`.
    */
   readonly companions?: readonly PartitionId[] | undefined;
   /** For a reader that only passes the bytes on: one array may have several batches, if none of them needs a filter. */

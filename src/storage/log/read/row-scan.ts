@@ -1,6 +1,6 @@
 /**
- * Reads the small batches of one partition for a reader that would share no window. One job visits only the
- * entries that the index names, so it neither scans the rest of the log nor waits for a promise for each batch.
+ * A row scan reads the small batches of one partition for a reader that shares no window with other readers. One job
+ * visits only the entries that the index names, so it neither scans the rest of the log nor awaits a promise per batch.
  */
 import { freeBuffer, heldEntries } from "#base";
 import type { PartitionId } from "../format/topic-entry.ts";
@@ -39,7 +39,7 @@ export async function scanRows(
   try {
     const scanned = await segment.withFile((file) => runScan(ports, file, range), flow);
     const run = scanned.runs[0] && new BatchRun(scanned.runs[0], scanned);
-    // Otherwise `found` would take the start of the run for the end of a gap.
+    // The run must contain the next offset. Otherwise `found` would mistake the start of the run for the end of a gap.
     if (run !== undefined && run.from <= found.next && found.next < run.to) run.addTo(found);
     freeBuffer(scanned.bytes.buffer);
   } finally {

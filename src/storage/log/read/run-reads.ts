@@ -27,7 +27,7 @@ interface Load {
 /** What a read loads from some chunks that follow each other. */
 interface Plan {
   readonly loads: Load[];
-  /** The position after the last chunk that it has considered. */
+  /** The position after the last chunk that the plan has considered. */
   endPosition: number;
   /** Whether the read ends with these loads. */
   isLast: boolean;
@@ -134,7 +134,7 @@ export class RunReads {
     return plan.endPosition;
   }
 
-  /** A read ends with a whole run if it can, because the next one would load and verify the rest again. */
+  /** A read ends with a whole run if it can, because the next read would load and verify the rest again. */
   async #plan(file: DiskFile, first: number): Promise<Plan> {
     const { chunks } = this.#sorted.frames;
     const { next, limitOffset, batches, expectedBytes } = this.#found;
@@ -174,7 +174,7 @@ export class RunReads {
     return isNeeded ? this.#sorted.loadRunsOf(file, chunk, this.#id) : [];
   }
 
-  /** The runs of all loads, one after the other. What a shortened file lacks is zeros. */
+  /** Reads the runs of all loads into one buffer. Bytes beyond the end of a truncated file are filled with zeros. */
   async #load(file: DiskFile, loads: readonly Load[]): Promise<Buffer> {
     const bytes = Buffer.allocUnsafeSlow(loads.reduce((sum, load) => sum + load.sizeBytes, 0));
     if (this.#found.joinsBatches) handOver(bytes);

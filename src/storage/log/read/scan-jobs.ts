@@ -1,6 +1,6 @@
 /**
  * Runs the jobs that read an unsorted segment for clients. In a thread, such a job reads synchronously. The bytes then
- * stay in the processor's cache between the read, the checksum and the copy, which halves the CPU time.
+ * stay in the CPU cache between the read, the checksum and the copy, which halves the CPU time.
  */
 import { readSync } from "node:fs";
 import { type Clock, hasCode, type Job, sameThread } from "#base";
@@ -15,7 +15,7 @@ type Readable = Pick<DiskFile, "read">;
 export interface FileInput {
   /** A descriptor only for a job in another thread. The caller keeps the file open. */
   readonly file: Readable | number;
-  /** Only a job that makes a disk call for each of these has them. */
+  /** Set only for a job that makes one disk call per row. Such a job has a tighter deadline. */
   readonly rows?: unknown;
 }
 
@@ -40,7 +40,7 @@ export async function runOnFile<Input extends FileInput, Output>(
   return sameThread.run(job, { ...input, file: timed } as Input);
 }
 
-/** For the job. A short read of a regular file means that it ends there. */
+/** Called inside the job, to wrap a descriptor for reading. A short read of a regular file means end of file. */
 export function readableOf(file: FileInput["file"], isScattered: boolean): Readable {
   if (typeof file !== "number") return file;
   const read: DiskFile["read"] = (into, position) =>
@@ -48,7 +48,7 @@ export function readableOf(file: FileInput["file"], isScattered: boolean): Reada
   return withDeadline({ read }, { monotonic: () => performance.now() }, isScattered);
 }
 
-/** The file seems to end when a job has used up its time, so that a slow disk does not delay a read for long. */
+/** Simulates end of file once a job has used up its time, so that a slow disk does not delay a read for long. */
 function withDeadline(
   file: Readable,
   clock: Pick<Clock, "monotonic">,

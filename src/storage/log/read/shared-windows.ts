@@ -39,16 +39,18 @@ const RUN_MEMORY_BYTES = 300;
 interface Window {
   readonly segment: Segment;
   readonly generation: number;
-  /** It begins at the first index row at or after `number * windowBytes`. */
+  /** The window begins at the first index row at or after `number * windowBytes`. */
   readonly number: number;
-  /** The last window of the active segment grows. */
+  /**
+   * The segment's size when the window was created. It shows whether the last window of the active segment has grown.
+   */
   readonly segmentBytes: number;
   readonly runs: PartitionMap<BatchRun>;
   /** The partitions for which a load has found nothing. */
   readonly missingPartitions: PartitionMap<true>;
   /** Readers get copies, so these can be freed at any time. */
   readonly buffers: ArrayBufferLike[];
-  /** Whether it has a run for every partition, or cannot be loaded. */
+  /** Whether the window has a run for every partition, or cannot be loaded. */
   isComplete: boolean;
   loading: Promise<void> | undefined;
   memoryBytes: number;
@@ -64,18 +66,21 @@ interface Usage {
 
 /** A partition that was read recently. */
 interface Demand extends PartitionId {
-  /** The first index of the segment in which it was last read. */
+  /** The first index of the segment in which the partition was last read. */
   segmentIndex: number;
   nextOffset: number;
   recordBytes: number;
-  /** Its reads that have needed a load. */
+  /** The number of the partition's reads that had to load a window. */
   loads: number;
-  /** The usage of the window that last served it. */
+  /** The usage of the window that last served the partition. */
   usage: Usage | undefined;
   usedInSweep: number;
 }
 
-/** What a load keeps beside its own partition: those that are being read, also its whole topic, or only the named ones. */
+/**
+ * The partitions that a load caches besides the reader's own: all that are being read (`demanded`), these plus the
+ * reader's whole topic (`topic`), or only the listed partitions.
+ */
 type PartitionsToKeep = "demanded" | "topic" | readonly PartitionId[];
 
 export class SharedWindows {
@@ -127,7 +132,7 @@ export class SharedWindows {
       this.#noteDemand(id, found, segment);
   }
 
-  /** Whether the reader would have windows for itself, and has enough rows for `scanRows`. */
+  /** Whether the reader would share its windows with no other reader, and has enough rows for `scanRows`. */
   isWorthScanningRows(
     id: PartitionId,
     found: FoundBatches,
@@ -167,7 +172,8 @@ export class SharedWindows {
     first: Segment,
     position: number,
   ): Promise<void> {
-    // The members of a group, and the partitions of one client, begin a moment apart.
+    // The first loads cache the whole topic, because the members of a group, and the partitions of one client, start
+    // reading at slightly different times.
     const kept =
       found.companions ??
       (++this.#noteDemand(id, found, first).loads <= limits.windowWholeTopicReadsMax
@@ -259,7 +265,8 @@ export class SharedWindows {
       (window.runs.get(id) ?? window.missingPartitions.get(id)) !== undefined
     )
       return window;
-    // A second load shows that the readers here are unknown. It keeps this topic, or all if it is another one.
+    // A second load of a window shows that its readers were not predicted. It caches the reader's whole topic, or all
+    // topics if the window has nothing of that topic yet.
     const isSecond = known !== undefined && typeof kept === "string";
     const keepsAll = isSecond && !window.runs.hasTopic(id.topicId);
     const flow = clientFlow(id, limits.windowBytes);
@@ -320,7 +327,7 @@ export class SharedWindows {
       Math.min(segmentBytes, windowStart(offsets, n)?.position ?? Infinity);
     const position = startOf(number);
     const bytes = startOf(number + 1) - position;
-    // It ends with a large entry, which the index lets a reader skip.
+    // An oversized window ends with a large entry, which the index lets a reader skip.
     if (bytes > limits.windowBytesMax || bytes === 0) {
       window.isComplete = true;
       return;
@@ -373,7 +380,7 @@ export class SharedWindows {
       if (cached.size === 0) this.#runs.delete(run);
     }
     window.runs.clear();
-    // Otherwise each 64 MB of dead buffers in the old generation cause a full garbage collection.
+    // Free explicitly, because every 64 MB of dead buffers in V8's old generation cause a full garbage collection.
     for (const buffer of window.buffers.splice(0)) freeBuffer(buffer);
     this.#count(window, -window.memoryBytes);
   }

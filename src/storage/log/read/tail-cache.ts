@@ -65,7 +65,7 @@ export class TailCache {
       this.#add({ index, from, to, batch: payload, partition, transaction: undefined });
     } else {
       for (const part of partsIn(entry)) {
-        // A round would displace all batches that readers at the end of a partition want.
+        // Batches of copies are not cached: a compaction round would evict all batches that tailing readers need.
         if (part.origin !== undefined) continue;
         const { batch } = part;
         const { from, to } = offsetsOf(batch);
@@ -76,7 +76,10 @@ export class TailCache {
     }
   }
 
-  /** Its entry must have been added. If its marker is not here, neither are its readable batches. */
+  /**
+   * Marks a cached transaction as aborted. The abort's entry must have been added. If its marker is not cached, none of
+   * the transaction's readable batches are.
+   */
   abort(range: AbortedRange): void {
     const cached = this.#partition(range)?.batches;
     const at = cached && find(cached, range.to);
@@ -135,8 +138,8 @@ export class TailCache {
   }
 
   #add(cached: CachedBatch): void {
-    // Its records are removed, so it must not be read. A follower can receive it before the entry
-    // that removes them.
+    // An emptied batch has lost its records to a removal, so it must not be read. A follower can receive it before the
+    // entry that removes them.
     if (isEmptiedBatch(cached.batch)) {
       // `abort` would not find the batches of its transaction, which stay readable until the switch.
       if (isMarkerBatch(cached.batch)) this.clear();

@@ -37,8 +37,8 @@ export function visibleBatch(
 }
 
 /**
- * Whether a batch belongs to a transaction that the table cannot follow, because damage has taken the
- * entry of its producer. The stable offset does not stop at it.
+ * Whether a batch belongs to a transaction that the table does not track, because the entry that registered its
+ * producer is damaged. The stable offset does not stop at it.
  */
 export function isUntracked(batch: Uint8Array, table: TopicTable): boolean {
   if (!table.isIncomplete || !hasTransactionRecords(batch)) return false;
@@ -122,7 +122,7 @@ export class TransactionFilter {
         else known.push(range);
       }
     }
-    // Retention or a merge may have dropped an abort since the batches were read. The first one is then removed too.
+    // Retention or a merge may have dropped an abort since the batches were read. The first batch is then removed too.
     const partition = committed.table.partition(this.#id);
     const isRemoved = first.to <= (partition?.ownLowestOffset ?? Infinity);
     if (isRemoved || first.index < segments.first.firstIndex)
@@ -142,7 +142,7 @@ export class TransactionFilter {
       if (last === undefined || index >= last.end.index) last = segments.forIndex(index);
       if (last === undefined) break;
       found.add(last);
-      // A later batch of these segments needs all that this one needs.
+      // If the next batch is in the same segments, its search covers every segment that this batch needs.
       if ((batches[at + 1]?.index ?? Infinity) < last.end.index) continue;
       for (let next = segments.after(last); next !== undefined; next = segments.after(next)) {
         if ((await next.oldestOpenIndex()) > index) break;

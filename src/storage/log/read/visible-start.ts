@@ -38,7 +38,10 @@ export class VisibleStart {
     return Math.max(this.#logStart.offset, this.#segments.first.head.nextOffset, this.#emptiedTo);
   }
 
-  /** The same by the committed log start alone. A skip can name the index that justifies only this one. */
+  /**
+   * The lowest offset according to the committed log start alone. Skips must use this offset and not `lowestOffset`,
+   * because a skip names the commit index that justifies it, and only this offset has such an index.
+   */
   get committedOffset(): number {
     return this.#logStart.offset;
   }
@@ -53,7 +56,7 @@ export class VisibleStart {
     this.#logStart = start;
   }
 
-  /** Takes a committed log start. With the same offset, its index can be higher, because topics need less. */
+  /** Applies a committed log start. Its index can advance while its offset stays, when topics need fewer segments. */
   apply(start: LogStart): void {
     if (start.offset >= this.#logStart.offset) this.#logStart = start;
   }
@@ -64,8 +67,8 @@ export class VisibleStart {
   }
 
   /**
-   * Takes the log start of the last entry that a truncation has left. Opening the log applies all
-   * entries, so the present one can come from a truncated entry.
+   * Applies the log start of the last entry that remains after a truncation. Opening the log applies all entries, so
+   * the current log start can come from a truncated entry.
    */
   lowerTo(start: LogStart): void {
     const { offset, index } = this.#logStart;

@@ -139,7 +139,7 @@ interface OpenRun extends PartitionId {
   /** The positions of its batches in `#rows`. */
   readonly rows: number[];
   endOffset: number;
-  /** Set by a missing batch, because no later one may follow. */
+  /** Set when a batch is missing, because the batches of a run must be consecutive. */
   isClosed: boolean;
   isPlain: boolean;
 }

@@ -10,7 +10,7 @@ export class CleanupLoop {
   readonly #pass: () => Promise<number>;
   readonly #loop: BackgroundLoop;
   #callers = 0;
-  /** Whether the running pass is that of a caller, which gets its errors. */
+  /** Whether a caller of `run` has requested the running pass. That caller then gets its errors. */
   #isForCaller = false;
 
   constructor(name: string, deps: LogParts, pass: () => Promise<number>) {
@@ -23,7 +23,10 @@ export class CleanupLoop {
     return this.#loop.signal;
   }
 
-  /** Whether a caller waits. A pass in the background then hurries too: timers do not keep the process alive. */
+  /**
+   * Whether a caller of `run` is waiting. A background pass then skips its pauses too, because their timers do not keep
+   * the process alive.
+   */
   get isHurried(): boolean {
     return this.#callers > 0;
   }

@@ -23,7 +23,10 @@ export class CommittedLevel {
     return index >= (this.#levelIndex ?? Infinity) && index <= appender.commitIndex;
   }
 
-  /** The first look must wait for all entries up to the last one, so an early one makes `isReached` true sooner. */
+  /**
+   * Records the last index when the feature level is first seen. `isReached` waits until that index is committed, so an
+   * early call makes it true sooner.
+   */
   look(): void {
     const { appender } = this.#deps;
     if (appender.control.featureLevel < this.#level) this.#levelIndex = undefined;

@@ -101,7 +101,7 @@ export class ErasedSegments {
     const { segments, appender } = deps;
     // After a repair during the search, its results go to a set that is no longer used.
     const clean = this.#clean;
-    // A leader can commit entries before it has written them.
+    // Skip unwritten erasures: a leader can commit entries before it has written them.
     const isSought = (each: KnownErasure): boolean =>
       !clean.has(each) && each.index < segments.active.end.index;
     const [ranges, spans] = [pending.ranges.filter(isSought), pending.spans.filter(isSought)];
@@ -189,10 +189,10 @@ class ErasedOriginals {
       for (const { batch, segment } of await this.#read(erasure, from, options)) {
         const offsets = offsetsOf(batch);
         const { to } = offsets;
-        // The newest batches are in memory, also after their eviction.
+        // The tail cache can still return batches of an evicted segment.
         const ranges = segment?.isCold ? [] : this.#ranges.within(erasure, offsets);
         if (ranges.length > 0 && (await this.#hasContent(batch, ranges))) {
-          // The next look begins with this batch, so that the ranges before it count as clean.
+          // The next call begins with this batch, so that the ranges before it count as clean.
           if (end > from) break;
           if (segment === undefined) return { end: to, isClean: false, readBytes: 0 };
           this.found.add(segment);
@@ -250,10 +250,10 @@ function afterError(error: ProglogError, { from, to }: OffsetRange, isDamaged: b
 }
 
 /**
- * One search for erased records in the copies that compaction has made. No table remembers former
- * copies, but their batches stay on the disk like other removed ones, and name their origin. So this
- * looks at each topic in a segment's index that is no topic of clients now. For the span of deleted
- * topics, those that are no copy count too.
+ * Searches once for erased records in the copies that compaction has made. Previous copies are in no topic table, but
+ * their batches stay on the disk like other removed batches, and name their origin. So the search checks each id in a
+ * segment's index that is not the id of a current topic. For the span of deleted topics, ids that do not belong to a
+ * copy count too.
  */
 class ErasedCopies {
   readonly #deps: LogParts;
@@ -261,7 +261,7 @@ class ErasedCopies {
   readonly #spans: Erasures;
   /** Sealed segments in which earlier searches have found no copy, with their `generation` at that time. */
   readonly #withoutCopies: WeakMap<Segment, number>;
-  /** The origins of the topics that were seen; undefined for one that is no copy. */
+  /** The origin of each topic id seen so far; undefined if the id does not belong to a copy. */
   readonly #origins = new Map<number, PartitionId | undefined>();
 
   constructor(deps: LogParts, sought: Pending, withoutCopies: WeakMap<Segment, number>) {
@@ -282,7 +282,7 @@ class ErasedCopies {
     // A copy that begins after an erasure does not get its content.
     const endIndex = all.reduce((last, { index }) => Math.max(last, index), 0);
     const found: Segment[] = [];
-    // By index, so that a merge repeats only the look at its own segments.
+    // Iterate by entry index, so that after a merge only the merged segments are searched again.
     for (let index = firstIndex; index < endIndex && !signal.aborted;) {
       const from = index;
       index = await retryAfterEdits(async () => {

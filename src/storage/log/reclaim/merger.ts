@@ -40,7 +40,7 @@ export interface MergerDeps extends MergeDeps {
  * entries have a pass of their own, so that the others continue while the archive is down or hangs.
  */
 export class Merger {
-  /** The merges that it has made. */
+  /** The number of merges that passes have completed. */
   merges: number = 0;
   readonly #deps: MergerDeps;
   readonly #coldSizes: ColdSizes;
@@ -83,8 +83,8 @@ export class Merger {
   }
 
   /**
-   * Makes the merges that are worth it among these segments, and need no download. An `urgent` segment is always
-   * worth it. Resolves with the number of merges that it made.
+   * Runs the worthwhile merges among these segments that need no download. An `urgent` segment is always worth merging.
+   * Resolves with the number of completed merges.
    */
   async pass(
     ready: readonly RemovedSegment[],
@@ -146,7 +146,7 @@ export class Merger {
     return { segment, generation, bytes: removedBytes, keptBytes, hasKept: keptBytes > 0 };
   }
 
-  /** Adds a cold segment that seems worth its download, with what its indexes say about that. */
+  /** Adds a cold segment that seems worth downloading to `candidates`, with a size estimate from its indexes. */
   async #addMeasured(
     found: RemovedSegment,
     loop: CleanupLoop,
@@ -165,7 +165,7 @@ export class Merger {
     return true;
   }
 
-  /** Those that need the least room and the fewest writes come first. */
+  /** Plans the merges. Merges that need the least disk space and the fewest writes come first. */
   #plan(candidates: readonly Candidate[], kind: { readonly downloads: boolean }): Candidate[][] {
     const { options, segments, tiering, rewriter } = this.#deps;
     const newestMs = tiering().evicts ? segments.active.end.appendedAt : undefined;
@@ -234,7 +234,10 @@ export class Merger {
     );
   }
 
-  /** A segment from before the first topic has no `.parts` file. No topic holds it, so it goes with the log start. */
+  /**
+   * A segment from before the first topic has no `.parts` file. No topic needs that segment, so it is deleted when the
+   * log start passes it.
+   */
   #hasAllIndexes({ needsFile, end }: Segment): boolean {
     const next = this.#deps.segments.forIndex(end.index) as Segment;
     return !needsFile && next.head.featureLevel >= TOPICS_LEVEL;
@@ -356,7 +359,7 @@ function needsDownload({ segment, hasKept }: Input): boolean {
   return segment.isCold && hasKept;
 }
 
-/** For `catch`. */
+/** A `catch` handler that turns `UNAVAILABLE` into `result`, and rethrows all other errors. */
 function ifUnavailable<T>(result: T): (error: unknown) => T {
   return (error) => {
     if (!hasCode(error, "UNAVAILABLE")) throw error;

@@ -27,9 +27,9 @@ export class StepSizes {
   }
 
   /**
-   * Without threads, a step is short, because appends wait for it. But a busy event loop has few turns, and each appends
-   * much. Steps of a fixed size would then fall behind, so a step also gets twice the bytes that were
-   * appended during the one before.
+   * Without worker threads, a step must be short, because it blocks appends. But a busy event loop has few turns, and
+   * each turn appends a lot. Steps of a fixed size would then fall behind, so each step grows by twice the bytes that
+   * were appended during the previous step.
    */
   next(): number {
     const { active } = this.#segments;

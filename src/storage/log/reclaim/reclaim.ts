@@ -102,7 +102,7 @@ export class Reclaim {
     return this.#merger.needsLevel || (isWanted && !this.allowsSparse);
   }
 
-  /** Whether the log has committed that level. */
+  /** Whether the log has committed `SPARSE_LEVEL`. */
   get allowsSparse(): boolean {
     return this.#merger.isAllowed;
   }
@@ -168,7 +168,7 @@ export class Reclaim {
     for (let rounds = 0; ; rounds++) {
       const { merges } = this.#merger;
       const { hasCold } = this.#deps.segments;
-      // An erasure can wait for a rewrite of the other loop, so that one must hurry from the start.
+      // An erasure can wait for a rewrite in the freeing loop, so that loop must skip its pauses from the start.
       await this.#freeing.run(() => this.#erasing.run());
       if (rounds === 0 && this.#selfRepair.isDue) {
         await this.#repairing.run();
@@ -214,7 +214,7 @@ export class Reclaim {
     let found = await this.#find();
     this.#repairIfDue();
     const searchMs = clock.monotonic() - begunAtMs;
-    // One merge has a limit of inputs, so its result can be worth another one.
+    // A merge has a limited number of inputs, so its result can be worth merging again.
     for (let rounds = 0; rounds < limits.mergeRoundsMax; rounds++) {
       const merger = this.#merger;
       const ready = found.filter((each) => merger.takes(each) && this.#hasWaited(each));
@@ -226,7 +226,7 @@ export class Reclaim {
     if (!loop.isHurried) this.sorter.lookSoon();
     const held = hold.firstHeld();
     const due = found.filter((each) => each.segment.end.index <= held && this.#isDue(each));
-    // Those that need the least room and the fewest writes come first.
+    // Segments that need the least disk space and the fewest writes come first.
     due.sort((a, b) => keptBytesOf(a) - keptBytesOf(b));
     const backlogBytes = due.reduce((sum, each) => sum + keptBytesOf(each), 0);
     const rate = new WriteRate(clock, backlogBytes);
@@ -322,7 +322,7 @@ export class Reclaim {
     if (!isWorthFreeing(removed) && !this.#urgent.has(segment)) return false;
     if (!this.#mayRewrite(segment) || this.#isMerged(removed)) return false;
     const { isAllowed } = this.#merger;
-    // A merge takes the last sealed segment once another one follows it, and needs no rewrite before.
+    // The last sealed segment can be merged as soon as the next segment is sealed, so its rewrite is postponed.
     return this.#hasWaited(isAllowed ? { segment, expiresSoon: true } : removed);
   }
 
@@ -371,7 +371,7 @@ export class Reclaim {
     for (let left = limits.editRetriesMax; found.segments.length > 0 && left > 0; left--) {
       const tried = found.segments;
       if (await this.#eraseIn(tried)) hasWorked = true;
-      // Only what the files have now shows that an erasure is complete.
+      // Search again, because only the current content of the files proves that an erasure is complete.
       found = await erased.find(pending, loop.signal);
       // A merge that began before the erasure has copied its content into a segment that was not tried.
       if (found.segments.every((each) => tried.includes(each))) break;
@@ -410,7 +410,7 @@ export class Reclaim {
     return unavailableCount < found.length;
   }
 
-  /** A segment that has just ended can have entries that are still being replicated. */
+  /** A segment that was just sealed can have entries that are still being replicated. */
   async #untilCommitted(segment: Segment): Promise<boolean> {
     const isCommitted = (): boolean => segment.end.index <= this.#deps.committed.index + 1;
     for (let looks = 0; looks < limits.erasureCommitChecksMax && !isCommitted(); looks++)

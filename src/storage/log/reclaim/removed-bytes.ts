@@ -65,7 +65,7 @@ export function topicBytesBetween(
   });
 }
 
-/** The same with any estimate of the bytes that a partition keeps. */
+/** Like `topicBytesBetween`, with the caller's estimate of the bytes that a partition keeps. */
 export async function sumBetween(
   before: TopicRows,
   after: TopicRows,
@@ -78,7 +78,7 @@ export async function sumBetween(
   for (let row = 0; row < after.count; row++) {
     if (row % limits.rowsPerSlice === limits.rowsPerSlice - 1) await nextTurn();
     const { nextOffset, appendedBytes, ...id } = after.at(row);
-    // Both are sorted.
+    // `before` and `after` are both sorted by partition.
     while (former < before.count && comparePartitions(before.at(former), id) < 0) former += 1;
     const partition = topics.partition(id);
     if (partition === undefined) continue;

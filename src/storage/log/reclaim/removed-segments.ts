@@ -7,28 +7,28 @@ import type { TopicRows } from "../segment/side-search.ts";
 import { flagsOfTable, type Partition } from "../topics/topic-table.ts";
 import { fractionBelow, removedBytesIn } from "./removed-bytes.ts";
 
-/** A closed segment, and the removed records that a rewrite would drop. */
+/** A sealed segment, and the removed records that a rewrite would drop. */
 export interface RemovedSegment {
   readonly segment: Segment;
   /** The generation of the segment during the search. */
   readonly generation: number;
   /** The approximate size of the removed records. */
   readonly bytes: number;
-  /** The same for the batches of all other records, and whether there are any. */
+  /** The approximate size of the batches with live records, and whether there are any. */
   readonly keptBytes: number;
   readonly hasKept: boolean;
-  /** Whether the states around it were computed from all entries. */
+  /** Whether the topic tables before and after the segment were computed without skipping damaged entries. */
   readonly isComplete: boolean;
   /**
    * Whether retention may soon make a rewrite unnecessary: it can delete the whole segment, or is halfway
    * through a partition's records there.
    */
   readonly expiresSoon: boolean;
-  /** Call this after a rewrite, so that these records count no more. */
+  /** Call this after a rewrite, so that these records no longer count as reclaimable. */
   readonly settle: () => void;
 }
 
-/** What the states around a segment have shown. */
+/** The cached result of comparing the topic tables before and after a segment. */
 interface Look {
   readonly generation: number;
   /** The removed fraction of its records of `default`. */
@@ -50,24 +50,24 @@ interface Front extends PartitionId, Pick<Partition, "ownLowestOffset" | "remove
 }
 
 /**
- * Finds the segments with removed records. Behind one record that is kept, a log has ever more
- * segments, so a search must not read the states of all. Removals cut only the beginning of a
- * partition. After one, only the segments from its former front to its new one are looked at again.
+ * Finds the segments with removed records. One retained record keeps all later segments in the log, so a search must
+ * not read the state of every segment. Removals only cut the beginning of a partition. After a removal, only the
+ * segments between the partition's previous front and its new front are examined again.
  *
- * A start knows nothing about any segment, and can have 100,000 cold ones. So one search reads their states
- * only within `retentionReadBytesMax`, and leaves the others to the next searches.
+ * After startup, nothing is cached, and the log can have 100,000 cold segments. So one search reads at most
+ * `retentionReadBytesMax` of their states, and leaves the rest to later searches.
  */
 export class RemovedSegments {
   readonly #deps: RemovedSegmentsDeps;
   #looks = new WeakMap<Segment, Look>();
   readonly #fronts = new Map<string, Front>();
-  /** Former fronts of partitions whose new one is not found yet. */
+  /** The previous fronts of partitions whose new front has not been found yet. */
   readonly #moved = new Map<string, Front>();
   /** The `removals` of the committed topics when the fronts were last compared. */
   #removals = -1;
-  /** Whether the topics were incomplete at the looks; undefined if all looks must be repeated. */
+  /** Whether the topic table was incomplete when `#looks` was filled; undefined if that cache must be discarded. */
   #wasIncomplete: boolean | undefined;
-  /** The removed bytes that a file had when it was rewritten, or could not be. */
+  /** The bytes of removed records that each segment had when its rewrite was completed or skipped. */
   readonly #settled = new WeakMap<
     Segment,
     { readonly generation: number; readonly bytes: number }
@@ -89,7 +89,7 @@ export class RemovedSegments {
     const found: RemovedSegment[] = [];
     const { all } = segments;
     let movedIndex = this.#firstMovedIndex();
-    /** The topics before a segment, from the look at the one before. */
+    /** The topics before a segment, reused from the previous iteration. */
     let known: { readonly segment: Segment; readonly rows: TopicRows | undefined } | undefined;
     let isNeeded = false;
     let leftBytes = limits.retentionReadBytesMax;
@@ -98,7 +98,7 @@ export class RemovedSegments {
       if (signal.aborted) return [];
       const next = all[at + 1];
       if (next === undefined || next.firstIndex > committed.index + 1) break;
-      // It will be deleted as a whole.
+      // Retention will delete this whole segment.
       if (next.firstIndex <= appender.control.logStart.index) continue;
       let look = this.#looks.get(segment);
       const isCurrent =
@@ -217,9 +217,9 @@ export class RemovedSegments {
   }
 
   /**
-   * After a start, only the saved space shows what earlier rewrites have dropped. It also has the
-   * headers of entries, which for small records are more than the records, so it counts only up to the
-   * bytes that are removed at that time.
+   * The removed bytes that rewrites have already dropped. After a restart, only the saved space shows them. The saved
+   * space includes entry headers, which are larger than small records, so it is capped at the bytes that are removed at
+   * that time.
    */
   #settledBytes(segment: Segment, next: Segment, { generation, removedBytes }: Look): number {
     const settled = this.#settled.get(segment);
@@ -230,7 +230,7 @@ export class RemovedSegments {
   }
 }
 
-/** The space that rewriting a segment has given back: the next one knows its former size. */
+/** The space that rewriting a segment has freed. The next segment's head stores the original size. */
 export function savedIn(segment: Segment, { head }: Segment): number {
   if (head.previousFirstIndex !== segment.firstIndex) return 0;
   return Math.max(0, head.previousBytes - segment.sizeBytes);

@@ -15,9 +15,9 @@ export interface RewriteJob {
   readonly rate: WriteRate;
   /** The expected size of the new file. */
   readonly bytes: number;
-  /** Whether it has records from the archive, and so takes space instead of freeing it. */
+  /** Whether the new file has records from the archive, and so takes space instead of freeing it. */
   readonly downloads?: boolean;
-  /** Whether it only makes reads faster. It then leaves the reserve alone, and ends if the disk is filling up. */
+  /** Whether the job only speeds up reads. Such a job does not use the reserve, and stops if the disk is filling up. */
   readonly isOptional?: boolean;
   /** Checked when the inputs have no other owner. */
   readonly mayStart?: () => boolean;
@@ -31,7 +31,7 @@ export class Rewriter {
   readonly #deps: LogParts;
   readonly #sortPolicy: SortPolicy;
   #runningCount = 0;
-  /** The expected size of the new files whose old ones still take space. */
+  /** The expected total size of the new files whose inputs still occupy disk space. */
   #claimedBytes = 0;
 
   constructor(deps: LogParts, sortPolicy: SortPolicy) {
@@ -146,7 +146,7 @@ export class Rewriter {
       jobs: options.jobs,
       stepBytes: () => sizes.next(),
       pause: async (readBytes, writtenBytes) => {
-        // All rewrites share the limit of the options.
+        // All running rewrites share `reclaimBytesPerSecond`.
         const limitMs = (1_000 * readBytes * this.#runningCount) / options.reclaimBytesPerSecond;
         await loop.pause(limitMs > 0 ? limitMs : rate.pauseMs(writtenBytes), signal);
         signal.throwIfAborted();

@@ -1,6 +1,6 @@
 /**
- * Sorting writes a segment a second time, so it must save its readers much. It does if partitions have small batches
- * that are far apart, and that stay long enough to be read.
+ * Sorting writes a segment a second time, so it must save readers a lot of work. It pays off if partitions have small
+ * batches that are far apart, and that are retained long enough to be read.
  */
 import { keepsUnfinished, ProglogError, retentionOf, SORTED_LEVEL } from "#base";
 import { isDiskError } from "../disk/disk-errors.ts";
@@ -26,7 +26,7 @@ export class SortPolicy {
   readonly #level: CommittedLevel;
   /** The verdicts on sealed segments. */
   readonly #verdicts = new WeakMap<Segment, { readonly generation: number; isWorth: boolean }>();
-  /** The verdicts on these assume that groups finish their records soon. */
+  /** The segments whose verdict assumes that consumer groups will finish their records soon. */
   readonly #provisional = new WeakSet<Segment>();
 
   constructor(deps: LogParts) {
@@ -57,7 +57,8 @@ export class SortPolicy {
         if (each.isSorted || (await this.isWorth(each))) return sortedChunkBytes;
       return undefined;
     } catch (error) {
-      // An erasure or an upload must not fail for this. A sort that has just replaced the file is the likely cause.
+      // An erasure or an upload must not fail because of this check. A sort that has just replaced the file is the
+      // likely cause.
       if (!(error instanceof ProglogError) && !isDiskError(error)) throw error;
       return sortedChunkBytes;
     }

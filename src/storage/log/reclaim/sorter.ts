@@ -64,7 +64,7 @@ export class Sorter {
       [this.#seenIndex, this.#dueBytes] = [active.firstIndex, 0];
       this.lookSoon();
     }
-    // The level must be raised before the first segment is sealed, or the archive would get that one unsorted.
+    // The level must be raised before the first segment is sealed, or the archive would get that segment unsorted.
     const isDue = active.sizeBytes >= Math.max(this.#dueBytes, this.#deps.policy.segmentBytesMin);
     if (!isDue || this.#hasLevel || this.#hasFoundWork || !this.#isStarted) return;
     this.#dueBytes = 2 * active.sizeBytes;

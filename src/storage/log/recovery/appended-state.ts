@@ -68,7 +68,7 @@ export class AppendedState {
     if (control === undefined) {
       throw new ProglogError("DATA_LOSS", `${active.path("side")} is damaged`);
     }
-    // Only a start makes a replica wait for its repair. This one would lead or append with a wrong state.
+    // Only startup makes a replica wait for its repair. A running replica would lead or append with a wrong state.
     if (this.awaitsRepair) {
       const what = "is damaged: restart the server, so that the others repair it";
       throw damagedFile(active.path("log"), what);

@@ -28,7 +28,7 @@ export class CommittedState {
     this.#deps = deps;
   }
 
-  /** Reads both at a start. Returns the first damaged range that was skipped. */
+  /** Reads the committed topics and the log start at startup. Returns the first damaged range that was skipped. */
   async restore(commitIndex: number): Promise<DamagedRange | undefined> {
     const { appender, appended, start } = this.#deps;
     const logStart = await this.logStartAsOf(commitIndex);

@@ -51,8 +51,8 @@ export class LogTruncation {
   }
 
   /**
-   * Whether entries are being truncated, also because the disk was full. The appended topics and the
-   * state above the log are incomplete then.
+   * Whether entries are being truncated, including after a write to a full disk. The appended topics and the state
+   * above the log are incomplete then.
    */
   get isRunning(): boolean {
     return this.#deps.appender.isTruncating;
@@ -69,8 +69,9 @@ export class LogTruncation {
   }
 
   /**
-   * Removes all entries from the first damaged one of a segment that is not applied, also committed ones. That is safe
-   * only for a replica that is stored as `damaged`: it has no influence until it has them again.
+   * Truncates the log at the first damaged entry of a segment that is not applied yet, even if that removes committed
+   * entries. This is safe only for a replica that is durably marked as `damaged`, because it has no influence on the
+   * cluster until it has the entries again.
    */
   async giveUpFrom(fromIndex: number): Promise<void> {
     await this.#edit("truncation", async (swap) => {
@@ -86,7 +87,7 @@ export class LogTruncation {
     await this.#edit("marker", (swap) => this.#replaceAll(swap, marker));
   }
 
-  /** The same for an empty log, with a cold segment for each of the consecutive packs before the marker. */
+  /** Like `reset`, for an empty log, with a cold segment for each of the consecutive packs before the marker. */
   async resetCold(packs: ColdPacks, marker: PrefixMarker): Promise<void> {
     const { options, segments, appender } = this.#deps;
     assert(appender.lastIndex === 0, "only an empty log gets cold segments");
@@ -188,7 +189,7 @@ export class LogTruncation {
     // The mark says that all entries before it are durable.
     if (!options.fsync) await appender.syncWritten();
     const steps = async (): Promise<void> => {
-      // A start takes a mark above the end of the log for damage, so the mark is lowered before a file changes.
+      // Recovery treats a mark above the end of the log as damage, so the mark is lowered before a file changes.
       const mark = syncedMarkAt(before, segment.firstIndex, position);
       await durably(stateFile.lowerMark({ ...mark, cutting: true }));
       // Newest first, each durably. Otherwise a power failure could leave a gap.

@@ -50,7 +50,7 @@ async function endsIn(segment: Segment, range: DamagedRange): Promise<LostEnd[] 
     if (total === BAD_FRAME || at + total > length) return undefined;
     const type = frameType(bytes, at);
     if (!TYPES.has(type)) return undefined;
-    // Their records are removed, and the removal says up to where.
+    // A run of emptied entries needs no end offsets: its records are removed, and the removal entry has the offset.
     if (type === ENTRY_TYPE.emptied) {
       index += frameRecordCount(bytes, at);
       if (index > range.toIndex + 1) return undefined;

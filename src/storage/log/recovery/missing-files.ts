@@ -99,7 +99,7 @@ export async function forgetEmptyActive(
   if (!isLost || previous?.head === undefined || previous.cold !== undefined) return;
   const { firstIndex, head, fileBytes } = previous;
   const last = new Segment(options, head, fileBytes, cursorOfMarker(head));
-  // The state after a sparse segment cannot be computed, and was lost with the empty one.
+  // The state after a sparse segment cannot be computed, and was lost with the empty segment.
   const side = await last.readSide();
   if (side === undefined || isPlaceholder(side)) return;
   let isSparse = false as boolean;

@@ -60,8 +60,8 @@ export async function sealedSegments(
 }
 
 /**
- * The size of a sealed segment. The next one knows it, unless this one was rewritten later: then it
- * is complete, which its last fence confirms.
+ * The size of a sealed segment. The next segment's head stores it, but a later rewrite changes it. The file's own size
+ * is therefore used if its last fence confirms that the file is complete.
  */
 async function sealedBytes(
   { disk, directory }: ResolvedLogOptions,
@@ -69,7 +69,7 @@ async function sealedBytes(
   next: ChainLink,
 ): Promise<number> {
   const { previousBytes } = next.head;
-  // The former size of a sparse segment can be terabytes. If its file lacks the end, a scan reports that.
+  // The original size of a sparse segment can be terabytes. If its file lacks the end, a scan reports that.
   if (next.guessed || next.head.followsSparse === true || fileBytes === previousBytes)
     return fileBytes;
   const fence = await lastFence(disk, segmentPath(directory, firstIndex, "log"), {
@@ -264,8 +264,8 @@ async function activeSide(
 }
 
 /**
- * Computes the state before a segment from the previous segment. If that lacks entries too, the state
- * would differ from that of other replicas for good.
+ * Computes the state before a segment from the previous segment. If that segment lacks entries too, the state would
+ * permanently differ from that of other replicas.
  */
 async function sideFromSegmentBefore(
   options: ResolvedLogOptions,

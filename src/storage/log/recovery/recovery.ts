@@ -58,7 +58,7 @@ export type RecoveryReport = Pick<
  * closing state.
  */
 export async function recover(options: ResolvedLogOptions): Promise<Recovered> {
-  // Each repetition has created a file that was missing.
+  // The loop ends, because each retry follows the creation of a missing file.
   for (;;) {
     try {
       return await recoverOnce(options);
@@ -93,7 +93,7 @@ async function recoverFrom(
   const isFresh = isMissing && !isLost && !found.hasState;
   const interrupted = interruptedIn(found.names);
   if (interrupted !== undefined) {
-    // A killed process may have committed it only in the page cache.
+    // A killed process may have committed the installation only in the page cache.
     await durably(disk.syncDirectory(directory));
     await finishInstallation(options, interrupted, opened);
     found = await listFiles(disk, directory);
@@ -265,8 +265,9 @@ function isFrontMissing({ head, guessed }: ChainLink, { control, damage }: Activ
 }
 
 /**
- * A sole voter may have lost the entry with its log start for good. Once the damaged segment is sealed, a start no
- * longer sees that damage, and would take the deleted segments for missing ones.
+ * A sole voter may have permanently lost the entry with its log start. Once the damaged segment is sealed, recovery no
+ * longer sees that damage, and would report the deleted segments as missing. So this clears the first segment's link to
+ * its predecessor.
  */
 async function acceptFront(
   options: ResolvedLogOptions,

@@ -75,8 +75,8 @@ export async function truncateFile(disk: Disk, path: string, sizeBytes: number):
 }
 
 /**
- * Replaces a sorted file by its restored frames, because a sorted chunk cannot be cut. Only those after `keptBytes` may
- * be damaged. Nothing has changed after `DATA_LOSS`, or after `RESOURCE_EXHAUSTED` for a full disk.
+ * Replaces a sorted file by its restored frames, because a sorted chunk cannot be cut. Only the frames after
+ * `keptBytes` may be damaged. Nothing has changed after `DATA_LOSS`, or after `RESOURCE_EXHAUSTED` for a full disk.
  */
 export async function unsort(
   { disk, files }: ResolvedLogOptions,
@@ -203,7 +203,7 @@ export async function commitMarker(
   const { configuration, configurationIndex } =
     marker.configuration.voters.length > 0 ? marker : stateFile.hard;
   const hard = { ...stateFile.hard, configuration, configurationIndex, installing: firstIndex };
-  // No leader has told its term to a log that begins with packs.
+  // A log that is initialized from packs has not learned the term from a leader.
   if (cold.length > 0 && hard.term < marker.previousTerm)
     Object.assign(hard, { term: marker.previousTerm, vote: 0 });
   await durably(stateFile.saveHard(hard));
@@ -214,7 +214,7 @@ export async function commitMarker(
   return [...before, emptySegment(options, marker)];
 }
 
-/** The third step; it is idempotent. */
+/** The third step of installing a marker (see `commitMarker`). It is idempotent. */
 export async function finishInstall(
   options: ResolvedLogOptions,
   stateFile: StateFile,

@@ -43,8 +43,8 @@ interface Gap {
  * another replica.
  *
  * The lost range consisted of entries and fences, so the same entries and as many fences fill it
- * exactly, and a sealed segment keeps its length. It gets another one if the other replica no longer
- * has removed records, or if either has merged the range.
+ * exactly, and a sealed segment keeps its length. The length changes if the other replica no longer has removed
+ * records, or if either has merged the range.
  */
 export class Rebuild {
   readonly #segment: Segment;
@@ -99,8 +99,8 @@ export class Rebuild {
   async complete(): Promise<ProvenFile> {
     const { sizeBytes, end } = this.#segment;
     if (this.#cut === undefined) await this.#copyTo(sizeBytes);
-    // The next segment's `.side` file has the former length. A start accepts another one only if the
-    // file ends with a fence that confirms its last entry.
+    // The next segment's `.side` file has the original length. Recovery accepts a different length only if the file
+    // ends with a fence that confirms its last entry.
     if (this.#sealed && this.#file.writtenBytes !== sizeBytes) await this.#file.writeFences(end);
     const proven = await this.#file.prove(this.#cut ?? end);
     if (proven === undefined) throw lost(this.#segment, "the copy is incomplete");

@@ -162,7 +162,7 @@ export class LogRepair {
   }
 
   /**
-   * What lets a repair accept skips for a damaged range.
+   * What must happen before a repair can accept skips for a damaged range.
    *
    * - `nothing`: its segment is sealed and applied.
    * - `end`: its segment is the active one, but the state has its entries. Call `endSegment`.
@@ -197,7 +197,7 @@ export class LogRepair {
   async verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
     const { segments } = this.#deps;
     const damaged = new Map<string, readonly DamagedRange[]>();
-    // By index, so that an edit repeats only the check of its own segments.
+    // Iterate by entry index, so that after an edit only the edited segments are checked again.
     const verifyAt = async (index: number): Promise<number> => {
       const segment = segments.forIndex(index) ?? segments.first;
       await segment.readSide();
@@ -213,7 +213,7 @@ export class LogRepair {
     return damaged;
   }
 
-  /** A range without entries, because the file has none. */
+  /** Describes a damaged `.side` file as a range. The range has no entries, because the file contains none. */
   async #wholeSideOf(segment: Segment): Promise<DamagedRange> {
     const { index, offset } = segment.start;
     const bytes = await readReplaceable(this.#deps.options.disk, segment.path("side"));
@@ -305,7 +305,7 @@ export class LogRepair {
     if (active !== owner.segments[0]) throw new SegmentChanged();
     const file = await rebuild.complete();
     await editor.apply({ kind: "repair", expects: owner }, async (swap) => {
-      // Before the file becomes shorter: a start takes a mark above the end of the log for damage.
+      // Lower the mark before the file shrinks, because recovery treats a mark above the end of the log as damage.
       if (rebuild.cut !== undefined) {
         const mark = syncedMarkAt(rebuild.cut, active.firstIndex, 0);
         await durably(stateFile.lowerMark({ ...mark, cutting: false }));

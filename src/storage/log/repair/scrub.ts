@@ -68,7 +68,9 @@ export class Scrub {
     });
   }
 
-  /** A thread adds a third to the memory of a server at rest, and helps only if there are appends to delay. */
+  /**
+   * A worker thread adds a third to a server's idle memory, and helps only if the scrub would otherwise delay appends.
+   */
   get #jobs(): JobRunner {
     return this.#busySteps > 0 ? this.#options.jobs : sameThread;
   }
@@ -126,7 +128,7 @@ export class Scrub {
       if (isLast) await scrubColdList(this.#deps);
       else bytes += await scrubIndexes(this.#deps, segment);
     } catch (error) {
-      // An edit came first, or the disk has failed for a moment. The next round checks again.
+      // An edit has interrupted the check, or the disk had a transient error. The next round checks again.
       if (error instanceof AssertionError) throw error;
     }
     const readMs = (1_000 * bytes) / this.#options.scrubBytesPerSecond;
@@ -189,7 +191,10 @@ export class Scrub {
     return segment.scan({ position, cursor, bytesMax, chunkBytes, signal });
   }
 
-  /** The chunk is lost with its thread. The scan checks these bytes instead, so the round continues. */
+  /**
+   * If a worker thread dies, the chunk's memory is lost with it. `Segment.scan` then checks these bytes instead, so the
+   * round continues.
+   */
   #afterThreadEnd(error: unknown): ScannedChunk {
     if (!hasCode(error, "UNAVAILABLE")) throw error;
     this.#chunks = undefined;
@@ -267,7 +272,7 @@ export class Scrub {
       if (error instanceof SegmentChanged) return this.#stepMs;
       if (this.#loop.signal.aborted) return Infinity;
       if (this.#at?.expects.holds() === true) noteDamage(this.#at, this.#at.position);
-      // The round continues with the next segment, so that one that always fails does not hide the newer ones.
+      // The round continues with the next segment, so that a segment that always fails does not hide the newer ones.
       this.#entryIndex =
         this.#firstFrom(this.#at?.segment.end.index ?? Infinity)?.cursor.index ?? 0;
       this.#at = undefined;

@@ -30,7 +30,7 @@ export class SelfRepair implements LocalRepairs {
   readonly #deps: SelfRepairDeps;
   readonly #merger: Merger;
   readonly #incomplete: IncompleteTopics;
-  /** The offsets of the intact records in damaged segments, by the first of them. */
+  /** The offsets of the intact records in damaged segments, keyed by the first input of the merge. */
   readonly #intact = new WeakMap<Segment, { readonly key: string; readonly coverage: Coverage }>();
   /** The segments whose damaged `.side` file was logged. */
   readonly #reported = new WeakSet<Segment>();
@@ -169,7 +169,7 @@ export class SelfRepair implements LocalRepairs {
   }
 }
 
-/** Tiering repairs those of cold segments. */
+/** Excludes cold segments, because tiering repairs their `.side` files. */
 function hasDamagedSide({ isCold, sideFault }: Segment): boolean {
   return sideFault === "damaged" && !isCold;
 }

@@ -22,7 +22,7 @@ import { withTopics } from "../topics/log-state.ts";
 import { asPlaceholder, TopicTable } from "../topics/topic-table.ts";
 
 export interface SideRepairDeps extends MergeDeps {
-  /** These read cold segments too, so they are built later. */
+  /** A function, because `CommittedEntries` also reads cold segments, and so is constructed later. */
   readonly committedEntries: () => Pick<CommittedEntries, "knownStateAt">;
 }
 

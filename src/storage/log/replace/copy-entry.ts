@@ -13,9 +13,12 @@ export interface CopyRules {
   readonly keepRemovedFromIndex?: number;
   /** Keeps the removed records, except for those that may have erased content. See `topics/forgetting.ts`. */
   readonly dropsOnlyForgotten?: boolean;
-  /** A batch that cannot be encoded without these records stays as it is. Reads still hide them. */
+  /**
+   * The erasures to apply. A batch that cannot be encoded without the erased records stays unchanged. Reads still hide
+   * those records.
+   */
   readonly erasures?: Erasures;
-  /** The subset of `erasures` that must be applied: for these, such a batch is an error. */
+  /** The subset of `erasures` that must be applied: it is an error if a batch cannot be encoded without them. */
   readonly requiredErasures?: Erasures;
 }
 

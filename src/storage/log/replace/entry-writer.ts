@@ -22,7 +22,7 @@ export interface EntryWriterState {
 export class EntryWriter {
   readonly #file: FrameSink;
   #frames: (Uint8Array | Promise<Uint8Array>)[] = [];
-  /** The frames before those, which are not written yet. */
+  /** Encoded frames that precede `#frames`, and are not written yet. */
   #complete: Uint8Array[] = [];
   #completeBytes = 0;
   #run: Entry[] = [];
@@ -34,7 +34,7 @@ export class EntryWriter {
     this.#cursor = start;
   }
 
-  /** The position after the entries that it has taken. */
+  /** The position after the entries that were passed to `take`. */
   get cursor(): Cursor {
     return this.#cursor;
   }
@@ -60,7 +60,7 @@ export class EntryWriter {
     this.#cursor = cursorAfter(original);
   }
 
-  /** Writes the entries if they are enough for a write. */
+  /** Writes the buffered frames once they reach `replacementStepBytes`. */
   async flush(): Promise<void> {
     await this.#completeFrames();
     if (this.#completeBytes >= limits.replacementStepBytes) await this.end();
@@ -75,7 +75,7 @@ export class EntryWriter {
     await this.#file.writeFences(this.#cursor);
   }
 
-  /** Call this after `flush`. Another writer can continue from the result, also in another thread. */
+  /** Call this after `flush`. Another writer can continue from the result, even in another thread. */
   save(): EntryWriterState {
     assert(this.#frames.length === 0, "a writer is flushed before it is saved");
     return { frames: concatBytes(this.#complete), run: this.#run, cursor: this.#cursor };
@@ -104,7 +104,7 @@ export class EntryWriter {
   }
 }
 
-/** What a job writes. The event loop appends it to the file. */
+/** Collects the frames that a job writes. The event loop appends them to the file. */
 export class FramesInMemory implements FrameSink {
   readonly #salt: Uint8Array;
   readonly #parts: Uint8Array[] = [];
@@ -122,7 +122,7 @@ export class FramesInMemory implements FrameSink {
     return this.write(fenceBytes(cursor, this.#salt));
   }
 
-  /** All frames. If they fit, they overwrite the whole memory of `chunk`. */
+  /** Concatenates all frames. If they fit, this reuses the underlying buffer of `chunk`, and overwrites it. */
   over(chunk: Uint8Array): Uint8Array {
     const length = this.#parts.reduce((sum, part) => sum + part.length, 0);
     if (length > chunk.buffer.byteLength) return concatBytes(this.#parts);

@@ -24,7 +24,7 @@ export interface Expected {
   readonly isGivenUp?: (gap: PartitionRange) => boolean;
 }
 
-/** The stored data is unchanged, so this is no `DATA_LOSS`. */
+/** A copy lacks live records. The stored data is unchanged, so the code is not `DATA_LOSS`. */
 export class ProofFailed extends ProglogError {
   readonly missing: PartitionRange;
   /** Whether the writer has read these records, which shows a bug. Otherwise its source may lack them. */

@@ -76,7 +76,7 @@ export class Replacement {
   readonly #sorting: SortingWriter | undefined;
   #isOpen = true;
   #writtenBytes = 0;
-  /** The part of them that does not wait in `#sorting`. */
+  /** The part of `#writtenBytes` that is in the file, and no longer buffered in `#sorting`. */
   #storedBytes = 0;
   #unsyncedBytes = 0;
 

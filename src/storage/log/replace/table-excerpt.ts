@@ -13,7 +13,7 @@ import { inSlices } from "../turns.ts";
 export type ExtentRows = Float64Array;
 const EXTENT_FIELDS = 4;
 
-/** The partitions that some entries name, as owners or origins of batches, with the offsets of these. */
+/** The offset range of each partition that the added entries refer to, as the owner or the origin of a batch. */
 export class Extents {
   hasCompressed: boolean = false;
   readonly #all = new PartitionMap<{ -readonly [Key in keyof Erasure]: Erasure[Key] }>();
@@ -60,8 +60,8 @@ export interface TableExcerpt {
 const ROW_FIELDS = 5;
 
 /**
- * Commits can happen between its slices. That is safe, because a committed removal is final: an earlier row only keeps
- * more, as every excerpt does if a removal is committed while its job runs.
+ * Builds the excerpt in slices, between which entries can be committed. That is safe because a committed removal is
+ * final: a stale row only keeps more records, as any excerpt does if a removal is committed while its job runs.
  */
 export async function excerptOf(
   { topics, lowestOffset }: RemovalRules,
@@ -90,7 +90,10 @@ export async function excerptOf(
   return { rows, isIncomplete, lowestOffset, ranges, spans };
 }
 
-/** Answers like the table. A partition that the excerpt lacks must never count as deleted, so it is an assertion. */
+/**
+ * Wraps an excerpt in the interface of the topic table. Looking up a partition outside the excerpt fails an assertion,
+ * because such a partition must never count as deleted.
+ */
 export function removedIn(excerpt: TableExcerpt): RemovalRules {
   const { rows, isIncomplete, lowestOffset, ranges, spans } = excerpt;
   const partitions = new PartitionMap<{ readonly found: ReturnType<RemovalTable["partition"]> }>();

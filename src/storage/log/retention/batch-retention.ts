@@ -33,7 +33,7 @@ export interface BatchRetentionPass {
 }
 
 interface Pass extends BatchRetentionPass {
-  /** What it may still read. */
+  /** The remaining read budget of the pass. */
   leftBytes: number;
   readonly states: Map<Segment, TopicRows | undefined>;
 }
@@ -48,11 +48,11 @@ interface Front {
   readonly lowestOffset: number;
   /** The batches at the start whose times are too early to be trusted: their end, and their size. */
   doubtful?: Passed | undefined;
-  /** The oldest batch after them. */
+  /** The oldest batch after the `doubtful` ones. */
   first?: Pick<FoundBatch, "appendedAt" | "formerBytes" | "to"> | undefined;
-  /** The exact size of all batches before it. The table's can be too small. */
+  /** The exact size of all batches below `lowestOffset`. The value in the topic table can be too small. */
   removedBytes?: number | undefined;
-  /** While that size is determined: a later position with a known size, and the batches counted so far. */
+  /** While `removedBytes` is being computed: a later position with a known size, and the batches counted so far. */
   count?: { readonly end: TopicRow; nextOffset: number; bytes: number } | undefined;
   /** The number of the next pass that may read, after a failure. */
   pausedUntil?: number;
@@ -77,7 +77,7 @@ const NEVER: TimeRange = { from: 0, to: -Infinity };
  * `limits.retentionReadBytesMax`, and the next one continues with the next partition.
  *
  * The copy of a compacted partition and its own batches are looked at separately. The copy is older,
- * so it goes as a whole with the first own batch.
+ * so removing the first of the partition's own batches removes the whole copy.
  */
 export class BatchRetention {
   readonly #segments: SegmentList;
@@ -136,7 +136,7 @@ export class BatchRetention {
         break topics;
       }
     }
-    // An operator may have raised a limit during the reads, or a round may have shrunk a partition.
+    // An operator may have raised a limit during the reads, or compaction may have shrunk a partition.
     return planned.filter((each) => each.isCurrent()).map((each) => each.removal);
   }
 
@@ -217,8 +217,8 @@ export class BatchRetention {
   }
 
   /**
-   * Passes the batches that can go, up to the first one that must stay or cannot be read. A time before
-   * `old.from` may be that of a wrong clock, so such a batch goes only with a later one that is old.
+   * Walks over the removable batches, up to the first batch that must stay or cannot be read. A time before `old.from`
+   * may come from a wrong clock, so such a batch is removed only together with a later batch that has expired.
    */
   async #walk(
     partition: Partition,
@@ -258,7 +258,7 @@ export class BatchRetention {
       return undefined;
     }
     const bytes = bytesBefore + removed.bytes;
-    // This holds from when the removal is committed.
+    // This front becomes valid once the removal is committed.
     this.#fronts.set(partition, {
       lowestOffset: offset,
       first,
@@ -299,7 +299,7 @@ export class BatchRetention {
         pass.leftBytes -= (state?.count ?? 0) * TOPIC_ROWS.rowBytes;
       }
       const row = pass.states.get(each)?.find(partition);
-      // A later one is not committed.
+      // A position beyond the partition's `nextOffset` is not committed.
       if (row !== undefined && row.nextOffset >= offset && row.nextOffset < nextOffset) return row;
     }
     return { nextOffset, appendedBytes };
@@ -312,7 +312,7 @@ export class BatchRetention {
     limitOffset: number,
     pass: Pass,
   ): AsyncGenerator<readonly FoundBatch[], void> {
-    // Cold records go with their segment.
+    // Cold records are removed only with their whole segment.
     const first = this.#segments.hasCold
       ? await this.#finder.segmentWith(partition, from)
       : undefined;
@@ -340,7 +340,8 @@ function canRead({ leftBytes, mayContinue }: Pass): boolean {
 function ruleOf(settings: TopicSettings, { olderThan }: Pass): Rule | undefined {
   const { retentionMs, retentionBytes } = retentionOf(settings);
   if (retentionMs < 0 && retentionBytes < 0) return undefined;
-  // Kafka is late by at most one segment. Other ports store any text for these settings.
+  // The slack is capped by the segment settings, because Kafka's retention is late by at most one segment. Other ports
+  // store any text for these settings, so the value may not be a number.
   const segmentOf = (name: string): number =>
     Number(settings[name]) > 0 ? Number(settings[name]) : Infinity;
   const slackBytes = retentionBytes * limits.retentionSlackBytesFraction;
@@ -359,7 +360,7 @@ function slackMsOf(retentionMs: number): number {
   return Math.min(retentionMs * limits.retentionSlackFraction, limits.retentionSlackMsMax);
 }
 
-/** Whether the excess is worth a read, and at least the oldest batch. */
+/** Whether the partition exceeds its size limit by enough to justify a read, and by at least its oldest batch. */
 function isTooLarge(partition: Partition, front: Front, rule: Rule): boolean {
   if (rule.retentionBytes < 0) return false;
   const removedBytes = front.removedBytes ?? partition.removedBytes;
@@ -397,10 +398,11 @@ export async function expiredEnd(
     const end = Math.min(limitOffset, (await records.offsetAtTime(old.to)) ?? limitOffset);
     const last = end > lowestOffset ? await records.entryAt(end - 1) : undefined;
     if (last === undefined || last.index > commitIndex) return undefined;
-    // The index knows nothing about wrong clocks. All records before an old one are old.
+    // The time index does not account for wrong clocks, so check the last record. If it has expired, so have all
+    // earlier records.
     return last.appendedAt >= old.from && last.appendedAt < old.to ? end : undefined;
   } catch (error) {
-    // Damaged and cold records go with their segment.
+    // Damaged and cold records are removed only with their whole segment.
     if (error instanceof ProglogError) return undefined;
     throw error;
   }

@@ -36,13 +36,14 @@ export function planRetention(
   for (const [at, segment] of droppable.entries()) {
     if (segment.end.index - 1 > now.commitIndex) break;
     const index = Math.max(start.index, Math.min(segment.end.index, now.firstNeededIndex));
-    // Without a record of `default` that can be read, nothing is lost by a wrong setting.
+    // Only segments with readable records of `default` count against the pass limit. In the others, a wrong setting
+    // cannot lose data.
     if (isLeft(segment) && segment.end.offset > (segments[at - 1]?.end.offset ?? 0)) {
       droppedMax ||= passCountMax(segments, at);
       if (++dropped > droppedMax) break;
     }
-    // Its records of `default` are deleted already, and only topics have needed it since. The lowest
-    // offset must not decrease.
+    // The segment's records of `default` are already deleted, and only topics have kept it. The lowest offset must not
+    // decrease.
     if (!isLeft(segment)) {
       next = { ...start, index };
       continue;
@@ -58,10 +59,11 @@ export function planRetention(
 }
 
 /**
- * How many segments one pass of retention may cut, from the one at `first` on. That is a tenth of all, so that a
- * wrong setting can be noticed before the log is empty. But the log would then grow to ten times the appends of a
- * pass, whatever its limit is. So a pass may also cut as many as were filled within `retentionCatchUpMs`: at `first`,
- * because a limit of age must keep up with the former rate, or at the end, for a limit of size and the present rate.
+ * How many segments one retention pass may delete, starting at `first`. The base limit is a tenth of all segments, so
+ * that a wrong setting can be noticed before the log is empty. With that limit alone, the log would grow to ten times
+ * the appends between passes, whatever its retention. So a pass may also delete as many segments as were filled within
+ * `retentionCatchUpMs`. They are counted around `first`, because time-based retention must keep up with the past append
+ * rate, and at the end of the log, because size-based retention must keep up with the current rate.
  */
 export function passCountMax(segments: readonly Pick<Segment, "end">[], first: number): number {
   const countAround = (at: number): number => {

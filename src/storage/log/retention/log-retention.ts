@@ -111,8 +111,8 @@ export class LogRetention {
   }
 
   /**
-   * The same inside segments. It reads records, so call it only to carry it out, and after the removals
-   * of `planTopicRemovals` are committed.
+   * Like `planTopicRemovals`, but for batches inside segments. It reads records, so call it only if you will apply the
+   * result, and only after the removals of `planTopicRemovals` are committed.
    */
   planBatchRemovals(
     nowMs: number,
@@ -136,8 +136,8 @@ export class LogRetention {
   }
 
   /**
-   * The lowest offset of `default` by its retention time, within the segment of the present one, so
-   * that a pass deletes no more than `planLogStart` allows. Undefined if it stays.
+   * The new lowest offset of `default` according to its retention time; undefined if it does not change. The result
+   * stays within the segment of the current lowest offset, so that a pass deletes no more than `planLogStart` allows.
    */
   async planExpiry(
     nowMs: number,
@@ -183,7 +183,7 @@ export class LogRetention {
     // A start accepts missing segments only if a log start explains them, so that entry must be durable first.
     if (!options.fsync) await appender.syncWritten();
     try {
-      // Each segment is an edit of its own, so that a roll waits for at most one.
+      // Each deletion is a separate edit, so that a roll waits for at most one deletion.
       const deleteFirst = (swap: RunSwap): Promise<boolean> => this.#deleteFirstBelow(swap, index);
       for (let left = dropCountMax(segments.all.length); left > 0; left--) {
         if (!(await editor.apply({ kind: "deletion" }, deleteFirst))) break;

@@ -36,7 +36,10 @@ export class SegmentAges {
   readonly #jumps: ClockJumps;
   /** The time between the last entry and the start, by the wall clock. */
   readonly #idleMs: number;
-  /** By the end of the segment, which the result of a merge takes from its last input. */
+  /**
+   * When each segment was first seen sealed. The key is the segment's `end`, which a merged segment inherits from its
+   * last input.
+   */
   readonly #closedMs = new WeakMap<Timed["end"], number>();
 
   constructor(
@@ -62,8 +65,8 @@ export class SegmentAges {
   }
 
   /**
-   * Entries from this time on are older than `limitMs` if they were appended before `to`. None are
-   * while the wall clock is not trusted. `latestMs` is the timestamp of the last entry.
+   * The range of append times whose entries are certainly older than `limitMs`. The range is empty while the wall clock
+   * is not trusted. `latestMs` is the timestamp of the last entry.
    */
   olderThan(latestMs: number, nowMs: number, limitMs: number): TimeRange {
     const skippedMs = this.#clock.skippedMs?.() ?? 0;
@@ -105,7 +108,7 @@ function agesByTimes(times: readonly number[], nowMs: number): number[] {
   return ages.reverse();
 }
 
-/** The monotonic time, with what a test server has skipped. */
+/** The monotonic time, plus the time by which a test server has advanced its clock. */
 function elapsedMs(clock: Clock): number {
   return clock.monotonic() + (clock.skippedMs?.() ?? 0);
 }

@@ -31,7 +31,7 @@ export class TopicRetention {
    * find nothing new before there is another segment, or another setting.
    */
   #withoutExcess = "";
-  /** The first index of the segment whose state the last pass could not read any more. */
+  /** The first index of the segment at which the last pass ran out of its read budget. */
   #resumeIndex = 0;
 
   constructor(segments: SegmentList, committed: CommittedTopics) {
@@ -168,8 +168,8 @@ export class TopicRetention {
 
   /**
    * Adds the removals of the records before segments. It reads their states within `retentionReadBytesMax`,
-   * and the next pass begins with the rest, so that no partition is left out for ever. Returns false if
-   * the next pass can find more.
+   * and the next pass begins with the rest, so that no partition is left out forever. Returns false if the next pass
+   * can find more.
    */
   async #planCuts(
     cuts: ReadonlyMap<Segment, readonly Cut[]>,
@@ -202,7 +202,7 @@ export class TopicRetention {
           isComplete = false;
           continue;
         }
-        // The search has read unverified rows.
+        // Check the size again, because the binary search has read rows without verifying their checksum.
         if (partition.appendedBytes - row.appendedBytes < keptBytesMin) continue;
         if (row.nextOffset > endOffset) {
           removals.push(await this.#removalBefore(partition, endOffset));
@@ -251,7 +251,7 @@ interface Cut {
   readonly endOffset: number;
 }
 
-/** What the read of a state counts for `retentionReadBytesMax`. */
+/** The bytes that reading a state is charged against `retentionReadBytesMax`. */
 function readBytesOf(state: TopicRows | undefined): number {
   return Math.max(state?.encoded.length ?? 0, limits.retentionReadBytesMin);
 }

@@ -27,11 +27,11 @@ export interface TotalCut {
   readonly appendedAt: number;
   /** Undefined if the state before the segment is damaged. Nothing may be removed then. */
   readonly removals: readonly Removal[] | undefined;
-  /** The internal topics that have records before it, which keep their segments on the disk. */
+  /** The internal topics that have records before the cut, which keep their segments on the disk. */
   readonly internalTopics: readonly string[];
-  /** The same for the partitions of compacted topics without `delete` in their policy. */
+  /** The partitions of compacted topics without `delete` in their policy that have records before the cut. */
   readonly compacted: readonly Partition[];
-  /** The partitions that keep unfinished records before it. They have no removals. */
+  /** The partitions that keep unfinished records before the cut. They have no removals. */
   readonly held?: readonly Partition[];
 }
 
@@ -83,7 +83,7 @@ export async function planTotalCut(
     const row = before.at(at);
     const found = committed.table.partition(row);
     if (found === undefined || row.nextOffset <= found.ownLowestOffset) continue;
-    // Its offsets are also in the current copy or in own batches, which are older.
+    // The unfinished copy's offsets are also in the current copy or in the partition's own batches, which are older.
     if (found === committed.table.unfinishedCopy) continue;
     const origin = committed.table.copyWithId(row.topicId)?.origin ?? found;
     const { topicId, partition } = origin;
@@ -100,8 +100,8 @@ export async function planTotalCut(
 }
 
 /**
- * The oldest record of such a topic can be the present value of its key, so its age says nothing about
- * its worth. Compaction limits the size instead.
+ * Whether a topic is compacted without `delete` in its policy. Its oldest record can be the current value of a key, so
+ * age is no reason to remove it. Compaction limits the size instead.
  */
 function keepsEveryKey(settings: TopicSettings): boolean {
   const { state } = compactionOf(settings);

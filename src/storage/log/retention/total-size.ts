@@ -1,5 +1,5 @@
 /**
- * What segments count for the limit of all topics. Removed records must not push out live ones, so they count
+ * How much each segment counts against the total size limit. Removed records must not push out live ones, so they count
  * only where they will stay on the disk: in local segments that `Reclaim` does not rewrite.
  *
  * Nothing is remembered, so a leader that has just started or joined gets the same result. The states at both
@@ -20,7 +20,7 @@ import type { TopicTable } from "../topics/topic-table.ts";
 const SPANS_MAX = 32;
 /** With many partitions, a step has fewer spans, so that it compares about this many rows. */
 const STEP_ROWS_MAX = 100_000;
-/** The most bytes of a file that belong to one byte of a batch. */
+/** The highest ratio of file size to batch size: the smallest batch, with its entry header and fences. */
 const FRAMED_RATIO_MAX = 1 + (ENTRY_HEADER_BYTES + FENCES_BYTES_MAX) / BATCH_OVERHEAD_BYTES;
 
 const NO_ROWS = new TopicRows(new Uint8Array(0));
@@ -33,7 +33,7 @@ export type SizedSegment = Pick<
 export interface SizedLog {
   readonly control: Control;
   readonly start: Pick<VisibleStart, "lowestOffset">;
-  /** With uncommitted entries. */
+  /** The topic table, including uncommitted entries. */
   readonly topics: Pick<TopicTable, "encode">;
   readonly space: { readonly freeBytes: number };
 }
@@ -80,7 +80,7 @@ export class TotalSize {
       if (start === undefined) continue;
       const bytes = await this.#countedBytes(start, end);
       if (bytes <= this.#leftBytes) this.#leftBytes -= bytes;
-      // It is one segment, or the states inside it are damaged.
+      // The span cannot be divided: it is a single segment, or the states inside it are damaged.
       else if (end.at - start.at === 1 || (start === first && end === last)) return start.at + 1;
       else {
         const found = await this.#search(start, end);
@@ -122,14 +122,17 @@ export class TotalSize {
     // Topics that are missing from an incomplete table may exist.
     const mayGo = this.#table.isIncomplete ? knownBytes : sums.topicBytes - inHeads;
     const removedBytes = sums.removedDefaultBytes + Math.max(0, mayGo - keptBytes);
-    // No state says to which batches the headers and fences belong. The removed ones get as many as they can have.
+    // The states do not show which batches the headers and fences belong to, so as many as possible are attributed to
+    // the removed batches.
     const liveBytes = Math.max(
       keptBytes + sums.keptDefaultBytes,
       sums.formerBytes - removedBytes * FRAMED_RATIO_MAX,
     );
-    // The rule of `Reclaim`. Once it has no work left, no span is due, so the files themselves fit the limit.
+    // This mirrors the threshold of `Reclaim`. Once `Reclaim` has no work left, no span is due, so the files themselves
+    // fit the limit.
     const dueBytes = sums.fileBytes * limits.reclaimFractionMin;
-    // The same for `Merger`. What a sparse segment has saved says nothing about later removals.
+    // This mirrors the estimate of `Merger`. The space that a sparse segment has saved says nothing about later
+    // removals.
     const framedBytes = (keptBytes + sums.keptDefaultBytes) * limits.mergeFramedRatioMax;
     const isMergeDue = sums.hasSparse && sums.fileBytes - framedBytes >= dueBytes;
     const isDue =
@@ -139,7 +142,7 @@ export class TotalSize {
     return Math.min(sums.fileBytes, liveBytes + sums.damagedBytes);
   }
 
-  /** What the heads of the segments say, which are in memory. */
+  /** Sums the sizes from the segments' heads, which are in memory. */
   #sums(from: number, to: number) {
     const { lowestOffset } = this.#log.start;
     const sums = {

@@ -2,7 +2,10 @@
 import { keepsUnfinished } from "#base";
 import type { Partition } from "../topics/topic-table.ts";
 
-/** For partitions of such topics: the offset below which all groups have finished. A missing one keeps all records. */
+/**
+ * For partitions of such topics: the offset below which all groups have finished. A partition that is not in the map
+ * keeps all records.
+ */
 export type FinishedOffsets = ReadonlyMap<Partition, number>;
 
 export const NOTHING_FINISHED: FinishedOffsets = new Map();

@@ -17,14 +17,14 @@ const FIELD = { position: 0, producerId: 1, from: 2, to: 3 } as const;
 const FIELDS = 4;
 const PARTITION_MEMORY_BYTES = 160;
 
-/** `default` has only the partition 0, so these can stand for the rows of skips. */
+/** Pseudo-partitions that store the rows for skips. They cannot collide, because `default` has only partition 0. */
 const GIVEN_UP: PartitionId = { ...DEFAULT_PARTITION, partition: 1 };
 const REQUIRED_COMMIT: PartitionId = { ...DEFAULT_PARTITION, partition: 2 };
 
 interface PartitionRows extends PartitionId {
   /** In the order of their entries, and so of their markers. */
   readonly numbers: number[];
-  /** No range is longer, which ends a search early. */
+  /** The length of the longest range, which lets a search stop early. */
   longest: number;
 }
 
@@ -58,7 +58,7 @@ export class AbortedRanges {
     return Math.max(this.lastDamagedIndex, (this.givenUp.at(-1)?.to ?? 1) - 1);
   }
 
-  /** The same without the lost skips. */
+  /** Like `lastLostIndex`, but ignores lost skips. */
   get lastDamagedIndex(): number {
     return this.#partitions.get(DEFAULT_PARTITION)?.numbers.at(FIELD.to - FIELDS) ?? 0;
   }

@@ -17,7 +17,7 @@ import type { ScanOptions, ScanResult } from "./scan.ts";
 /** The position of a chunk in its segment, and the expected state there. */
 export type ChunkStart = Pick<ScanOptions, "sizeBytes" | "salt" | "position" | "cursor">;
 
-/** A job gets the memory of the chunk, and returns it. The bytes that it returns are the chunk from then on. */
+/** The chunk's memory is transferred to a job and back. The bytes that the job returns replace the chunk. */
 export interface Chunk {
   readonly bytes: Uint8Array;
 }
@@ -75,7 +75,9 @@ export interface ScannedChunk extends Chunk {
   readonly result: ScanResult | undefined;
 }
 
-/** For jobs: verifies the whole frames of a chunk. What `onEntry` has got counts only if there is a result. */
+/**
+ * For jobs: verifies the whole frames of a chunk. The entries passed to `onEntry` are valid only if there is a result.
+ */
 export async function scanChunk(
   { bytes, start }: ChunkToScan,
   onEntry: NonNullable<ScanOptions["onEntry"]> = () => false,

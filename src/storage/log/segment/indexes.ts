@@ -25,7 +25,7 @@ interface StoredIndexes {
   readonly parts?: PartsIndex | undefined;
 }
 
-/** All that decides which of the next entries get rows, as plain data. */
+/** The state that determines which of the next entries get index rows, as plain data. */
 export interface IndexesEnd {
   readonly termBase: number;
   readonly lastPosition: number;
@@ -41,7 +41,7 @@ export interface AddedRows {
   readonly offsets: OffsetColumns;
   readonly times: TimeColumns;
   readonly aborted: Uint8Array;
-  /** It has all new rows of `parts`. */
+  /** `end.parts` contains all new rows of the parts index. */
   readonly end: IndexesEnd;
 }
 
@@ -87,7 +87,7 @@ export class Indexes {
     return this.#parts;
   }
 
-  /** Called when the `.parts` file has them. Usually, only a few of its pages are needed. */
+  /** Frees the parts index once it is in the `.parts` file. Readers usually need only a few pages of that file. */
   dropParts(): void {
     this.#parts = undefined;
   }

@@ -40,9 +40,12 @@ interface Content {
 }
 
 interface KeptPartition extends PartitionId {
-  /** The offset after its first batch. Removals begin there, so they make that batch obsolete first. */
+  /**
+   * The offset after the partition's first batch in the file. Removals proceed from the oldest record, so that batch
+   * becomes obsolete first.
+   */
   readonly firstBatchEnd: number;
-  /** Of all its batches. */
+  /** The offset range of all the partition's batches in the file. */
   offsets: OffsetRange;
 }
 
@@ -105,7 +108,7 @@ export class KeptFile {
     });
   }
 
-  /** Its frames, each with one batch; none if the file is missing or damaged. */
+  /** The file's frames, each with one batch; none if the file is missing or damaged. */
   async entries(): Promise<Entry[]> {
     const entries: Entry[] = [];
     const take = (entry: Entry): void =>
@@ -154,7 +157,7 @@ async function readContent(
   return isWhole ? { sizeBytes, index, partitions } : undefined;
 }
 
-/** Writes and fsyncs such a file, and returns the size of its frames. Without entries, it creates none. */
+/** Writes and fsyncs a `.kept` file, and returns the size of its frames. Without entries, it creates none. */
 export async function writeKept(
   disk: Disk,
   path: string,

@@ -2,11 +2,11 @@ import type { DiskFile } from "../disk/disk.ts";
 import type { ChunkCache } from "../sorted/chunk-cache.ts";
 import { type Layout, SortedFile } from "../sorted/sorted-file.ts";
 
-/** The layout of a segment's file. A start does not read it, so the first use of the file does. */
+/** Caches whether a segment's file is sorted. The layout is read on the first use of the file, not at startup. */
 export class KnownLayout {
   readonly #cache: ChunkCache;
   #layout: Layout | undefined;
-  /** Whether the next use must look again. Until then, writers must still take a sorted file for one. */
+  /** Whether the next use must read the layout again. Until then, writers must still treat a sorted file as sorted. */
   #isStale = false;
   #finding: Promise<Layout> | undefined;
 
@@ -34,7 +34,7 @@ export class KnownLayout {
     this.#finding = undefined;
   }
 
-  /** Lets the next reads see the disk again. */
+  /** Drops the cached chunks and marks an uncertain layout as stale, so that the next reads go to the disk. */
   refresh(): void {
     this.#cache.forget(this.sorted?.frames.chunks ?? []);
     this.#isStale = this.#layout?.isCertain === false;

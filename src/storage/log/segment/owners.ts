@@ -21,7 +21,7 @@ import type { Segment } from "./segment.ts";
 export const TASKS = ["rewrite", "merge", "move", "repair"] as const;
 export type Task = (typeof TASKS)[number];
 
-/** It holds until the task is cancelled, or one of its segments changes. */
+/** A task's ownership of segments. `holds` is true until the task is cancelled, or one of the segments changes. */
 export interface Owner extends Expectation {
   readonly task: Task;
   readonly segments: readonly Segment[];

@@ -267,7 +267,7 @@ export class PartsIndex {
     }
   }
 
-  /** The ids of all topics with rows. Those with rows in partition 0 and others are there twice. */
+  /** The ids of all topics with rows. A topic appears twice if it has rows in partition 0 and in another partition. */
   #sortedTopicIds(): Promise<Float64Array> {
     const ids = new Float64Array(this.#last.size + this.#lastOfOthers.size);
     let count = 0;
@@ -294,7 +294,7 @@ export class PartsIndex {
   }
 }
 
-/** Sorts numbers in several turns of the event loop: first short runs, then always two into one. */
+/** A bottom-up merge sort that is spread over several turns of the event loop. */
 export async function sortedInTurns(numbers: Float64Array): Promise<Float64Array> {
   const { length } = numbers;
   for (let at = 0; at < length; at += ROWS_PER_TURN) {
@@ -471,7 +471,7 @@ export class PartsFile {
     for (let page = 0; page < this.pages; page++) {
       const at = page * ROW_BYTES;
       ids.add(getU64(directory, at));
-      // The rows are sorted, so the page has no other topic if the next one begins with the same.
+      // The rows are sorted, so a page has only one topic if the next page begins with the same topic.
       const isLast = page === this.pages - 1;
       if (!isLast && getU64(directory, at) === getU64(directory, at + ROW_BYTES)) continue;
       const bytes = await this.page(file, page);

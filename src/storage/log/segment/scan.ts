@@ -177,7 +177,7 @@ class Scan {
     return true;
   }
 
-  /** Packed entries are hundreds of times as many as others of the same size. */
+  /** The unpacked size also ends a step, because a packed run has hundreds of times more entries per byte. */
   get #mustStop(): boolean {
     return this.#stopped || this.#unpackedBytes >= limits.emptiedRunBytesMax;
   }

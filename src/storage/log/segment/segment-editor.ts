@@ -39,7 +39,7 @@ export interface Swap {
   /** Default: the inputs, which then change in place. */
   readonly outputs?: readonly Segment[];
   readonly steps?: () => Promise<void>;
-  /** Whether the steps have changed nothing if they throw an error other than `STORAGE_FAILED`. */
+  /** True if an error from `steps`, other than `STORAGE_FAILED`, means that nothing has changed. */
   readonly isAtomic?: boolean;
   /** Starts in the same tick as the list changes. It can scan the outputs, but cannot use `Segment.reading`. */
   readonly publish?: (() => Promise<void>) | undefined;

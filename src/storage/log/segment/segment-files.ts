@@ -62,7 +62,7 @@ export type ChainLink = FoundSegment & { readonly head: NonNullable<FoundSegment
 export interface FoundFiles {
   readonly names: readonly string[];
   readonly hasState: boolean;
-  /** Those of the `.log` files. */
+  /** The first indexes of the segments that have a `.log` file, in ascending order. */
   readonly firstIndexes: readonly number[];
 }
 

@@ -81,8 +81,8 @@ export class SegmentList {
   }
 
   /**
-   * Whether a segment can lack entries, so that those which it has must not be appended or replayed. For a cold
-   * one, only a read shows that the archive has merged it.
+   * Whether a segment may lack entries, in which case its remaining entries must not be appended or replayed. For a
+   * cold segment, only a read reveals that the archive has merged its entries.
    */
   isSparse(segment: Segment): boolean {
     const next = this.forIndex(segment.end.index);

@@ -37,7 +37,7 @@ export function sizesOf(
   const { head, end, sizeBytes } = segment;
   const isLinked = after.previousFirstIndex === head.firstIndex;
   const formerBytes = Math.max(sizeBytes, isLinked ? (after.previousBytes ?? 0) : 0);
-  // Each server counts these for itself, and the packs of a join can be from several.
+  // Clamped, because each server counts `topicBytes` independently, and a join can use packs from several servers.
   const countedBytes = (after.topicBytes ?? 0) - (head.topicBytes ?? 0);
   const topicBytes = Math.max(0, Math.min(formerBytes, countedBytes));
   const records = end.offset - head.nextOffset;

@@ -35,7 +35,7 @@ import type { SegmentExtension } from "./segment-files.ts";
 import { findTopicRow, TopicRows } from "./side-search.ts";
 import type { RowHint } from "./side-search.ts";
 
-/** What a segment knows about the file that replaces its own. */
+/** Describes the file that replaces a segment's `.log` file. */
 export interface NewFile {
   readonly sizeBytes: number;
   readonly indexes: Indexes;
@@ -51,12 +51,14 @@ export class Segment {
   /** Only its link to the previous segment changes. */
   head: SideHead;
   readonly directory: string;
-  /** Set while only the archive has its entries. */
+  /** Set while only the archive has the segment's entries. */
   cold: ColdRow | undefined;
   kept: KeptFile | undefined;
-  /** Whether it is cold, and must be fetched back for a read or for the repair of its other files. */
+  /** Whether the segment is cold, and must be fetched back for a read or for the repair of its other files. */
   needsFile: boolean;
-  /** Whether a read has got its entries from a sparse pack, although its own indexes may have no skip. */
+  /**
+   * Whether a read has fetched entries of this segment from a sparse pack. The local indexes may still have no skip.
+   */
   hasSparsePack: boolean = false;
   /** The size of its batches of `default`, as `segment-sizes.ts` defines it; undefined until they are counted. */
   defaultBytes: number | undefined;
@@ -208,7 +210,10 @@ export class Segment {
     if (this.#isRemoved) throw this.#interruption();
   }
 
-  /** The check after the work replaces its error too, because a file that changes during a read looks damaged. */
+  /**
+   * Throws if a swap overlaps `work`. This overrides any error from `work`, because a file that changes during a read
+   * looks damaged.
+   */
   async #unlessSwapped<T>(work: () => Promise<T>): Promise<T> {
     const swap = this.#swap;
     const check = (): void => {
@@ -250,7 +255,7 @@ export class Segment {
     if (isRemoved) this.cold = this.kept = undefined;
   }
 
-  /** Takes the head of a new `.side` file. A change that was prepared with the former one is refused. */
+  /** Adopts the head of a new `.side` file. An edit that was prepared with the previous head is then rejected. */
   relink(head: SideHead): void {
     this.head = head;
     this.cold &&= { ...this.cold, head };
@@ -415,12 +420,15 @@ export class Segment {
     return { position, before };
   }
 
-  /** The way to the entries. The file has their frames in order, whichever layout it has on the disk. */
+  /** Gives access to the entries. `work` sees their frames in log order, even if the file on the disk is sorted. */
   withFile<T>(work: (file: DiskFile) => Promise<T>, flow?: IoFlow): Promise<T> {
     return this.withStoredFile((file, sorted) => work(sorted?.restored(file) ?? file), flow);
   }
 
-  /** The only way to the file. It refuses a cold segment, so no scan can take one for damaged. */
+  /**
+   * Gives access to the file as stored. Rejects for a cold segment, so that a scan cannot mistake it for a damaged
+   * segment.
+   */
   withStoredFile<T>(
     work: (file: DiskFile, sorted: SortedFile | undefined) => Promise<T>,
     flow: IoFlow = BACKGROUND_FLOW,
@@ -466,7 +474,7 @@ export class Segment {
     return rows ?? (await this.#rebuildParts()).rowsFrom(id, offset, count);
   }
 
-  /** The same, but undefined if the index would have to be rebuilt. */
+  /** Like `partRows`, but undefined if the index would have to be rebuilt. */
   async indexedPartRows(
     id: PartitionId,
     offset: number,
@@ -579,7 +587,7 @@ export class Segment {
   async writeIndexes(featureLevel: number): Promise<void> {
     const indexes = await this.indexes();
     const { offsets, times, parts } = indexes;
-    // From the file, assumed terms would look exact.
+    // The file cannot mark the terms of damaged entries as assumed, so they would look exact when it is loaded.
     if (!indexes.assumesTerms(this.#end))
       await this.writeCache("index", (file) => writePieces(file, offsets.pieces(this.#sizeBytes)));
     await this.writeCache("time", (file) => writePieces(file, times.pieces(this.#sizeBytes)));
@@ -601,7 +609,10 @@ export class Segment {
     await this.#files.forget(this.path("parts"));
   }
 
-  /** The first step of a removal. It is durable before the next segment's, or the log could have a gap. */
+  /**
+   * The first step of removing a segment. It must be durable before the next segment is removed, or the log could have
+   * a gap.
+   */
   async removeEntries(): Promise<void> {
     if (this.isCold) {
       // A cold segment exists as long as its `.side` file does.
@@ -618,7 +629,10 @@ export class Segment {
     });
   }
 
-  /** The second step, because a start rejects entries without their `.side` file. It deletes what a crash leaves. */
+  /**
+   * The second step of removing a segment. It comes last because recovery rejects entries without their `.side` file.
+   * After a crash, recovery deletes the remaining files.
+   */
   async removeOtherFiles(): Promise<void> {
     await this.removeIndexes();
     await unlinkIfThere(this.#disk, this.path("side"));
@@ -668,7 +682,7 @@ export class Segment {
   }
 }
 
-/** Without the configuration and the state, which may have many MiB and which no segment needs. */
+/** Copies only the head's fields. The configuration and the state can take many MiB, and no segment needs them. */
 export function headOnly(head: SideHead): SideHead {
   return {
     firstIndex: head.firstIndex,
@@ -760,7 +774,7 @@ export function closingSide(
 }
 
 /**
- * Writes that state, so that the next start needs no scan. An empty segment already has it in its own
+ * Writes the result of `closingSide`, so that the next start needs no scan. An empty segment already has it in its own
  * `.side` file.
  */
 export async function writeClosingSide(

@@ -17,7 +17,7 @@ export interface IntactIndexes {
   /** The size of the files. */
   readonly bytes: number;
   readonly termRuns: TermRun[];
-  /** Whether they were built without some entries, which were damaged or lost. */
+  /** Whether the indexes were built without some entries, which were damaged or lost. */
   readonly lacksEntries: boolean;
 }
 

@@ -10,7 +10,7 @@ export interface CachedChunk {
   skeleton: Promise<Skeleton | undefined> | undefined;
   /** The whole chunk, as it is stored. */
   bytes: Promise<Buffer> | undefined;
-  /** Whether its last reader has reached its end, and so will not come back. */
+  /** Whether the last reader has reached the end of the chunk, and so will not need it again. */
   isSpent: boolean;
 }
 
@@ -97,7 +97,7 @@ export class ChunkCache {
 
   #free(slot: Slot): void {
     this.#count(slot, -slot.memoryBytes);
-    // Otherwise each 64 MB of dead buffers in the old generation cause a full garbage collection.
+    // Free explicitly, because every 64 MB of dead buffers in V8's old generation cause a full garbage collection.
     slot.bytes?.then(
       ({ buffer }) => freeBuffer(buffer),
       () => undefined,

@@ -89,13 +89,13 @@ export interface Run extends PartitionId {
   /** The first offset, and the one after the last. */
   readonly from: number;
   readonly to: number;
-  /** In the chunk. */
+  /** The position of the run in its chunk. */
   readonly position: number;
   readonly batchBytes: number;
   readonly sizeBytes: number;
   /** Whether every reader gets its batches as they are: none belongs to a transaction, is a gap, or has a trailer. */
   readonly isPlain: boolean;
-  /** Its first place is stored as the difference from this one, which all runs of a chunk share. */
+  /** The run's first place is stored as a delta from this base, which all runs of a chunk share. */
   readonly base: EntryPlace;
 }
 
@@ -133,7 +133,9 @@ export function isIntactRun(run: Run, bytes: Uint8Array): boolean {
   );
 }
 
-/** The first varint of a place is the difference of the index, shifted by these flags. Each adds a further varint. */
+/**
+ * The first varint of a place is the index delta times `indexFactor`, plus these flags. Each set flag adds a varint.
+ */
 export const PLACE = { hasTrailer: 1, hasBaseOffset: 2, indexFactor: 4 } as const;
 
 /** Steps through the batches of an intact run, without an allocation. */

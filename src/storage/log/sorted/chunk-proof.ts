@@ -1,6 +1,6 @@
 /**
- * All servers sort by the same code, so one bug could spoil every copy of a record. A chunk is therefore used only
- * after both kinds of readers have got from it exactly what its frames have.
+ * All servers sort with the same code, so one bug could corrupt every copy of a record. A chunk is therefore used only
+ * after both read paths, restoring frames and reading runs, have returned exactly the content of its frames.
  */
 import { batchBaseOffset, batchEndOffset, freeBuffer, isPlainBatch } from "#base";
 import { PartitionMap } from "../topics/partition-map.ts";

@@ -10,7 +10,7 @@ export interface StoredBytes {
   read(into: Uint8Array, position: number): Promise<number>;
   /** A gap up to this size costs less than a further read. */
   readonly gapBytes: number;
-  /** The whole chunk costs less than more reads than this. */
+  /** Above this number of slice reads, loading the whole chunk is cheaper. */
   readonly slicesMax: number;
 }
 
@@ -114,7 +114,7 @@ export function endOf({ position, sizeBytes }: SortedChunk): number {
   return position + sizeBytes;
 }
 
-/** What a shortened file lacks is zeros. */
+/** Reads a slice of a chunk. Bytes beyond the end of a truncated file are filled with zeros. */
 export async function loadSlice(
   stored: Pick<StoredBytes, "read">,
   chunk: Pick<SortedChunk, "position">,

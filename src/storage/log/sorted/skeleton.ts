@@ -33,7 +33,7 @@ export interface LoadedSlice {
 export class Skeleton {
   /** For each step of a restore: its position in the frames, and one more element for their end. */
   readonly #starts: Int32Array;
-  /** Its position in the chunk. A negative number is the complement of a position in `#heads`. */
+  /** For each step: its source position in the chunk. A negative number is the complement of a position in `#heads`. */
   readonly #sources: Int32Array;
   /** The headers of entries and the heads of parts, which the chunk has only in a short form. */
   readonly #heads: Buffer;

@@ -21,7 +21,7 @@ import { PLACE, RUN_CHECKSUM_BYTES, writeChunkHead } from "./chunk-format.ts";
 import { provesChunk } from "./chunk-proof.ts";
 import { HEADER_CHECKSUM_BYTES, PIECE } from "./skeleton.ts";
 
-/** Unless it is `sorted`, the frames are unchanged. `unproven` shows a bug. */
+/** Unless the result is `sorted`, the frames are unchanged. `unproven` indicates a bug. */
 export type SortResult = "sorted" | "not-worth" | "unproven";
 
 /** Overwrites whole frames with their sorted chunk. The result depends only on the frames. */
@@ -50,7 +50,7 @@ interface OpenRun extends PartitionId {
   lastPlace: EntryPlace;
   batchBytes: number;
   isPlain: boolean;
-  /** In the directory. */
+  /** The run's row number in the directory. */
   number: number;
 }
 

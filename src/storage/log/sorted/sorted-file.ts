@@ -30,8 +30,8 @@ export interface Layout {
 export class SortedFile {
   readonly frames: RestoredFrames;
   /**
-   * Whether bytes are damaged that only this layout has, or that cannot be mended in place. If the entries are
-   * intact, sorting them again repairs the file.
+   * Whether the file has damage in the sorted layout's own metadata, or damage that cannot be repaired in place. If the
+   * entries are intact, sorting them again repairs the file.
    */
   isFlawed: boolean;
   /** The plain form of each range fence, by its position. */
@@ -97,7 +97,7 @@ export class SortedFile {
     const stored = storedBytesOf(file);
     const read = async (into: Uint8Array, position: number): Promise<number> => {
       const count = await this.frames.read(stored, into, position);
-      // A repair copies these bytes to a file with other ranges.
+      // Range fences are returned as plain fences, because a repair copies these bytes to a file with other ranges.
       for (const [at, fence] of this.#fences) {
         if (at + FENCE_BYTES <= position || at >= position + count) continue;
         const part = fence.subarray(Math.max(0, position - at), position + count - at);
@@ -192,7 +192,7 @@ function plainFence(bytes: Uint8Array, at: number, salt: Uint8Array): Uint8Array
   return fence;
 }
 
-/** Infinite if there is none from this position on. */
+/** The position of the first range fence at or after `from`; `Infinity` if there is none. */
 async function nextRangeFence(window: FileWindow, from: number, salt: Uint8Array): Promise<number> {
   for (let position = from; await window.load(position, FENCE_BYTES);) {
     const { bytes } = window;

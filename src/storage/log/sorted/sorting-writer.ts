@@ -58,7 +58,7 @@ export class SortingWriter {
     const length = this.#length + frames.length;
     if (length > this.#buffer.length) {
       const usualBytes = this.#deps.chunkBytes + limits.sortedChunkSlackBytes;
-      // A merge often writes only a few entries.
+      // The buffer grows on demand, because a merge often writes only a few entries.
       const grown = Buffer.allocUnsafeSlow(Math.max(length, Math.min(8 * length, usualBytes)));
       grown.set(this.#buffer.subarray(0, this.#length));
       this.#use(grown);

@@ -51,7 +51,10 @@ function nameOf({ kind, firstIndex, endIndex }: Installation): string {
   return `${String(firstIndex).padStart(20, "0")}-${String(endIndex).padStart(20, "0")}.${kind}`;
 }
 
-/** It names the installation, so that no other one takes a leftover for its own. A start deletes `.tmp` files. */
+/**
+ * The suffix identifies the installation, so that another installation cannot mistake a leftover file for its own.
+ * Recovery deletes `.tmp` files.
+ */
 function stagedSuffix({ firstIndex, endIndex }: Installation): string {
   return `.${firstIndex}-${endIndex}.tmp`;
 }
@@ -107,7 +110,8 @@ export function finishInstallation(
     const staged = names.filter((name) => name.endsWith(suffix));
     const isReplaced = (index: number): boolean =>
       index > firstIndex && (kind === "piece" || index < endIndex);
-    // Once the `.side` file after a piece has its name, the later segments are deleted, and it must stay.
+    // Once the staged `.side` file of a piece has been renamed, the later segments are already deleted. Repeating the
+    // deletion would remove that file.
     if (kind === "merge" || staged.length > 0) {
       if (kind === "piece") await markEnd(where, pathOf(endIndex, "side") + suffix, state);
       for (const name of names) {
@@ -160,7 +164,10 @@ export async function markAsFollowingSparse(
   return true;
 }
 
-/** The synced mark can name a segment that the piece replaces, and a start would miss that one. */
+/**
+ * Moves the synced mark to the end of the piece. The mark can name a segment that the piece replaces, and recovery
+ * would report that segment as missing.
+ */
 async function markEnd(
   { disk }: Where,
   sidePath: string,
@@ -168,7 +175,7 @@ async function markEnd(
 ): Promise<void> {
   const bytes = await readWhole(disk, sidePath);
   const head = bytes && decodeSideHead(bytes);
-  // Without the head, the start refuses the log anyway.
+  // Without the head, recovery rejects the log anyway.
   if (head === undefined) return;
   const { firstIndex: index, previousTerm: term, nextOffset: offset } = head;
   await state?.lowerMark(syncedMarkAt({ index, term, offset }, index, 0));

@@ -100,7 +100,7 @@ export async function liveBlockBytes(
   return { bytes, stretches: stretches.length };
 }
 
-/** By their first index. A segment can have 100,000, which one sort would need many milliseconds for. */
+/** Blocks by their first index. A segment can have 100,000 blocks, and a single sort would take many milliseconds. */
 type WantedBlocks = Map<number, Wanted[]>;
 
 async function wantedIn(

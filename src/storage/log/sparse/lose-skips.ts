@@ -8,7 +8,8 @@ import type { RunSwap } from "../segment/segment-editor.ts";
 import type { Segment } from "../segment/segment.ts";
 
 /**
- * Marks the skips of a segment as lost that need entries after `lastIndex`, because the log will never get those.
+ * Marks a segment's skips as lost if their `requiredCommitIndex` is above `lastIndex`, because the log will never get
+ * the required entries.
  *
  * Other entries will take their indexes. The skips would then seem to stand for removed records only, and a
  * transaction whose abort they have dropped would seem committed. A damaged segment stays as it is.

@@ -196,7 +196,7 @@ export class Merge {
 
   /**
    * No index has rows for emptied batches, so only a scan shows whether they explain a failed proof. It also
-   * finds damage, and the rebuilt indexes let the next merge succeed if the former ones were wrong.
+   * finds damage, and the rebuilt indexes let the next merge succeed if the previous indexes were wrong.
    */
   async #explain(failure: ProofFailed): Promise<MergeResult> {
     const onEntry = (entry: Entry): void => {

@@ -23,7 +23,7 @@ type PieceDeps = Pick<LogParts, "options" | "reader" | "segments">;
 
 /** What `LogTruncation.installPiece` needs of a piece that is complete. */
 export interface CheckedPiece {
-  /** The segment that it replaces, with all later ones. */
+  /** The first segment that the piece replaces. All later segments are replaced too. */
   readonly replaced: Segment;
   readonly file: ProvenFile;
   readonly sideAfter: Side;
@@ -35,7 +35,7 @@ export class Piece {
   readonly #fromIndex: number;
   readonly #replaced: Segment;
   readonly #file: Replacement;
-  /** The records of `default` that it has, and their size. */
+  /** The number of records of `default` in the piece, and their size. */
   #defaultRecords = 0;
   #defaultBytes = 0;
   #checked: CheckedPiece | undefined;
@@ -73,7 +73,7 @@ export class Piece {
     }
   }
 
-  /** The position of the next entry that it needs. */
+  /** The position of the next entry that the piece needs. */
   get cursor(): Cursor {
     return this.#file.writer.cursor;
   }

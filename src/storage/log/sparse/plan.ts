@@ -10,7 +10,7 @@ export interface MergeCandidate {
   readonly firstIndex: number;
   readonly endIndex: number;
   readonly sizeBytes: number;
-  /** About what it would add to a merged file; 0 if it has no live records. */
+  /** The estimated bytes that the segment would add to a merged file; 0 if it has no live records. */
   readonly liveBytes: number;
   /** Whether a merge of this segment alone would free enough. */
   readonly isWorthAlone: boolean;
@@ -30,7 +30,7 @@ export interface MergeRule {
 
 export interface MergeEstimate {
   readonly sizeBytes: number;
-  /** About the size of its batches that are removed, and of the others. */
+  /** The estimated sizes of the segment's removed batches and of its live batches. */
   readonly removedBytes: number;
   readonly keptBytes: number;
   /** For the result of a merge: `keptBytes` at that time. */
@@ -38,9 +38,10 @@ export interface MergeEstimate {
 }
 
 /**
- * About the size of a segment after a merge. The states count only batches, so entries without any, and runs of
- * emptied ones, show only in a file that is far larger than its live batches. That also holds for a file with
- * many terms. So the result of a merge is measured against itself, or it would be merged again and again.
+ * Estimates the size of a segment after a merge. The states count only batches, so entries without batches and runs of
+ * emptied entries are noticed only when a file is far larger than its live batches. But a merged file with many terms
+ * looks the same. So the result of a merge is compared with its own live bytes at the time of that merge, or it would
+ * be merged again and again.
  */
 export function resultBytesOf(estimate: MergeEstimate): number {
   const { sizeBytes, removedBytes, keptBytes, mergedBytes } = estimate;
@@ -75,7 +76,7 @@ export function planMerges<T extends MergeCandidate>(
  * `mergeSmallBytes`, a copy costs less than another set of files, unless it needs a download.
  *
  * If the next candidate does not fit, waiting cannot make the result larger, and `mergeFullGrowthMin` is enough.
- * Otherwise segments that are a quarter full would stay so for ever.
+ * Otherwise segments that are a quarter full would stay so forever.
  *
  * Small cold segments between two empty ones need no growth. Otherwise each could keep an empty neighbour, which
  * doubles the files. An empty one on one side is not enough: retention makes a new one there each time that it
@@ -95,7 +96,7 @@ function longestFrom<T extends MergeCandidate>(candidates: readonly T[], rule: M
     if (at > 0 && totalBytes > rule.segmentBytesMax) return candidates.slice(0, countIfFull);
     if (at > 0 && totalBytes > (rule.roomBytes ?? Infinity) * limits.mergeRoomFractionMax) break;
     if (at > 0 && spansTooLong(fromMs, each, rule)) break;
-    // Retention takes a longer time between the ends of two segments for an error of the clock, and does not count it.
+    // Retention treats a longer time between the ends of two segments as a clock error, and does not count it.
     if (at > 0 && each.toMs - (candidates[0] as T).fromMs > limits.clockErrorMsMin) break;
     if (!isWorthAlone) largest.anyBytes = Math.max(largest.anyBytes, liveBytes);
     if (!isWorthAlone && isCold) largest.coldBytes = Math.max(largest.coldBytes, liveBytes);
@@ -109,7 +110,7 @@ function longestFrom<T extends MergeCandidate>(candidates: readonly T[], rule: M
   return candidates.slice(0, count);
 }
 
-/** Cold records expire with their whole segment, so its first ones are late by the time that it spans. */
+/** Cold records expire with their whole segment, so the oldest records expire late by the time that it spans. */
 function spansTooLong(
   fromMs: number | undefined,
   { toMs }: MergeCandidate,

@@ -121,7 +121,8 @@ export class SegmentCopy {
     const start = { sizeBytes: segment.sizeBytes, salt: segment.head.salt, position, cursor };
     const others = readsNear(read, position + stepBytes);
     const final = others.at(-1) ?? read;
-    // A doubted entry (see `live-entries.ts`) lies before the next stretch, so only that of the last one costs a read.
+    // A doubted entry (see `live-entries.ts`) lies before the next stretch, so only the last stretch needs an extra
+    // read for it.
     const toOf = (each: LiveRead): number => (each === final ? each.to : each.toAtMost);
     const later = stretchRows(
       others.map((each) => ({ row: offsets.rowForIndex(each.from) as IndexRow, to: toOf(each) })),

@@ -83,7 +83,7 @@ export class SparseWriter {
     await this.#writer.flush();
   }
 
-  /** Another writer can continue from the result, also in another thread. */
+  /** Another writer can continue from the result, even in another thread. */
   save(): SparseWriterState {
     return {
       writer: this.#writer.save(),

@@ -305,9 +305,9 @@ export class Moves {
         yield await copyEntries(entries, { erasures: committed.table.erasures });
         offset = batches.at(-1)?.to ?? offset;
       } catch (error) {
-        // Removed records are skipped, also if this replica does not know the removal yet. A
-        // follower that catches up gets emptied batches before the entry that removes them. If it
-        // could not evict until then, its disk might fill first.
+        // Removed records are skipped, even if this replica does not know the removal yet. A follower that catches up
+        // gets emptied batches before the entry that removes them. If it could not evict until then, its disk might
+        // fill first.
         if (!hasCode(error, "OFFSET_OUT_OF_RANGE") && !awaitsCopy(error)) throw error;
         const { details } = error as ProglogError;
         offset = Math.max(offset + 1, Number(details["to_offset"] ?? details["lowest"]));
@@ -317,8 +317,9 @@ export class Moves {
 }
 
 /**
- * The next segment still names the former first one as its predecessor. Recovery accepts that, so a crash before this
- * does no harm. But releases without cold segments do not, and they must open the directory once all segments are back.
+ * The next segment still names the previous first segment as its predecessor. Recovery accepts that, so a crash before
+ * this step is harmless. But releases without tiering reject it, and they must be able to open the directory once all
+ * segments are fetched back.
  */
 async function linkToShorter(next: Segment, shorter: Segment): Promise<void> {
   const side = await next.readSide();

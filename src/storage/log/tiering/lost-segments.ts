@@ -23,7 +23,7 @@ export interface ReplicaEntries {
 /** The other replicas of a log. */
 export interface OtherReplicas {
   readonly exist: () => boolean;
-  /** They are not asked without a leader. */
+  /** The replicas are asked only while there is a leader. */
   readonly haveLeader: () => boolean;
   /** The first entries of a range that any of them has on its disk. Throws `UNAVAILABLE` if that is not known. */
   readonly read: (range: IndexRange) => Promise<ReplicaEntries | undefined>;
@@ -39,7 +39,7 @@ type LostSegmentsDeps = LogParts & { readonly fetcher: Fetcher };
 export class LostSegments {
   others: OtherReplicas | undefined;
   readonly #deps: LostSegmentsDeps;
-  /** The losses that the archive has listed, or a read has found since. Undefined until it has answered. */
+  /** The losses that the archive has listed, or a read has found since. Undefined until the archive has responded. */
   #missing: IndexRange[] | undefined;
   #nextPollAtMs = -Infinity;
 
@@ -57,10 +57,9 @@ export class LostSegments {
   /**
    * Like `source.read`, but asks the other replicas for what the archive lacks.
    *
-   * Readers skip the entries of a `DATA_LOSS` for good, so it is thrown only after three answers in
-   * this order: the archive lacks them, the replicas lack them, and the archive still lacks them.
-   * Without the third, a replica could have uploaded and evicted the last copy between the first
-   * two.
+   * Readers skip the entries of a `DATA_LOSS` permanently, so it is thrown only after three responses in this order:
+   * the archive lacks them, the replicas lack them, and the archive still lacks them. Without the third, a replica
+   * could have uploaded and evicted the last copy between the first two.
    *
    * The replicas are asked for frozen entries and those of an absent archive too, but their error stays `UNAVAILABLE`.
    */
@@ -79,7 +78,7 @@ export class LostSegments {
         const lost = frozen ?? lostRangeOf(error);
         if (lost === undefined || this.others?.exist() !== true) throw error;
         if (lost.from < lackedEnd) {
-          // The fetcher remembers only losses, so a new replica would try to copy this segment for ever.
+          // The fetcher remembers only losses, so a new replica would try to copy this segment forever.
           const segment = frozen && this.#deps.segments.forIndex(frozen.from);
           if (segment !== undefined)
             this.#deps.owners.delay(segment, "peer-copy", limits.lostPollMs);

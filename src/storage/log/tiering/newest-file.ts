@@ -33,8 +33,8 @@ const UNKNOWN = Number.MAX_SAFE_INTEGER;
 type Row = PartitionId & Record<keyof ColdSpan | "bytes", number>;
 
 /**
- * Reads a local segment, and writes its file. With an unreadable batch or a full disk, the segment gets none.
- * Unless it `inflates`, spans with compressed batches get an unknown timestamp.
+ * Reads a local segment, and writes its `.newest` file. No file is written if a batch is unreadable or the disk is
+ * full. Unless `inflates` is set, spans with compressed batches get an unknown timestamp.
  */
 export async function writeNewest(
   reader: Reader,
@@ -86,7 +86,7 @@ function batchesOf(entry: Entry): readonly (PartitionId & { readonly batch: Uint
   return [{ ...DEFAULT_PARTITION, batch: entry.payload }];
 }
 
-/** The time in a header can be a wrong claim of the producer, so this looks at each record. */
+/** A producer can put a wrong timestamp into the batch header, so this checks each record. */
 function newestIn(batch: Uint8Array, records: Uint8Array | undefined): number {
   if (isMarkerBatch(batch)) return 0;
   if (isCompressed(batch) && records === undefined) return UNKNOWN;

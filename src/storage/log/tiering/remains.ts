@@ -16,7 +16,7 @@ import { cursorAfter } from "../segment/scan.ts";
 import type { Segment } from "../segment/segment.ts";
 
 export interface RemainsOptions {
-  /** For the skips in holes. It is called for each, because removals continue meanwhile. */
+  /** The cause for a skip in a hole. It is called once per skip, because removals continue during the salvage. */
   readonly cause: () => SkipCause;
   /** Whether each hole must get a skip, even if that costs its last rebuilt entry. */
   readonly marksHoles: boolean;
@@ -30,7 +30,7 @@ export class Remains {
   readonly #end: Cursor;
   /** The rows of the segment's index. A stand-in has none. */
   readonly #rows: readonly IndexRow[];
-  /** In order, without their terms. */
+  /** The entries that were rebuilt from the `.kept` file, in order. Their terms are not set. */
   readonly #rebuilt: readonly Entry[];
   #cursor: Cursor;
 
@@ -57,12 +57,12 @@ export class Remains {
     return new Remains(segment, rows, rebuilt, options);
   }
 
-  /** The first entry that it has not passed on. */
+  /** The index of the first entry that has not been passed to `onEntry`. */
   get nextIndex(): number {
     return this.#cursor.index;
   }
 
-  /** Takes the next entry that was found. Those between the former one and this one are a hole. */
+  /** Takes the next entry that was found. Any entries missing since the previous call form a hole. */
   take(entry: Entry): void {
     const { index, baseOffset: offset, term, appendedAt } = entry;
     if (index > this.#cursor.index) {

@@ -54,9 +54,9 @@ interface Hole extends IndexRange {
 type Take = (entries: readonly Entry[]) => Promise<void> | void;
 
 export class Salvage {
-  /** The segment, and the neighbours from which no state separates it. */
+  /** The segment, and any adjacent segments whose state at the shared boundary is lost. */
   readonly inputs: readonly Segment[];
-  /** The size of what is left, by the survey. */
+  /** The size of the surviving entries, as measured by the survey. */
   foundBytes = 0;
   /** Whether the survey has found every entry, and no skip. */
   isWhole = true;
@@ -242,8 +242,8 @@ export class Salvage {
   }
 
   /**
-   * A follower and a new archive begin with the state before the first segment. If that is lost too, an empty one
-   * does: the segment is sparse, so the state after it replaces this one before anything is replayed.
+   * A follower and a new archive begin with the state before the first segment. If that is lost too, an empty state is
+   * enough: the segment is sparse, so the state after it replaces this one before anything is replayed.
    */
   async #missingSide(): Promise<StagedFiles> {
     const first = this.inputs[0] as Segment;
@@ -256,7 +256,7 @@ export class Salvage {
   }
 }
 
-/** Whether it stands for lost packs, and the state before them was lost with them. */
+/** Whether the segment stands for lost packs, and the state before them was lost with them. */
 async function lacksState({ options }: SalvageDeps, segment: Segment): Promise<boolean> {
   if (segment.cold?.indexBytes !== 0) return false;
   // An unreadable file may still have the state, so its error is thrown.

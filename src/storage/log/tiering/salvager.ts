@@ -26,7 +26,7 @@ export interface ColdLoss {
   readonly records: number;
   /** See `Salvage.isArchiveAbsent`. */
   readonly isArchiveAbsent: boolean;
-  /** Whether they are given up. */
+  /** Whether the records have been given up. */
   readonly isGivenUp: boolean;
 }
 
@@ -67,7 +67,7 @@ export class Salvager {
         owners.delay(segment, "salvage", ms, { until });
       waitFor(limits.lostPollMs, () => false);
       const salvage = await this.#survey(segment).catch((error: unknown) => {
-        // The download has reported it.
+        // The fetcher has already reported an `UNAVAILABLE` error.
         if (!hasCode(error, "UNAVAILABLE")) throw error;
         if (frozenRangeOf(error) !== undefined) waitFor(limits.salvageRetryMs, () => false);
       });
@@ -139,7 +139,7 @@ export class Salvager {
     return range.to <= firstLiveOffset(skippableFor(this.#deps), range);
   }
 
-  /** With the names that clients know, and joined where they touch. */
+  /** Converts topic ids to the names that clients know, and merges ranges that overlap or are adjacent. */
   #named(ranges: readonly PartitionRange[]): LostOffsets[] {
     const { table } = this.#deps.committed;
     const named = ranges.flatMap(({ from, to, ...id }): LostOffsets[] => {

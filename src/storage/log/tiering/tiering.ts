@@ -142,12 +142,12 @@ export interface TieringOptions {
   readonly held?: { bytes: number };
 }
 
-/** Each has its own loop, so that an eviction never waits for a download. */
+/** Each job has its own loop, so that an eviction never waits for a download. */
 type Job = "evict" | "fetch";
 
 /** Runs the jobs that evict and fetch back, and gives the log its readers of cold segments. */
 export class Tiering {
-  /** These also read cold segments. Cleanup has readers that cannot, so it never causes a download. */
+  /** `reader` and `finder` also read cold segments. Cleanup has readers that cannot, so it never causes a download. */
   readonly reader: Reader;
   readonly finder: BatchFinder;
   readonly #deps: TieringDeps;
@@ -166,7 +166,7 @@ export class Tiering {
    */
   #isListStale = true;
   #evictions = 0;
-  /** Whether the packs may have the content of an erasure, by the archive's last answer. */
+  /** Whether the packs may have the content of an erasure, according to the archive's last response. */
   #mayBeInPacks: (erasure: KnownErasure) => boolean = () => true;
   #nextErasuresPollAtMs = -Infinity;
   #nextCopyAtMs = -Infinity;
@@ -230,7 +230,7 @@ export class Tiering {
     return this.#source !== undefined;
   }
 
-  /** Those of the archive's packs; none without an archive. */
+  /** The spans of `default` in the archive's packs; empty without an archive. */
   defaultSpans(): Promise<DefaultSpan[]> {
     return this.#source?.defaultSpans() ?? Promise.resolve([]);
   }
@@ -294,12 +294,12 @@ export class Tiering {
     return this.#lost.awaitsOthers;
   }
 
-  /** Notes that a replica has missed this entry in the archive, so that the archive's writer checks its pack. */
+  /** Notes that a replica could not find this entry in the archive, so that the archive's writer checks its pack. */
   doubt(index: number): void {
     if (this.#doubted.size < limits.doubtedEntriesMax) this.#doubted.add(index);
   }
 
-  /** Returns these entries once. */
+  /** Returns the indexes that `doubt` has recorded, and clears them. */
   takeDoubted(): number[] {
     const indexes = [...this.#doubted];
     this.#doubted.clear();
@@ -375,7 +375,10 @@ export class Tiering {
     await Promise.all([this.#loops.evict.ended, this.#loops.fetch.ended]);
   }
 
-  /** This only saves memory. But followers and backups store what they read, so it needs the proof too. */
+  /**
+   * Drops removed records from fetched entries, only to save memory. The result still needs a proof, because followers
+   * and backups store what they read.
+   */
   #dropRemoved(entries: readonly Entry[]): Promise<readonly Entry[]> {
     return copyEntries(entries, { removed: droppableIn(this.#deps) }).catch((error: unknown) => {
       if (!(error instanceof ProofFailed)) throw error;
@@ -392,8 +395,8 @@ export class Tiering {
   /** Returns false if there is nothing to do. */
   async #moveOne(job: Job): Promise<boolean> {
     const source = this.#source;
-    // A move leaves removed records out for good, in `.kept` or in a fetched file. Until `reclaim`
-    // has started, `committed` also has removals that are not committed and may be truncated.
+    // A move leaves removed records out permanently, in `.kept` or in a fetched file. Until `reclaim` has started,
+    // `committed` also has removals that are not committed and may be truncated.
     if (source === undefined || this.#localBytes === Infinity || !this.#deps.reclaim.isStarted)
       return false;
     return job === "evict" ? this.#evictOne(source) : this.#fetchOne(source);
@@ -432,12 +435,12 @@ export class Tiering {
     for (const segment of segments.all.slice(0, -limits.unevictedSegmentsMin).filter(isEvictable)) {
       if (!(await unlessAborted(source.covers(segment.start, segment.end), this.#stop.signal)))
         continue;
-      // A merge may have taken it during that request.
+      // A merge may have taken the segment during that request.
       if (!isEvictable(segment)) continue;
       return this.#move([segment], async (owner) => {
         this.#lost.archived(segment);
-        // Before any file goes, so that no start accepts cold segments with another archive or
-        // none.
+        // Record the dependency before any file is deleted, so that a server never starts with cold segments and a
+        // different archive, or no archive.
         await source.setOnlyCopy(true);
         // Far above the limit, freeing the disk matters more than exact timestamps in `.newest`.
         const inflates = localBytes < this.#localBytes * limits.hurriedEvictionRatio;
@@ -553,7 +556,7 @@ export class Tiering {
       const segment = await salvage.install(owner);
       this.#isListStale = true;
       this.#fetcher.forgetLost(segment.firstIndex, segment.end.index);
-      // As after a fetch back: records may have been erased meanwhile, and the archive may seem to cover it.
+      // As after a fetch back: records may have been erased meanwhile, and the archive may seem to cover the segment.
       reclaim.lookAgain();
       owners.delay(segment, "move", limits.copyKeptMs);
       options.observer.log("info", "log.segment-salvaged", { file: segment.path("log") });
@@ -649,8 +652,8 @@ export class Tiering {
       const result = await owners.own(segments, "move", async (owner) => {
         // A truncation during the wait for the previous owner can have made it the active segment.
         if (segments.includes(this.#deps.segments.active)) throw new SegmentChanged();
-        // A move drops removed records for good. Without fsync, a power failure could lose the entry
-        // that removes them, and the log would then offer records that it no longer has.
+        // A move drops removed records permanently. Without fsync, a power failure could lose the entry that removes
+        // them, and the log would then offer records that it no longer has.
         if (!options.fsync) await appender.syncWritten();
         await work(owner);
       });
@@ -708,7 +711,7 @@ export class Tiering {
       return;
     }
     if (!(error instanceof ProglogError) && !isDiskError(error)) throw error;
-    // An edit came first. An operator has nothing to do about that.
+    // A concurrent edit has changed the segment. That needs no action from an operator.
     if (error instanceof SegmentChanged) return;
     if (options.clock.monotonic() - this.#reportedAtMs >= limits.tieringReportMs) {
       this.#reportedAtMs = options.clock.monotonic();

@@ -46,7 +46,7 @@ export function changesTopicTable(entry: Entry): boolean {
 
 /** Batches in memory, which must follow what is committed. */
 export interface BatchCache {
-  /** Records are erased, or the table is replaced. */
+  /** Called when records are erased, or when the table is replaced. */
   clear(): void;
   abort(range: AbortedRange): void;
 }
@@ -108,12 +108,12 @@ export class CommittedTopics {
     return Math.max(lowestOffset, this.#emptied.get(partition) ?? 0);
   }
 
-  /** Another number after each removal of records. */
+  /** A counter that increases after each removal of records. */
   get removals(): number {
     return this.#removals;
   }
 
-  /** Another number after each erasure of records, and after each switch to a copy. */
+  /** A counter that increases after each erasure of records, and after each switch to a copy. */
   get erasures(): number {
     return this.changes.count;
   }
@@ -125,7 +125,7 @@ export class CommittedTopics {
 
   /**
    * Call this if damaged entries up to `index` were skipped. When that entry is committed, a copy of the appended
-   * table replaces this one. Pass none if it lacks damaged entries too.
+   * table replaces this one. Pass undefined if the appended table lacks damaged entries too.
    */
   completeFrom(appended: TopicTable | undefined, index: number, { logStart }: Control): void {
     this.#replacement = { index, topics: appended?.encode(), logStart };
@@ -215,8 +215,8 @@ export class CommittedTopics {
   }
 
   /**
-   * Calls `listener` in `tell` after each change of a partition, also when it is deleted. Returns a
-   * function that ends this.
+   * Calls `listener` from `tell` after each change of a partition, including its deletion. Returns a function that
+   * unsubscribes.
    */
   watch({ topicId, partition }: PartitionId, listener: () => void): () => void {
     const partitions = this.#watchers.get(topicId) ?? new Map<number, Set<() => void>>();
@@ -234,7 +234,7 @@ export class CommittedTopics {
     };
   }
 
-  /** Tells the watchers of all partitions that have changed. */
+  /** Notifies the watchers of all partitions that have changed. */
   tell(): void {
     if (this.#changed.size === 0) return;
     const changed = [...this.#changed];
@@ -254,7 +254,7 @@ export class CommittedTopics {
     if (erasures.length > 0) this.#cache?.clear();
   }
 
-  /** The batches in memory stay: none below a partition's own lowest offset is read. */
+  /** The cache need not be cleared, because cached batches below a partition's `ownLowestOffset` are never read. */
   #noteSwitch({ payload }: Entry): void {
     const { kind, topicId, partition } = decodeCompaction(payload);
     if (kind === "switch") this.changes.add({ topicId, partition, from: 0, to: Infinity });
@@ -298,7 +298,7 @@ export class CommittedTopics {
   }
 }
 
-/** Whether an entry with parts has a batch whose records are removed. */
+/** Whether an entry with parts has a batch that is only a header: an emptied batch or a gap batch. */
 function hasBareHeader(entry: Entry): boolean {
   if (!hasParts(entry.type)) return false;
   const { payload } = entry;

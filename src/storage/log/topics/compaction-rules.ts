@@ -40,7 +40,7 @@ function checkEnd(step: CompactionSwitch, { origin, lowestOffset, nextOffset }: 
   }
 }
 
-/** A further round replaces the copy of its partition, so only the first one needs room. */
+/** A later round replaces the partition's copy, so only the first round needs capacity in the topic table. */
 function checkRoom(partition: Partition, { encodedBytes }: TopicTable): void {
   if (partition.copy !== undefined || encodedBytes <= limits.copyingStateBytesMax) return;
   throw new ProglogError(

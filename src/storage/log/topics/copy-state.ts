@@ -6,14 +6,14 @@ import { readPartition, writePartition } from "../format/transaction-entry.ts";
 
 /** What the table knows about a copy besides its row. */
 export interface CopyState {
-  /** Whether readers get it. Otherwise it is unfinished. */
+  /** Whether readers use this copy. Otherwise it is unfinished. */
   readonly isCurrent: boolean;
   /** Its lowest offset when it was created. */
   readonly firstOffset: number;
   /** The records that were appended to it, and the end of the last batch that has any. */
   readonly records: number;
   readonly recordsEnd: number;
-  /** The time of its switch in ms since 1970, and what that has removed; 0 while it is unfinished. */
+  /** When the copy became current, in ms since 1970, and what its round removed; 0 while the copy is unfinished. */
   readonly switchedAt: number;
   readonly removedRecords: number;
   readonly removedBytes: number;

@@ -34,7 +34,7 @@ import { PartitionMap } from "./partition-map.ts";
 const ROW_BYTES = 40;
 const ROW_KIND = { range: 0, span: 1 } as const;
 
-/** Its span stands for those of all deleted topics, which would otherwise stay for ever. */
+/** A pseudo-partition whose span replaces the spans of all deleted topics, which would otherwise stay forever. */
 export const DELETED_TOPICS: Erasure = {
   topicId: Number.MAX_SAFE_INTEGER,
   partition: 0,
@@ -77,7 +77,7 @@ export class Erasures {
 
   /** The ranges of each partition that has some. */
   *byPartition(): Generator<readonly KnownErasure[]> {
-    // The caller may wait between two, while ranges are added.
+    // Iterate over a copy, because ranges can be added while the caller awaits between partitions.
     const all = [...this.#all];
     let start = 0;
     for (const [at, range] of all.entries()) {
@@ -170,7 +170,10 @@ export class Erasures {
     return found;
   }
 
-  /** The index of the latest erasure in a partition, or in some of its offsets, also a forgotten one; 0 if there is none. */
+  /**
+   * The index of the latest erasure in a partition, or in some of its offsets, including forgotten erasures; 0 if there
+   * is none.
+   */
   lastIndexIn(id: PartitionId, { from, to }: OffsetRange = { from: 0, to: Infinity }): number {
     let index = this.#forgotten?.lastIndexIn(id, { from, to }) ?? 0;
     for (let at = this.#firstEndingAt(id, from + 1); at < this.#all.length; at++) {
@@ -242,7 +245,7 @@ export class Erasures {
   }
 }
 
-/** The smallest range that includes some of one partition, with their latest index. */
+/** The smallest range that covers the given ranges of one partition, with their highest index. */
 export function hullOf(ranges: readonly KnownErasure[]): KnownErasure {
   return ranges.reduce(({ topicId, partition, from, to, index }, next) => ({
     topicId,
@@ -334,9 +337,9 @@ export async function tryErasure(records: ErasedRecords, range: OffsetRange): Pr
 }
 
 /**
- * Batches of a partition without the content of erased records; at least the first one. Of compressed
- * batches with such records, it returns one, because they take long. Throws the errors of
- * `eraseRecords` for the first batch.
+ * Batches of a partition without the content of erased records; at least the first one. The result ends after the first
+ * compressed batch with erased records, because re-encoding is slow. Throws the errors of `eraseRecords` for the first
+ * batch.
  */
 export async function withoutErased(
   id: PartitionId & { readonly lowestOffset: number },
@@ -377,7 +380,7 @@ export async function skipErased(
   offset: number,
   erasures: Erasures,
 ): Promise<readonly Uint8Array[]> {
-  // Before any wait, because ranges can be forgotten meanwhile.
+  // Look up the ranges before any `await`, because they can be forgotten in the meantime.
   const erased = batches.map((batch) =>
     isErasable(batch) ? erasures.within(id, offsetsOf(batch)) : [],
   );
@@ -435,7 +438,8 @@ async function partsWithout(entry: Entry, erasures: Erasures): Promise<Entry> {
     }),
   );
   const payload = payloadWithParts(entry, parts);
-  // Only an entry that was large shows that the log has the level for one.
+  // The result may be large only if the original was, because nothing else here shows that the log's feature level
+  // allows large entries.
   const wasLarge =
     parts.reduce((sum, part) => sum + part.formerBytes, 0) > baseLimits.batchBytesMax;
   const bytesMax = wasLarge ? baseLimits.largeEntryBytesMax : baseLimits.entryPayloadBytesMax;

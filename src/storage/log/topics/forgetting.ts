@@ -29,7 +29,7 @@ export async function goneErasures(
 ): Promise<KnownErasure[]> {
   const gone: KnownErasure[] = [];
   for (const ranges of table.erasures.byPartition()) {
-    // A topic that is missing there may exist.
+    // A topic that is missing from an incomplete table may still exist.
     if (table.isIncomplete) return [];
     const first = ranges[0] as KnownErasure;
     const partition = table.partition(first);
@@ -45,7 +45,7 @@ export async function goneErasures(
       offset >= highWatermark ? offset : batchStart(records, offset);
     const ownStart = await startOf(ownLowestOffset);
     const copyStart = copy === undefined ? ownStart : await startOf(lowestOffset);
-    // A round that begins after an erasure leaves its records out.
+    // A compaction round that begins after an erasure does not copy the erased records.
     const isInCopy = ({ to, index }: KnownErasure): boolean =>
       to > copyStart && index > (copy?.topicId ?? 0);
     for (const range of ranges) if (range.to <= ownStart && !isInCopy(range)) gone.push(range);

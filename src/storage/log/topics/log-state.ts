@@ -17,7 +17,10 @@ import { flagsOfTable, TopicTable } from "./topic-table.ts";
 export class LogState implements SideState {
   readonly topics: TopicTable = new TopicTable();
   readonly #above: SideState;
-  /** From then on, earlier versions must not take the state for theirs, even without a topic. */
+  /**
+   * Once set, the state is encoded with topics even if there are none, so that earlier releases do not mistake it for
+   * their own format.
+   */
   #hadTopics = false;
 
   constructor(above: SideState) {
@@ -66,7 +69,7 @@ export function topicsIn(state: Uint8Array): Uint8Array {
   return split(state).topics;
 }
 
-/** An encoded state with other topics. `change` gets its present ones, and returns them encoded. */
+/** Replaces the topics in an encoded state. `change` gets the current topics, and returns the new ones encoded. */
 export function withTopics(
   state: Uint8Array,
   change: (topics: TopicTable) => Uint8Array,

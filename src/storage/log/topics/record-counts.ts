@@ -54,7 +54,7 @@ export class RecordCounts {
     }
   }
 
-  /** Call it afterwards: only then are the aborted records counted. */
+  /** Call this after the table has applied the entry, because only then does it count the aborted records. */
   after(parts: readonly TopicPart[]): void {
     for (const part of parts) {
       const partition = isMarkerBatch(part.batch) ? this.#table.partition(part) : undefined;
@@ -63,7 +63,7 @@ export class RecordCounts {
     }
   }
 
-  /** The table was replaced. */
+  /** Call this when the table is replaced. */
   clear(): void {
     this.#curves = new WeakMap();
   }
@@ -82,7 +82,7 @@ export class RecordCounts {
   }
 }
 
-/** Takes the records of a copy to be spread evenly over the offsets up to the last one. */
+/** Estimates the count, assuming that a copy's records are spread evenly over the offsets up to its last record. */
 function countCopied({ state }: Copy, from: number, to: number): number {
   const { firstOffset, records, recordsEnd } = state;
   const offsets = Math.min(to, recordsEnd) - Math.max(from, firstOffset);
@@ -92,7 +92,7 @@ function countCopied({ state }: Copy, from: number, to: number): number {
 /** With fewer points, there would be none to drop. */
 const POINTS_MIN = 8;
 
-/** The number of hidden offsets below an offset: straight lines between points that rise. */
+/** The number of hidden offsets below an offset, as a monotonic, piecewise linear function. */
 class HiddenCurve {
   #offsets: number[];
   #counts: number[];

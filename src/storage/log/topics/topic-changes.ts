@@ -22,7 +22,7 @@ import type { StoredTopic, TopicTable } from "./topic-table.ts";
 export type TopicRequest = {
   /** Fail unless the existing topic has this id. */
   readonly topicId?: number | undefined;
-  /** The server asks for it, and may change its own notes. */
+  /** Whether the request comes from the server itself, which may change its own notes. */
   readonly isOfServer?: boolean | undefined;
 } & (
   | {
@@ -32,7 +32,7 @@ export type TopicRequest = {
       readonly partitions?: number | undefined;
       /** For `set`: these settings change, and an empty value removes one. A space is an empty list. */
       readonly settings?: TopicSettings | undefined;
-      /** The subject to which a topic counts that is created on first use. */
+      /** For a topic that is created on first use: the subject that the topic counts against. */
       readonly creator?: string | undefined;
     }
   | {

@@ -38,7 +38,7 @@ import { Erasures, erasuresStart } from "./erasures.ts";
 import { summaryAtEnd, TransactionTable } from "./transaction-table.ts";
 import type { TransactionSummary } from "./transaction-table.ts";
 
-/** A partition of a topic. It shows the row in the table, and the last one after a deletion. */
+/** A partition of a topic: a live view of its row in the table. After a deletion, it keeps its last values. */
 export class Partition implements PartitionId {
   readonly topic: StoredTopic;
   readonly partition: number;
@@ -104,7 +104,7 @@ export class Partition implements PartitionId {
     return Math.max(0, this.appendedBytes - this.removedBytes);
   }
 
-  /** The same with the copy. */
+  /** `ownBytes` plus the size of the current copy. */
   get sizeBytes(): number {
     return this.ownBytes + (this.copy?.ownBytes ?? 0);
   }
@@ -152,7 +152,7 @@ export class StoredTopic {
   place: Piece;
   /** Its encoded name and settings. */
   text: Piece;
-  /** Those of its table. */
+  /** The transactions of the table that contains this topic. */
   readonly transactions: TransactionTable;
   /** Created when they are first asked for, because there may be 100,000 topics. */
   #partitions = NO_PARTITIONS;
@@ -205,7 +205,7 @@ export class TopicTable implements SideState {
   #unfinished: Copy | undefined;
   #rows = new Arena();
   #texts = new Arena();
-  /** Another number after each change of a topic's settings. */
+  /** A counter that increases after each change of a topic's settings. */
   settingsVersion: number = 0;
   /** The records that `apply` has added to the topics of clients. Not a part of the encoded table. */
   appliedRecords: number = 0;
@@ -213,7 +213,7 @@ export class TopicTable implements SideState {
   #order:
     { sorted: readonly StoredTopic[]; added: Set<StoredTopic>; hasRemoved: boolean } | undefined;
   #isIncomplete = false;
-  /** Also those of `default`. */
+  /** The erasures of all topics, including `default`. */
   readonly erasures: Erasures = new Erasures();
   readonly transactions: TransactionTable = new TransactionTable();
 
@@ -364,7 +364,7 @@ export class TopicTable implements SideState {
     this.#cancelRoundOf(partition);
     const { copy } = partition;
     if (copy !== undefined && offset < partition.ownLowestOffset) {
-      // It may have been planned before the switch.
+      // The removal may have been planned before the switch to this copy, so its size is capped.
       this.#raise(copy, offset, Math.min(removedBytes, copy.appendedBytes));
       return;
     }
@@ -427,7 +427,7 @@ export class TopicTable implements SideState {
     this.#setState(copy, { ...copy.state, ...round, isCurrent: true });
   }
 
-  /** The copy would bring back records that are removed or erased now. */
+  /** Deletes the partition's unfinished copy, which would bring back records that are now removed or erased. */
   #cancelRoundOf(id: PartitionId): void {
     const copy = this.#unfinished;
     if (copy !== undefined && comparePartitions(copy.origin, id) === 0) this.#removeCopy(copy);
@@ -555,7 +555,7 @@ export class TopicTable implements SideState {
     const { place } = topic;
     this.#texts.remove(topic.text);
     this.#rows.remove(place);
-    // Readers may still have it, and its place will be used by others.
+    // Copy the rows, because readers may still hold the topic while other topics reuse its space in the arena.
     topic.rows = new Arena(this.#rows.bytes.slice(place.at, place.at + place.length));
     topic.place = { at: 0, length: place.length };
   }
@@ -611,7 +611,7 @@ export class TopicTable implements SideState {
     return bytes;
   }
 
-  /** Those of topics and copies, in the order of their ids. */
+  /** The arena ranges of all topics and copies, in the order of their ids. */
   *#pieces(kind: "place" | "text"): Generator<Piece> {
     const copies = [...this.copies].reverse();
     for (const topic of this.all) {
@@ -682,7 +682,7 @@ export class TopicTable implements SideState {
     return this.#newTopic(id, name, settings, { place, text: { at, length: end - at } });
   }
 
-  /** Its origin has a lower id, so it is restored already. */
+  /** A copy's origin has a lower id, so it is restored already. */
   #restoreCopy(topic: StoredTopic, texts: Buffer): void {
     const { at, length } = topic.text;
     const { origin: id, state } = decodeCopyState(texts.subarray(at + TOPIC_BYTES, at + length));

@@ -12,7 +12,7 @@ export interface EndOptions {
   /** The producer from now on, and `previous` of the row. */
   readonly next: ProducerIdentity;
   readonly previous?: ProducerIdentity | undefined;
-  /** Of the entry. */
+  /** The term and the time of the entry that ends the transaction. */
   readonly term: number;
   readonly appendedAt: number;
   /** For a commit: the offsets of groups, as a batch with its own offsets. */

@@ -32,20 +32,22 @@ export interface TransactionRow {
   /** A subject, or "". */
   readonly owner: string;
   readonly producer: ProducerIdentity;
-  /** As the last `init` or `end` has stated it. */
+  /** The previous producer, as stated by the last `init` or `end`. */
   readonly previous: ProducerIdentity | undefined;
   readonly timeoutMs: number;
-  /** Of the last `end`; undefined after an `init`. */
+  /** The result of the last `end`; undefined after an `init`. */
   readonly lastResult: TransactionResult | undefined;
   readonly open: OpenTransaction | undefined;
 }
 
 export interface OpenTransaction {
-  /** The index of the entry that opened it. No other transaction of its id has the same. */
+  /**
+   * The index of the entry that opened the transaction. It is unique among the transactions of one transactional id.
+   */
   readonly firstIndex: number;
   /** `appendedAt` of that entry. */
   readonly startedAt: number;
-  /** Without those of deleted topics. */
+  /** The partitions in the transaction, excluding those of deleted topics. */
   readonly partitions: Iterable<OpenPartition> & Pick<PartitionMap<OpenPartition>, "get" | "size">;
   /** The bodies of its entries of the kind `offsets`, oldest first. */
   readonly offsets: readonly Uint8Array[];
@@ -70,7 +72,7 @@ export interface PartitionCounts extends PartitionId {
   readonly visibleEnd: number;
 }
 
-/** What `openBytes` counts: for a transaction, each of its partitions, and each body besides its length. */
+/** The bytes that `openBytes` counts per transaction, per partition, and as overhead per body of `offsets`. */
 export const OPEN_BYTES = { transaction: 24, partition: 36, offsets: 4 } as const;
 
 /** What `idBytes` counts for a row. */
@@ -190,7 +192,7 @@ export class TransactionTable {
       this.#init(change, entry.index);
       return;
     }
-    // Only after entries were lost by damage.
+    // The row is missing only if entries were lost by damage.
     const row = this.#byProducer.get(change.producer.id);
     if (row === undefined) return;
     if (change.kind === "end") {
@@ -400,7 +402,7 @@ export class TransactionTable {
   }
 }
 
-/** A row without its two texts. */
+/** The encoded size of a row, without `transactionalId` and `owner`. */
 const ROW_BYTES = 25;
 const COUNTS_BYTES = 28;
 /** The two numbers of `TransactionSummary`, u64 (0: none) · length of the table u32. */
@@ -411,7 +413,7 @@ const NO_PRODUCER: ProducerIdentity = { id: 0, epoch: 0 };
 
 /** What an encoded table says without being decoded. */
 export interface TransactionSummary {
-  /** The size of the heads of all entries so far, which no removal of records gives back. */
+  /** The total size of the heads of all transaction entries so far. Removing records does not free these bytes. */
   readonly headBytes: number;
   readonly oldestOpenIndex: number | undefined;
 }
