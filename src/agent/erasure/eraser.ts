@@ -8,7 +8,7 @@
  * erasure by key like any other.
  *
  *     search.ts, sought.ts              find the offsets
- *     tombstones.ts                     keeps former values of a compacted topic from coming back
+ *     tombstones.ts                     keeps previous values of a compacted topic from coming back
  *     cluster/replica/range-eraser.ts   appends the entries with the ranges
  *     cluster/replica/forgetter.ts      appends the entries that forget them
  *
@@ -42,9 +42,9 @@
  *    readable batch in memory (`tryErasure`, `Search`). Otherwise, a compressed batch could turn out
  *    to be impossible to rewrite, and every read of it would fail.
  * 3. **An erasure by key finds removed records too.** Retention and compaction leave them on disks and in
- *    the archive for a time, and a restore to an earlier time would return them. The answer names what
+ *    the archive for a time, and a restore to an earlier time would return them. The response names what
  *    could not be searched, in `incomplete`.
- * 4. **A former value does not become current again.** In a compacted topic, an erased record has no key,
+ * 4. **A previous value does not become current again.** In a compacted topic, an erased record has no key,
  *    so it no longer replaces the records before it. An erasure by offset therefore first appends a
  *    tombstone. An erasure by key takes all values, in each partition the oldest first.
  * 5. **The same command completes an interrupted one.** Each search leaves out what is already erased, and
@@ -52,8 +52,8 @@
  *    and an error has the offset.
  *
  * There is one exception to 4 and 5. Content must go even if its tombstone fails, or takes longer than
- * `tombstonesWaitMsMax`. The answer of an erasure by offset says so. A repeated command cannot append that
- * tombstone, because the key is erased. An erasure by key leaves no former value, so it reports nothing.
+ * `tombstonesWaitMsMax`. The response of an erasure by offset says so. A repeated command cannot append that
+ * tombstone, because the key is erased. An erasure by key leaves no previous value, so it reports nothing.
  *
  * ## A worked failure
  *
@@ -81,7 +81,7 @@
  * 1. The ranges of delayed records. These will not be delivered, and the topic itself is unchanged.
  * 2. The tombstones. The key counts as deleted, but the content of its records can be read.
  * 3. The ranges of the records, and by key those of their dead letters. An entry has at most 10,000
- *    ranges (`REMOVALS_MAX`), so of more, only the first may be hidden. Errors can still quote them.
+ *    ranges (`REMOVALS_MAX`), so with more, only the first may be hidden. Errors can still quote them.
  * 4. The ranges of dead letters that consumers have written meanwhile.
  * 5. The state of consumers without the errors, and then the ranges of the records with those errors.
  *    Between the two, the errors are deleted but on the disk, where the next search finds them. An erasure
@@ -92,9 +92,9 @@
  *
  * 6. A server renames a rewritten segment over the old one. No file records which ranges are done, so each
  *    start reads all of them again, and the spans of forgotten ones, and rewrites what has content. So does
- *    a repair or a piece, whose source may not have rewritten its own segment yet.
+ *    a repair or a sparse snapshot, whose source may not have rewritten its own segment yet.
  * 7. The leader rewrites packs. The range stays in `head` until no listed pack has content, so the next
- *    leader continues from there. `cleaner.ts` has the single steps.
+ *    leader continues from there. `cleaner.ts` lists the individual steps.
  */
 import {
   CONSUMERS_TOPIC,
@@ -129,7 +129,7 @@ export type ErasedConsumers = Pick<Consumers, "rewrite" | "settle">;
 
 export interface EraserDeps extends Omit<SearchDeps, "signal" | "errorless"> {
   readonly clock: Clock;
-  /** Whether topics can have different administrators, who must leave ranges of erased records to each other. */
+  /** Whether topics can have different administrators, so that each is limited to a share of the erased ranges. */
   readonly hasShares: boolean;
   readonly consumers: ErasedConsumers;
 }
@@ -197,9 +197,9 @@ export class Eraser {
   }
 
   /**
-   * Appends the tombstones of an erasure by offset, and resolves with their number. Content must go even
-   * if they fail, so a failure only adds a sentence to `problems`. The keys are read without a timeout,
-   * because the erasure takes them away. The tombstones can also be appended after it.
+   * Appends the tombstones of an erasure by offset, and resolves with their number. Content must be erased even if the
+   * tombstones fail, so a failure only adds a sentence to `problems`. The keys are read without a timeout, because the
+   * erasure destroys them. The tombstones can also be appended after the erasure.
    */
   async #preventRevival(
     partition: Partition,
@@ -232,8 +232,8 @@ export class Eraser {
   }
 
   /**
-   * Whether a table of a topic without compaction may get a former value back: a record of the range has
-   * a key, and records precede the range. To know it, the whole topic would have to be read.
+   * Whether the erasure may revive a key's previous value in a table over an uncompacted topic: a record of the range
+   * has a key, and records precede the range. To be certain, the whole topic would have to be read.
    */
   async #hasKeyAfterOthers(of: TopicPartition, range: OffsetRange): Promise<boolean> {
     const { replica, signal } = this.#deps;
@@ -269,7 +269,7 @@ export class Eraser {
       const delayed = await this.#eraseDelayed(topic, topicId, key, administers);
       await search.searchReadable();
       await search.searchRemoved(topicId);
-      // Before the tombstones, so that a refused erasure does not delete the key from tables.
+      // Check capacity before appending the tombstones, so that a rejected erasure does not delete the key from tables.
       await this.#makeRoom(topicId, search.found.count, administers);
       const tombstones = await this.#appendKeyTombstones(topicId, key, search.readable.all);
       // Finds the tombstones, which have the key too. They are not counted as records.
@@ -287,9 +287,9 @@ export class Eraser {
       };
       await erase(search);
       try {
-        // A consumer may have copied a record into a dead letter just before its erasure. When the
-        // consumers have settled, that letter is committed. It can also have got a letter of its own,
-        // so the search is repeated until it finds nothing.
+        // A consumer may have copied a record into a dead letter just before its erasure. When the consumers have
+        // settled, that dead letter is committed. It may itself have been dead-lettered, so the search is repeated
+        // until it finds nothing.
         for (let searches = 1; ; searches++) {
           for (const problem of await this.#settleConsumers()) problems.add(problem);
           const sought = this.#soughtFor(topic, topicId, key);
@@ -379,7 +379,8 @@ export class Eraser {
       kind: "key",
       delayedId,
       topicIds: [topicId, ...derived.map(({ id }) => id)].concat(delayedId ?? []),
-      // A letter of a letter names the topic of the first letter as its origin, which may be deleted.
+      // If a dead letter is itself dead-lettered, its origin is the first dead-letter topic, which may have been
+      // deleted.
       names: [
         topic,
         ...derived.flatMap(({ name }) => {
@@ -392,9 +393,9 @@ export class Eraser {
   }
 
   /**
-   * Appends a tombstone to each compacted partition with the key, and resolves with their number. They
-   * are erased too, and nothing waits for readers. A reader at the end of the topic usually gets them first,
-   * and so forgets the key. A later one gets a record without a key.
+   * Appends a tombstone to each compacted partition with the key, and resolves with their number. They are erased too,
+   * and nothing waits for readers. A reader at the end of the topic usually gets them first, and so forgets the key. A
+   * later reader gets a record without a key.
    */
   async #appendKeyTombstones(
     topicId: number,
@@ -427,7 +428,7 @@ export class Eraser {
       : undefined;
   }
 
-  /** Resolves with the problem, if there is one. */
+  /** Waits for the consumers to settle. Resolves with a message for the operator if that fails. */
   async #settleConsumers(): Promise<readonly string[]> {
     try {
       if (this.#stateId !== undefined) await this.#deps.consumers.settle();
@@ -459,7 +460,7 @@ export class Eraser {
     };
     const next: ErrorSearch = this.#errorSearches.get(topic) ?? {
       archiveFromIndex,
-      // `eraseKey` holds the lock of the topic, so this is another one. No topic has spaces in its name.
+      // `eraseKey` holds the lock of the topic, so this uses a separate lock. No topic has spaces in its name.
       problems: this.#exclusively(`errors of ${topic}`, run),
     };
     this.#errorSearches.set(topic, next);
@@ -482,7 +483,8 @@ export class Eraser {
     const search = new Search(this.#deps, { kind: "errors", topicIds: [stateId], sourceIds });
     await search.searchReadable();
     await search.searchRemoved(archiveFromIndex);
-    // The ranges are caused by the topic, but will count for the state, so both shares must have room.
+    // The ranges are caused by the topic, but will count against the consumer state topic, so both shares must have
+    // capacity.
     for (const id of [topicId, stateId]) await this.#makeRoom(id, search.found.count);
     const end = search.found.all.at(-1)?.to ?? 0;
     const state = replica.topicTable.partition({ topicId: stateId, partition: 0 });
