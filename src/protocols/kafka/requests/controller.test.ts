@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { brokerId } from "../brokers.ts";
 import { KafkaCall } from "../call.ts";
+import { KnownClients } from "../known-clients.ts";
 import { describeCluster } from "./cluster.ts";
 import { afterElection } from "./controller.ts";
 import { findCoordinator } from "./groups.ts";
@@ -19,7 +20,8 @@ function callWith(cluster: { leader: string }, arrivedAtMs = Infinity): KafkaCal
     availability: { isConnected: isAlive, isAvailable: isAlive, refresh: () => Promise.resolve() },
   };
   const ending = new AbortController().signal;
-  const request = { version: 3, ending, memory: { arrivedAtMs }, connection: {} };
+  const connection = { knownClients: new KnownClients() };
+  const request = { version: 3, ending, memory: { arrivedAtMs }, connection };
   return new KafkaCall(services as never, {} as never, request as never);
 }
 
