@@ -47,12 +47,14 @@ const LIBRARIES = [
   "zstddec",
 ];
 
-/** Large parsers whose local names are shortened, because only their messages reach users. */
+/** Large libraries whose local names are shortened, because only their messages reach users. */
 const RENAMED = [
   "@grpc/reflection",
+  "@opentelemetry/sdk-metrics",
   "@peculiar/x509",
   "casbin",
   "grpc-health-check",
+  "pino",
   "protobufjs",
   "protobufjs/ext/descriptor",
   "re2js",
