@@ -102,7 +102,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "duplicate-after-failover": { rule: "D1", by: "scenario", name: "shared-producer" },
   "answer-before-commit": { rule: "R5", by: "sim", subject: "cluster", minutes: 0.4, seed: 2, replicas: 5 },
   "404-from-a-stale-follower": { rule: "R5", by: "sim", subject: "cluster", minutes: 0.4, seed: 2, replicas: 5 },
-  "forwarded-twice": { rule: "R3", by: "sim", subject: "cluster", minutes: 0.4, seed: 9, replicas: 3 },
+  "forwarded-twice": { rule: "R3", by: "sim", subject: "cluster", minutes: 0.4, seed: 19, replicas: 3 },
   "stamp-lost-on-the-way": { rule: "P1", by: "scenario", name: "forwarded-retry" },
   "broken-link-is-refusal": { rule: "R3", by: "sim", subject: "cluster", minutes: 0.4, seed: 10, replicas: 5 },
   "stream-goes-two-ways": { rule: "P2", by: "sim", subject: "cluster", minutes: 0.4, seed: 5, replicas: 5 },
