@@ -95,7 +95,7 @@ function finderIn(table: RegistryTable, topic: string): FindSchema {
   };
 }
 
-/** Only a schema mismatch is `INVALID_ARGUMENT`. An `unchecked` record can pass if it is sent again. */
+/** Only an `invalid` record is `INVALID_ARGUMENT`. An `unchecked` record can pass if it is sent again. */
 function errorOf(
   topic: string,
   { kind, message, position, part, field }: InvalidRecord,

@@ -269,7 +269,7 @@ export const mergeColdFractionMin = 0.5;
 export const mergeInputsMax = 64;
 /**
  * Adjacent segments are merged if the result is smaller than `mergeSmallBytes`, or at least `mergeGrowthMin` times as
- * large as its largest input.
+ * large as its largest input. `longestFrom` has the exceptions, such as for cold segments.
  */
 export const mergeSmallBytes: number = 1 * MiB;
 export const mergeGrowthMin = 4;
@@ -337,7 +337,10 @@ export const erasingBurstRounds = 30;
 /** For the file that replaces a segment: the size of one read or write, and the bytes written between fsyncs. */
 export const replacementStepBytes: number = 32 * KiB;
 export const replacementSyncBytes: number = 4 * MiB;
-/** A deleted segment's file is truncated in steps of this size, because freeing it in one call would delay fsyncs. */
+/**
+ * A deleted segment's file is truncated in steps, because freeing it in one call would delay fsyncs. A step has this
+ * size for each file that waits to be freed.
+ */
 export const freedStepBytes: number = 1 * MiB;
 
 /** On Windows: how long a call is repeated while another program holds its file, and the pause between attempts. */
