@@ -199,8 +199,11 @@ test("a waiting fetch is answered early when another request needs its room", as
 
 test("a server that closes does not wait for a connection that has no room", async (t) => {
   const server = await startWithLongFetches();
-  fill(t, memory.requests);
   const socket = openSocket(t, server).resume();
+  // The server deliberately resets a connection that has completed no request.
+  socket.write(requestFrame(PRODUCE, 9, produceOf(0, 1)));
+  await once(socket, "data");
+  fill(t, memory.requests);
   socket.write(requestFrame(PRODUCE, 9, produceOf(0, 1e6)));
   await until(() => memory.requests.isCrowded);
   // A connection that the server destroys with unread bytes ends with an error.
