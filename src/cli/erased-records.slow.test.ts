@@ -110,7 +110,7 @@ test("a shifted mirror of default erases the placeholders that a crash has left"
   assert.deepEqual(await jobsAt(to, "default"), { 0: "", 3: "cy" });
 });
 
-test("erased and blank records are told apart across search pages and batches", async (t) => {
+test("erased records are distinguished from blank ones across search pages and batches", async (t) => {
   const [from, to] = [await start(t), await start(t)];
   await using client = connect(from);
   await client.createTopic("orders", { settings: { "message.timestamp.type": "LogAppendTime" } });
