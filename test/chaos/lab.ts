@@ -172,8 +172,9 @@ export class Lab {
     const seeds = others.map(({ host }) => `${host.address}:${host.gossipPort}`);
     const flags = ["--data-dir", dataDir, "--node-name", name, ...FLAGS, ...LOG_FORMAT];
     flags.push(...COMPACTION, "--archive", this.archive, "--kafka-port", String(host.kafkaPort));
-    // So short that the archive merges its packs too.
-    flags.push("--archive-retention", "5s");
+    // Packs are merged only after this time, and a restarted leader may have to measure it anew. With tiering,
+    // merges also queue behind cold reads, so they need most of the few seconds that a term lasts in a storm.
+    flags.push("--archive-retention", this.isTiered ? "1s" : "5s");
     flags.push("--rpc-port", String(host.rpcPort), "--advertise-rpc-addr", host.rpcAddress);
     flags.push("--bind-addr", `${host.address}:${host.gossipPort}`);
     flags.push("--segment-bytes", String(this.segmentBytes));

@@ -3,6 +3,7 @@ import { isAlone } from "./faults/stage.ts";
 import type { FaultEvent } from "./faults/stage.ts";
 import type { Histories } from "./load/histories.ts";
 import type { Journal } from "./load/journal.ts";
+import { type Minimum, perMinute } from "./minimums.ts";
 import type { Leadership } from "./watch.ts";
 
 export interface Figures {
@@ -138,6 +139,25 @@ const SECONDS_PER_LEADER_MAX = 30;
 const SECONDS_PER_KIND_MAX = 12;
 const SECONDS_PER_RECREATION_MAX = 60;
 const SECONDS_PER_COMPACTION_MAX = 30;
+const APPENDS_PER_KIND_MIN = perMinute(10);
+const ERASED_MIN = perMinute(0.3);
+
+function shortfall(what: string, count: number, min: number): Violation[] {
+  if (count >= min) return [];
+  const message = `too little happened: ${count} ${what}, but at least ${min} are required`;
+  return [{ rule: "V1", message }];
+}
+
+/** V1 for the counts of one feature. */
+export function checkMinimums(
+  needs: Readonly<Record<string, Minimum>>,
+  counts: Readonly<Record<string, number>>,
+  minutes: number,
+): Violation[] {
+  return Object.entries(needs).flatMap(([name, minimum]) =>
+    shortfall(name, counts[name] ?? 0, minimum(minutes)),
+  );
+}
 
 /** V1: a run with too few events for its length proves nothing. */
 export function checkVacuity(
@@ -148,25 +168,26 @@ export function checkVacuity(
   const violations: Violation[] = [];
   const { stormSeconds, appends, leaderChanges, faultKinds, linearizableReads } = figures;
   const need = (what: string, is: number, min: number): void => {
-    if (is >= min) return;
-    violations.push({
-      rule: "V1",
-      message: `too little happened: ${is} ${what}, but at least ${min} are required`,
-    });
+    violations.push(...shortfall(what, is, min));
   };
+  const minutes = stormSeconds / 60;
   need("acknowledged appends", figures.acknowledged, Math.ceil(stormSeconds * ACKS_PER_SECOND_MIN));
   // Appends with an expected offset are mostly rejected, because the writers compete.
   const free = appends - figures.refused;
   need("of the appends acknowledged", figures.acknowledged, Math.ceil(free * ACKED_SHARE_MIN));
-  need("idempotent ones", figures.acknowledgedIdempotent, 1);
-  need("plain ones", figures.acknowledgedPlain, 1);
+  need("idempotent ones", figures.acknowledgedIdempotent, APPENDS_PER_KIND_MIN(minutes));
+  need("plain ones", figures.acknowledgedPlain, APPENDS_PER_KIND_MIN(minutes));
   // A rejection because of the offset counts as an answer.
-  need("conditional ones answered", figures.answeredConditional, 1);
-  need("records in topics", figures.acknowledgedInTopics, 1);
-  need("records of appends to several topics", figures.acknowledgedAtomic, 1);
+  need("conditional ones answered", figures.answeredConditional, APPENDS_PER_KIND_MIN(minutes));
+  need("records in topics", figures.acknowledgedInTopics, APPENDS_PER_KIND_MIN(minutes));
+  need(
+    "records of appends to several topics",
+    figures.acknowledgedAtomic,
+    APPENDS_PER_KIND_MIN(minutes),
+  );
   const recreations = Math.floor(stormSeconds / SECONDS_PER_RECREATION_MAX);
   need("topics created again", figures.topicsRecreated, recreations);
-  need("erased records", figures.erased, 1);
+  need("erased records", figures.erased, ERASED_MIN(minutes));
   const compactions = Math.floor(stormSeconds / SECONDS_PER_COMPACTION_MAX);
   need("rounds of compaction", figures.compactions, compactions);
   const freshReads = Math.ceil(stormSeconds * FRESH_READS_PER_SECOND_MIN);

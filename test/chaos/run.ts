@@ -17,7 +17,7 @@ import { Histories } from "./load/histories.ts";
 import type { Journal } from "./load/journal.ts";
 import { Pace } from "./load/pace.ts";
 import { Nemesis } from "./nemesis.ts";
-import { checkVacuity, figuresOf, secondRows } from "./outcome.ts";
+import { checkMinimums, checkVacuity, figuresOf, secondRows } from "./outcome.ts";
 import type { Figures, Outcome } from "./outcome.ts";
 import { plantedMain } from "./planted.ts";
 import { waitUnless } from "./wait.ts";
@@ -118,10 +118,12 @@ async function storm(lab: Lab, parts: Part[], options: RunOptions): Promise<Outc
   const figuresNow = (): Figures =>
     figuresOf(histories, { stormSeconds, healedMs, events: nemesis?.events ?? [], leaderships });
   const lacks = (): Violation[] => {
-    const names = parts.flatMap(({ needs = [] }) => needs);
-    const needed = Object.fromEntries(names.map((name) => [name, journal.countOf(name)]));
+    collectCounts(parts, journal);
     const planned = { ...figuresNow(), stormSeconds: runMs / 1_000 };
-    return checkVacuity(planned, nemesis?.possible.length ?? 0, { ...needed, ...nemesis?.needed });
+    return [
+      ...checkVacuity(planned, nemesis?.possible.length ?? 0, nemesis?.needed),
+      ...parts.flatMap(({ needs }) => checkMinimums(needs, journal.counts, minutes)),
+    ];
   };
   try {
     await formed(lab, watch);
@@ -169,6 +171,7 @@ async function storm(lab: Lab, parts: Part[], options: RunOptions): Promise<Outc
   }
   for (const what of lab.surprises) journal.violate("unexpected-error", what);
   journal.count("seconds with a healthy majority", Math.round(waits.healthyMs / 1_000));
+  collectCounts(parts, journal);
   const { events = [], missing = {} } = nemesis ?? {};
   const { counts, violations } = journal;
   return {
@@ -180,6 +183,14 @@ async function storm(lab: Lab, parts: Part[], options: RunOptions): Promise<Outc
     faultCounts: countsOf(events.map(({ kind }) => kind)),
     seconds: secondRows(journal),
   };
+}
+
+function collectCounts(parts: readonly Part[], journal: Journal): void {
+  for (const part of parts) {
+    for (const [name, count] of Object.entries(part.counts?.() ?? {})) {
+      journal.highest(name, count);
+    }
+  }
 }
 
 async function untilEnough(

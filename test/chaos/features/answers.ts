@@ -15,6 +15,7 @@ import { METADATA } from "../../../src/protocols/kafka/messages/index.ts";
 import { KafkaClient } from "../../support/kafka-client.ts";
 import type { Place } from "../lab.ts";
 import type { History } from "../load/history.ts";
+import { perMinute } from "../minimums.ts";
 import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
@@ -164,7 +165,7 @@ export function answers(scene: Scene): Part {
     }
   };
   return {
-    needs: [JUDGED],
+    needs: { [JUDGED]: perMinute(50) },
     run: () =>
       Promise.all([
         raise(),

@@ -12,6 +12,8 @@ export async function appends(scene: Scene): Promise<Part> {
   const { lab, histories, journal } = scene;
   for (const [name, partitions] of Object.entries(TOPICS)) await createTopic(lab, name, partitions);
   return {
+    // `checkVacuity` has the minimums for appends and reads.
+    needs: {},
     run: () => Promise.all(clients(scene)),
     async judge() {
       const drained = await drain(lab, histories);

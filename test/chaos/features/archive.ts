@@ -12,9 +12,12 @@ import type { Contents } from "../../system/archive/contents.ts";
 import { untilArchived } from "../../system/archive/lab.ts";
 import { AgentProcess } from "../../system/support/agent.ts";
 import type { Journal } from "../load/journal.ts";
+import { perMinute } from "../minimums.ts";
+import { linesWith } from "../server-logs.ts";
 import { patiently } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
+const ERASURES = "erasure passes in the archive";
 const COMMAND_MS_MAX = 300_000;
 
 export function archive({ lab, journal }: Scene): Part {
@@ -36,6 +39,8 @@ export function archive({ lab, journal }: Scene): Part {
     return await server.explain(async () => contentsWithGapsOf(await server.ready));
   };
   return {
+    needs: { [ERASURES]: perMinute(0.3, { atLeast: 0 }) },
+    counts: () => ({ [ERASURES]: linesWith(lab, "archive.erased").length }),
     async judge() {
       let original = await ofCluster();
       let restored = await restore(join(lab.folder, "restored"));

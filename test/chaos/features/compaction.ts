@@ -12,10 +12,12 @@ import {
 } from "../load/compacted-clients.ts";
 import { COMPACTED_TOPIC } from "../load/compacted-partition.ts";
 import { createTopic } from "../load/operators.ts";
+import { perMinute } from "../minimums.ts";
 import { linesWith } from "../server-logs.ts";
 import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
+const ROUNDS = "compaction rounds";
 const MINUTE_MS = 60_000;
 /** A repeated problem is logged only once, so a stop excuses its own minute, backoffs of one and two, and the round. */
 const EXCUSED_MINUTES = 5;
@@ -27,6 +29,8 @@ export async function compaction(scene: Scene): Promise<Part> {
   const client = lab.client();
   const table = await client.topic(COMPACTED_TOPIC).table({ onError: () => undefined });
   return {
+    needs: { [ROUNDS]: perMinute(2, { atLeast: 0 }) },
+    counts: () => ({ [ROUNDS]: linesWith(lab, "compaction.finished").length }),
     run: () =>
       Promise.all([
         countRounds(scene),

@@ -12,6 +12,7 @@ import { Workers } from "../consumers/workers.ts";
 import { PAYMENTS, TRANSACTION_TIMEOUT_MS } from "../load/ledger.ts";
 import { createTopic } from "../load/operators.ts";
 import { Tail } from "../load/tail.ts";
+import { perMinute } from "../minimums.ts";
 import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
@@ -58,7 +59,12 @@ export async function consumers(scene: Scene): Promise<Part> {
   const neededByBatches = ledger.addReader(BATCHES);
   return {
     faults: [...workers.faults, controls.fault],
-    needs: ["outputs", "dead letters"],
+    needs: {
+      outputs: perMinute(50),
+      "outputs of batches": perMinute(50, { atLeast: 0 }),
+      "dead letters": perMinute(1),
+      "redriven letters": perMinute(0.5, { atLeast: 0 }),
+    },
     run: () =>
       Promise.all([
         ...tails.map((tail) => tail.run()),

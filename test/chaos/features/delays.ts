@@ -10,6 +10,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { below, chance, limits, ProglogError } from "../../../src/base/index.ts";
 import type { Client } from "../../../src/clients/node/index.ts";
+import { perMinute } from "../minimums.ts";
 import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
@@ -41,7 +42,7 @@ interface Arrival {
 }
 
 export function delays(scene: Scene): Part {
-  return { run: () => run(scene) };
+  return { needs: { [RELEASED]: perMinute(5, { atLeast: 0 }) }, run: () => run(scene) };
 }
 
 /** Each topic is deleted after its records, because its markers would keep all later segments. */

@@ -2,10 +2,11 @@
  * Erases records of transactions, by offset and by key in turns, while consumers and Kafka's clients read
  * them. `load/ledger.ts` has the rules.
  */
-import { below } from "../../../src/base/index.ts";
+import { below, hasCode } from "../../../src/base/index.ts";
 import { PAYMENTS } from "../load/ledger.ts";
 import { restAfterSearch } from "../load/pace.ts";
 import { textIn } from "../load/readers.ts";
+import { perMinute } from "../minimums.ts";
 import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
@@ -17,7 +18,10 @@ const BY_KEY = "erased keys";
 
 export function erasure(scene: Scene): Part {
   // The feature `appends` needs an erasure by offset.
-  return { needs: [BY_KEY], run: () => erase(scene) };
+  return {
+    needs: { [BY_KEY]: perMinute(0.2), [ERASED]: perMinute(0.2, { atLeast: 0 }) },
+    run: () => erase(scene),
+  };
 }
 
 async function erase(scene: Scene): Promise<void> {
@@ -38,13 +42,20 @@ async function erase(scene: Scene): Promise<void> {
           .ask("EraseKey", { key }, { signal })
           .then(({ records }) => ledger.checkErasedKey(erased, records))
       : operator.ask("EraseRecords", { partition, from: offset, to: offset + 1 }, { signal });
-    const record = await erasing
-      .then(() =>
-        client.topic(PAYMENTS, { partition }).read(offset, { consistency: "linearizable" }),
-      )
-      .catch(() => undefined);
-    if (record === undefined) continue;
-    ledger.checkErased(erased, textIn(record));
+    if (
+      !(await erasing.then(
+        () => true,
+        () => false,
+      ))
+    )
+      continue;
+    try {
+      const topic = client.topic(PAYMENTS, { partition });
+      ledger.checkErased(erased, textIn(await topic.read(offset, { consistency: "linearizable" })));
+    } catch (error) {
+      // The topic keeps few records, so this one may have been deleted during a slow search.
+      if (!hasCode(error, "OFFSET_OUT_OF_RANGE")) continue;
+    }
     journal.count(isByKey ? BY_KEY : ERASED);
     isByKey = !isByKey;
     await restAfterSearch(beganMs, signal);

@@ -4,6 +4,7 @@ import type { Lab } from "../lab.ts";
 import type { Histories } from "../load/histories.ts";
 import type { Journal } from "../load/journal.ts";
 import type { Load } from "../load/writers.ts";
+import type { Minimum } from "../minimums.ts";
 import type { Waits } from "../waits.ts";
 
 /** What the features of a run share. */
@@ -30,8 +31,10 @@ export interface Scene {
 export interface Part {
   /** Faults of its own clients. */
   readonly faults?: readonly Fault[];
-  /** Names for `journal.count`. If one was never counted, the run proves nothing about the feature. */
-  readonly needs?: readonly string[];
+  /** The minimums of its counts in the journal. A run that misses one proves too little about the feature. */
+  readonly needs: Readonly<Record<string, Minimum>>;
+  /** Returns the counts that are not added to the journal as they occur, such as those from the servers' logs. */
+  counts?(): Readonly<Record<string, number>>;
   /** Runs its clients until the signal is aborted, and judges their answers. */
   run?(): Promise<unknown>;
   /** Judges the final state, after `run` of all features. */

@@ -3,11 +3,13 @@ import { ProglogError } from "../../../src/base/index.ts";
 import type { Client } from "../../../src/clients/node/index.ts";
 import type { History } from "../load/history.ts";
 import { textIn } from "../load/readers.ts";
+import { perMinute } from "../minimums.ts";
 import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
 const RECORD = { name: "a fresh record" };
 const APPEND = { name: "an acknowledgement" };
+const FOLLOWED = "records received by following readers";
 const LOOK_MS = 100;
 /** New readers choose their servers while one of them is being repaired. */
 const NEW_READER_MS = 2_000;
@@ -20,6 +22,7 @@ export function freshness(scene: Scene): Part {
     while (!signal.aborted) await followAll(scene, partitions, "a new reader", NEW_READER_MS);
   };
   return {
+    needs: { [FOLLOWED]: perMinute(100) },
     run: () =>
       Promise.all([
         followAll(scene, partitions, "a lasting reader", Infinity),
@@ -73,6 +76,7 @@ async function follow(
         }
         history.saw(record.offset, textIn(record));
         reader.next = record.offset + 1;
+        history.journal.count(FOLLOWED);
       }
     } catch (caught) {
       history.checkError(caught);

@@ -10,6 +10,7 @@ import { until } from "../../system/kafka/tools/until.ts";
 import type { Journal } from "../load/journal.ts";
 import { openKafka } from "../load/kafka.ts";
 import { PAYMENT_PARTITIONS, PAYMENTS, TRANSACTION_TIMEOUT_MS } from "../load/ledger.ts";
+import { perMinute } from "../minimums.ts";
 import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
@@ -57,7 +58,7 @@ export function kafkaGroups(scene: Scene): Part {
   const done = new AbortController();
   let members: Promise<unknown> = Promise.resolve();
   return {
-    needs: [COMMITS],
+    needs: { [COMMITS]: perMinute(5) },
     run() {
       members = Promise.all([0, 1].map(() => takePart(scene, commits, done.signal)));
       const watching = Promise.all([

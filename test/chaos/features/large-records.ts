@@ -5,6 +5,7 @@ import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
 const TOPIC = "documents";
+const APPENDED = "large records";
 const RECORD_BYTES = 3_200_000;
 /** It doubles after each record, because a new server needs three seconds for one. */
 const FIRST_PAUSE_MS = 10_000;
@@ -22,9 +23,11 @@ export async function largeRecords({ lab, journal, signal }: Scene): Promise<Par
     if (next < acknowledgedEnd) journal.violate("S1", `the large record ${next} was lost`);
     await client.produce({ value: valueAt(next) }, { expectedOffset: next });
     acknowledgedEnd = next + 1;
-    journal.count("large records");
+    journal.count(APPENDED);
   };
   return {
+    // The pauses double, so the count grows only with the logarithm of the time.
+    needs: { [APPENDED]: (minutes) => Math.max(0, Math.floor(Math.log2(minutes)) - 1) },
     async run() {
       await waitUnless(FIRST_PAUSE_MS, signal);
       while (!signal.aborted) {

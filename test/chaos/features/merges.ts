@@ -6,43 +6,21 @@
  */
 import { randomBytes } from "node:crypto";
 import { createTopic } from "../load/operators.ts";
+import { perMinute } from "../minimums.ts";
 import { linesWith } from "../server-logs.ts";
-import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
 const TOPIC = "expiring";
 const RECORD_BYTES = 8 * 1024;
 const PAUSE_MS_MAX = 400;
 const RECORDS_PER_REMOVAL = 10;
-const LOOK_MS = 2_000;
-/** The counts by the events that the servers log for them. */
-const COUNTED = {
-  "log.segments-merged": "merges",
-  "replica.piece-installed": "pieces installed",
-  "archive.packs-merged": "merges of packs",
-} as const;
+const MERGES = "merges";
+const PIECES = "pieces installed";
+const PACK_MERGES = "merges of packs";
 
 export async function merges(scene: Scene): Promise<Part> {
   const { lab, journal, signal } = scene;
   await createTopic(lab, TOPIC, 1);
-  // A server that is away only briefly catches up from segments that are not merged yet.
-  const needs = Object.values(COUNTED).filter(
-    (name) => name !== "pieces installed" || scene.hasFault("replace"),
-  );
-  const counted = new Map<string, number>();
-  const count = (): void => {
-    for (const [event, name] of Object.entries(COUNTED)) {
-      const { length } = linesWith(lab, event);
-      if (length > (counted.get(name) ?? 0)) journal.count(name, length - (counted.get(name) ?? 0));
-      counted.set(name, length);
-    }
-  };
-  const untilCounted = async (): Promise<void> => {
-    while (!signal.aborted && needs.some((name) => !counted.get(name))) {
-      await waitUnless(LOOK_MS, signal);
-      count();
-    }
-  };
   const expire = async (): Promise<void> => {
     await using client = lab.client();
     const value = randomBytes(RECORD_BYTES);
@@ -60,10 +38,19 @@ export async function merges(scene: Scene): Promise<Part> {
     }
   };
   return {
-    needs,
-    run: () => Promise.all([expire(), untilCounted()]),
+    needs: {
+      [MERGES]: perMinute(3),
+      [PACK_MERGES]: perMinute(0.5),
+      // A server that is away only briefly catches up from segments that are not merged yet.
+      ...(scene.hasFault("replace") && { [PIECES]: perMinute(0.1) }),
+    },
+    counts: () => ({
+      [MERGES]: linesWith(lab, "log.segments-merged").length,
+      [PACK_MERGES]: linesWith(lab, "archive.packs-merged").length,
+      [PIECES]: linesWith(lab, "replica.piece-installed").length,
+    }),
+    run: expire,
     judge() {
-      count();
       for (const line of ["log", "archive"].flatMap((of) =>
         linesWith(lab, `${of}.merge-proof-failed`),
       ))

@@ -16,6 +16,7 @@ import * as kafka from "../../../src/protocols/kafka/messages/index.ts";
 import { KafkaClient } from "../../support/kafka-client.ts";
 import { until } from "../../system/kafka/tools/until.ts";
 import { PAYMENTS } from "../load/ledger.ts";
+import { perMinute } from "../minimums.ts";
 import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
@@ -50,6 +51,7 @@ export function modernGroups(scene: Scene): Part {
   };
   let members: Promise<unknown> = Promise.resolve();
   return {
+    needs: { [HANDOVERS]: perMinute(5, { atLeast: 0 }) },
     run() {
       members = Promise.all(["a", "b", "c"].map(takePart));
       return Promise.race([members, once(scene.signal, "abort")]);

@@ -5,6 +5,7 @@ import type { Payment } from "../load/ledger.ts";
 import { createTopic } from "../load/operators.ts";
 import { textIn } from "../load/readers.ts";
 import { Tail } from "../load/tail.ts";
+import { perMinute } from "../minimums.ts";
 import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
@@ -23,7 +24,7 @@ export async function payments(scene: Scene): Promise<Part> {
     ledger.saw(READER, partition, record.offset, textIn(record)),
   );
   return {
-    needs: ["payments"],
+    needs: { payments: perMinute(50) },
     run: () => Promise.all([produce(scene), tail.run(() => ledger.needed.values())]),
     async judge() {
       await tail.finish();

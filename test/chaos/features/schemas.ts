@@ -7,6 +7,7 @@
 import { hasCode } from "../../../src/base/index.ts";
 import { Ledger } from "../../schemas/ledger.ts";
 import { RegistryApi } from "../../schemas/registry-api.ts";
+import { perMinute } from "../minimums.ts";
 import type { Part, Scene } from "./feature.ts";
 import { patiently } from "../wait.ts";
 
@@ -58,7 +59,7 @@ export function schemas(scene: Scene): Part {
     }
   };
   return {
-    needs: [REGISTERED, REFUSED],
+    needs: { [REGISTERED]: perMinute(5), [REFUSED]: perMinute(3) },
     run: () =>
       Promise.all([repeat(append), ...lab.core.map((_, at) => repeat(() => register(at)))]),
     async judge() {

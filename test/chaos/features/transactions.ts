@@ -16,6 +16,7 @@ import type { KafkaSession } from "../load/kafka.ts";
 import { keyOf, PAYMENT_PARTITIONS, PAYMENTS, TRANSACTION_TIMEOUT_MS } from "../load/ledger.ts";
 import type { Payment } from "../load/ledger.ts";
 import { createTopic } from "../load/operators.ts";
+import { perMinute } from "../minimums.ts";
 import { patiently, waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
@@ -42,7 +43,7 @@ export async function transactions(scene: Scene): Promise<Part> {
   const table = await client.topic(BALANCES).table({ onError: () => undefined });
   table.onChange((_, record) => histories.ledger.sawTransaction("a table", record?.text() ?? ""));
   return {
-    needs: [COMMITTED, ABORTED],
+    needs: { [COMMITTED]: perMinute(2), [ABORTED]: perMinute(0.5) },
     run: () =>
       Promise.all([
         ...tellers.map((teller) => work(scene, teller)),
