@@ -9,12 +9,13 @@ import type { TestContext } from "node:test";
 import type { Agent } from "../../src/agent/index.ts";
 import { METHOD_NAMES, routeOf } from "../../src/api/methods/index.ts";
 import type { ControlMethodName, ControlRequest } from "../../src/api/methods/index.ts";
-import { systemClock } from "../../src/base/index.ts";
+import { Deferred, shutdownError, systemClock } from "../../src/base/index.ts";
 import { adminPorts } from "../../src/clients/browser/administration.ts";
 import { Endpoint } from "../../src/clients/browser/endpoint.ts";
 import { connect as connectHttp } from "../../src/clients/browser/index.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import { changeOrTimeout } from "../../src/cluster/replica/index.ts";
+import { Jobs } from "../../src/groups/consumers/driver/jobs/jobs.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import type { TestCluster } from "../support/cluster.ts";
 import { HeldSyncs } from "../support/held-syncs.ts";
@@ -109,6 +110,30 @@ test("a stop of the leader fails no method of the table", async (t) => {
     await stage.during(stop, calls);
   }
 });
+
+for (const outcome of ["fails", "never completes"]) {
+  test(`a follower retries a long poll that the previous leader ${outcome} during its shutdown`, async (t) => {
+    const stage = await Stage.start(t);
+    const { leader, next } = stage;
+    const arrived = new Deferred<void>();
+    const waitFor = t.mock.method(Jobs.prototype, "waitFor");
+    // This stands in for a poll that is still at its read barrier when the leadership moves.
+    waitFor.mock.mockImplementationOnce(
+      () =>
+        new Promise((_, reject) => {
+          arrived.resolve();
+          if (outcome !== "fails") return;
+          next.replica.onChange(() => {
+            if (next.replica.leader?.name !== leader.membership.name) reject(shutdownError());
+          });
+        }),
+    );
+    const poll = stage.operator(next).ask("WaitForJobs", await REQUESTS.WaitForJobs(stage, ""));
+    await arrived.promise;
+    await Promise.all([poll, leader.close()]);
+    assert.ok(waitFor.mock.callCount() > 1);
+  });
+}
 
 test("a change of the leader fails no call with a delay, and stores each record once", async (t) => {
   const stage = await Stage.start(t);

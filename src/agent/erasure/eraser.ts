@@ -106,6 +106,7 @@ import {
   limitError,
   ProglogError,
   Semaphore,
+  shutdownError,
   sourcesOf,
   within,
 } from "#base";
@@ -350,7 +351,7 @@ export class Eraser {
 
   /** Ends the searches. Resolves when none of them reads the log any more. */
   async close(): Promise<void> {
-    this.#closing.abort(new ProglogError("UNAVAILABLE", "the server is stopping"));
+    this.#closing.abort(shutdownError());
     await Promise.allSettled(this.#running);
   }
 

@@ -10,6 +10,7 @@ import {
   ProglogError,
   Quota,
   reported,
+  shutdownError,
 } from "#base";
 import type { Clock, ConfigurationMember, Observer } from "#base";
 import { changeOrTimeout } from "#cluster/replica";
@@ -116,7 +117,7 @@ export class LeaderMethods implements ClusterControl {
     if (METHODS[name].longPoll !== true) return this.#ask(name, request, access, signal);
     return new Promise((resolve, reject) => {
       const release = onAbort(this.#stopping.signal, () =>
-        reject(new ProglogError("UNAVAILABLE", "the server is stopping", { notAppended: true })),
+        reject(shutdownError({ notAppended: true })),
       );
       this.#ask(name, request, access, signal).finally(release).then(resolve, reject);
     });
@@ -142,9 +143,11 @@ export class LeaderMethods implements ClusterControl {
         const { code, notAppended } = ProglogError.from(error);
         // Without a leader, the status of this server is still useful.
         if (name === "GetStatus" && UNREACHABLE.has(code)) return this.#decide(name, request);
-        // Nothing was changed. The leadership has moved, possibly because of this command.
+        // A method that only reads is safe to retry even if it has started. Long polls depend on this, because a
+        // leader shuts down without waiting for them.
+        const isSafeToRetry = notAppended || !METHODS[name].changes;
         const hasMoved =
-          code === "NOT_LEADER" || (code === "UNAVAILABLE" && notAppended && isOther());
+          code === "NOT_LEADER" || (code === "UNAVAILABLE" && isSafeToRetry && isOther());
         if (!hasMoved || attempt === limits.controlAttemptsMax) throw error;
       }
       await this.#leadingOr(isOther);

@@ -399,7 +399,8 @@ function* ofSpeed(name: string, leads: boolean, { readings, followers }: ServerF
     for (const [other, speed] of followers ?? []) yield* ofSlowness(other, speed, "member-");
 }
 
-function* ofSlowness(name: string, speed: Speed, prefix: string): Warnings {
+/** These messages must not change: a follower of any release compares them with its own (`repeats`). */
+export function* ofSlowness(name: string, speed: Speed, prefix: string): Warnings {
   const { fsyncs, slowFsyncs, blocks, blockedMs, writeWaitMs } = speed;
   const texts: Record<Slowness, [message: string, advice: string]> = {
     "disk-hangs": [

@@ -5,6 +5,7 @@ import {
   Deferred,
   ProglogError,
   sameThread,
+  shutdownError,
   silentObserver,
   systemClock,
   systemRandom,
@@ -330,7 +331,7 @@ export class Replica implements AsyncDisposable {
     this.retention.stop();
     this.forgetter.stop();
     this.#producerExpiry.stop();
-    const closed = new ProglogError("UNAVAILABLE", "the server is stopping");
+    const closed = shutdownError();
     const compacted = this.compaction.close();
     await this.appends.close();
     await compacted;

@@ -3,7 +3,7 @@ import type { Http2Server } from "node:http2";
 import type { Duplex } from "node:stream";
 import { Server } from "@grpc/grpc-js";
 import { BACKUP_METHODS, CLUSTER_METHODS, LOG_METHODS } from "#api/codecs";
-import { ProglogError, silentObserver } from "#base";
+import { shutdownError, silentObserver } from "#base";
 import type { CallObserver, Observer, ServerStatus } from "#base";
 import type { StreamReceiver } from "#protocols/http";
 import { WorkCalls } from "#server/service";
@@ -182,15 +182,13 @@ export class GrpcServer implements AsyncDisposable {
   }
 
   async #drain(timeoutMs: number): Promise<void> {
-    const shutdownError = new ProglogError("UNAVAILABLE", "the server is shutting down", {
-      notAppended: true,
-    });
+    const error = shutdownError({ notAppended: true });
     this.#health.setServing(false);
     this.#health.close();
-    this.#service.stop(shutdownError);
-    this.#cluster?.stop(shutdownError);
-    this.#backups?.stop(shutdownError);
-    this.#tails.close(shutdownError);
+    this.#service.stop(error);
+    this.#cluster?.stop(error);
+    this.#backups?.stop(error);
+    this.#tails.close(error);
     await new Promise<void>((resolve) => {
       const timer = setTimeout(() => {
         this.#cut();

@@ -4,6 +4,7 @@ import { quote } from "#api/codecs";
 import {
   ProglogError,
   reportLimit,
+  shutdownError,
   silentCallObserver,
   silentObserver,
   systemClock,
@@ -209,7 +210,7 @@ export class HttpGateway implements ExchangeHost {
       if (isOfConsole) this.#originCheck.checkHost(request);
       else
         exchange.headers = this.#originCheck.admit(request, purposeOf(method, path), open.socket);
-      if (this.closing) throw shutdownError();
+      if (this.closing) throw shutdownError({ notAppended: true });
       if (open.isRefused) {
         reportLimit(this.observer, "calls", this.#gate && open.account.subject);
         exchange.headers = withFields(exchange.headers, { "retry-after": "1" });
@@ -257,7 +258,7 @@ export class HttpGateway implements ExchangeHost {
     const caller = await login;
     // The response has already closed, so a handler would wait for events that have already fired.
     if (response.destroyed) throw new ProglogError("CANCELLED", "the client has disconnected");
-    if (this.closing) throw shutdownError();
+    if (this.closing) throw shutdownError({ notAppended: true });
     return caller;
   }
 
@@ -315,8 +316,8 @@ export class HttpGateway implements ExchangeHost {
     const { server } = this;
     // Frees the port. It also stops Node's timer for timeouts, which runs even without a port.
     const closed = new Promise<void>((resolve) => server.close(() => resolve()));
-    for (const stream of this.#streams) stream.stop(shutdownError());
-    this.#context.work.stop(shutdownError());
+    for (const stream of this.#streams) stream.stop(shutdownError({ notAppended: true }));
+    this.#context.work.stop(shutdownError({ notAppended: true }));
     server.closeIdleConnections();
     await this.#idle(timeoutMs);
     server.closeAllConnections();
@@ -334,10 +335,6 @@ export class HttpGateway implements ExchangeHost {
       };
     });
   }
-}
-
-function shutdownError(): ProglogError {
-  return new ProglogError("UNAVAILABLE", "the server is shutting down", { notAppended: true });
 }
 
 function methodError(method: string, path: string): unknown {

@@ -5,10 +5,11 @@ import {
   hasCode,
   isInternalName,
   limitError,
-  ProglogError,
+  type ProglogError,
   reported,
   SCHEMAS_TOPIC,
   Semaphore,
+  shutdownError,
   throwIfAborted,
 } from "#base";
 import type { Observer, RecordInput } from "#base";
@@ -104,7 +105,7 @@ export class RegistryStore {
   }
 
   close(): void {
-    this.#closed.abort(new ProglogError("UNAVAILABLE", "the server is stopping"));
+    this.#closed.abort(shutdownError());
   }
 
   /** Applies the rows together at the end: a part of a compacted topic is not a state that ever existed. */

@@ -51,7 +51,7 @@ interface Queued {
 
 const ERROR_BYTES_PER_CHAR = 4;
 /** The messages with which a 0.3.0 server rejects batches, limits and delays, over gRPC and over HTTP. */
-const OLD_SERVER =
+export const OLD_SERVER: RegExp =
   /order is 100|an output has no record|needs the order "partition"|"(max_records|rate_per_second|group_concurrency)"|outputs.* has the unknown field/;
 const NO_RESULTS: readonly WorkResult[] = [];
 

@@ -13,6 +13,7 @@ import { fromServiceError, GRPC_STATUS, type LogMethodName, METHODS } from "#api
 import {
   abortError,
   basicAuthorization,
+  isShutdownError,
   misconfigured,
   onAbort,
   type PasswordOptions,
@@ -326,9 +327,9 @@ function isBrokenOff(error: ProglogError): boolean {
 }
 
 /** Whether a call did not begin because its server is stopping or not connected. Another one may take it. */
-export function wasRefused({ code, message, notAppended }: ProglogError): boolean {
-  const isRefusal = NEVER_BEGAN.test(message) || message === "the server is shutting down";
-  return code === "UNAVAILABLE" && notAppended && isRefusal;
+export function wasRefused(error: ProglogError): boolean {
+  if (error.code !== "UNAVAILABLE" || !error.notAppended) return false;
+  return isShutdownError(error) || NEVER_BEGAN.test(error.message);
 }
 
 /** The outcome is unknown: the server may have replicated an append before it froze. */

@@ -125,6 +125,6 @@ export class Registration {
 }
 
 /** Servers up to 0.5.0 reject the name. The code alone could also mean that the topic is internal. */
-function isUnsupported({ code, message }: ProglogError): boolean {
+export function isUnsupported({ code, message }: ProglogError): boolean {
   return code === "UNKNOWN_METHOD" || (code === "INVALID_ARGUMENT" && /\b256 bytes/.test(message));
 }

@@ -259,7 +259,7 @@ export class PartitionCounts {
 }
 
 /** Servers of version 0.2.0 have the partition count only in the error message. */
-const COUNT_IN_MESSAGE = /has no partition \d+; it has (\d+),/;
+export const COUNT_IN_MESSAGE: RegExp = /has no partition \d+; it has (\d+),/;
 
 async function askCount(
   connection: Connection,

@@ -9,6 +9,7 @@ import {
   ProglogError,
   reported,
   reportLimit,
+  shutdownError,
   spanErrorOf,
   validateBatchHeader,
   withFields,
@@ -414,7 +415,7 @@ export class Appends {
     if (signal?.aborted === true) return abortError(signal);
     if (stream?.failed !== undefined) return stream.failed;
     if (this.#failure !== undefined) return this.#failure;
-    if (this.#closed) return stopping();
+    if (this.#closed) return shutdownError();
     if (!this.#consensus.isLeader && !this.#consensus.isAlone) return this.notLeader();
     // A diverged sole voter never campaigns, so its appends would wait forever.
     if (this.#consensus.divergedIndex > 0) return this.notLeader();
@@ -478,7 +479,7 @@ export class Appends {
 
   #hasRoomForProgress(): boolean {
     const { freeBytes, reserveBytes } = this.#log.space;
-    const ofVoters = this.#consensus.isAlone ? Infinity : this.#consensus.freeBytesOfVoters();
+    const ofVoters = this.#consensus.isAlone ? Infinity : this.#consensus.fullestVoter().freeBytes;
     return Math.min(freeBytes, ofVoters) >= reserveBytes * (1 - limits.progressReserveFraction);
   }
 
@@ -486,11 +487,11 @@ export class Appends {
   admission(): ProglogError | undefined {
     const own = this.#log.space.admission();
     if (own !== undefined || this.#consensus.isAlone) return own;
-    const freeBytes = this.#consensus.freeBytesOfVoters();
+    const { name, freeBytes } = this.#consensus.fullestVoter();
     if (freeBytes >= this.#log.space.reserveBytes) return undefined;
     return new ProglogError(
       "RESOURCE_EXHAUSTED",
-      `the disk of another replica is nearly full (${freeBytes} bytes free); free disk space there. The status of that server has the cause`,
+      `the disk of server "${name}" is nearly full (${freeBytes} bytes free); free disk space there, or run "proglog status" against that server to find the cause`,
       { notAppended: true, details: { free_bytes: String(freeBytes) } },
     );
   }
@@ -608,7 +609,7 @@ export class Appends {
   async close(): Promise<void> {
     this.#closed = true;
     this.#timeouts.stop();
-    this.#ordered.refuseAll(stopping());
+    this.#ordered.refuseAll(shutdownError());
     if (this.#queue.unanswered > 0) {
       await new Promise<void>((resolve) => {
         this.#idleWaiters.push(resolve);
@@ -617,7 +618,7 @@ export class Appends {
         const waitMs = Math.min(wantedMs, limits.leaderDrainTimeoutMsMax);
         const cancel = this.#clock.after(waitMs, () => {
           this.#abandon(leadershipLost());
-          this.#refuseAll(notAppended(stopping()));
+          this.#refuseAll(shutdownError({ notAppended: true }));
         });
         this.#idleWaiters.push(cancel);
       });
@@ -676,10 +677,6 @@ export class Appends {
       if (watched) this.#watchSignals();
     });
   }
-}
-
-function stopping(): ProglogError {
-  return new ProglogError("UNAVAILABLE", "the server is stopping");
 }
 
 function leadershipLost(): ProglogError {

@@ -9,7 +9,7 @@ import type { CompactionCodecs, CompactionLimits, CompactionMemory } from "./opt
 export interface ReplicaParts extends Omit<ReplicaPorts, "peers"> {
   readonly log: Log;
   readonly appends: Pick<Appends, "isLeading" | "propose">;
-  readonly consensus: Pick<Consensus, "freeBytesOfVoters" | "term">;
+  readonly consensus: Pick<Consensus, "fullestVoter" | "term">;
   /** Why the log cannot have entries of compaction yet. */
   readonly levelRefusal: () => ProglogError | undefined;
 }

@@ -383,7 +383,7 @@ export class RunningCompactionRound {
   #checkSpace(copyBytes: number): void {
     const { log, consensus, limits } = this.#deps;
     const { freeBytes: own, reserveBytes } = log.space;
-    const freeBytes = Math.min(own, consensus.freeBytesOfVoters());
+    const freeBytes = Math.min(own, consensus.fullestVoter().freeBytes);
     const neededBytes = reserveBytes + Math.ceil(limits.spaceFactor * copyBytes);
     if (freeBytes >= neededBytes) return;
     throw new ProglogError(

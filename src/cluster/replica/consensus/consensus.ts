@@ -29,7 +29,7 @@ import type { ReplicaOptions, ReplicaTiming } from "../options.ts";
 import { Applier } from "./applier.ts";
 import { isSequel } from "./entry-checks.ts";
 import { HardStateKeeper } from "./hard-state.ts";
-import { Mail } from "./mail.ts";
+import { Mail, type VoterSpace } from "./mail.ts";
 import {
   initialState,
   isAlone,
@@ -255,9 +255,9 @@ export class Consensus {
     return this.#isAlone;
   }
 
-  /** The lowest free disk space reported by another voter. */
-  freeBytesOfVoters(): number {
-    return this.#mail.freeBytesOf(this.configuration);
+  /** Among the other voters, the one that has reported the least free disk space. */
+  fullestVoter(): VoterSpace {
+    return this.#mail.fullestVoter(this.configuration);
   }
   /** State that the other replicas have reported. */
   get heard(): Pick<Mail, "silentMs" | "missedMs" | "matched"> {

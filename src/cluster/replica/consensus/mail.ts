@@ -8,6 +8,12 @@ import type { ReplicaTiming } from "../options.ts";
 import { Absences } from "./absences.ts";
 import { checkReceived } from "./entry-checks.ts";
 
+/** The free disk space that a voter has reported. Without any report, `freeBytes` is `Infinity`. */
+export interface VoterSpace {
+  readonly name: string;
+  readonly freeBytes: number;
+}
+
 export interface MailDeps extends Pick<ReplicaPorts, "peers" | "clock" | "observer"> {
   readonly name: string;
   readonly replicaId: ReplicaId;
@@ -108,17 +114,18 @@ export class Mail {
   }
 
   /**
-   * The lowest free disk space reported by a voter since this replica leads. A silent voter does not count: it stores
+   * The voter that has reported the least free disk space to this leader. A silent voter does not count: it stores
    * no entries, and may have been shut down to enlarge its disk.
    */
-  freeBytesOf({ voters, votersOutgoing }: Configuration): number {
+  fullestVoter({ voters, votersOutgoing }: Configuration): VoterSpace {
     const silentMsMax = limits.adaptedMs(limits.freeBytesSilentMs, this.#electionMs);
-    let least = Number.POSITIVE_INFINITY;
-    for (const { replicaId } of [...voters, ...votersOutgoing]) {
+    let fullest = { name: "", freeBytes: Infinity };
+    for (const { name, replicaId } of [...voters, ...votersOutgoing]) {
       if (this.missedMs(replicaId) >= silentMsMax) continue;
-      least = Math.min(least, this.#freeBytes.get(replicaId) ?? least);
+      const freeBytes = this.#freeBytes.get(replicaId) ?? Infinity;
+      if (freeBytes < fullest.freeBytes) fullest = { name, freeBytes };
     }
-    return least;
+    return fullest;
   }
 
   /**

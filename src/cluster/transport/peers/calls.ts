@@ -9,10 +9,11 @@ import {
   PendingMap,
   ProglogError,
   reportLimit,
-  UsageBySubject,
+  shutdownError,
   silentObserver,
   systemClock,
   systemRandom,
+  UsageBySubject,
 } from "#base";
 import type { Clock, ConfigurationMember, Observer, Random } from "#base";
 import type { ReplicaId } from "#cluster/raft";
@@ -172,7 +173,7 @@ export class PeerCalls {
     assert(payload.length <= baseLimits.peerCallBytesMax, "a call fits into a frame");
     const { signal, timeoutMs } = options;
     if (signal?.aborted === true) return refused("CANCELLED", "the call was cancelled");
-    if (this.#isClosed) return refused("UNAVAILABLE", "the server is shutting down");
+    if (this.#isClosed) return Promise.reject(shutdownError({ notAppended: true }));
     const stopping = this.#stopping.get(to.replicaId);
     if (stopping !== undefined && this.#clock.monotonic() < stopping.untilMs) {
       return refused("UNAVAILABLE", `${to.name} is shutting down`);
@@ -264,7 +265,7 @@ export class PeerCalls {
     this.#isClosed = true;
     this.#unsubscribe();
     for (const [call] of [...this.#pending]) {
-      this.#fail(call, "UNAVAILABLE", "the server is shutting down");
+      this.#pending.take(call)?.reject(shutdownError());
     }
   }
 
