@@ -46,16 +46,17 @@ describe("texts that released versions match", () => {
 
   test("0.6.0 followers omit the leader's copy of their own slowness warnings", () => {
     const speed = {
-      fsyncs: 9,
-      slowFsyncs: 9,
+      fsyncs: 900,
+      slowFsyncs: 900,
       blocks: 9,
       blockedMs: 90_000,
-      writeWaitMs: 50_000,
       handOvers: 1,
       slowFsyncsMs: 900_000,
     };
-    const warnings = [...ofSlowness("b", speed, "member-")];
-    assert.deepEqual(warnings.map(({ message }) => message.replaceAll(/\d+/g, "N")).sort(), [
+    const texts = [0, 50_000]
+      .flatMap((writeWaitMs) => [...ofSlowness("b", { ...speed, writeWaitMs }, "member-")])
+      .map(({ message }) => message.replaceAll(/\d+/g, "N"));
+    assert.deepEqual([...new Set(texts)].sort(), [
       "A write of b has waited N seconds for the disk.",
       "N of the last N fsyncs of b took longer than N ms.",
       "The event loop of b was blocked N times in the last minutes, for N ms in all.",
@@ -93,7 +94,7 @@ describe("texts of released servers that this version matches", () => {
   });
 
   test("0.4.0 rejects a schedule that skips overlapping runs", () => {
-    const error = invalid('the cron expression "* * * * *;skip" is invalid');
+    const error = invalid('cron "* * * * *;skip" is invalid');
     assert.equal(explainOverlap(error).cause, error);
   });
 

@@ -97,6 +97,11 @@ describe("appends", () => {
     // A voter checks its disk once a second, and reports the result with its next response.
     await cluster.run(2_500);
     assert.equal(await outcome(cluster, append()), "RESOURCE_EXHAUSTED, not appended");
+    const { voters } = leader.running.status.configuration;
+    const { name } =
+      voters.find((each) => each.replicaId === follower.running.replicaId) ?? assert.fail();
+    const message = leader.running.appends.admission()?.message ?? "";
+    assert.ok(message.startsWith(`the disk of server "${name}" is nearly full`), message);
     follower.disk.capacityBytes = Infinity;
     await cluster.run(2_500);
     assert.equal(await outcome(cluster, append()), "ok");
