@@ -3,7 +3,7 @@ import { isUtf8 } from "node:buffer";
 import { refuse } from "./format.ts";
 import type { Payload } from "./format.ts";
 
-/** An unsigned number of 64 bits. It is rounded above 2^53. */
+/** Reads an unsigned 64-bit varint. Values above 2^53 are rounded. */
 export function readVarint(input: Payload): number {
   const { bytes, end } = input;
   let value = 0;
@@ -22,7 +22,7 @@ export function readZigzag(input: Payload): number {
   return isNegative ? -(value + 1) / 2 : value / 2;
 }
 
-/** Returns the position of the skipped bytes. */
+/** Returns the start position of the skipped bytes. */
 export function skip(input: Payload, length: number): number {
   if (length < 0) refuse("a length is negative");
   if (length > input.end - input.at) refuse("the data ends too early");
@@ -30,7 +30,7 @@ export function skip(input: Payload, length: number): number {
   return input.at - length;
 }
 
-/** Up to this length, a loop is faster than the call of `isUtf8`. */
+/** Up to this length, a loop is faster than calling `isUtf8`. */
 const SHORT_BYTES_MAX = 128;
 
 export function skipText(input: Payload, length: number): number {

@@ -1,38 +1,38 @@
-/** What the three formats have in common. */
+/** Types and helpers shared by the Avro, JSON Schema and Protobuf formats. */
 import * as limits from "./limits.ts";
 
 export type SchemaType = "AVRO" | "JSON" | "PROTOBUF";
 
-/** Threads recognize a schema by the identity of this object, and parse it once. */
+/** Threads cache schemas by object identity, so reusing this object avoids parsing the schema again. */
 export interface Schema {
   readonly type: SchemaType;
   readonly text: string;
   readonly references: readonly { readonly name: string; readonly schema: Schema }[];
 }
 
-/** A key or value without its prefix. Readers move `at`. */
+/** A record's key or value, without the schema id prefix. Readers advance `at` as they consume bytes. */
 export interface Payload {
   readonly bytes: Buffer;
   at: number;
   readonly end: number;
-  /** What follows the GUID, if a header names the schema: Protobuf's message indexes. */
+  /** Protobuf's message indexes, which follow the GUID if a record header identifies the schema. */
   readonly indexes?: Uint8Array | undefined;
 }
 
 /**
- * What a comparison of JSON Schemas overlooks. "spelling" is the differences between the versions of a
- * library that generates schemas. "all" is also a new property of an open object.
+ * The differences that a JSON Schema comparison ignores. "spelling" ignores differences in how versions of a schema
+ * library express the same type. "all" also ignores a property that is added to an open object.
  */
 export type Leniency = "none" | "spelling" | "all";
 
-/** Functions throw a `Refusal` for invalid input. */
+/** The operations of one schema format. They throw a `Refusal` for invalid input. */
 export interface Format<Parsed> {
   parse(schema: Schema): Parsed;
   /** Describes a part of the schema that may be interpreted differently than its author intended. */
   doubt?(parsed: Parsed): string | undefined;
   /** The canonical text. With `isSorted`, elements whose order has no meaning are sorted. */
   print(parsed: Parsed, isSorted: boolean): string;
-  /** Why the reader cannot read all that the writer can write. */
+  /** Returns the reasons why the reader schema cannot read everything that the writer schema allows. */
   compare(reader: Parsed, writer: Parsed, leniency: Leniency): string[];
   check(parsed: Parsed, payload: Payload): void;
   /** Returns JSON text. */
@@ -46,7 +46,7 @@ export interface ParsedTexts {
   readonly doubt?: string;
 }
 
-/** The names of fields, and the positions in lists. */
+/** A location within a value or schema, as field names and array indexes. */
 export type Path = (string | number)[];
 
 export class Refusal extends Error {
@@ -57,7 +57,7 @@ export function refuse(reason: string): never {
   throw new Refusal(reason);
 }
 
-/** Adds to the path while the stack unwinds, so that valid records cost no path. */
+/** Builds an error's path while the stack unwinds, so that valid records pay nothing for path tracking. */
 export function within(step: string | number, caught: unknown): unknown {
   if (caught instanceof Refusal) caught.path.unshift(step);
   return caught;
@@ -96,7 +96,7 @@ export function checkUnique(what: string, names: readonly (string | number)[]): 
 export class Pairs<Value> {
   readonly #values = new Map<object, Map<object, Value>>();
 
-  /** While `compute` runs, the pair has the value `assumed`. */
+  /** While `compute` runs, a recursive call for the same pair returns `assumed`. */
   once(first: object, second: object, assumed: Value, compute: () => Value): Value {
     const values = this.#values.get(first) ?? new Map<object, Value>();
     this.#values.set(first, values);

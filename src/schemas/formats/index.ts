@@ -1,8 +1,8 @@
 /**
  * # schemas/formats: Avro, JSON Schema and Protobuf
  *
- * Parses and compares schemas, and validates and decodes records. Clients supply the schemas, so none
- * becomes code, none is fetched, and all work with them runs in threads with a deadline. The folders
+ * Parses and compares schemas, and validates and decodes records. Clients supply the schemas, so they are never
+ * compiled to code or fetched from URLs, and all work on them runs in threads with a deadline. The folders
  * `avro`, `json` and `protobuf` run only there, except in a client that checks its own values.
  */
 export type { Leniency, Schema, SchemaType } from "./format.ts";

@@ -1,4 +1,4 @@
-/** The text of schemas that are written in JSON. */
+/** Parses and prints schemas that are written in JSON. */
 import { randomUUID } from "node:crypto";
 import { scanJsonElements } from "#base";
 import { checkDepth, checkValueCount, refuse } from "./format.ts";
@@ -7,7 +7,7 @@ import * as limits from "./limits.ts";
 export type JsonObject = Record<string, unknown>;
 
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
-/** Begins a string that stands for a number. Clients cannot guess it. */
+/** The prefix of a string that stands in for a large number. It is random, so that clients cannot forge it. */
 const NUMBER_MARK = randomUUID();
 const MARKED_NUMBER = new RegExp(`"${NUMBER_MARK}([^"]+)"`, "g");
 
@@ -23,7 +23,7 @@ export function isStrings(value: unknown): value is string[] {
   return isList(value) && value.every((item) => typeof item === "string");
 }
 
-/** Refuses text that would fill the heap or the stack. */
+/** Rejects JSON that would exhaust the heap or the stack if it were parsed. */
 export function checkJsonSize(text: string, depthMax: number): void {
   let values = 0;
   scanJsonElements(text, (depth) => {
@@ -42,7 +42,10 @@ export function parseJson(text: string): unknown {
   }
 }
 
-/** Keeps the digits of numbers beyond 2^53 for `printJson`, such as the default of a long. */
+/**
+ * Parses JSON, but preserves numbers beyond 2^53, such as the default of a long, so that `printJson` prints them
+ * exactly.
+ */
 export function parseExactly(text: string): unknown {
   const plain = parseJson(text);
   const marked = text.replace(STRING_OR_NUMBER, (token) =>

@@ -1,23 +1,23 @@
 const MiB = 1024 * 1024;
 
-/** The text of a schema and of all that it refers to. */
+/** The total size of a schema's text and of all schemas that it references. */
 export const schemaBytesMax: number = 1 * MiB;
-/** Types within types, and references within references. */
+/** The nesting depth of types in a schema, and the length of a chain of references. */
 export const schemaDepthMax = 64;
-/** The nesting of a record. Protobuf's own libraries have the same limit. */
+/** The nesting depth of a record. Protobuf's own libraries have the same limit. */
 export const valueDepthMax = 100;
-/** The values in a record. In Avro, they can take no bytes at all. */
+/** The number of values in a record. The record's size does not bound it, because an Avro value can take zero bytes. */
 export const valuesMax = 1_000_000;
-/** The JSON text of one key or value: as much as the largest record. */
+/** The length of one key or value after decoding to JSON. It equals the maximum record size. */
 export const decodedCharsMax: number = 16 * MiB;
-/** The reasons in the result of a comparison, and the length of a reason or of a field's path. */
+/** The number of reasons that a comparison returns, and the length of one reason or field path. */
 export const reasonsMax = 20;
 export const reasonCharsMax = 400;
 
 export const threadHeapMiBMax = 256;
 export const threadIdleMs = 60_000;
 export const waitingJobsMax = 4_096;
-/** Decompressed batches that wait for a thread. */
+/** The number of decompressed batches that may wait for a thread. */
 export const inflatedBatchesMax = 4;
 /** The CPU time for one schema, comparison or record. */
 export const deadlineMs = 2_000;

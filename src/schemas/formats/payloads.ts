@@ -6,7 +6,7 @@ export type RecordPart = "key" | "value";
 
 export interface SchemaName {
   readonly part: RecordPart;
-  /** An id or a GUID. Undefined if the record names none, and null if its header is invalid. */
+  /** An id or a GUID. Undefined if the record names no schema, and null if its schema header is invalid. */
   readonly name: number | string | undefined | null;
   readonly indexes: Uint8Array | undefined;
 }
@@ -15,7 +15,7 @@ export const SCHEMA_HEADERS: Readonly<Record<RecordPart, string>> = {
   key: "__key_schema_id",
   value: "__value_schema_id",
 };
-/** The byte 0 and an id, or the byte 1 and a GUID. */
+/** The prefix sizes in Confluent's wire format: magic byte 0 and an id, or magic byte 1 and a GUID. */
 const ID_BYTES = 5;
 const GUID_BYTES = 17;
 
@@ -34,12 +34,12 @@ export function namesSchema(cursor: RecordCursor): boolean {
   return isNamed;
 }
 
-/** The payloads of consecutive records, as many as a thread gets at once. */
+/** The keys and values of consecutive records, up to the amount that a thread receives in one job. */
 export class Payloads {
   readonly names: SchemaName[] = [];
   /** See `ReadJob`. */
   readonly spans: number[] = [];
-  /** The record of each payload. */
+  /** For each payload, the position of its record. */
   readonly positions: number[] = [];
   /** The position of the first record after these. */
   readonly end: number;
@@ -48,7 +48,7 @@ export class Payloads {
   readonly #length: number;
   readonly #known = { key: new Map<unknown, number>(), value: new Map<unknown, number>() };
 
-  /** Moves the cursor, whose next record has the position `first`. It stops before the position `to`. */
+  /** Advances the cursor, whose next record is at position `first`, and stops before position `to` at the latest. */
   constructor(cursor: RecordCursor, parts: readonly RecordPart[], first: number, to: number) {
     const { buffer, byteOffset, length } = cursor.bytes;
     this.#batch = Buffer.from(buffer, byteOffset, length);

@@ -20,8 +20,8 @@ import { checkedBytes, partyOf, problemText, Threads, TooCostly } from "./thread
 import type { Thread, Requester } from "./thread/threads.ts";
 
 /**
- * The schema with an id or a GUID, or the one for records that name none. A text says why there is no
- * such schema.
+ * Finds a schema by id or GUID, or the default schema for a record that names none. If there is no such schema, returns
+ * the reason as a string.
  */
 export type FindSchema = (
   part: RecordPart,
@@ -29,10 +29,10 @@ export type FindSchema = (
 ) => Schema | string | Promise<Schema | string>;
 
 export interface InvalidRecord {
-  /** From 0. */
+  /** The zero-based position of the record. */
   readonly position: number;
   readonly part: RecordPart;
-  /** Empty if the whole key or value is invalid. */
+  /** The path of the invalid field. Empty if the whole key or value is invalid. */
   readonly field: string;
   readonly message: string;
   readonly kind: Problem["kind"];
@@ -40,7 +40,7 @@ export interface InvalidRecord {
   readonly summary: string;
 }
 
-/** What reading a key or value has found: its JSON, or a problem. A valid one that is only checked has no outcome. */
+/** The result of reading a key or value: its JSON, or a problem. Validation alone yields no outcome for valid data. */
 export interface Outcome extends SchemaName {
   readonly position: number;
   readonly result: string | Problem;
@@ -76,7 +76,9 @@ export class SchemaFormats implements AsyncDisposable {
     this.#threads = new Threads(observer);
   }
 
-  /** Both texts are valid. Protobuf may be given as a descriptor in base64. */
+  /**
+   * Returns the canonical and the normalized text, both valid schemas. Protobuf may be given as a base64 descriptor.
+   */
   async parse(schema: Schema, requester: Requester = {}): Promise<ParsedTexts> {
     checkedBytes(schema);
     const texts = await this.#threads.use(requester, (thread) => thread.run("parse", schema));
@@ -128,7 +130,7 @@ export class SchemaFormats implements AsyncDisposable {
     return this.#inflated.run(() => inflate().then(check), partyOf(requester));
   }
 
-  /** All invalid records, each once. They are separate appends, so messages have no position. */
+  /** Returns each invalid record once. The records are separate appends, so the error messages omit their position. */
   async checkRecords(
     records: readonly RecordInput[],
     parts: readonly RecordPart[],
@@ -189,7 +191,7 @@ export class SchemaFormats implements AsyncDisposable {
       const found = await Promise.all(names.map((name) => schemaFor(name, find)));
       const schemas = found.map((each): Found => {
         if (typeof each !== "string") return each;
-        // Other binary data can look as if it named a schema.
+        // When decoding, an unknown schema is not an error: arbitrary binary data can resemble a schema id prefix.
         return goal === "decode" ? null : wholeProblem("invalid", each);
       });
       if (schemas.every((each) => each === null)) {

@@ -61,7 +61,7 @@ export async function candidateOf(
   const normalizes = flag(call, "normalize") || table.configOf(subject).normalize === true;
   const content = normalizes ? { ...sent, text: normalized } : plain;
   const hashOfId = (id: number): string => hashes.get(id) as string;
-  // The order of references is no part of the identity.
+  // The order of references is not part of a schema's identity.
   const identity = (of: SchemaContent): string => hashOf({ ...of, references: sorted }, hashOfId);
   return {
     content,
@@ -83,7 +83,7 @@ export function isSame({ hash, plainHash }: Candidate, stored: { readonly hash: 
   return stored.hash === hash || stored.hash === plainHash;
 }
 
-/** The versions with which the level of the subject compares a new one, the newest first. */
+/** The versions that a new schema must be compatible with under the subject's compatibility level, newest first. */
 export function versionsToCompare(table: RegistryTable, subject: string): Version[] {
   const level = table.configOf(subject).compatibilityLevel;
   if (level === "NONE") return [];
@@ -148,8 +148,9 @@ export async function lookUp(call: Call, subject: string): Promise<object> {
 }
 
 /**
- * The latest version that differs only in an order without meaning. A hash cannot find it: the registration may have
- * normalized it although this request does not, and the source of an import normalizes by other rules.
+ * Finds the latest version that differs only in insignificant ordering. A hash lookup can miss it: the version may have
+ * been registered with normalization while this request has none, or imported from a registry that normalizes
+ * differently.
  */
 async function findReordered(
   call: Call,
@@ -157,7 +158,7 @@ async function findReordered(
   { content, normalizedText }: Candidate,
   versions: readonly Version[],
 ): Promise<Version | undefined> {
-  // Normalization keeps the length, so few versions are parsed.
+  // Normalization preserves the text's length, so filtering by length leaves few versions to parse.
   const isAlike = ({ type, text, references, metadata }: SchemaRow): boolean =>
     type === content.type &&
     text.length === normalizedText.length &&
@@ -185,7 +186,7 @@ async function findEquivalent(
   { schema }: Candidate,
   versions: readonly Version[],
 ): Promise<Version | undefined> {
-  // Two schemas of the other formats can read each other's records and still have different fields.
+  // Two Avro or Protobuf schemas can read each other's records and still have different fields.
   if (schema.type !== "JSON") return undefined;
   const options = { ...call, leniency: "spelling" } as const;
   const reads = async (reader: Schema, writer: Schema): Promise<boolean> =>
@@ -203,7 +204,7 @@ function byName(references: SchemaContent["references"]): SchemaContent["referen
 }
 
 /**
- * Without a version, the answer is whether a registration would accept the schema. A policy in the request replaces
+ * Without a version, the response says whether a registration would accept the schema. A policy in the request replaces
  * that of the subject.
  */
 export async function testCompatibility(

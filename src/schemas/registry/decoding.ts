@@ -20,10 +20,13 @@ import { cursorIn, inflateBatch, isUnreadable } from "#storage/compression";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
-/** A guess at the size of a decoded record, so that a small read decodes few. */
+/** The estimated size of a decoded record, used to limit how many records a small read decodes. */
 const RECORD_BYTES = 256;
 
-/** A batch is copied for the thread, and its JSON on the way back and into the new batch. */
+/**
+ * The memory that decoding needs, as a multiple of the batch size: the batch is copied to the thread, and its JSON is
+ * copied back and then into the new batch.
+ */
 const COPIES = 4;
 
 /** A read in progress. */
@@ -34,9 +37,9 @@ interface Read extends Requester {
   leftBytes: number;
 }
 
-/** Shows partitions with JSON in place of the keys and values that name a schema. */
+/** Provides views of partitions in which the keys and values that name a schema are decoded to JSON. */
 export class Decoding {
-  /** For each batch of a view, the sizes in the log of its replaced records, by their offsets. */
+  /** For each decoded batch, the stored size of each record that was replaced, keyed by offset. */
   readonly #storedBytes = new WeakMap<Uint8Array, ReadonlyMap<number, number>>();
   readonly #formats: SchemaFormats;
   readonly #inflated = new Semaphore(limits.decodedInflationsMax, { perSubjectMax: 1 });
@@ -66,7 +69,9 @@ export class Decoding {
     return new Proxy<PartitionReader>(log, { get });
   }
 
-  /** A read that waits with a large batch holds no memory: it reads the batch again when it is next. */
+  /**
+   * A read that must queue to decode a large batch drops the batch to free memory, and rereads it when its turn comes.
+   */
   async #fill(read: Read, readStored: () => Promise<readonly Uint8Array[]>): Promise<void> {
     let stored = await readStored();
     if (stored.every(({ length }) => length <= baseLimits.batchBytesMax))
@@ -97,7 +102,7 @@ export class Decoding {
     });
   }
 
-  /** Adds at least one offset, unless the read has batches already. */
+  /** Adds a stored batch to the read. A read that is still empty advances by at least one offset. */
   async #add(batch: Uint8Array, read: Read): Promise<void> {
     const open = await openerOf(batch, read.client);
     if (open === undefined) push(read, [batch]);
@@ -108,7 +113,7 @@ export class Decoding {
     const [ahead, cursor] = [open(), open()];
     for (const each of [ahead, cursor]) each.skipTo(read.offset);
     const countMax = Math.max(1, Math.ceil(read.leftBytes / RECORD_BYTES));
-    // A slice without a known schema waits for no thread, and would not let other calls run.
+    // Yield to the event loop: a slice without a known schema never waits for a thread, so it would starve other calls.
     await nextTurn();
     const { end, outcomes } = await this.#formats.decode(ahead, countMax, read.find, read);
     const header = readBatchHeader(batch);
@@ -143,7 +148,7 @@ async function holding<T>(bytes: number, work: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Only the first batch of a read may exceed its size. */
+/** Only the first batch of a read may exceed the read's byte limit. */
 function push(read: Read, batches: readonly Uint8Array[]): void {
   for (const batch of batches) {
     if (read.batches.length > 0 && batch.length > read.leftBytes) return;
@@ -153,7 +158,10 @@ function push(read: Read, batches: readonly Uint8Array[]): void {
   }
 }
 
-/** Undefined if the batch stays as it is: it names no schema, or its reader will report it as unreadable. */
+/**
+ * Returns a function that opens a cursor on the batch. Returns undefined if the batch is passed on unchanged, because
+ * it names no schema or is unreadable, which its reader will report.
+ */
 async function openerOf(
   batch: Uint8Array,
   client: string | undefined,
@@ -168,7 +176,10 @@ async function openerOf(
   }
 }
 
-/** A cursor at the record with its JSON, or with the reason why there is none. `sizes` gets its stored size. */
+/**
+ * Returns a cursor at the decoded record, which holds either JSON or a header that explains why decoding failed. Adds
+ * the record's stored size to `sizes`.
+ */
 function replaced(
   cursor: RecordCursor,
   outcomes: Outcome[],

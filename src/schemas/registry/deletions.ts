@@ -9,7 +9,7 @@ import type { RegistryTable } from "./table.ts";
 const NOT_DELETED = "was not deleted first before being permanently deleted";
 const DELETED = "was soft deleted. Set permanent=true to delete permanently";
 
-/** The subject loses its settings too. */
+/** Deletes a subject's versions and its settings. */
 export function deleteSubject(call: Call, name: string): Promise<number[]> {
   const isPermanent = flag(call, "permanent");
   return call.store.change(call, (table) => {

@@ -1,7 +1,7 @@
-/** The errors of Confluent's API. Programs match the beginnings of some messages, so those have its wording. */
+/** The errors of Confluent's API. Clients match the prefixes of some messages, so those keep Confluent's wording. */
 import { ProglogError } from "#base";
 
-/** The first three digits are the status of HTTP. */
+/** The first three digits are the HTTP status. */
 const CODES = {
   malformed: 400,
   noRoute: 404,

@@ -18,7 +18,7 @@ import type { RegistryTable } from "./table.ts";
 export function newId(table: RegistryTable, clusterId: string): number {
   const { nextId, lastGiven } = table;
   const isFirst = lastGiven !== undefined && lastGiven.cluster !== clusterId;
-  // An import can have taken the highest id.
+  // Wrap around if an import has taken the highest possible id.
   let id = nextId > limits.idMax ? 1 : isFirst ? skipFrom(nextId) : nextId;
   while (table.ids.has(id)) id += 1;
   return id;
@@ -26,7 +26,7 @@ export function newId(table: RegistryTable, clusterId: string): number {
 
 /**
  * Skips as many ids as a registry can assign, unless that would exceed `idMax`. It adds a random distance, because two
- * clusters can continue the same rows, as after two restores of one backup.
+ * clusters can start from the same rows, for example if one backup is restored twice.
  */
 function skipFrom(id: number): number {
   const next = id + randomInt(limits.givenIdsMax, 2 * limits.givenIdsMax);
@@ -45,8 +45,8 @@ export function highestIdIn(batch: Uint8Array): number {
 }
 
 /**
- * The `reservation` of a restore; undefined if there are no higher ids. It must not replace a row that the restore could
- * not read, so it skips ids too.
+ * The `reservation` record that a restore appends, or undefined if no higher id is left. It skips ahead too, so that it
+ * cannot overwrite a row that the restore was unable to read.
  */
 export function recordReserving(highestId: number): RecordInput | undefined {
   const id = skipFrom(highestId + 1);

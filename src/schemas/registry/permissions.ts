@@ -5,7 +5,9 @@ import { OPERATIONS } from "#server/service";
 import type { CallAccess } from "#server/service";
 import type { RegistryTable } from "./table.ts";
 
-/** The operations for each need: the first for the subjects `T-key` and `T-value`, the second for all others. */
+/**
+ * The ACL operation for each kind of access: the first for subjects `T-key` and `T-value`, the second for all others.
+ */
 const NEEDS = {
   read: ["describeTopic", "list"],
   produce: ["produce", "createProducer"],
@@ -19,12 +21,12 @@ function topicOf(subject = ""): string | undefined {
   return topic !== undefined && isTopicName(topic) ? topic : undefined;
 }
 
-/** What one client may do with subjects. Without a subject, a need is about the whole registry. */
+/** One client's permissions on subjects. If no subject is given, a check applies to the whole registry. */
 export class SubjectAccess {
   readonly #access: CallAccess | undefined;
   readonly #topics: TopicLookup;
 
-  /** Without `access`, the server has no access list. */
+  /** `access` is undefined if the server has no ACL. */
   constructor(access: CallAccess | undefined, topics: TopicLookup) {
     this.#access = access;
     this.#topics = topics;
@@ -48,7 +50,7 @@ export class SubjectAccess {
     return allowed;
   }
 
-  /** Throws `PERMISSION_DENIED`, and logs that. An administrator needs no permission to produce. */
+  /** Throws `PERMISSION_DENIED` and logs the denial. An administrator needs no permission to produce. */
   check(need: Need, subject?: string): void {
     if (need === "produce" && this.allows("administer", subject)) return;
     const topic = topicOf(subject);
@@ -57,7 +59,10 @@ export class SubjectAccess {
     if (error !== undefined) throw error;
   }
 
-  /** A topic that validates needs its administrator: a producer could register `{}`, which accepts every record. */
+  /**
+   * If the topic validates records, only its administrator may add a version. Otherwise a producer could register `{}`,
+   * which accepts every record.
+   */
   checkNewVersion(subject: string): void {
     const settings = this.#topics.named(topicOf(subject) ?? "")?.settings;
     this.check(validatedParts(settings) === undefined ? "produce" : "administer", subject);

@@ -39,7 +39,7 @@ export async function versionAnswer(
   return { subject, ...version, ...(await formatted(call, table, table.schema(version.id))) };
 }
 
-/** The current table, for a client that may read the subject. */
+/** Returns the up-to-date table. Throws unless the client may read the subject. */
 export async function tableFor(call: Call, subject: string | undefined): Promise<RegistryTable> {
   const table = await call.store.current(call.signal);
   call.access.check("read", subject);
@@ -87,7 +87,7 @@ function listedVersions(call: Call, table: RegistryTable, subject: string): read
 }
 
 function listedSubjects(call: Call, table: RegistryTable): Promise<readonly string[]> {
-  // These two prefixes mean all contexts and the default one, which is the only one here.
+  // Strip `:*:` (all contexts) and `:.:` (the default context), because this registry has only the default context.
   const prefix = (call.query.get("subjectPrefix") ?? "").replace(/^:[*.]:/, "");
   const names = [...table.subjects.keys()].filter(
     (name) => name.startsWith(prefix) && listedVersions(call, table, name).length > 0,

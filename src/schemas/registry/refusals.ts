@@ -5,20 +5,20 @@ export interface RefusedAppend {
   readonly topic: string;
   readonly topicId: number;
   readonly client: string;
-  /** Without any content of the record. */
+  /** Never contains record content. */
   readonly reason: string;
 }
 
 /**
- * Logs why records were refused, and keeps the last reasons of each topic in memory. Some Kafka clients drop the
- * text of an error, so their users can find it only here.
+ * Logs why records were rejected, and keeps the last reasons of each topic in memory. Some Kafka clients drop the text
+ * of an error, so their users can find it only here.
  */
 export class RefusalLog {
   readonly #observer: Observer;
   readonly #clock: Pick<Clock, "now" | "monotonic">;
   /** Keyed by topic id, so that a recreated topic starts empty. Both topics and rejections are in LRU order. */
   readonly #byTopic = new Map<number, Refusal[]>();
-  /** The events of the interval that ends at `#endsAtMs`. */
+  /** The rejections logged in the interval that ends at `#endsAtMs`. */
   #logged: RefusedAppend[] = [];
   #endsAtMs = -Infinity;
   #omitted = 0;
@@ -33,7 +33,7 @@ export class RefusalLog {
     this.#log(refused);
   }
 
-  /** The newest first. */
+  /** The recent rejections of a topic, newest first. */
   of(topicId: number): Refusal[] {
     return this.#byTopic.get(topicId)?.toReversed() ?? [];
   }
@@ -56,7 +56,7 @@ export class RefusalLog {
       this.#endsAtMs = nowMs + limits.refusalLogIntervalMs;
       this.#logged = [];
     }
-    // A topic has a share, so that its flood does not hide the refusals of another.
+    // Each topic has its own limit, so that a flood of rejections in one topic does not hide those in another.
     const own = this.#logged.filter((each) => each.topic === topic);
     if (
       this.#logged.length >= limits.loggedRefusalsMax ||

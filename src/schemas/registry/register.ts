@@ -18,19 +18,19 @@ import type { Config, SchemaRow, Version } from "./rows.ts";
 import type { Decision } from "./store.ts";
 import type { RegistryTable } from "./table.ts";
 
-/** What a request states besides its schema. */
+/** The parameters of a registration request, other than its schema. */
 interface Wanted {
   readonly subject: string;
   readonly id: number | undefined;
   readonly version: number | undefined;
   readonly guid: string | undefined;
-  /** For a subject that is new, or was deleted. */
+  /** Applied only if the subject is new or was deleted. */
   readonly policy: Config["compatibilityPolicy"] | undefined;
 }
 
 /**
- * Parsing and comparing can take seconds, so they come before the write lock. They are repeated if what
- * they relied on has changed by then.
+ * Parsing and comparing can take seconds, so they run before the write lock is taken. They are repeated if the state
+ * that they relied on has changed in the meantime.
  */
 export async function register(call: Call, subject: string): Promise<object> {
   checkSubjectName(subject);
@@ -102,7 +102,8 @@ function decide(
 ): Decision<object> {
   const { subject, policy } = wanted;
   const isImport = table.modeOf(subject) === "IMPORT";
-  // An import that is repeated finds the versions that it has deleted since.
+  // Include soft-deleted versions, so that a repeated import finds the ones that its earlier run added and then
+  // deleted.
   const present = table
     .versions(subject, isImport && wanted.version !== undefined)
     .findLast(
@@ -112,11 +113,11 @@ function decide(
         version === (wanted.version ?? version),
     );
   if (present !== undefined) return { answer: answerOf(present, table.schema(present.id)) };
-  // Ids belong to all clients, and one import could use them up.
+  // Importing requires a cluster administrator, because all clients share the ids and one import could exhaust them.
   if (isImport) call.access.check("administer");
   call.access.checkNewVersion(subject);
   table.checkWritable(subject);
-  // The records of an imported schema exist already, and need it as it is.
+  // Imports are exempt, because existing records need the imported schema unchanged.
   if (candidate.doubt !== undefined && !isImport) throw invalidSchema(candidate.doubt);
 
   const schema = isImport
@@ -125,7 +126,7 @@ function decide(
   const added = { version: versionFor(table, wanted, isImport), id: schema.id };
   const former = table.subject(subject);
   const versions = [...former.versions, added].sort((a, b) => a.version - b.version);
-  // A deleted subject has lost its policy, and keeps its versions.
+  // Count only live versions, because a soft-deleted subject keeps its versions but loses its policy.
   const takesPolicy =
     table.versions(subject).length === 0 &&
     table.configOf(subject).compatibilityPolicy === undefined;

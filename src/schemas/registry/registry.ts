@@ -66,7 +66,7 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
     }
   }
 
-  /** Why this server has refused records of a topic, while it was the leader. */
+  /** The reasons why this server rejected records for a topic while it was the leader. */
   refusalsOf(topic: string): Refusals {
     const found = this.#topics.named(topic);
     if (found === undefined) throw unknownTopic(topic);

@@ -30,12 +30,12 @@ export interface GivenSchema {
 
 export const SCHEMA_TYPES: readonly SchemaType[] = ["JSON", "PROTOBUF", "AVRO"];
 
-/** Python's client sends `True`. */
+/** Reads a boolean query parameter. Case is ignored, because the Python client sends `True`. */
 export function flag({ query }: Call, name: string): boolean {
   return query.get(name)?.toLowerCase() === "true";
 }
 
-/** The part of a list that `offset` and `limit` select. A negative limit means none. */
+/** The part of a list that `offset` and `limit` select. A negative limit means no limit. */
 export function paged<Item>({ query }: Call, items: readonly Item[]): Item[] {
   const [offset, limit] = [Number(query.get("offset") || 0), Number(query.get("limit") || -1)];
   if (!Number.isInteger(offset) || !Number.isInteger(limit) || offset < 0) {
@@ -66,8 +66,8 @@ function isObject(value: unknown): value is Fields {
 }
 
 /**
- * Returns what `read` takes from the body. The parsed body can be twenty times larger than its text, so a
- * handler must not keep it while it waits.
+ * Parses the body and returns the values that `read` extracts from it. The parsed body can be twenty times larger than
+ * its text, so a handler must not keep it while it waits.
  */
 export function readBody<T>({ body }: Call, read: (fields: Fields) => T): T {
   let fields: unknown;
@@ -81,7 +81,7 @@ export function readBody<T>({ body }: Call, read: (fields: Fields) => T): T {
   throw refusal("invalidRequest", "The body must be a JSON object");
 }
 
-/** One of the values, in any case; undefined if the field is absent. */
+/** Returns the entry of `values` that matches `given`, ignoring case, or undefined if the field is absent. */
 export function choice<Value extends string>(
   given: unknown,
   values: readonly Value[],
@@ -145,7 +145,7 @@ function referencesOf(list: unknown): Reference[] {
   });
 }
 
-/** Sorted, and without empty parts, because it is a part of the schema's identity. */
+/** Sorts the metadata and drops its empty parts, because metadata is part of a schema's identity. */
 function metadataOf(given: unknown): object | undefined {
   const isText = (value: unknown): boolean => typeof value === "string";
   const isTexts = (value: unknown): value is string[] =>

@@ -7,7 +7,7 @@ import { paged, SCHEMA_TYPES } from "./request.ts";
 import type { Call } from "./request.ts";
 import { deleteConfig, deleteMode, getConfig, getMode, setConfig, setMode } from "./settings.ts";
 
-/** Gets the segments that match `*`. A string is the body of the answer, and other values become JSON. */
+/** Receives the path segments that match `*`. A string result is the response body; other results are sent as JSON. */
 type Handler = (call: Call, ...segments: string[]) => unknown;
 type Route = Readonly<Record<string, Handler>>;
 
@@ -55,7 +55,7 @@ const PATTERNS = Object.entries(ROUTES).map(([path, route]) => ({
   route,
 }));
 
-/** Calls the handler of a path, which has no query. */
+/** Calls the handler for `path`, which must not include a query string. */
 export function dispatch(call: Call, method: string, path: string): unknown {
   for (const { pattern, route } of PATTERNS) {
     const match = pattern.exec(path);

@@ -30,13 +30,13 @@ export interface Settings {
 }
 
 export interface Reference {
-  /** What the text of the schema calls it. */
+  /** The name by which the schema's text refers to the referenced schema. */
   readonly name: string;
   readonly subject: string;
   readonly version: number;
 }
 
-/** What makes two schemas the same. */
+/** The fields that determine a schema's identity. */
 export interface SchemaContent {
   readonly type: SchemaType;
   readonly text: string;
@@ -47,8 +47,8 @@ export interface SchemaContent {
 interface IdRow {
   readonly id: number;
   /**
-   * The id of the cluster that gave the ids when the row was written; empty for an unknown one. Rows of release 0.4.0
-   * have none.
+   * The cluster that was assigning schema ids when the row was written, or empty if it is unknown. Absent in rows
+   * written by release 0.4.0.
    */
   readonly cluster?: string;
 }
@@ -56,7 +56,7 @@ interface IdRow {
 export interface SchemaRow extends SchemaContent, IdRow {
   readonly kind: "schema";
   readonly hash: string;
-  /** From the hash, unless an import has given it. */
+  /** Derived from the hash, unless an import supplied the GUID. */
   readonly guid: string;
 }
 
@@ -87,7 +87,7 @@ export interface GlobalRow extends Settings {
 
 export type Row = SchemaRow | StubRow | SubjectRow | GlobalRow;
 
-/** `owner` is the client to whose share the row counts. */
+/** `owner` is the client whose quota the row counts against. */
 export type OwnedRow = Row & { readonly owner: string };
 
 const KINDS: readonly unknown[] = ["schema", "stub", "subject", "global"];
@@ -101,7 +101,7 @@ export function recordOf(row: OwnedRow): RecordInput {
   return { key: Buffer.from(keyOf(row)), value: Buffer.from(JSON.stringify(row)) };
 }
 
-/** A row that is not understood is never skipped, because its id could then be given again. */
+/** Throws for an unrecognized row, because skipping it could cause its id to be assigned again. */
 export function decodeRow(value: Uint8Array | null, offset: number): OwnedRow {
   let cause: unknown;
   try {

@@ -1,4 +1,4 @@
-/** The routes `/config` and `/mode`. Without a subject, they are about the whole registry. */
+/** The routes `/config` and `/mode`. Without a subject, they apply to the whole registry. */
 import { isDeepStrictEqual } from "node:util";
 import { noSubject, refusal } from "./errors.ts";
 import { reservation } from "./ids.ts";
@@ -30,7 +30,7 @@ function rowOf(table: RegistryTable, subject: string | undefined): GlobalRow | S
   return subject === undefined ? table.global : table.subject(subject);
 }
 
-/** The row with another value of a setting; none if it has that value. */
+/** Returns the updated row for a changed setting, or no rows if the setting already has that value. */
 function rowsWith<Name extends keyof Settings>(
   table: RegistryTable,
   subject: string | undefined,
@@ -89,7 +89,7 @@ export function setConfig(call: Call, subject?: string): Promise<object> {
   const answer = { compatibility: compatibilityLevel, ...others };
   return call.store.change(call, (table) => {
     const inForce = table.configOf(subject);
-    // The producers of kafkajs set the level after their first registration.
+    // kafkajs producers set the level after their first registration, so a no-op needs only the produce permission.
     const isRepeated =
       subject !== undefined && isDeepStrictEqual({ ...inForce, ...given }, inForce);
     call.access.check(isRepeated ? "produce" : "administer", subject);
@@ -116,7 +116,7 @@ export async function getMode(call: Call, subject?: string): Promise<object> {
   throw refusal("noMode", `Subject '${subject}' does not have subject-level mode configured`);
 }
 
-/** `maxId` is the highest id of an import. No new schema gets one up to it, whether or not the import succeeds. */
+/** `maxId` is the highest id of an import. All ids up to it are reserved, whether or not the import succeeds. */
 export function setMode(call: Call, subject?: string): Promise<object> {
   const { mode, maxId } = readBody(call, (fields) => {
     const given = choice(fields["mode"], MODES, "invalidMode", "mode");

@@ -26,16 +26,19 @@ import type { SizedRow } from "./table.ts";
 export interface StoreDeps {
   readonly topics: Topics;
   readonly observer: Observer;
-  /** Why the topic cannot be created yet. An older leader would create it as an ordinary one. */
+  /**
+   * Returns an error if the feature level does not allow the registry's topic yet. A leader on an older release would
+   * create it as an ordinary topic.
+   */
   readonly levelRefusal: () => ProglogError | undefined;
-  /** A server that joins learns it after its start. */
+  /** This is a function because a joining server learns the cluster id only after startup. */
   readonly clusterId: () => string;
 }
 
 export interface Writer {
   readonly client: string;
   readonly signal: AbortSignal | undefined;
-  /** The request, for the log. */
+  /** Describes the request in the server's log. */
   readonly title: string;
 }
 
@@ -63,9 +66,10 @@ export class RegistryStore {
     return this.#deps.clusterId();
   }
 
-  /** The table with all that this server knows to be committed. It can change at each later `await`. */
+  /** The table with every change that this server knows to be committed. It can change during any later `await`. */
   async local(): Promise<RegistryTable> {
-    // A scan that began before this call can miss later rows, or be of a topic that was deleted since.
+    // Wait for a running scan, then check again: it may miss later rows, or be reading a topic that has since been
+    // deleted.
     if (this.#reading !== undefined) await this.#reading;
     const { topics } = this.#deps;
     const log = isInternalName(SCHEMAS_TOPIC, topics) ? topics.partition(PARTITION) : undefined;
@@ -108,7 +112,7 @@ export class RegistryStore {
     this.#closed.abort(shutdownError());
   }
 
-  /** Applies the rows together at the end: a part of a compacted topic is not a state that ever existed. */
+  /** Applies all rows after the scan, because a prefix of a compacted topic may describe a state that never existed. */
   async #read(log: PartitionReader, table: RegistryTable): Promise<void> {
     const latest = new Map<string, SizedRow>();
     const onBatch = (batch: Uint8Array, from: number): void => {

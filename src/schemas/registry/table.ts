@@ -42,18 +42,18 @@ export class RegistryTable {
   /** Undefined while the topic does not exist. */
   readonly topicId: number | undefined;
   nextOffset = 0;
-  /** Above all ids of the rows. */
+  /** Greater than every id in the table. */
   nextId = 1;
-  /** From the highest id whose row names a cluster. */
+  /** The highest id whose row names a cluster, and that cluster. */
   lastGiven: { readonly id: number; readonly cluster: string } | undefined;
   global: GlobalRow = { kind: "global" };
   readonly rows: Map<string, SizedRow> = new Map();
   readonly subjects: Map<string, SubjectRow> = new Map();
   readonly ids: Map<number, SchemaRow | StubRow> = new Map();
   readonly bytes: Quota = new Quota(limits.rowsBytesMax);
-  /** By hash and by GUID. Only imports can give one schema several ids. */
+  /** Schema ids by hash and by GUID. Only imports can give one schema several ids. */
   readonly idsByName: Index<string, number> = new Index();
-  /** With soft-deleted versions. */
+  /** The subjects that use each schema id, including in soft-deleted versions. */
   readonly subjectsById: Index<number, string> = new Index();
   readonly referrersById: Index<number, number> = new Index();
   readonly #resolved = new WeakMap<SchemaContent, Schema>();
@@ -62,7 +62,7 @@ export class RegistryTable {
     this.topicId = topicId;
   }
 
-  /** Compaction changes the order of rows, so a row may come before those that it names. */
+  /** Compaction changes the order of rows, so a row may come before the rows that it references. */
   apply(sized: SizedRow): void {
     const { row } = sized;
     const former = this.rows.get(keyOf(row));
@@ -90,13 +90,13 @@ export class RegistryTable {
     }
   }
 
-  /** The schemas with an id, a GUID or a hash. */
+  /** The schemas with the given id, GUID or hash. */
   schemasNamed(name: number | string): SchemaRow[] {
     const ids = typeof name === "number" ? [name] : this.idsByName.of(name).sort((a, b) => a - b);
     return ids.map((id) => this.ids.get(id)).filter((row) => row?.kind === "schema");
   }
 
-  /** For the id of a version or of a reference. */
+  /** Returns a schema that must exist, because `id` comes from a version or a reference. */
   schema(id: number): SchemaRow {
     const row = this.ids.get(id);
     assert(row?.kind === "schema", "versions and references have their schemas");
@@ -117,7 +117,7 @@ export class RegistryTable {
     return schema;
   }
 
-  /** An empty row if there is none. */
+  /** Returns the subject's row, or an empty row if the subject does not exist. */
   subject(name: string): SubjectRow {
     return this.subjects.get(name) ?? { kind: "subject", name, versions: [] };
   }
@@ -140,7 +140,7 @@ export class RegistryTable {
     throw refusal("noVersion", `Version ${number} not found.`);
   }
 
-  /** The versions that have a schema. */
+  /** The subject versions that use the schema `id`. */
   usesOf(id: number, withDeleted: boolean): { subject: string; version: number }[] {
     return this.subjectsById
       .of(id)
@@ -164,7 +164,7 @@ export class RegistryTable {
       .sort((a, b) => a - b);
   }
 
-  /** What is in force for a subject, or for subjects without settings. */
+  /** The effective configuration of a subject, or the global one if no subject is given. */
   configOf(subject = ""): Config & Required<Pick<Config, "compatibilityLevel">> {
     return {
       compatibilityLevel: "BACKWARD",

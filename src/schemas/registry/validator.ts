@@ -64,7 +64,7 @@ export class Validator implements RecordValidator {
   }
 
   /**
-   * A leader can accept records from its local table: it has all schemas, and if it was deposed, its append fails
+   * A leader can accept records based on its local table: it has all schemas, and if it was deposed, its append fails
    * anyway. A rejection is final, so it needs a read barrier.
    */
   async #check(topic: string, check: Check): Promise<readonly InvalidRecord[]> {

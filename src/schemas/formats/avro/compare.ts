@@ -1,11 +1,11 @@
-/** "Schema Resolution" of Avro's specification. */
+/** Checks compatibility by the "Schema Resolution" rules of the Avro specification. */
 import { Pairs, reasonAt } from "../format.ts";
 import type { Path } from "../format.ts";
 import { isLargeNumber, isList, isObject } from "../json-text.ts";
 import { shortName } from "./schema.ts";
 import type { AvroField, AvroSchema, AvroType } from "./schema.ts";
 
-/** The other types as which a written type can be read. */
+/** For each writer type, the reader types that it can be promoted to. */
 const PROMOTIONS: Partial<Record<AvroType["kind"], readonly string[]>> = {
   int: ["long", "float", "double"],
   long: ["float", "double"],
@@ -74,7 +74,7 @@ function label({ kind, name, json, owner }: AvroType): string {
   return owner === undefined ? kind : `${kind} ${name}`;
 }
 
-/** Many schemas in use have wrong defaults. They do harm only if a reader needs them. */
+/** Many real schemas have invalid defaults. They are harmless until a reader needs them, so they are checked here. */
 function isDefaultOf({ kind, members, fields, json }: AvroType, value: unknown): boolean {
   const isMember = (item: unknown): boolean => members.some((member) => isDefaultOf(member, item));
   if (kind === "union") return isMember(value);

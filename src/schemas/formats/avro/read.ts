@@ -135,7 +135,7 @@ class AvroReader {
     const input = this.#input;
     this.#output?.add(isMap ? "{" : "[");
     for (let index = 0, count = readZigzag(input); count !== 0; count = readZigzag(input)) {
-      // A negative count is followed by the size of the block, by which other readers skip it.
+      // A negative count is followed by the block's size in bytes, which lets other readers skip the block.
       const end = count < 0 ? readZigzag(input) + input.at : undefined;
       try {
         for (const last = index + Math.abs(count); index < last; index++) {
@@ -155,7 +155,7 @@ class AvroReader {
   }
 }
 
-/** A string if `JSON.parse` would round the number. */
+/** Formats a long as a JSON number, or as a string if `JSON.parse` would round it. */
 function longToJson(varint: Buffer): string {
   const zigzag = varint.reduceRight((high, byte) => (high << 7n) | BigInt(byte & 127), 0n);
   const value = (zigzag >> 1n) ^ -(zigzag & 1n);
@@ -166,7 +166,7 @@ function numberToJson(value: number): string {
   return Number.isFinite(value) ? String(value) : `"${value}"`;
 }
 
-/** 0.1 instead of 0.10000000149011612. */
+/** The shortest decimal that rounds to the same 32-bit float: 0.1 instead of 0.10000000149011612. */
 function shortestFloat(value: number): number {
   const rounded = [6, 7, 8, 9].map((digits) => Number(value.toPrecision(digits)));
   return rounded.find((each) => Math.fround(each) === value) ?? value;

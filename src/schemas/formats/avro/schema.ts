@@ -1,4 +1,4 @@
-/** Avro's schemas, by "Schema Declaration" of its specification. */
+/** Parses and prints Avro schemas, following "Schema Declaration" in the Avro specification. */
 import { checkDepth, checkUnique, refuse, within } from "../format.ts";
 import type { Schema } from "../format.ts";
 import {
@@ -14,15 +14,15 @@ import type { JsonObject } from "../json-text.ts";
 type Primitive = "null" | "boolean" | "int" | "long" | "float" | "double" | "bytes" | "string";
 type Kind = Primitive | "record" | "enum" | "fixed" | "array" | "map" | "union";
 
-/** All kinds have one shape, which keeps the reader fast. */
+/** All kinds of types share one object shape, which keeps property access in the reader fast. */
 export interface AvroType {
   readonly kind: Kind;
-  /** The full name, or else the kind. */
+  /** The full name of a named type. For other types, this equals `kind`. */
   readonly name: string;
   readonly json: JsonObject;
   /** The schema that defines a named type. */
   readonly owner: Schema | undefined;
-  /** The branches of a union, or the one type in an array or map. */
+  /** The branches of a union, or the element type of an array or map. */
   members: readonly AvroType[];
   fields: readonly AvroField[];
 }
@@ -45,15 +45,17 @@ interface Scope {
 }
 
 const PRIMITIVE = /^(null|boolean|int|long|float|double|bytes|string)$/;
-/** Java accepts all letters, and schemas from there must be importable. */
+/** Avro's Java library accepts any Unicode letter in a name, and its schemas must be importable. */
 const NAME = /^[\p{L}_][\p{L}\p{N}_]*$/u;
 /**
- * Java's parser accepts both kinds of comments. An unterminated string or comment is one token, which keeps the search
+ * Java's parser accepts line and block comments. An unterminated string or comment is one token, which keeps the search
  * linear.
  */
 const STRING_OR_COMMENT = /"[^"\\]*(?:\\[^][^"\\]*)*"?|(\/\/[^\n\r]*|\/\*[^]*?\*\/)|\/\*[^]*/g;
 
-/** The types of a list of references, by name and by text. Schemas with the same list share them. */
+/**
+ * Caches the types that a reference list defines, by name and by schema text. Schemas with the same list share them.
+ */
 const referenced = new WeakMap<object, Record<"named" | "roots", ReadonlyMap<string, AvroType>>>();
 
 export function parseAvro(source: Schema): AvroSchema {
@@ -185,7 +187,7 @@ export function shortName(name: string): string {
 /** Unlike Avro's "Parsing Canonical Form", this keeps defaults, documentation and logical types. */
 export function printAvro({ source, root }: AvroSchema, isSorted: boolean): string {
   const printed = new Set<AvroType>();
-  /** The keys of `first` come first, with its values. */
+  /** Merges two objects. The keys of `first` come first, and its values take precedence. */
   const merged = (first: JsonObject, json: JsonObject): JsonObject => {
     const rest = Object.fromEntries(
       Object.entries(json).filter(([key]) => !Object.hasOwn(first, key)),

@@ -1,7 +1,7 @@
 /**
- * Whether the reader accepts every value that the writer accepts. A change that these rules cannot
- * judge is incompatible. As in Confluent's registry, a required property with a default may be missing,
- * and the branches of `oneOf` are taken to exclude each other.
+ * Checks whether the reader schema accepts every value that the writer schema accepts. If these rules cannot decide,
+ * the change counts as incompatible. As in Confluent's registry, a required property with a default may be missing, and
+ * the branches of `oneOf` are assumed to be mutually exclusive.
  */
 import { Pairs, reasonAt } from "../format.ts";
 import type { Leniency, Path } from "../format.ts";
@@ -13,7 +13,7 @@ import type { Bound, JsonSchema, Rules } from "./schema.ts";
 import { outlineOf, Union } from "./unions.ts";
 import { BOUNDS, checkOf, isMultiple } from "./validate.ts";
 
-/** Keywords that a reader may drop, but not add or change, after the type to which they apply. */
+/** Keywords that a reader may drop, but not add or change. Each row starts with the type that they apply to. */
 const FIXED: readonly (readonly [string | undefined, keyof Rules, ...(keyof Rules)[]])[] = [
   [undefined, "if", "then", "else"],
   ["array", "uniqueItems"],
@@ -30,7 +30,7 @@ class Comparison {
   readonly #withDefault: ReadonlySet<Rules>;
   readonly #leniency: Leniency;
   readonly #differences: Differences = new Map();
-  /** For each union of the reader, the branch that has fitted last. */
+  /** For each union of the reader, the branch that matched most recently. */
   readonly #lastFits = new Map<readonly Rules[], Rules>();
 
   constructor(withDefault: ReadonlySet<Rules>, leniency: Leniency) {
@@ -50,7 +50,7 @@ class Comparison {
     });
   }
 
-  /** Takes the writer apart, until it has no alternatives. */
+  /** Splits the writer schema recursively into its alternatives, and compares each one with the reader. */
   #ofWriter(reader: Rules, writer: Rules, path: Path): string[] {
     const { $ref, allOf = [], ...own } = writer;
     const parts = $ref === undefined ? allOf : [$ref, ...allOf];
@@ -108,7 +108,7 @@ class Comparison {
     }
   }
 
-  /** The reasons of the branch that fits best. */
+  /** Returns the incompatibilities of the reader's best-matching branch. */
   #ofUnion(branches: readonly Rules[], writer: Rules, kind: string, path: Path): string[] {
     const union = Union.of(branches);
     // A branch must accept all constants of the writer, so any one of them selects the candidates.
@@ -126,8 +126,8 @@ class Comparison {
       const ofKind = union.candidates(kind);
       candidates = ofKind.length > 0 ? ofKind : branches;
     }
-    // Versions mostly keep the order of their branches. So where no constants tell the branches apart,
-    // the one after the last fit is the most likely.
+    // Schema versions usually keep their branch order. If no constants distinguish the branches, the one after the
+    // previous match is the most likely, so try it first.
     const first = candidates.indexOf(this.#lastFits.get(branches) ?? ANYTHING) + 1;
     let best: string[] | undefined;
     for (const branch of [...candidates.slice(first), ...candidates.slice(0, first)]) {
@@ -232,7 +232,10 @@ const GROUPS = [
   /^(pattern|additional)Properties$/,
 ];
 
-/** Rules that accept at least what both accept: of two keywords that cannot be joined, the first stays. */
+/**
+ * Approximates the intersection: the result accepts at least every value that both `a` and `b` accept. If two keywords
+ * cannot be merged, the one from `a` wins.
+ */
 function both(a: Rules, b: Rules): Rules {
   if (isEmpty(a) || isEmpty(b)) return isEmpty(a) ? b : a;
   const taken = GROUPS.filter((group) => Object.keys(a).some((key) => group.test(key)));
@@ -255,8 +258,9 @@ function both(a: Rules, b: Rules): Rules {
 }
 
 /**
- * Pairs that differ. They are kept for a whole comparison, because each branch of a recursive union leads
- * to all others. Equality is not kept: within a cycle, it rests on an assumption that can fail later.
+ * Pairs that are known to differ. They are cached for a whole comparison, because each branch of a recursive union
+ * leads to all the others. Equal pairs are not cached: within a cycle, equality rests on an assumption that may prove
+ * false.
  */
 type Differences = Map<object, Set<object>>;
 

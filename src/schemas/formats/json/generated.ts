@@ -1,6 +1,6 @@
 /**
- * The JSON Schemas that versions of a library generate for one unchanged type. By the rules of JSON
- * Schema, a later one often accepts less than an earlier one, although the source of the program is the same.
+ * Recognizes the JSON Schemas that different versions of a library generate for the same type. Strictly speaking, the
+ * newer schema often accepts fewer values than the older one, although the application's source has not changed.
  */
 import { Pattern } from "./pattern.ts";
 import { NOTHING, type Rules } from "./schema.ts";
@@ -12,8 +12,8 @@ const MAYBE_SECONDS = raw`${MINUTE}(?::[0-5]\d(?:\.\d+)?)?`;
 const OFFSET = `([+-]${MINUTE})`;
 
 /**
- * Parts of zod's patterns, each with what has replaced it. They are needed beside `SAMPLES`, because a
- * pattern has no `format` in a template literal, beside a second pattern, or for a local time.
+ * Fragments of zod's patterns, each with its replacement in later zod versions. `SAMPLES` is not enough, because a
+ * pattern has no `format` if it comes from a template literal, is one of several patterns, or describes a local time.
  */
 const REWRITES: readonly (readonly [earlier: string, later: string])[] = [
   [
@@ -33,8 +33,8 @@ const TIMES = ["", ".1", ".12", ".123", ".123456", ".123456789"].map((part) => `
 const ZONED = TIMES.flatMap((time) => ["Z", "", "+02:00", "-0930"].map((zone) => time + zone));
 
 /**
- * For each `format`: ordinary values, values on which the options of its type differ, and malformed ones.
- * The edge cases that libraries correct are left out, so that this also holds for their future versions.
+ * Sample values for each `format`: ordinary ones, ones whose validity depends on the type's options, and malformed
+ * ones. Edge cases that libraries tend to fix are left out, so that the samples also work for future library versions.
  */
 const SAMPLES: ReadonlyMap<unknown, readonly string[]> = new Map(
   Object.entries({
@@ -64,7 +64,7 @@ const SAMPLES: ReadonlyMap<unknown, readonly string[]> = new Map(
 export function isRespelled(a: Pattern, b: Pattern): boolean {
   if (rewritten(a) === rewritten(b)) return true;
   const samples = (a.format === b.format && SAMPLES.get(a.format)) || [];
-  // Patterns that match no sample are their author's own, and the samples say nothing about them.
+  // A pattern that matches no sample is a custom one, so the samples say nothing about it.
   return (
     samples.some((each) => a.test(each)) && samples.every((each) => a.test(each) === b.test(each))
   );
@@ -75,11 +75,11 @@ function rewritten({ source }: Pattern): string {
     (text, [earlier, later]) => text.split(earlier).join(later),
     source,
   );
-  // `includes` with a position.
+  // Normalize the pattern that zod generates for `includes` with a position.
   return parts.replace(/^(\^\.\{\d+)\}/, "$1,}");
 }
 
-/** The writer with the limits that its library has checked, but has left out of the JSON Schema. */
+/** Adds the constraints that the writer's library enforced, but left out of the generated JSON Schema. */
 export function withImpliedLimits(writer: Rules, reader: Rules): Rules {
   const length = writer.prefixItems?.length;
   // zod before 4.5 states no length for a tuple, and does not say which items are optional.

@@ -3,8 +3,9 @@ import { parseJsonSchema } from "./schema.ts";
 import { checkOf, forgetResults } from "./validate.ts";
 
 /**
- * The check of a validating topic, for a client that wants to know before it sends. It needs no thread and
- * no deadline, because the schema is the program's own. Undefined if the text is not a schema by itself.
+ * Returns the check that a validating topic applies, so that a client can validate values before sending them. It needs
+ * no thread or deadline, because the schema is the application's own. Returns undefined unless `text` is a valid,
+ * self-contained schema.
  */
 export function jsonCheckOf(
   text: string,
@@ -12,7 +13,7 @@ export function jsonCheckOf(
   try {
     const check = checkOf(parseJsonSchema({ type: "JSON", text, references: [] }).root);
     return (value) => {
-      // A program can change an object and send it again.
+      // Clear the memoized results, because an application can mutate an object and send it again.
       forgetResults();
       return check(value);
     };

@@ -1,8 +1,8 @@
 /**
- * Reads the regular expressions of JSON Schema. The standard prescribes JavaScript's with the flag `u`,
- * but generators copy those of Python, Rust, Java and Go, for which that flag is too strict. Without it,
- * JavaScript takes all that it does not know as literal text: `\p{L}` matches "p{L}", and `\A` matches "A".
- * So such a pattern is translated for the flag.
+ * A regular expression in a JSON Schema. The standard prescribes JavaScript syntax with the `u` flag, but generators
+ * copy patterns from Python, Rust, Java and Go, for which that flag is too strict. Without the flag, JavaScript treats
+ * unknown syntax as literal text: `\p{L}` matches "p{L}", and `\A` matches "A". Such patterns are therefore translated
+ * into syntax that the flag accepts.
  */
 export class Pattern {
   /**
@@ -20,7 +20,7 @@ export class Pattern {
     try {
       this.#expression = compiled(text, "u") ?? foreign(text);
     } catch (caught) {
-      // A registry can hold such a pattern, and its records must stay readable.
+      // Fall back to no flags: the registry may already store this pattern, and its records must stay readable.
       this.#expression = new RegExp(text);
       const reason = (caught as Error).message.split(": ").at(-1);
       this.#doubt = `a pattern has no certain meaning (${reason}); write it for JavaScript with the flag "u": ${text}`;
@@ -35,12 +35,12 @@ export class Pattern {
     return this.#text;
   }
 
-  /** The keyword `format` beside the pattern. */
+  /** The `format` keyword of the schema that contains the pattern. */
   get format(): unknown {
     return this.#format;
   }
 
-  /** Why the pattern may mean something else to its author than to `test`. */
+  /** Explains why `test` may interpret the pattern differently than its author intended. */
   get doubt(): string | undefined {
     return this.#doubt;
   }
@@ -60,18 +60,20 @@ function compiled(source: string, flags: string): RegExp | undefined {
 
 const ESCAPE = String.raw`\\(?:Q[^]*?(?:\\E|$)|[pPxu]\{[^{}]*\}|k<[^<>]*>|[pPc][A-Za-z]|x\w\w|u\w{4}|U\w{8}|0[0-7]{0,2}|[1-3][0-7]{2}|[^])`;
 const POSIX_CLASS = String.raw`\[:\^?[a-z]+:\]`;
-/** Other languages take a `]` at the start of a class as a member. In JavaScript, it ends an empty class. */
+/**
+ * Other languages treat `]` at the start of a character class as a literal. In JavaScript, it closes an empty class.
+ */
 const CLASS_START = String.raw`\[\^?(?:\](?=(?:\\[^]|[^\\[\]])*\]))?`;
 const TOKEN = new RegExp(
   String.raw`${ESCAPE}|${CLASS_START}(?:${POSIX_CLASS}|\\[^]|[^\\\]])*\]|\{(?:\d+,?\d*|,\d+)\}|[^]`,
   "gu",
 );
 const MEMBER = new RegExp(`${ESCAPE}|${POSIX_CLASS}|[^]`, "gu");
-/** A member of a class that stands for many characters. */
+/** Matches a member of a character class that stands for a set of characters, such as `\w`. */
 const SET = /^(\\[dDsSwWpP]|\[:)/;
 const SURROGATE_RANGE = /\\ud[89a-f][\da-f]{2}-\\ud[89a-f]/i;
 
-/** `\Z` is Python's. In Java it also matches before a final line break, but so does `$`. */
+/** `\Z` gets its Python meaning. In Java it also matches before a final line break, but so does Java's `$`. */
 const ANCHORS: Readonly<Record<string, string>> = { "\\A": "^", "\\z": "$", "\\Z": "$" };
 const CONTROLS: Readonly<Record<string, string>> = { "\\a": "\\x07", "\\e": "\\x1b" };
 const POSIX_MEMBERS: ReadonlyMap<string, string> = new Map([
@@ -99,7 +101,7 @@ function foreign(text: string): RegExp {
   const count = (token: string): number => tokens.filter((each) => each === token).length;
   if (count("]") > count("\\[") && tokens.some(hasInnerBracket)) unknown("a class within a class");
   const source = tokens.map(translated).join("");
-  // Ranges of surrogates are written for UTF-16. With the flag, they would match no half of a pair.
+  // Surrogate ranges are meant for UTF-16 code units. With the `u` flag, they would not match either half of a pair.
   const isUtf16 = SURROGATE_RANGE.test(source) && !/\\[pPu]\{/.test(source);
   const expression = new RegExp(source, "u");
   return isUtf16 ? new RegExp(source) : expression;

@@ -1,4 +1,4 @@
-/** Reads JSON Schema of the drafts 4 to 2020-12 into the terms of the newest, with resolved references. */
+/** Parses JSON Schema drafts 4 to 2020-12, converts their keywords to the newest draft, and resolves references. */
 import { checkDepth, refuse, within } from "../format.ts";
 import type { Schema } from "../format.ts";
 import { isList, isObject, isStrings, parseJson, printJson, withSortedKeys } from "../json-text.ts";
@@ -22,14 +22,14 @@ type Single =
 /** The keywords of a schema that restrict values. */
 export type Rules = Partial<
   Record<Bound | "multipleOf" | "minContains" | "maxContains", number> &
-    // `enum` and `const` have the results of `identityOf`.
+    // The values of `enum` and `const` are stored as canonical JSON (see `identityOf`).
     Record<"type" | "required" | "enum" | "const", readonly string[]>
 > & { [Key in Single]?: Rules } & {
   [Key in "allOf" | "anyOf" | "oneOf" | "prefixItems"]?: readonly Rules[];
 } & {
   [Key in "properties" | "patternProperties" | "dependentSchemas"]?: ReadonlyMap<string, Rules>;
 } & {
-  /** A schema has one `pattern`, but the comparison joins schemas. */
+  /** A schema has at most one `pattern`. This is a list because the comparison merges schemas. */
   patterns?: readonly Pattern[];
   uniqueItems?: boolean;
 };
@@ -67,7 +67,7 @@ interface Scope {
   readonly depth: number;
 }
 
-/** Only resolves relative names. Nothing is fetched. */
+/** A placeholder base URL for resolving relative references. Nothing is fetched from it. */
 const ROOT_URL = "schema://registry/";
 const SINCE_2019 = /^(dependent|unevaluated|prefixItems|m..Contains)/;
 
@@ -126,7 +126,7 @@ class JsonSchemaParser {
   }
 
   resolveReferences(): void {
-    // The list grows if a target is under an unknown keyword.
+    // The list can grow during the loop, because a target under an unknown keyword is not parsed until now.
     for (const { rules, target, scope } of this.#references) rules.$ref = this.#find(target, scope);
     const finished = new Map<Rules, boolean>();
     const visit = (rules: Rules | undefined): void => {
@@ -195,7 +195,7 @@ class JsonSchemaParser {
     return pattern;
   }
 
-  /** Registers the URLs of a schema, and sets the base for those within it. */
+  /** Registers the URLs of a schema, and sets the base URL for its subschemas. */
   #identify(json: JsonObject, scope: Scope & { base: string }): void {
     const id = json[scope.draft === 4 ? "id" : "$id"];
     const [base, fragment] = typeof id === "string" ? urlOf(id, scope.base) : [scope.base, ""];
@@ -206,7 +206,7 @@ class JsonSchemaParser {
     }
   }
 
-  /** Checks what the metaschemas demand. Returns undefined for a keyword that restricts nothing. */
+  /** Validates a keyword's value as the metaschemas require. Returns undefined for a keyword that restricts nothing. */
   #readKeyword(key: string, value: unknown, scope: Scope): unknown {
     const must = (isValid: boolean, what: string): unknown =>
       isValid ? value : refuse(`must be ${what}`);

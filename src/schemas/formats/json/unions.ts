@@ -1,17 +1,17 @@
 /**
- * Finds the branches of `anyOf` or `oneOf` that a value can match, by its type and its constants, such as
- * `"kind": "refund"`. Trying each branch would cost their number for each level of a recursive union.
+ * Finds the branches of `anyOf` or `oneOf` that a value can match, by its type and its constants, such as `"kind":
+ * "refund"`. Otherwise every branch would have to be tried at each level of a recursive union.
  */
 import type { Rules } from "./schema.ts";
 
-/** What all values of some rules have in common. Values are results of `identityOf`. */
+/** The types and values that a schema can accept. Values are canonical JSON (see `identityOf`). */
 interface Outline {
-  /** Without "integer", which counts as "number". */
+  /** Never contains "integer", which counts as "number". */
   readonly types: ReadonlySet<string> | undefined;
   readonly values: ReadonlySet<string> | undefined;
 }
 
-/** The values that properties can have, if an object has them. */
+/** For each property that is restricted to constants, the values that it may have if it is present. */
 type Constants = ReadonlyMap<string, ReadonlySet<string>>;
 
 interface Branch extends Outline {
@@ -19,13 +19,13 @@ interface Branch extends Outline {
   readonly constants: Constants;
 }
 
-/** The constant that an object has for a property; undefined if it has none, or if that is not known. */
+/** Returns the constant value of an object's property, or undefined if there is none or it is unknown. */
 export type ConstantOf = (name: string) => string | undefined;
 
 export class Union {
   static readonly #known = new WeakMap<readonly Rules[], Union>();
 
-  /** The property for which the branches have the most constants. */
+  /** The discriminator: the property whose constants distinguish the most branches. */
   readonly tag: string | undefined;
   readonly #branches: readonly Branch[];
   readonly #byType = new Map<string, readonly Rules[]>();
@@ -69,7 +69,7 @@ export class Union {
     return found;
   }
 
-  /** Whether branches have constants for the tag, but none has this one. */
+  /** Whether a discriminator value is given, but no branch lists it. */
   lacks(tag: string | undefined): boolean {
     return tag !== undefined && !this.#byTag.has(tag);
   }
@@ -84,7 +84,7 @@ function agrees(constants: Constants, constantOf: ConstantOf): boolean {
 }
 
 function tagOf(branches: readonly Branch[]): string | undefined {
-  // Equal lists count once: an enum that all branches share tells none of them from another.
+  // Equal lists count once: an enum that all branches share does not distinguish them.
   const lists = new Map<string, Set<string>>();
   let [tag, most]: [string | undefined, number] = [undefined, 0];
   for (const { constants } of branches) {

@@ -10,21 +10,21 @@ import { identityOf } from "./schema.ts";
 import type { Bound, JsonSchema, Rules } from "./schema.ts";
 import { Union } from "./unions.ts";
 
-/** Not thrown, because the branches of valid records fail too. */
+/** A failure is returned rather than thrown, because even valid records fail some branches of a union. */
 interface Failure {
   readonly path: Path;
   readonly reason: string;
 }
 
-/** The properties or items that have been evaluated. Only `unevaluated…` asks for them. */
+/** The properties or items that have been evaluated. They are tracked only for the `unevaluated…` keywords. */
 type Seen = Set<string | number> | undefined;
 type Check = (value: unknown, seen?: Seen) => Failure | undefined;
 
 const checks = new WeakMap<Rules, Check>();
-/** Unions remember their result for an object. It holds only within the round in which it was found. */
+/** Union checks memoize their result per object. Incrementing this counter invalidates all those results. */
 let round = 0;
 
-/** Call it before the check of an object that may have changed since an earlier check. */
+/** Invalidates the memoized results. Call it before checking an object that may have changed since its last check. */
 export function forgetResults(): void {
   round += 1;
 }
@@ -118,7 +118,7 @@ function sizeOf(value: unknown): number {
   return (isList(value) ? value : Object.keys(value as object)).length;
 }
 
-/** In decimal, because 19.99 / 0.01 is not a whole number in binary. */
+/** Uses decimal arithmetic, because 19.99 / 0.01 is not an integer in binary floating point. */
 export function isMultiple(value: number, divisor: number): boolean {
   if (!Number.isFinite(value)) return false;
   if (Number.isSafeInteger(value) && Number.isInteger(divisor)) return value % divisor === 0;
@@ -231,7 +231,7 @@ function* arrayChecks(rules: Rules): Generator<Check> {
   }
 }
 
-/** What a branch has evaluated counts only if it succeeds. */
+/** Checks one branch. The properties or items that it evaluates are added to `seen` only if it succeeds. */
 function attempt(check: Check, value: unknown, seen: Seen): Failure | undefined {
   const own: Seen = seen && new Set();
   const failure = check(value, own);
@@ -273,7 +273,7 @@ function unionCheck(key: "anyOf" | "oneOf", branches: readonly Rules[]): Check {
     if (matches === 0) return deepest ?? fail(reason);
     return matches > 1 && key === "oneOf" ? fail('matches several schemas of "oneOf"') : undefined;
   };
-  // If constants leave several branches, each may check the same children. Without memoization, the time would grow
+  // If several candidate branches remain, each may check the same children. Without memoization, the time would grow
   // exponentially with the depth of the record.
   const results = new WeakMap<
     object,

@@ -16,7 +16,7 @@ const WELL_KNOWN = [
   pb.BytesValueSchema,
 ];
 
-/** Each group is a type with the names of its fields. They are numbered from 1. */
+/** Builds a message definition. `groups` has the form "type: name name; type: name". Fields are numbered from 1. */
 function message(name: string, groups: string, rest = ""): string {
   const fields = groups.split("; ").flatMap((group) => {
     const [type, names = ""] = group.split(": ");
@@ -102,7 +102,7 @@ const DEFINITIONS = new Map(
   }),
 );
 
-/** Returns text, or a descriptor in base64. */
+/** Returns a built-in file as `.proto` source or as a base64 descriptor. */
 export function builtInFile(name: string): string | undefined {
   const file = WELL_KNOWN.find((type) => type.file.proto.name === name)?.file;
   if (file !== undefined)

@@ -1,4 +1,4 @@
-/** Joins a file with its imports, and checks what the grammar cannot. */
+/** Links a file with its imports, and performs the semantic checks that the parser cannot. */
 import { create, createFileRegistry, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { DescFile, FileRegistry } from "@bufbuild/protobuf";
 import { mergeFromText } from "@bufbuild/protobuf/txtpb";
@@ -16,7 +16,7 @@ export interface ProtoSchema {
   readonly names: Names;
 }
 
-/** Text has no file name. Confluent's clients expect this one. */
+/** A registered schema has no file name. Confluent's clients expect this one. */
 const ROOT_NAME = "default";
 
 type Linked = Map<string, ProtoSchema | undefined>;
@@ -73,8 +73,8 @@ function readFile(text: string): ParsedFile {
 }
 
 /**
- * Confluent's converter for Kafka Connect uses these options without their import, and its registry knows them anyway.
- * With the import, the stored text is also valid for `protoc`.
+ * Confluent's converter for Kafka Connect uses the options of `META_FILE` without importing it, and Confluent's
+ * registry accepts that. Adding the import makes the stored text valid for `protoc` too.
  */
 function lacksMetaImport({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): boolean {
   const used = options.filter(({ names: [first = ""] }) => isMetaOption(first.slice(1, -1)));
@@ -119,7 +119,7 @@ function link({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): P
     method.inputType = names.resolve(method.inputType, top, ["message"]);
     method.outputType = names.resolve(method.outputType, top, ["message"]);
   }
-  // Standard options shape the types, and custom options need the types.
+  // Set standard options first, because they affect the types. Custom options come last, because they need the types.
   const isCustom = (option: WrittenOption): boolean =>
     option.names.some((name) => name.startsWith("("));
   for (const option of options) if (!isCustom(option)) setOption(option, file, names);
@@ -138,8 +138,8 @@ function link({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): P
 }
 
 /**
- * The registry of a file shares the types of its imports. The library would visit a file once for each path of
- * imports that leads to it, so it gets them as a flat list.
+ * Lets a file's type registry reuse the types of an import. The library would visit a file once per import path that
+ * leads to it, so the transitive dependencies are flattened into one list.
  */
 function describedImport(imports: readonly ProtoSchema[], name: string): DescFile {
   const { file, registry } = imports.find((each) => each.file.proto.name === name) as ProtoSchema;

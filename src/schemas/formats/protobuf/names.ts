@@ -35,7 +35,7 @@ export class Names {
         this.#add(scope, "member", "field" in of ? [...of.field, ...of.oneofDecl] : of.service);
         this.#add(scope, "extension", of.extension);
         this.#add(scope, "enum", of.enumType);
-        // As in C++, the values of an enum are in the scope around it.
+        // As in C++, the values of an enum are in its enclosing scope.
         for (const { value } of of.enumType) this.#add(scope, "member", value);
       }
     }
@@ -56,7 +56,7 @@ export class Names {
     return kinds.includes(this.#kinds.get(full) as Kind);
   }
 
-  /** The innermost scope that has the first part of the name must have all of it. */
+  /** Resolves a name. The innermost scope that defines its first component must define the whole name. */
   find(name: string, from: string, kinds: readonly Kind[] = TYPE_KINDS): string | undefined {
     const [first] = name.split(".");
     if (first === "") return this.isA(name, kinds) ? name : undefined;

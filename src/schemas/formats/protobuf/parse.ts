@@ -13,7 +13,7 @@ export const FIELD_NUMBER_MAX: number = 2 ** 29 - 1;
 export interface WrittenOption {
   readonly owner: { options?: Message | undefined };
   readonly type: DescMessage;
-  /** The messages around it. */
+  /** The names of the enclosing messages. */
   readonly scope: readonly string[];
   readonly names: readonly string[];
   readonly value: string;
@@ -101,7 +101,7 @@ class ProtoParser {
     this.#options.push({ owner, type, scope: this.#scope, names, value: tokens.value() });
   }
 
-  /** The end of a statement that may have options in brackets. */
+  /** Parses the end of a statement: any options in brackets, then the semicolon. */
   #end(option: () => void): void {
     if (this.#tokens.skip("[")) {
       do option();
@@ -111,7 +111,7 @@ class ProtoParser {
     this.#tokens.expect(";");
   }
 
-  /** Reads what both a file and a message can contain, if that comes next. */
+  /** Parses a `message`, `enum` or `extend` block, and returns false if none comes next. */
   #definition(
     parent: pb.FileDescriptorProto | pb.DescriptorProto,
     messages: pb.DescriptorProto[],
@@ -180,7 +180,9 @@ class ProtoParser {
     tokens.expect(";");
   }
 
-  /** A map is allowed only with the `parent` that gets the type of its entries. */
+  /**
+   * Parses a field. A map field is allowed only if `parent` is given, because its entry type is added to that message.
+   */
   #field(parent?: pb.DescriptorProto, isInOneof = false): pb.FieldDescriptorProto {
     const tokens = this.#tokens;
     const isProto3 = this.#file.syntax === "proto3";

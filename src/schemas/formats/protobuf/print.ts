@@ -39,7 +39,7 @@ export function printProtobuf(
 
   function optionsOf(type: DescMessage, options: Message | undefined, scope: string): Lines {
     const text = options === undefined ? "" : toText(type, options, { registry });
-    // Only the first line of an option begins with a name.
+    // Split the text into options: only the first line of each begins with a name.
     return [...text.matchAll(/(\S+): ([^\n]*(?:\n[ }][^\n]*)*)/g)].map(
       ([, key = "", value = ""]) => {
         const name = key.startsWith("[")
@@ -83,7 +83,7 @@ export function printProtobuf(
         (range) => `extensions ${rangeText(range, FIELD_NUMBER_MAX, 1)};`,
       ),
     ];
-    // The entries of a map count among the nested messages, at the position of the map.
+    // A map's entry type counts as a nested message at the map's position, so sorting could change message indexes.
     const isMixed = new Set(nested.map((type) => type.options?.mapEntry === true)).size > 1;
     const fields = isMixed ? message.field : byNumber(message.field);
     for (const field of fields) {
@@ -121,7 +121,7 @@ export function printProtobuf(
   }
 
   function enumLines(type: pb.EnumDescriptorProto, scope: string): Lines {
-    // The first value is the default.
+    // The first value is the default, so it must stay first.
     const values = [...type.value.slice(0, 1), ...byNumber(type.value.slice(1))].map(
       ({ name, number, options }) =>
         `${name} = ${number}${brackets(optionsOf(pb.EnumValueOptionsSchema, options, scope))};`,

@@ -1,4 +1,4 @@
-/** Checks Protobuf's binary encoding, which the library reads without looking at wire types. */
+/** Validates Protobuf's binary encoding, because the library decodes it without checking wire types. */
 import { fromBinary, ScalarType, toJson } from "@bufbuild/protobuf";
 import type { DescField, DescMessage } from "@bufbuild/protobuf";
 import { FieldDescriptorProto_Label as Label } from "@bufbuild/protobuf/wkt";
@@ -19,7 +19,7 @@ import { FIELD_NUMBER_MAX } from "./parse.ts";
 const [VARINT, FIXED64, DELIMITED, FIXED32] = [0, 1, 2, 5];
 const ANY = "google.protobuf.Any";
 
-/** A message, or the entry of a map. */
+/** The wire layout of a message or a map entry. */
 interface Layout {
   readonly fields: Map<number, Field>;
   readonly required: Field[];
@@ -35,14 +35,14 @@ interface Field {
   readonly isText: boolean;
   readonly isAny: boolean;
   readonly layout: Layout | undefined;
-  /** The values of an enum of proto2. Those of proto3 allow all numbers. */
+  /** The allowed values of a proto2 enum. A proto3 enum allows any number. */
   readonly values: ReadonlySet<number> | undefined;
 }
 
 const layouts = new WeakMap<DescMessage, Layout>();
-/** The values that were checked. Each byte of an extension or an `Any` may be one. */
+/** The number of values checked so far. Extensions and `Any` count one value per byte, as an upper bound. */
 let valueCount = 0;
-/** A reader ignores the fields, and the values of enums, that its schema lacks. */
+/** Set while decoding, because a reader ignores fields and enum values that are not in its schema. */
 let skipsUnknown = false;
 
 export function checkProtobuf(schema: ProtoSchema, payload: Payload): void {
@@ -56,7 +56,7 @@ export function decodeProtobuf(schema: ProtoSchema, payload: Payload): string {
   valueCount = 0;
   skipsUnknown = true;
   checkMessage(layoutOf(type), payload, 1);
-  // The limit of the heap cannot stop a single huge list or string.
+  // Check before decoding, because the heap limit cannot prevent the allocation of a single huge list or string.
   checkValueCount(valueCount);
   const options = { registry: schema.registry, useProtoFieldName: true, alwaysEmitImplicit: true };
   let chars = 0;
@@ -165,7 +165,8 @@ function checkMessage(
     if (field === undefined) {
       const isExtension = isInRanges(extensions, number);
       const isSkipped = skipsUnknown && !isEntry && number > 0 && number <= FIELD_NUMBER_MAX;
-      // A record names the schema with which it was written. Without this, almost any message would be valid.
+      // A record names the schema it was written with, so reject unknown fields. Otherwise almost any message would
+      // pass.
       if (!isExtension && !isSkipped) refuse(`the schema has no field with the number ${number}`);
       const start = input.at;
       skipValue(wireType, input);

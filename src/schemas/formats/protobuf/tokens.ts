@@ -7,7 +7,7 @@ export const IDENTIFIER: RegExp = /^[A-Za-z_]\w*$/;
 
 /** The tokens of a `.proto` file. */
 export class Tokens {
-  /** Empty at the end of the text. */
+  /** The next token, or an empty string at the end of the text. */
   next = "";
   readonly #text: string;
   #at = 0;

@@ -1,4 +1,4 @@
-/** The formats without a thread. */
+/** Runs the schema formats directly, without a worker thread. */
 import type { Leniency, Schema, SchemaType } from "../format.ts";
 import { FORMATS, Jobs, problemOf } from "../thread/jobs.ts";
 
@@ -23,14 +23,14 @@ type Bytes = Uint8Array | readonly number[] | string;
 export interface DirectReader {
   check(bytes: Bytes): void;
   decode(bytes: Bytes): string;
-  /** Empty for a valid payload. */
+  /** Describes why a payload is invalid. Returns an empty string if it is valid. */
   problem(bytes: Bytes): string;
 }
 
 export function readerOf(schema: Schema): DirectReader {
   const format = FORMATS[schema.type];
   const parsed = format.parse(schema);
-  // With bytes around it, as in a batch.
+  // Surround the payload with other bytes, as in a batch.
   const payloadOf = (given: Bytes) => {
     const bytes = Buffer.concat([Buffer.of(255), Buffer.from(given), Buffer.alloc(8)]);
     return { bytes, at: 1, end: bytes.length - 8 };

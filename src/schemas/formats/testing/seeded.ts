@@ -10,7 +10,7 @@ import { avroCase, avscType } from "./random-avro.ts";
 import type { AvroCase } from "./random-avro.ts";
 import { PROTO3 } from "./samples.ts";
 
-/** Returns the case with our canonical text as its schema. */
+/** Checks a random case against avsc, and returns the case with our canonical form of its schema. */
 export function agreeWithAvsc(seed: number): AvroCase {
   const { schema, bytes, json } = avroCase(seed);
   const given = schemaOf("AVRO", schema);
@@ -21,7 +21,7 @@ export function agreeWithAvsc(seed: number): AvroCase {
   return { schema: canonical, bytes, json };
 }
 
-/** Changes a valid payload. Each result must be refused, or be valid and decode. Returns the number of refusals. */
+/** Mutates a valid payload. Each mutation must be rejected, or else decode. Returns the number of rejections. */
 function fuzz(reader: DirectReader, valid: Uint8Array, seed: number, count: number): number {
   const random = seededRandom(seed);
   let refusals = 0;

@@ -8,7 +8,7 @@ import { nodeFlags, nodeMemoryBytes } from "#memory";
 
 const HEAP_FLAG = /--(max[-_](?:heap|(?:old|semi)[-_]space)[-_]size)(-percentage)?[= ](\d+)/g;
 
-/** Each flag with its value for a thread, and with that of the process. */
+/** For each heap flag of the process: the setting to use while a thread starts, and the original setting to restore. */
 function changedFlags(): (readonly [own: string, former: string])[] {
   const memoryMiB = nodeMemoryBytes() / 2 ** 20;
   return [...nodeFlags().matchAll(HEAP_FLAG)].map(([, name, isPercent, value]) => {

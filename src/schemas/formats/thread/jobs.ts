@@ -41,12 +41,15 @@ export const FORMATS: Readonly<Record<SchemaType, Format<unknown>>> = {
 };
 
 export interface Problem {
-  /** A record is `costly` if its check exceeds a limit, and `unchecked` if earlier ones took the time of its batch. */
+  /**
+   * A record is `costly` if its check exceeds a limit, and `unchecked` if earlier records used up the batch's time
+   * budget.
+   */
   readonly kind: "invalid" | "costly" | "unchecked";
   readonly field: string;
-  /** With `*` for each name that is not in the schema: the keys of a map are content of the record. */
+  /** `field` with `*` in place of each name that is not in the schema, because map keys are record content. */
   readonly maskedField: string;
-  /** It never quotes the record. */
+  /** The reason never quotes the record. */
   readonly reason: string;
 }
 
@@ -70,8 +73,9 @@ export interface ReadResult {
 }
 
 /**
- * Any error counts as invalid input: libraries throw plain errors, and input can exhaust the stack. Only a lack of
- * memory in the machine says nothing about the input. It is thrown again, and ends the thread.
+ * Any error counts as invalid input: libraries throw plain errors, and input can exhaust the stack. The exception is
+ * the machine running out of memory, which says nothing about the input. That error is rethrown and terminates the
+ * thread.
  */
 export function problemOf(caught: unknown, isNamed = (_name: string): boolean => true): Problem {
   const { message } = caught as Error;
@@ -115,11 +119,11 @@ interface Loaded {
 export class Jobs {
   readonly #loaded: Loaded[] = [];
   readonly #progress: Int32Array;
-  /** A number for each text, and each list of references by its names and numbers. */
+  /** Interning tables: an id for each schema text, and each reference list keyed by its names and text ids. */
   readonly #textIds = new Map<string, number>();
   readonly #lists = new Map<string, Schema["references"]>();
 
-  /** `progress` is shared with the server, and has the payload that is being read. */
+  /** `progress` is shared with the server's main thread, and holds the index of the payload being read. */
   constructor(progress: Int32Array) {
     this.#progress = progress;
   }
@@ -136,8 +140,8 @@ export class Jobs {
   }
 
   /**
-   * Each message brings its own copy of the references, and many schemas can refer to a large one. Equal lists
-   * become one object, by which parsers recognize what they have read before.
+   * Interns a reference list. Each message to the thread carries its own copy, and many schemas can reference the same
+   * large schema. Equal lists map to one object, which the parsers use as a cache key.
    */
   #sharedReferences(root: Schema): Schema["references"] {
     const positions = new Map([[root, 0]]);
@@ -165,7 +169,8 @@ export class Jobs {
   parse(schema: Schema): ParsedTexts {
     const format = FORMATS[schema.type];
     const text = format.print(format.parse(schema), false);
-    // The canonical text is stored, so it must be valid itself. A descriptor can say what text cannot.
+    // Reparse the canonical text, because it is stored and must be valid: a descriptor can express things that `.proto`
+    // source cannot.
     const parsed = format.parse({ ...schema, text });
     const texts = {
       canonical: format.print(parsed, false),

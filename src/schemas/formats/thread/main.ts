@@ -1,4 +1,4 @@
-/** The program of a thread. Its first message says that it is ready. */
+/** The entry point of a schema thread. Its first message signals that it is ready. */
 import { getHeapStatistics } from "node:v8";
 import { parentPort, workerData } from "node:worker_threads";
 import { Collector, memoryPlan } from "#memory";
@@ -9,22 +9,24 @@ import { ownStatFile } from "./processor-time.ts";
 export interface Answer {
   readonly result?: unknown;
   readonly problem?: Problem;
-  /** Sent apart from the results, and only now and then. */
+  /** The thread's memory usage, which is reported occasionally in a separate message. */
   readonly memory?: Memory;
 }
 
 export interface Memory {
   readonly bytes: number;
-  /** What the last collection has left: the program, and the parsed schemas. */
+  /** The heap in use after the last garbage collection: the thread's code and the parsed schemas. */
   readonly liveBytes: number;
 }
 
-/** A thread cannot allocate much in this time, and the statistics take longer than a small job. */
+/**
+ * The minimum time between memory measurements, which cost more than a small job. A thread cannot allocate much in it.
+ */
 const MEMORY_INTERVAL_MS = 10;
-/** Smaller changes are not reported. */
+/** Smaller changes in memory usage are not reported. */
 const MEMORY_STEP_BYTES = 2 ** 20;
 
-// A batch can have a refusal for each record, and their stacks are never shown.
+// Skip stack traces: every record of a batch may be rejected, and the traces are never shown.
 Error.stackTraceLimit = 0;
 const jobs = new Jobs(workerData as Int32Array);
 const collector = new Collector();
@@ -39,7 +41,10 @@ function answerTo([name, given]: [keyof Jobs, unknown[]]): Answer {
   }
 }
 
-/** V8 would leave the garbage of a large record until the heap is nearly full, and does nothing in an idle thread. */
+/**
+ * Also triggers garbage collection, because V8 would keep a large record's garbage until the heap is nearly full, and
+ * does not collect in an idle thread.
+ */
 function reportMemory(): void {
   if (collector.hasGrownBy(memoryPlan().schemaThreadGarbageBytes)) collector.collect();
   const heap = getHeapStatistics();
@@ -55,7 +60,7 @@ parentPort?.on("message", (job: [keyof Jobs, unknown[]]) => {
   parentPort?.postMessage(answerTo(job));
   if (performance.now() - measuredAtMs < MEMORY_INTERVAL_MS) return;
   measuredAtMs = performance.now();
-  // After this call has returned, nothing refers to the bytes of the job.
+  // Defer the measurement until this handler has returned, so that the job's bytes can be collected.
   setImmediate(reportMemory);
 });
 parentPort?.postMessage({ result: ownStatFile() } satisfies Answer);

@@ -3,7 +3,7 @@ import { readFileSync, readlinkSync } from "node:fs";
 /** Linux reports times in hundredths of a second, whatever the kernel's own tick is. */
 const STAT_UNIT_MS = 10;
 
-/** The file in which Linux reports the calling thread. Undefined on other systems. */
+/** The path of the calling thread's `stat` file on Linux. Undefined on other systems. */
 export function ownStatFile(): string | undefined {
   try {
     return `/proc/${readlinkSync("/proc/thread-self")}/stat`;
@@ -28,11 +28,11 @@ function processMs(): number {
   return (user + system) / 1_000;
 }
 
-/** Undefined if the thread has ended, or the process has no file descriptor left. */
+/** The thread's CPU time. Undefined if the thread has exited, or the process has no file descriptor left. */
 function threadMs(statFile: string): number | undefined {
   try {
     const stat = readFileSync(statFile, "latin1");
-    // `utime` and `stime` are the fields 14 and 15. The second is a name in parentheses, and can have spaces.
+    // `utime` and `stime` are fields 14 and 15. Field 2 is a name in parentheses, which can contain spaces.
     const [user, system] = stat.slice(stat.lastIndexOf(")")).split(" ").slice(12, 14);
     return (Number(user) + Number(system)) * STAT_UNIT_MS;
   } catch {

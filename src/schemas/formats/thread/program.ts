@@ -3,8 +3,9 @@ import { fileURLToPath } from "node:url";
 let built: Promise<string> | undefined;
 
 /**
- * `main.ts` with its imports, as one script. A thread cannot load a file, because the bundle of an
- * application has none. In the package, `scripts/bundle.mjs` replaces this file by one with the script.
+ * Bundles `main.ts` and its imports into one script. The thread cannot load it from a file, because a bundled
+ * application has no such file. In the published package, `scripts/bundle.mjs` replaces this module with one that
+ * embeds the script.
  */
 export function threadProgram(): Promise<string> {
   return (built ??= import("esbuild").then(async ({ build }) => {

@@ -29,7 +29,7 @@ export interface Requester {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** The name under which a requester waits for a thread. */
+/** The key by which requesters are queued fairly for a thread: the client, or the topic if the client is anonymous. */
 export function partyOf({ client, topic = "" }: Requester): string {
   return client ? `client ${client}` : `topic ${topic}`;
 }
@@ -37,7 +37,7 @@ export function partyOf({ client, topic = "" }: Requester): string {
 /** How often the CPU time of a job is sampled. Most jobs finish before the first sample. */
 const TICK_MS = 100;
 
-/** A job has needed too much time or memory, and would do so again. */
+/** A job exceeded its time or memory limit, and a retry would too. */
 export class TooCostly extends ProglogError {
   constructor(reason: string) {
     super("INVALID_ARGUMENT", reason);
@@ -47,7 +47,10 @@ export class TooCostly extends ProglogError {
 /** The threads of a server. They start at first use, and clients are served round robin. */
 export class Threads implements AsyncDisposable {
   readonly #slots = new Semaphore(memoryPlan().schemaThreads, { perSubjectMax: 1 });
-  /** Clients without names cannot be told apart, so their topics are served round robin, and leave a thread free. */
+  /**
+   * Anonymous clients cannot be told apart, so they are served round robin by topic. Together they leave one thread
+   * free.
+   */
   readonly #unnamedSlots = new Semaphore(memoryPlan().schemaThreads - 1, { perSubjectMax: 1 });
   readonly #all = new Set<Thread>();
   readonly #observer: Observer;
@@ -102,7 +105,10 @@ function stopped(cause?: unknown): ProglogError {
   });
 }
 
-/** Runs one job at a time. It ends if a job needs too much time or memory. The meter counts its memory. */
+/**
+ * Runs one job at a time. The thread is terminated if a job needs too much time or memory. Its memory counts toward the
+ * server's memory meter.
+ */
 export class Thread {
   /** See `Jobs`. */
   readonly progress: Int32Array = new Int32Array(new SharedArrayBuffer(4));
@@ -195,7 +201,7 @@ export class Thread {
     let lastMs: number | undefined;
     const timer = setInterval(() => {
       const nowMs = this.processorMs();
-      // The time of a whole process can grow faster than that of any thread.
+      // Cap each sample, because the fallback clock measures the whole process and can advance faster than one thread.
       spentMs += Math.min(nowMs - (lastMs ?? nowMs), TICK_MS);
       lastMs = nowMs;
       if (spentMs < deadlineMs) return;
@@ -238,7 +244,7 @@ export function problemText({ field, reason }: Pick<Problem, "field" | "reason">
   return printable(reasonAt(field === "" ? [] : [field], reason));
 }
 
-/** The size of a schema with its references. Throws beyond the limits. */
+/** The size of a schema with its references. Throws if it exceeds the size or depth limit. */
 export function checkedBytes(root: Schema): number {
   const seen = new Set<Schema>();
   let bytes = 0;
