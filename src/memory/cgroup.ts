@@ -18,7 +18,7 @@ export function readKernelFile(path: string): string {
  * The lowest limit of the process's cgroup and its ancestors; Infinity or a huge number if there is none.
  *
  * `process.constrainedMemory()` reads only the process's own cgroup, and prefers the soft limit of cgroup v1, which is
- * a reservation. Its result still counts otherwise, because it also covers other systems.
+ * a reservation. Unless it equals the soft limit, its result is still used, because it also covers other systems.
  */
 export function containerLimitBytes(
   read: (path: string) => string = readKernelFile,

@@ -4,13 +4,15 @@ import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { memoryPlan, usedMemoryBytes } from "./process-memory.ts";
 
-/** A collection takes time in proportion to the live objects, so a large heap may have this fraction of garbage. */
+/**
+ * A collection takes time in proportion to the live objects, so garbage may grow to this fraction of a large live heap.
+ */
 const GARBAGE_OF_LIVE_HEAP = 0.5;
 /** Beyond this heap, the pause of a forced collection could delay heartbeats enough to cause an election. */
 const FORCED_HEAP_BYTES_MAX = 128 * 2 ** 20;
 /** A process is idle after this many checks with a low event loop utilization. By then, its caches have expired. */
 const IDLE = { checkMs: 15_000, checks: 3, utilizationMax: 0.1 };
-/** Less growth is not worth a pause. */
+/** The minimum memory growth that justifies the pause of a collection after a burst. */
 const BURST_BYTES_MIN = 32 * 2 ** 20;
 
 /** Collects the garbage of the calling thread. */
@@ -21,7 +23,7 @@ export class Collector {
   #floorBytes = 0;
   #gc: NodeJS.GCFunction | undefined;
 
-  /** Whether objects and buffers have grown by more than this since the last collection. */
+  /** Whether objects and buffers have grown by more than `garbageBytes` since the last collection. */
   hasGrownBy(garbageBytes: number): boolean {
     const bytes = usedBytes();
     this.#floorBytes = Math.min(this.#floorBytes, bytes);
@@ -30,12 +32,15 @@ export class Collector {
     );
   }
 
-  /** `shrinks`: also compacts the heap and returns its empty pages to the system, which takes longer. */
+  /**
+   * Forces a full collection. With `shrinks`, it also compacts the heap and returns empty pages to the OS, which is
+   * slower.
+   */
   collect(shrinks = false): void {
     this.#gc ??= gcOfNewContext() ?? exposeGc();
     this.#gc?.();
     if (shrinks) this.#gc?.({ type: "major", execution: "sync", flavor: "last-resort" });
-    // V8 frees dead buffers in the background. The next collection waits for that, and this kind is cheap.
+    // V8 frees dead buffers in the background. The next collection waits for that, so run a cheap minor collection.
     this.#gc?.(true);
     this.liveHeapBytes = getHeapStatistics().used_heap_size;
     this.#floorBytes = usedBytes();
@@ -47,7 +52,8 @@ export function boundGarbage(share: "garbageBytes" | "poolThreadGarbageBytes"): 
   const collector = new Collector();
   afterCollections(() => {
     const plan = memoryPlan();
-    // V8's incremental collection starts at about the share. A forced one pauses the thread, so it waits for twice that.
+    // V8 starts an incremental collection when the garbage reaches about its budget. A forced collection pauses the
+    // thread, so wait for twice the budget.
     if (
       collector.hasGrownBy(2 * plan[share]) &&
       mayPause() &&
@@ -57,7 +63,10 @@ export function boundGarbage(share: "garbageBytes" | "poolThreadGarbageBytes"): 
   });
 }
 
-/** V8 collects only while a program allocates, so the garbage of a burst would stay for as long as the server is idle. */
+/**
+ * Forces a collection once the server is idle. V8 collects only while a program allocates, so the garbage of a burst
+ * would otherwise stay in memory.
+ */
 export function collectAfterBursts(): void {
   const collector = new Collector();
   let since = performance.eventLoopUtilization();
@@ -79,7 +88,10 @@ function mayPause(): boolean {
   return getHeapStatistics().used_heap_size <= FORCED_HEAP_BYTES_MAX;
 }
 
-/** Calls back after V8's own collections in this thread. They follow every few MiB of allocations, and stop when it is idle. */
+/**
+ * Calls `listener` after V8's own collections in this thread: every few MiB of allocations, but not while the thread is
+ * idle.
+ */
 export function afterCollections(listener: () => void): void {
   new PerformanceObserver(listener).observe({ entryTypes: ["gc"] });
 }
@@ -99,7 +111,7 @@ function exposeGc(): NodeJS.GCFunction | undefined {
   }
 }
 
-/** In a thread's own context, `gc` can be any variable of its minified script. */
+/** Looks `gc` up in a new context, because a thread's minified script may use that name for a variable of its own. */
 function gcOfNewContext(): NodeJS.GCFunction | undefined {
   return runInNewContext("globalThis.gc") as NodeJS.GCFunction | undefined;
 }

@@ -4,9 +4,9 @@ import { dedicateProcess, memoryPlan, usedMemoryBytes } from "./process-memory.t
 
 /** The heap may grow by this fraction of the live data, to four times its size. V8 chooses the same if marking is fast. */
 const HEAP_GROWING_PERCENT = 300;
-/** A heap that nears its share of the memory grows by less, down to this. */
+/** The minimum growth, which applies as the heap approaches its memory budget. */
 const HEAP_GROWING_PERCENT_MIN = 20;
-/** A small young generation is collected far more often than the flags need a check. */
+/** The minimum interval between checks of the flags, because a small young generation is collected very often. */
 const CHECK_MS = 50;
 
 /** The values that were last set. */
@@ -34,7 +34,10 @@ export function letHeapGrow(): void {
   collectAfterBursts();
 }
 
-/** Node sizes the heap at its start, without knowing `memory-limit` or a parent cgroup. Later, only its growth can change. */
+/**
+ * Adjusts V8's growth flags to the memory plan. Node sizes the heap at startup, unaware of `memory-limit` or a parent
+ * cgroup, and only the heap's growth can be changed afterwards.
+ */
 function followPlan(): void {
   if (performance.now() < nextCheckMs) return;
   nextCheckMs = performance.now() + CHECK_MS;
@@ -56,7 +59,8 @@ function followPlan(): void {
   );
   // This flag is set at each check, because Node 20 resets it whenever a thread starts.
   if (youngBytes >= 2 * semiSpaceBytes) setFlagsFromString("--semi-space-growth-factor=1");
-  // Node 25 has no such flag, and Node 26 does not need it. After the start, it does not shrink the young generation.
+  // Node 25 has no such flag, and Node 26 does not need it. Setting it after startup does not shrink the young
+  // generation.
   if (process.versions.node.startsWith("24."))
     setFlag("scavenger-max-new-space-capacity-mb", youngBufferBytes / 2 ** 20);
 }

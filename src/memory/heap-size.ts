@@ -21,15 +21,15 @@ export function oldSpaceFlagBytes(
   flags: string = nodeFlags(),
 ): number | undefined {
   const given = [...flags.matchAll(OLD_SPACE_FLAG)];
-  // As in Node, a percentage wins over a size, and otherwise the last flag.
+  // As in Node, a percentage takes precedence over a size. Among flags of the same kind, the last one wins.
   const [, isPercent, value] = given.findLast(([, percent]) => percent) ?? given.at(-1) ?? [];
   return Number(value) * (isPercent ? memoryBytes / 100 : MiB) || undefined;
 }
 
 /**
- * The heap from which the limits for callers are derived. V8's limit includes the young generation, where calls do not
- * stay. Node 24 gives that up to 192 MiB, however small the old space is. V8 does not report the size of either, so
- * this reads the flag. Without one, the young generation is a small part of the heap.
+ * The heap size from which the request limits are derived. V8's limit includes the young generation, which cannot hold
+ * long-running calls, and Node 24 gives it up to 192 MiB however small the old space is. V8 reports neither size, so
+ * this reads the old-space flag. Without that flag, the young generation is a small part of the heap.
  */
 export function usableHeapBytes(
   memoryBytes?: number,

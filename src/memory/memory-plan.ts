@@ -13,7 +13,7 @@ type Row = readonly [number, number, number, number];
 
 /** The smallest limit in which ordinary use works. Nothing in the tables shrinks any further. */
 export const MEMORY_LIMIT_BYTES_MIN: number = LIMITS_MIB[0] * MiB;
-/** A process that shares its memory with other programs uses at most the column of this limit. */
+/** A process that shares its memory with other programs sizes its budgets as if its limit were at most this. */
 const SHARED_LIMIT_MIB = 1_024;
 
 /** Budgets that come on top of `requestBytes`, the runtime and the live objects. */
@@ -34,9 +34,9 @@ const OWN_MIB = {
   delayedRecordBytes: [2, 8, 16, 16],
   /** Appends of all gRPC streams that have no response yet. */
   grpcAppendingBytes: [6, 12, 24, 24],
-  /** Kafka appends without a response yet: one write plus the next, and at most half of a subject's share. */
+  /** In-flight Kafka appends: enough for the current write and the next, and at most half of one user's share. */
   kafkaAppendingBytes: [4, 8, 12, 12],
-  /** A tail object of the archive, until its upload is confirmed. More entries take more objects. */
+  /** A tail object of the archive, until its upload is confirmed. A larger backlog is split into several objects. */
   archiveTailBytes: [4, 8, 16, 16],
   /** The objects that a restore reads more than once, and those that it downloads ahead. Others are streamed. */
   restoreKeptBytes: [16, 32, 64, 64],
@@ -49,7 +49,7 @@ const GARBAGE_MIB = {
   semiSpaceBytes: [2, 8, 16, 64],
   /**
    * V8 frees short-lived buffers when they reach a multiple of this size. With Node 24's default of 32, a full
-   * collection comes first, for each 64 MB.
+   * collection would be triggered first, every 64 MB.
    */
   youngBufferBytes: [2, 4, 8, 8],
   /** The dead objects and buffers of the main thread, while the process is above `pressureBytes`. */
@@ -75,7 +75,7 @@ const METERED_MIB = {
   workerCacheBytes: [8, 24, 64, 256],
   /** Part of `workerCacheBytes`: one read for the cursors of all partitions of a topic. */
   cursorReadBytes: [2, 4, 8, 8],
-  /** Part of `workerCacheBytes`: what is kept of one large batch. The rest is decompressed again on demand. */
+  /** Part of `workerCacheBytes`: the cached portion of one large batch. The rest is decompressed again on demand. */
   largeBatchKeptBytes: [4, 8, 8, 8],
   /** The young generation of a background thread, and that of a schema thread. */
   poolThreadYoungBytes: [2, 4, 8, 8],
@@ -93,13 +93,13 @@ const COUNTS = {
   schemaThreads: [2, 2, 3, 3],
 } as const;
 
-/** Requests are partly objects, so they have a share of the heap too. */
+/** Requests consist partly of JavaScript objects, so their budget is also capped at a fraction of the heap. */
 const REQUESTS = { ofLimit: 1 / 4, ofHeap: 3 / 8, bytesMin: 16 * MiB };
 export const REQUEST_BYTES_MAX: number = 1_024 * MiB;
 const KEY_TABLE_OF_REQUESTS = 1 / 4;
-/** Calls need about as much memory outside the heap. */
+/** The fraction of the heap for running calls. They need about as much memory again outside the heap. */
 const CALLS_OF_HEAP = 0.4;
-/** The old generation. Buffers, threads and the page cache need the rest. */
+/** The fraction of the memory limit for the old generation. Buffers, threads and the page cache need the rest. */
 const HEAP_OF_LIMIT = 0.6;
 const PRESSURE_OF_LIMIT = 0.5;
 const CRITICAL_OF_LIMIT = 0.8;
@@ -120,7 +120,7 @@ export interface MemoryPlan extends Columns<
   typeof OWN_MIB & typeof GARBAGE_MIB & typeof METERED_MIB & typeof COUNTS
 > {
   readonly limitBytes: number;
-  /** The largest old generation that leaves room for the rest. */
+  /** The largest old generation that leaves enough memory for buffers, threads and the page cache. */
   readonly oldSpaceBytes: number;
   /** Above `pressureBytes`, V8 starts incremental collections sooner. Above `criticalBytes`, the server forces them. */
   readonly pressureBytes: number;

@@ -6,7 +6,7 @@ import { oldSpaceFlagBytes, usableHeapBytes } from "./heap-size.ts";
 import { MEMORY_LIMIT_BYTES_MIN, planMemory } from "./memory-plan.ts";
 import type { MemoryPlan } from "./memory-plan.ts";
 
-/** A heap limit of up to this fraction of the memory is not reported. It is common advice for Node programs. */
+/** No warning is given for a heap limit up to this fraction of the memory, which is commonly recommended for Node. */
 const TOLERATED_HEAP_FRACTION = 0.75;
 /** Threads inherit the plan under this key. */
 const PLAN_KEY = "proglog.memoryPlan";

@@ -12,7 +12,7 @@ interface LeaseMessage {
   readonly flow?: IoFlow;
 }
 
-/** The main thread's side. The port closes when the worker ends, which returns all its leases. */
+/** The main thread's side. The port closes when the worker exits, which returns all its leases. */
 export function grantLeases(port: MessagePort, acquire: AcquireThread): void {
   const granted = new Map<number, () => void>();
   let isClosed = false;
@@ -55,7 +55,7 @@ export function requestLeases(port: MessagePort): AcquireThread {
     port.postMessage({ id: lease.id } satisfies LeaseMessage);
   };
   const release = (lease: Lease): void => {
-    // An idle lease could hold the only thread that a waiting request can get.
+    // Return the lease if requests are waiting, because it could hold the only thread available to them.
     if (waiting.size > 0 || performance.now() >= lease.expiresAtMs) giveBack(lease);
     else idle.set(lease, setTimeout(giveBack, limits.threadLeaseIdleMs, lease));
   };

@@ -45,7 +45,7 @@ const LANES: Readonly<Record<LaneName, { readonly resource: Resource; readonly w
     background: { resource: "disk", weight: 1 },
   };
 
-/** The lanes in which the edits of a log read. */
+/** The lanes used for the reads of a log edit, such as a truncation. */
 const EDIT_LANES: readonly string[] = ["catch-up", "metadata", "background"];
 
 interface Lane {
@@ -153,13 +153,14 @@ export class IoScheduler {
   #mayStart(resource: Resource, nowMs: number): boolean {
     const running = this.#running;
     const isLocal = resource === "disk" || resource === "cpu";
-    // A name server and a network file system can hang. If they hold all shared threads, local calls use the thread
-    // that is reserved for writes.
+    // A DNS server or a network file system can hang. If they hold all shared threads, local calls use the thread that
+    // is reserved for writes.
     if (isLocal && running.disk + running.cpu === 0) return true;
-    // A resource without a thread may take any free one. The exception is DNS or the archive while the disk has several
-    // threads: they leave the reserve below alone, so that the disk gives up a thread instead.
+    // A resource with no running call may take any free thread. The exception is DNS or the archive while the disk has
+    // several threads: they respect the reserve computed below, so that the disk gives up a thread instead.
     if (running[resource] === 0 && (isLocal || running.disk < 2)) return this.#freeThreads > 0;
-    // Compressed appends need zlib, and must not wait for a slow read. Reads must not wait for the other resources.
+    // Reserve a thread for zlib, so that compressed appends do not wait for slow reads. Also reserve one for the disk,
+    // so that reads do not wait for the other resources.
     const keptForCpu = running.cpu === 0 && nowMs - this.#computedAtMs < limits.computeReserveMs;
     return this.#freeThreads > Number(keptForCpu) + Number(running.disk === 0);
   }

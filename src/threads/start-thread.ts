@@ -19,7 +19,7 @@ export function startThread(script: string, options: ThreadOptions = {}): Worker
   const { usesNetwork = false, ...workerOptions } = options;
   const variables = usesNetwork ? Object.entries(process.env) : [];
   const env = Object.fromEntries(variables.filter(([name]) => !/^NODE_OPTIONS$/i.test(name)));
-  // The script's own directive would have no effect after the prelude.
+  // Repeat "use strict", because the script's own directive has no effect after the prelude.
   const source = usesNetwork ? `"use strict";${addressPrelude()}${tlsPrelude()}${script}` : script;
   return new Worker(source, { ...workerOptions, eval: true, execArgv: [], env });
 }
@@ -44,10 +44,11 @@ function addressPrelude(): string {
 }
 
 /**
- * `--use-system-ca`, `--tls-min-v1.3` and `tls.setDefaultCACertificates()` apply to one thread only, so their
- * results are copied. Node 20 can neither list nor set CAs, but all its threads share them.
+ * `--use-system-ca`, `--tls-min-v1.3` and `tls.setDefaultCACertificates()` apply to one thread only, so their results
+ * are copied. Node 20 can neither list nor set CAs, but all its threads share them.
  *
- * An equal list is not set again. That would drop the CAs of `--use-openssl-ca`, which Node does not list.
+ * The CA list is set only if it differs, because setting it would drop the CAs of `--use-openssl-ca`, which Node does
+ * not list.
  */
 function tlsPrelude(): string {
   const { DEFAULT_MIN_VERSION, DEFAULT_MAX_VERSION, DEFAULT_CIPHERS } = tls;

@@ -6,11 +6,11 @@ const MiB = 1024 * 1024;
 export const headErasuresMax = 100_000;
 /** Once entries have erased this many ranges, the current pack ends and the uploaded packs are listed in `head`. */
 export const listedErasuresMax = 20_000;
-/** `head`, with its newest rows and its pending erasures. */
+/** The maximum size of `head`, including its newest rows and its pending erasures. */
 export const headBytesMax: number = 4 * MiB;
 /** The rows in one catalog page. `head` itself always holds fewer. */
 export const pageRowsMax = 4_096;
-/** Pages or rows of tail objects that are requested at a time. */
+/** The maximum number of concurrent reads of pages or tail object rows. */
 export const catalogReadsMax = 16;
 /** Attempts to read an archive. A read restarts if the writer deletes an object during it. */
 export const viewAttemptsMax = 32;
@@ -18,7 +18,7 @@ export const viewAttemptsMax = 32;
 export const claimAttemptsMax = 4;
 /** The keys that a sweep deletes at a time. */
 export const sweptKeysMax = 1_000;
-/** A rebuilt `head` skips this many epochs: their writers may have stored nothing yet. */
+/** A rebuilt `head` skips this many epochs, because writers may have claimed epochs without storing any object yet. */
 export const rebuildEpochsSkipped = 1_000;
 /**
  * How long a starting server waits for the archive's owner to show that it is running. The owner polls for the question
@@ -48,18 +48,24 @@ export const readEntriesMin = 16;
 export const readBytesMax: number = 2 * MiB;
 /** A pack is rewritten, or merged on its own, if removed records are at least this fraction of its entries. */
 export const rewrittenFractionMin = 0.5;
-/** The live batches of a merge of several packs. With their frames and skips, they still fit into a pack. */
+/**
+ * The maximum size of the live batches in a multi-pack merge. With frames and skips added, they still fit into one
+ * pack.
+ */
 export const mergedPackBytesMax: number = 32 * MiB;
 /** A pack with at most this many live bytes is merged with any neighbour: downloading them takes about one request. */
 export const smallPackBytesMax: number = 64 * 1024;
-/** The entries that a restore has appended and that are not durable yet: twice this size. */
+/** A restore starts an fsync after this many bytes, so up to twice as many may be appended but not yet durable. */
 export const restoreSyncBytes: number = 4 * MiB;
 /** The objects that a restore or a check downloads at a time. The memory plan limits their size. */
 export const readAheadObjectsMax = 16;
 /** The approximate size of an entry whose records are removed: when appended, and after its segment is rewritten. */
 export const emptiedEntryBytes = 144;
 export const packedEntryBytes = 8;
-/** A restore rewrites its segments when it has added this size of such entries, and this fraction of the log. */
+/**
+ * A restore rewrites its segments once the emptied entries that it has added reach both this size and this fraction of
+ * the log.
+ */
 export const restoreReclaimBytesMin: number = MiB;
 export const restoreReclaimFractionMin: number = 1 / 8;
 /** How many times a restore or a check rereads `head` without making progress. */
@@ -87,7 +93,7 @@ export const jobRangeMsMax = 5_000;
 
 // Tiering
 
-/** The offset indexes of packs in memory. Each has less than 1 % of the size of its pack. */
+/** The number of pack offset indexes that are cached. Each is less than 1 % of the size of its pack. */
 export const packIndexesMax = 32;
 /** A request of this size is part of a replay, which will soon need the index of the next pack. */
 export const replayRequestBytesMin: number = MiB;
@@ -96,7 +102,9 @@ export const coldRetriesMsMax = 2_000;
 /** How long a server may base evictions on a cached `head`. */
 export const coldHeadAgeMsMax = 500;
 
-/** The downloads of entries in this process. Each is in memory until its entries are taken. */
+/**
+ * The maximum number of concurrent entry downloads per process. Each stays in memory until its entries are consumed.
+ */
 export const entryDownloadsMax = 8;
 
 /** The objects, topics and copies that a server remembers between searches in the archive. */
@@ -108,7 +116,10 @@ export const searchRememberedMax = 500_000;
  */
 export const unlistedRewriteBytesMax: number = 32 * 1024 * 1024;
 export const unlistedRewritePacksMax = 256;
-/** An election discards unlisted packs, so they are also listed after this time, which then doubles. */
+/**
+ * An election discards rewritten packs that `head` does not list yet, so they are also listed after this delay, which
+ * doubles each time.
+ */
 export const unlistedRewriteFirstMs = 500;
 
 /** Entries that need more requests than this are restored from a download of their whole sorted chunk. */

@@ -22,7 +22,8 @@ export function gunzipNow(block: Uint8Array, bytesMax: number): Uint8Array {
     if ((cause as NodeJS.ErrnoException).code === "ERR_BUFFER_TOO_LARGE") {
       throw tooLarge(bytesMax, cause);
     }
-    // These come from a bug or a failed allocation. A reader would skip a corrupt batch as lost.
+    // These errors indicate a bug or a failed allocation. Do not report them as corruption, or readers would skip the
+    // batch as lost.
     if (cause instanceof TypeError || cause instanceof RangeError) throw ProglogError.from(cause);
     throw damaged("gzip", cause);
   }
@@ -30,7 +31,7 @@ export function gunzipNow(block: Uint8Array, bytesMax: number): Uint8Array {
   return inflated;
 }
 
-/** Decompresses a block in the thread pool, in pieces of `limits.inflatedPieceBytes`. */
+/** Decompresses a block in the thread pool, in chunks of `limits.inflatedPieceBytes`. */
 export function gunzipInPool(
   block: Uint8Array,
   bytesMax: number,
@@ -45,7 +46,7 @@ function gunzip(
   take: (piece: Uint8Array) => void,
 ): Promise<void> {
   return new Promise((resolve, reject) => {
-    // One byte more than needed: after a full buffer, the stream would request another piece.
+    // Allocate one extra byte, because the stream allocates another chunk whenever its buffer is exactly full.
     const claimed = Math.max(claimedInflatedBytes(block) + 1, PIECE_BYTES_MIN);
     const stream = createGunzip({ chunkSize: Math.min(claimed, limits.inflatedPieceBytes) });
     let bytes = 0;

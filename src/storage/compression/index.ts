@@ -1,8 +1,8 @@
 /**
  * # storage/compression: the codecs of record batches
  *
- * `base` reads and checks batches, also in browsers. In Node it gets the functions that decompress
- * them from this folder. Every call limits the decompressed size.
+ * `base` reads and checks batches, and also runs in browsers. In Node, this folder supplies its decompression
+ * functions. Every call limits the decompressed size.
  */
 export { compressBatch, type EncodedCodec } from "./compress-batch.ts";
 export { inflateBounded, inflateInPieces, inflateWhole } from "./inflate.ts";

@@ -8,7 +8,10 @@ import type { LzDecoder } from "./lz-output.ts";
 import { decodeLz4 } from "./lz4.ts";
 import { decodeSnappy } from "./snappy.ts";
 
-/** The limit applies to all callers on the event loop. A round of compaction in another thread adds one block. */
+/**
+ * The limit applies to all callers on the event loop. A round of compaction in another thread can decompress one more
+ * block concurrently.
+ */
 const slots: Semaphore = new Semaphore(limits.inflationsMax);
 
 /** Up to these sizes, the wait for a slot or the detour through the thread pool takes longer than the work. */
@@ -43,10 +46,10 @@ export function inflateBounded(
 }
 
 /**
- * Decompresses the records of a batch in pieces of `limits.inflatedPieceBytes`, without blocking the
- * event loop: in another thread, or piece by piece. At most `limits.inflationsMax` blocks are
- * decompressed at once in this process; the others wait for a slot. Rejects with the errors of
- * `inflateBounded`, or with the error that `take` throws.
+ * Decompresses the records of a batch in chunks of `limits.inflatedPieceBytes`, without blocking the event loop: in
+ * another thread, or chunk by chunk. At most `limits.inflationsMax` blocks are decompressed concurrently in this
+ * process; the others wait for a slot. Rejects with the errors of `inflateBounded`, or with the error that `take`
+ * throws.
  */
 export async function inflateInPieces(
   block: Uint8Array,

@@ -8,5 +8,5 @@ export const inflatedPieceBytes: number = 256 * KiB;
 
 /** zstd output up to this size is decompressed in the calling thread, in a few ms. Larger output uses a worker. */
 export const zstdInlineBytesMax: number = 1 * MiB;
-/** An unused worker thread ends after this time, which frees its memory. */
+/** An idle worker thread exits after this time, which frees its memory. */
 export const zstdWorkerIdleMs = 1_000;

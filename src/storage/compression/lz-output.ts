@@ -3,8 +3,8 @@ import { tooLarge } from "./failures.ts";
 /** Shorter runs are copied faster byte by byte. */
 const SHORT_BYTES_MAX = 24;
 /**
- * A longer output grows to its limit at once, because copies would block the event loop. The
- * operating system provides only the pages that are written.
+ * Beyond this size, the output grows straight to its limit, because repeated copying would block the event loop. The OS
+ * commits only the pages that are written.
  */
 const COPIED_BYTES_MAX = 2 * 1024 * 1024;
 
@@ -37,7 +37,7 @@ export class LzOutput {
     this.#bytes = larger;
   }
 
-  /** Appends bytes of the input. They must exist. */
+  /** Appends literals from the input. The caller must check the bounds. */
   append(input: Uint8Array, start: number, count: number): void {
     this.reserve(count);
     const bytes = this.#bytes;
@@ -51,8 +51,8 @@ export class LzOutput {
   }
 
   /**
-   * Appends `count` bytes from `distance` bytes before the end on. They may include bytes that this
-   * call appends. Returns false if the distance is invalid.
+   * Appends a match: `count` bytes, starting `distance` bytes before the end. The match may overlap its own output.
+   * Returns false if the distance is invalid.
    */
   repeat(distance: number, count: number): boolean {
     if (!(distance > 0 && distance <= this.length)) return false;

@@ -1,4 +1,4 @@
-/** The magic without its lowest four bits, which are free. */
+/** The magic number without its lowest four bits, which may have any value. */
 const MAGIC = 0x184d2a5;
 const HEAD_BYTES = 8;
 

@@ -5,10 +5,10 @@ const MAGIC = 0xfd2fb528;
 /** The sizes of the optional fields in the header, by their flags. */
 const DICTIONARY_ID_BYTES = [0, 1, 2, 4] as const;
 const CONTENT_SIZE_BYTES = [0, 2, 4, 8] as const;
-/** A content size of two bytes begins at this value. */
+/** The format adds this offset to a two-byte content size. */
 const TWO_BYTES_BASE = 256;
 const BLOCK_HEAD_BYTES = 3;
-/** Types of blocks. A run has one byte, which is repeated. */
+/** Block types. A run (RLE) block holds a single byte to repeat. */
 const RUN = 1;
 const COMPRESSED = 2;
 const RESERVED = 3;

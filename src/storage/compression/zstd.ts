@@ -1,7 +1,7 @@
 /**
- * zstd by `zstddec`, the reference decoder as WebAssembly, on every version of Node. It decodes into
- * one buffer of a given size, which is also its window, so the header of a frame cannot make it
- * allocate more. This file is imported when the first zstd batch is read.
+ * Decodes zstd with `zstddec`, the reference decoder compiled to WebAssembly, on every version of Node. It decodes into
+ * one buffer of a given size, which is also its window, so the header of a frame cannot make it allocate more. This
+ * file is imported when the first zstd batch is read.
  */
 import { once } from "node:events";
 import { setImmediate as nextTurn } from "node:timers/promises";
@@ -83,7 +83,7 @@ function loadedLibrary(): Promise<Library> {
 }
 
 async function load(): Promise<Library> {
-  // Not at the top of the file: a module that has failed to load is never loaded again.
+  // Import dynamically. If a static import failed, this module could never be loaded again.
   const library = await import("zstddec");
   const decoder = new library.ZSTDDecoder();
   const adopt = decoder._init.bind(decoder);
@@ -98,8 +98,9 @@ async function load(): Promise<Library> {
 }
 
 /**
- * If `fetch` exists, `init` passes its own code through it as a `data:` URL. That would load Node's
- * HTTP client, and fail in programs that replace `fetch`. It looks for `fetch` before it returns.
+ * Hides `fetch` during `init`, which would otherwise fetch its WebAssembly from a `data:` URL. That would load Node's
+ * HTTP client, and fail in programs that replace `fetch`. `init` checks for `fetch` synchronously, so it can be
+ * restored right away.
  */
 function initWithoutFetch(decoder: ZSTDDecoder): Promise<unknown> {
   const fetch = Object.getOwnPropertyDescriptor(globalThis, "fetch");
@@ -111,7 +112,7 @@ function initWithoutFetch(decoder: ZSTDDecoder): Promise<unknown> {
   }
 }
 
-/** The memory of WebAssembly never shrinks, so the thread ends when it is not used. */
+/** WebAssembly memory never shrinks, so the worker is terminated when it is idle. */
 async function decodeInWorker(frames: Uint8Array, bytesMax: number): Promise<Uint8Array> {
   const { compiled } = await loadedLibrary();
   clearTimeout(idle?.timer);

@@ -29,10 +29,13 @@ export interface CatalogPorts extends SpoolOptions {
   readonly store: ObjectStore;
   readonly random: Random;
   readonly signal?: AbortSignal | undefined;
-  /** Runs a step that may be repeated. A server gives up sooner than a command, and begins again. */
+  /** Runs a step with retries. A server gives up sooner than a CLI command, and then starts over. */
   readonly retry: Retry;
   readonly pageRowsMax?: number | undefined;
-  /** Whether this writer may set `isOnlyCopy`, also between an upload and its listing. */
+  /**
+   * Whether tiering is on. The writer may then set `isOnlyCopy` at any time, even between uploading a pack and listing
+   * it.
+   */
   readonly tiers?: boolean | undefined;
 }
 
@@ -148,7 +151,7 @@ export class Catalog {
     return this.#state.pages;
   }
 
-  /** Whether packs are read back, because they are or will be the only copy. */
+  /** Whether packs are read back after upload, because they are or will be the only copy of their entries. */
   get verifies(): boolean {
     return this.head.isOnlyCopy || this.ports.tiers === true;
   }
@@ -182,9 +185,7 @@ export class Catalog {
     return row;
   }
 
-  /**
-   * Ends the protection of an upload against sweeps. Call it for a pack that has left `head` too.
-   */
+  /** Stops protecting an uploaded pack from sweeps. Also call this for a pack that was removed from `head`. */
   release(row: Row): void {
     this.#uploads.delete(keyOf(row));
     if (this.packs.lastIndexOf(row) < 0) this.hasGarbage = true;
@@ -239,7 +240,7 @@ export class Catalog {
    */
   snapshot(): Promise<{ head: Head; isUnused: (key: string, name: RowName) => boolean }> {
     return this.#lock.run(async () => {
-      // Otherwise the packs of a write that takes effect later would count as unused.
+      // Settle first, or the packs of a `head` write that takes effect later would count as unused.
       await this.#settle();
       const { head, packs } = this.#state;
       const used = new Set([...packs.map(keyOf), ...head.pages.map(pageKey), ...this.#uploads]);
@@ -276,7 +277,10 @@ export class Catalog {
     }
   }
 
-  /** For a pack that needs its name before `upload`. Call `endReservations` when no such pack will be uploaded. */
+  /**
+   * Reserves a name for a pack that needs one before `upload`. Call `endReservations` when no such pack will be
+   * uploaded.
+   */
   reserveName(): RowName {
     const name = this.#newName();
     this.#reserved.add(name.serial);
@@ -297,8 +301,8 @@ export class Catalog {
     packs: readonly Row[],
   ): Promise<Pick<CatalogState, "pages"> & Pick<Head, "rows">> {
     const { store, retry, signal, pageRowsMax = limits.pageRowsMax } = this.ports;
-    // A claim changes no rows. It must store no page, because the name would have the epoch of the
-    // former writer, and could overwrite a page of that writer.
+    // A claim changes no rows. It must store no page, because the name would have the epoch of the previous writer, and
+    // could overwrite a page of that writer.
     if (packs === this.packs) return { pages: this.#state.pages, rows: this.head.rows };
     const divided = paginate(packs, this.#state.pages, pageRowsMax);
     const pages: Page[] = [];

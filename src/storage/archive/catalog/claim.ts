@@ -2,14 +2,14 @@
  * How a process becomes the only writer of an archive:
  *
  * 1. It reads the archive, and checks the owner and that its log has the last entry.
- * 2. It raises the epoch in `head`. From then on, no upload of a former writer counts as archived.
- * 3. It reads and checks again, and stores where the tail of the former writers ends.
+ * 2. It raises the epoch in `head`. From then on, no upload of a previous writer counts as archived.
+ * 3. It reads and checks again, and stores where the tail of the previous writers ends.
  *
- * Step 1 comes first so that a log that may not continue the archive never deposes its writer. The
- * end of the tail cannot be stored in step 2: tail objects are stored without a write of `head`,
- * so the swap succeeds although the former writer has archived more since step 1.
+ * Step 1 comes first so that a log that may not continue the archive never deposes its writer. The end of the tail
+ * cannot be stored in step 2: tail objects are stored without a write of `head`, so the swap succeeds even if the
+ * previous writer has archived more since step 1.
  *
- * `writer/session.ts` has a worked example, and what a crash between the steps leaves.
+ * `writer/session.ts` has a worked example, and describes the effect of a crash between the steps.
  */
 import { hasCode, misconfigured, printable, ProglogError, systemClock } from "#base";
 import type { Cursor } from "#storage/log";
@@ -51,7 +51,7 @@ export interface ClaimRequest {
   readonly log?: ComparedLog | undefined;
   /** Whether the log may have deleted the archive's last entry. */
   readonly allowsGap: boolean;
-  /** Whether the archive may have another owner. It must exist then. */
+  /** Whether the archive may have another owner. If so, the archive must already exist. */
   readonly isTakeOver?: boolean;
   /** Whether a take-over may take the only copy of the owner's records. */
   readonly isForced?: boolean | undefined;
@@ -70,7 +70,7 @@ export interface ClaimRequest {
 
 export interface Claimed {
   readonly catalog: Catalog;
-  /** The tail of the former writers. It can lack an object. */
+  /** The tail objects of the previous writers. The chain may have a missing object. */
   readonly chain: TailChain;
   /** The position after the last entry that could be read; undefined in an archive without any. */
   readonly end: Cursor | undefined;
@@ -94,7 +94,7 @@ export async function claim(ports: CatalogPorts, request: ClaimRequest): Promise
   }
 }
 
-/** The first step of a claim, which changes nothing. Throws like `claim`. */
+/** The first, read-only step of a claim. Throws like `claim`. */
 export function inspectForClaim(ports: CatalogPorts, request: ClaimRequest): Promise<Inspected> {
   const { log, beginsAnew } = request;
   return ports.retry(async () => {
@@ -121,7 +121,10 @@ async function inspect(
   return { ...found, commitIndex: await compare(ports, request, found ?? {}) };
 }
 
-/** With a log, damaged tail objects are skipped: its writer can replace them only after the claim. */
+/**
+ * The row of the archive's last object. If the request has a log, damaged tail objects are skipped, because the writer
+ * can replace them only after the claim.
+ */
 async function lastRow(
   ports: CatalogPorts,
   { log }: ClaimRequest,
@@ -152,13 +155,13 @@ async function claimOnce(ports: CatalogPorts, request: ClaimRequest): Promise<Cl
     throw firstUploadUnfinished(store, { head: state.head, nextIndex });
   const isFirstUpload = kind === "continuous" && (nextIndex === 0 || isPart);
   const catalog = new Catalog(ports, state, first.listing?.version);
-  // An archive that was here before may have uploads and deletions under way. Keys have the epoch,
-  // so a higher one keeps those requests away from the objects of the new archive.
+  // A previous archive in this location may still have uploads and deletions in flight. Keys include the epoch, so a
+  // higher epoch keeps those requests from touching the new archive's objects.
   const formerEpoch = first.listing ? 0 : (request.beginsAnew?.former?.head.epoch ?? 0);
   const epoch = Math.max(state.head.epoch, first.usedEpoch ?? 0, formerEpoch) + 1;
   const own = kind === "continuous" ? [{ epoch, end: Infinity }] : [];
-  // A take-over for a restore has no log. It keeps the former goal, so that the restore still sees
-  // that the former owner had entries which the archive lacks.
+  // A take-over for a restore has no log. It keeps the previous `goalIndex`, so that the restore still sees that the
+  // previous owner had entries which the archive lacks.
   const goalIndex = request.log === undefined ? state.head.goalIndex : first.commitIndex;
   await catalog.update(({ head }) => {
     const tails = [...head.tails, ...own];
@@ -166,7 +169,7 @@ async function claimOnce(ports: CatalogPorts, request: ClaimRequest): Promise<Cl
   });
   let last = first;
   if (state.head.tails.some(({ end }) => end === Infinity)) {
-    // The former writer may have counted an upload between the first listing and the new epoch.
+    // List again: the previous writer may have completed an upload between the first listing and the epoch change.
     last = await retry(() =>
       inspect(ports, request, ({ token }) => {
         if (token !== catalog.head.token) throw deposed(store);
@@ -209,14 +212,15 @@ export function firstUploadUnfinished(
 export function checkOwner(store: NamedStore, head: HeadSummary, request: ClaimRequest): void {
   const { location } = store;
   if (request.start !== undefined && head.isReserved) {
-    // The owner can have claimed the archive again since the start looked at it, or have begun tiering.
+    // Since the startup check, the owner may have claimed the archive again or enabled tiering.
     const isVacant = head.epoch === request.start.vacantEpoch && !head.isOnlyCopy;
     if (!isVacant) throw reservedArchive(store, head);
   }
   if (request.isTakeOver === true && head.owner !== request.owner)
     checkTakeOver(store, head, request.isForced);
   const isRebuilt = head.owner === NO_OWNER;
-  // A rebuild guesses the kind, except that an only copy is always continuous.
+  // The kind of a rebuilt `head` is only a guess, so ignore it, unless `isOnlyCopy` proves that the archive is
+  // continuous.
   if (head.kind !== request.kind && (!isRebuilt || head.isOnlyCopy)) {
     const message =
       head.kind === "backup"
@@ -278,8 +282,8 @@ async function compare(
     const message = "retention deleted entries while the log was compared with its archive";
     throw new ProglogError("UNAVAILABLE", message);
   }
-  // The entries themselves are not compared, only the position after the archive's last one. Behind
-  // a gap the log no longer has that position, and terms and offsets can only have grown since.
+  // The entries themselves are not compared, only the position after the archive's last one. After a gap, the log no
+  // longer has that position, so check only that the term and the offset have not decreased.
   const fits = isGap
     ? cursor.term >= end.term && cursor.offset >= end.offset
     : fitsLog(cursor, end);
@@ -297,8 +301,8 @@ export interface TakeOverOptions extends CommandOptions {
 }
 
 /**
- * Gives a continuous archive to another cluster, and returns it as it is afterwards: the former owner
- * can add nothing to it. The log of the new owner must begin with exactly these entries.
+ * Transfers a continuous archive to another cluster, and returns its contents, to which the previous owner can no
+ * longer add. The log of the new owner must begin with exactly these entries.
  */
 export function takeOver(options: TakeOverOptions): Promise<ArchiveView> {
   // The new owner's server may run without `archive-restore`, so the archive is reserved until its first claim.
@@ -323,15 +327,16 @@ async function takeOverWith(
 export interface StartOptions extends CommandOptions {
   /** The cluster id of the server that starts. */
   readonly owner: string;
-  /** Rejects an archive with entries that the server cannot start from, before its owner loses it. */
+  /** Throws if the server cannot start from the archive's entries. Called before the current owner is deposed. */
   readonly check?: ((view: ArchiveView) => Promise<void> | void) | undefined;
-  /** Called before the wait for an answer of the owner. */
+  /** Called before waiting for the owner to respond. */
   readonly onAsking?: ((owner: string, waitMsMax: number) => void) | undefined;
 }
 
 /**
- * For a server with an empty directory: takes the archive over, and returns what it must restore.
- * Undefined if there is no entry, so that it may create a new log. After an error it must not start.
+ * Takes over the archive for a server with an empty data directory, and returns the contents to restore. Returns
+ * undefined if the archive has no entries, in which case the server may create a new log. If this throws, the server
+ * must not start.
  */
 export async function takeOverForStart(options: StartOptions): Promise<ArchiveView | undefined> {
   const ports = commandPorts(options);
@@ -341,7 +346,8 @@ export async function takeOverForStart(options: StartOptions): Promise<ArchiveVi
   if (found.nextIndex > 0) await options.check?.(found);
   const { head } = found;
   if (head.isReserved) {
-    // A silent owner may only be restarting. Its disk has all records, unless this is the only copy.
+    // An owner that does not respond may just be restarting. A take-over is acceptable only if the owner's disk still
+    // has all records.
     if (head.isOnlyCopy) throw reservedArchive(store, head);
     options.onAsking?.(head.owner, limits.ownerAnswerMsMax);
     if (await isOwnerRunning(ports, options.clock ?? systemClock))
@@ -356,11 +362,12 @@ export async function takeOverForStart(options: StartOptions): Promise<ArchiveVi
 export type FormerArchive = Pick<CatalogState, "head" | "packs">;
 
 /**
- * A writer that runs while an operator empties its archive leaves objects there, and no `head`. They must
- * not keep it from beginning anew. A location that has lost only its `head` must stay as it is, for a rebuild.
+ * If an operator empties an archive while its writer runs, late uploads leave objects there without a `head`. These
+ * leftovers must not prevent the writer from starting a new archive. A location that has lost only its `head`, however,
+ * must stay untouched so that it can be rebuilt.
  *
- * Returns the highest epoch of such remains. A new archive continues after it, so that its sweep deletes
- * them. Throws `DATA_LOSS` if a pack may have been listed, or if the tail is that of another log.
+ * Returns the highest epoch among the leftovers. The new archive uses a higher epoch, so that its sweep deletes them.
+ * Throws `DATA_LOSS` if a pack may have been listed, or if the tail belongs to another log.
  */
 async function epochOfRemains(
   { store, signal }: CatalogPorts,
@@ -368,7 +375,7 @@ async function epochOfRemains(
   former: FormerArchive | undefined,
   reliance: Reliance | undefined,
 ): Promise<number> {
-  // A leader without cold segments can have followers with some.
+  // Check the store too: followers may have cold segments even if the leader has none.
   const isOnlyCopy =
     (reliance?.archiveId ?? (await readOnlyCopyId({ store, signal }))) !== undefined;
   const refusal = (what: string, advice: string): ProglogError =>

@@ -54,7 +54,7 @@ export interface HeadSummary {
 }
 
 export interface Head extends HeadSummary {
-  /** The log's commit index at the last claim. If the archive ends before it, a run is unfinished. */
+  /** The log's commit index at the last claim. If the archive ends before it, a backup or upload is unfinished. */
   readonly goalIndex: number;
   /** Whether the archive had never reached a `goalIndex` before the last claim. */
   readonly isFirstUpload: boolean;
@@ -65,7 +65,7 @@ export interface Head extends HeadSummary {
   /** The rows of all packs: first those in the pages, then these. */
   readonly pages: readonly PageLink[];
   readonly rows: readonly Row[];
-  /** The epochs whose tail objects count, oldest first. */
+  /** The epochs whose tail objects are part of the archive, oldest first. */
   readonly tails: readonly TailEpoch[];
   /** Erasures whose records can still be in packs. */
   readonly erasures: readonly KnownErasure[];
@@ -81,13 +81,13 @@ export interface PageLink extends RowName {
 
 export interface TailEpoch {
   readonly epoch: number;
-  /** The index after its last entry that counts; `Infinity` until the next claim has ended it. */
+  /** The index after the epoch's last valid entry; `Infinity` until the next claim closes the epoch. */
   readonly end: number;
 }
 
 export interface StoredHead {
   readonly head: Head;
-  /** For `swap`. */
+  /** The store's version of the object, which `swap` takes as its condition. */
   readonly version: string;
 }
 

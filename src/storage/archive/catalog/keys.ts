@@ -19,7 +19,7 @@ export function pageKey({ firstIndex, epoch, serial }: PageLink): string {
   return `${PAGE_PREFIX}${[firstIndex, epoch, serial].map(keyNumber).join("-")}`;
 }
 
-/** Some stores list in another order, such as the directory buckets of S3. */
+/** Sorts by key. Some stores, such as S3 directory buckets, do not list objects in key order. */
 export function byKey(a: ListedObject, b: ListedObject): number {
   return Number(a.key > b.key) - Number(a.key < b.key);
 }

@@ -11,14 +11,14 @@ import type { Catalog, CommandOptions } from "./catalog.ts";
 import { NO_OWNER, readHeadSummary } from "./head.ts";
 import type { HeadSummary } from "./head.ts";
 
-/** A second copy of the archive's id. The servers would reject a rebuilt `head` with another one. */
+/** The key of a second copy of the archive's id. Servers would reject a rebuilt `head` with a different id. */
 const ID_KEY = "tiering";
 /** Sixteen digits, plus a line ending if an operator wrote the object by hand. */
 const ID_BYTES_MAX = 18;
 
-/** What a server with cold segments needs of its archive. */
+/** Describes how a server with cold segments depends on its archive. */
 export interface Reliance {
-  /** The id of the archive that has their entries; undefined while no segment is cold. */
+  /** The id of the archive that holds the cold entries; undefined while no segment is cold. */
   readonly archiveId: string | undefined;
   isCold(fromIndex: number, toIndex: number): boolean;
   /** The indexes of the entries that a server has failed to find in the archive since the last call. */
@@ -37,7 +37,7 @@ export async function markOnlyCopy(catalog: Catalog): Promise<void> {
   await catalog.update(() => ({ isOnlyCopy: true }));
 }
 
-/** Undefined unless the archive was marked. */
+/** Reads the archive id that `markOnlyCopy` stored; undefined if there is none. */
 export async function readOnlyCopyId({ store, signal }: ReadAccess): Promise<number | undefined> {
   const object = await store.get(ID_KEY, { signal });
   const id = object && Number(new TextDecoder().decode(await bytesOf(object, ID_BYTES_MAX)));
@@ -74,7 +74,10 @@ export function wrongArchive(
   );
 }
 
-/** Throws `CONFIGURATION` unless a server may write to the location. It cannot upload what it has evicted. */
+/**
+ * Throws `CONFIGURATION` unless a server may write to the location. The location must already hold all evicted entries,
+ * because the server cannot upload them again.
+ */
 export function checkReliance(
   store: NamedStore,
   head: HeadSummary | undefined,

@@ -1,4 +1,4 @@
-/** Pages hold the older rows of the catalog, so that `head` stays small. A page is only rows. */
+/** Pages hold the older rows of the catalog, so that `head` stays small. A page contains nothing but rows. */
 import { crc32 } from "node:zlib";
 import { concatBytes, ProglogError } from "#base";
 import { decodeRow, encodeRow, ROW_BYTES } from "../packs/row.ts";
@@ -45,9 +45,9 @@ export function newPage(
 }
 
 /**
- * Divides the rows among pages and `head`. Each former page keeps its range of indexes, so that one
- * changed row changes one page. `same` is that page if its rows have not changed. Merges and retention shorten
- * pages, so neighbours are joined where they fit into one, or into `head`.
+ * Divides the rows among pages and `head`. Each existing page keeps its range of indexes, so that one changed row
+ * changes one page. `same` is that page if its rows have not changed. Merges and retention shorten pages, so neighbours
+ * are joined where they fit into one, or into `head`.
  */
 export function paginate(
   all: readonly Row[],

@@ -2,8 +2,8 @@
  * Prevents a server that starts with an empty directory from taking over the archive of a server that expects no
  * successor.
  *
- * An idle owner writes nothing, so the archive does not show whether it still runs. The new server therefore
- * stores a question, and a running owner answers by deleting it. This needs no common clock, and does not
+ * An idle owner writes nothing, so the archive does not show whether it still runs. The new server therefore stores a
+ * probe object (the *question*), and a running owner responds by deleting it. This needs no common clock, and does not
  * interrupt the owner's uploads, however often a supervisor repeats the rejected start.
  */
 import { misconfigured, printable, sleep } from "#base";
@@ -26,11 +26,11 @@ export async function answerQuestion(ports: CatalogPorts): Promise<void> {
   if (await isAsked(ports)) await retry(() => store.delete([QUESTION_KEY], { signal }));
 }
 
-/** Whether the owner answers within `ownerAnswerMsMax`. */
+/** Whether the owner responds within `ownerAnswerMsMax`. */
 export async function isOwnerRunning(ports: CatalogPorts, clock: Clock): Promise<boolean> {
   const { store, signal, retry } = ports;
   await retry(() => store.put(QUESTION_KEY, bodyOf(QUESTION), { signal }));
-  // Only the pauses count: while the store fails, the owner cannot answer either.
+  // Count only the time spent sleeping: while the store is failing, the owner cannot respond either.
   for (let waitedMs = 0; waitedMs < limits.ownerAnswerMsMax; waitedMs += limits.ownerAnswerPollMs) {
     await sleep(clock, limits.ownerAnswerPollMs, signal);
     if (!(await isAsked(ports))) return true;
@@ -45,7 +45,7 @@ async function isAsked({ store, signal }: CatalogPorts): Promise<boolean> {
   return object !== undefined;
 }
 
-/** The error for a start that may not take the archive. */
+/** The error for a starting server that may not take over the archive. */
 export function reservedArchive(
   store: NamedStore,
   { owner, isOnlyCopy }: HeadSummary,

@@ -1,6 +1,6 @@
 /**
- * Writes a lost `head` again, from the rows at the ends of the objects. The store can also have objects
- * that no `head` listed: of failed uploads, of deposed writers, and packs that were rewritten since.
+ * Rebuilds a lost `head` from the rows (footers) of the objects. The store may also contain objects that `head` did not
+ * list: failed uploads, uploads of deposed writers, and packs that have since been rewritten.
  */
 import { firstIndexWhere, ProglogError } from "#base";
 import type { KnownErasure } from "#storage/log";
@@ -40,8 +40,8 @@ export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
   if (objects.length === 0 && listed.length === 0) throw noArchive(store);
   const damaged = new Set<string>();
   const unlessDamaged: UnlessDamaged = async (key, read) => {
-    // A sweep can delete what is left out. So a pack is read twice before it counts as damaged: the first download may
-    // have been corrupted in transit.
+    // A sweep can delete any pack that the rebuild leaves out. So a pack is read twice before it counts as damaged: the
+    // first download may have been corrupted in transit.
     const found =
       (await retry(read).catch(undefinedIfDamaged)) ??
       (await retry(read).catch(undefinedIfDamaged));
@@ -57,8 +57,8 @@ export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
     !damaged.has(keyOf(row)) && !withdrawn.some((range) => overlaps(row, range));
   let packs: Row[];
   let erasures: readonly KnownErasure[];
-  // Reading the erasures can show more damage. The packs are then chosen again, because an older copy
-  // can replace a damaged one. Each repetition has fewer candidates, so this ends.
+  // Reading the erasures can show more damage. The packs are then chosen again, because an older copy can replace a
+  // damaged one. Each repetition has fewer candidates, so the loop terminates.
   do {
     const rows = found.flatMap((row) => (row !== undefined && counts(row) ? row : []));
     packs = choosePacks(rows, listed, tails);
@@ -100,9 +100,9 @@ async function listPacks({ store, signal }: CatalogPorts): Promise<ListedObject[
 }
 
 /**
- * The index from which the objects of an epoch did not count. A new writer continues at the
- * archive's end, so that end was the first index of a later tail. What an earlier writer has stored
- * beyond it arrived too late.
+ * The index from which an epoch's objects are not part of the archive. A new writer continues at the archive's end, so
+ * this is the first index of any later epoch's tail. Anything that the earlier writer stored beyond it arrived too
+ * late.
  */
 function endFor(epoch: number, listed: readonly ListedTail[]): number {
   const later = listed.filter((object) => object.epoch > epoch);
@@ -118,9 +118,9 @@ function tailEpochs(listed: readonly ListedTail[]): TailEpoch[] {
 }
 
 /**
- * Of packs that overlap or do not fit together, the newer one counts. They are chosen from the newest to the oldest,
- * because the result of a merge may never have been listed. If a later pack replaces a part of it, the other inputs
- * must count again.
+ * If two packs overlap or are inconsistent, the newer one wins. Packs are chosen from newest to oldest, because the
+ * result of a merge may never have been listed: if a later pack replaces part of that result, the merge's other inputs
+ * must be used again.
  */
 function choosePacks(
   rows: readonly Row[],

@@ -1,14 +1,13 @@
 /**
- * Deletes the objects that `head` does not need. Keys that proglog does not write stay.
+ * Deletes the objects that `head` does not need. Objects with unrecognised keys are left alone.
  *
  * A sweep needs no clock and no lease, because its deletions are harmless however late they arrive:
  *
  * - It confirms its epoch after it has listed the keys, so none of them is a successor's.
- * - A successor lists only its own uploads and what it has inherited in `head`. So a pack or a page
- *   that this writer has given up is never listed again.
- * - A tail object that does not count never counts again: `packsEnd` only grows, and the end of an
- *   epoch is never raised.
- * - The key of a pack or a page is used only once, so no later upload can be hit.
+ * - A successor lists only its own uploads and what it has inherited in `head`. So a pack or a page that this writer
+ *   has dropped is never listed again.
+ * - A tail object that is obsolete stays obsolete: `packsEnd` only grows, and the end of an epoch is never raised.
+ * - The key of a pack or a page is used only once, so a deletion cannot hit a later upload.
  */
 import type { KnownErasure } from "#storage/log";
 import * as limits from "../limits.ts";
@@ -87,13 +86,12 @@ async function sweep(
 }
 
 /**
- * Whether an unlisted pack may have an entry that the log needs, and that no intact listed pack
- * has.
+ * Whether an unlisted pack may have an entry that the log needs, and that no intact listed pack has.
  *
- * Normally an unlisted pack is garbage. But an operator may have put back an older copy of `head`,
- * or have rebuilt it: a rebuild leaves out damaged packs, and chooses among overlapping ones
- * without reading them. With tiering no log can upload such entries again, so the sweep first reads
- * the listed packs that stand for this one. `checks` has the results, because a merged pack stands for many.
+ * Normally an unlisted pack is garbage. But an operator may have put back an older copy of `head`, or have rebuilt it:
+ * a rebuild leaves out damaged packs, and chooses among overlapping ones without reading them. With tiering no log can
+ * upload such entries again, so the sweep first reads the listed packs that replace this one. `checks` caches the
+ * results, because a merged pack replaces many.
  */
 async function mayBeLastCopy(
   { head, packs, ports }: Catalog,
@@ -105,7 +103,8 @@ async function mayBeLastCopy(
   const logStart = packs.at(-1)?.logStartAfter ?? 0;
   const row = await readRow(ports, object).catch(frozenOrUndefined);
   if (row === "frozen") {
-    // The end of a frozen pack cannot be read, so the pack is deleted only if retention has passed it.
+    // The pack is frozen (in an offline storage class) and its end index cannot be read, so the pack is deleted only if
+    // retention has passed it.
     const begin = packs[0]?.before.index ?? Infinity;
     return first >= begin || begin > logStart;
   }

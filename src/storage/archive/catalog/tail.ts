@@ -1,7 +1,7 @@
 /**
- * Which tail objects *count* as a part of the archive. `head` does not name them, because each
- * upload would then need a swap. It has only the epochs that have a tail, and where each one ends,
- * so readers list the store and select by the keys.
+ * Determines which tail objects are part of the archive, or *count*. `head` does not list them, because each upload
+ * would then need a compare-and-swap. It records only the epochs that have a tail and where each ends, so readers list
+ * the store and filter by key.
  */
 import { TAIL_PREFIX } from "../packs/row.ts";
 import type { CallOptions, ObjectStore } from "../stores/object-store.ts";
@@ -16,7 +16,7 @@ export interface TailChain {
   readonly epochs: readonly TailEpoch[];
   /** The index after the last entry of the archive; 0 if it has none. */
   readonly nextIndex: number;
-  /** The first index that no object has, although later entries count. */
+  /** The first index of a hole in the tail, if there is one. */
   readonly missingIndex: number | undefined;
 }
 

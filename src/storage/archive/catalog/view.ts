@@ -24,15 +24,15 @@ export interface ArchiveView {
   readonly head: Head;
   /** In the order of their indexes. There can be gaps between them. */
   readonly packs: readonly Row[];
-  /** They continue the last pack without a gap. The first one can begin inside that pack. */
+  /** The tail objects, which continue the last pack without a gap. The first one can begin inside that pack. */
   readonly tail: readonly Row[];
   /** The erasures in `head` and in the whole tail. Every restore applies all of them. */
   readonly erasures: readonly KnownErasure[];
   /** The index after the last entry; 0 if there is none. */
   readonly nextIndex: number;
   /**
-   * Why `tail` and `nextIndex` end before the archive does. `erasures` has those of the later objects
-   * too, but lacks those of the lost entries.
+   * Set if a missing or damaged tail object cuts `tail` and `nextIndex` short. `erasures` still includes the erasures
+   * of later objects, but not those of the lost entries.
    */
   readonly damage?: ProglogError | undefined;
 }
@@ -67,7 +67,7 @@ interface TailFacts {
   readonly erasures: readonly KnownErasure[];
 }
 
-/** Like `readArchive`, but a tail object that is missing or damaged only ends the view. */
+/** Like `readArchive`, but a tail object that is missing or damaged truncates the view instead of throwing. */
 export async function readIntactPart(
   store: ListableStore,
   options: CallOptions = {},
@@ -91,7 +91,7 @@ export async function readIntactPart(
   try {
     return await withListing(store, options, async (listing) => {
       last = viewOf(store, listing, await inParallel(listing.chain.objects, read));
-      // Only `withListing` can tell a loss from a deletion by the writer.
+      // Throw, because only `withListing` can tell a loss from a deletion by the writer.
       if (last.damage !== undefined) throw last.damage;
       return last;
     });
@@ -143,10 +143,10 @@ function tailMissing({ location }: ListableStore, index: number): ProglogError {
 }
 
 /**
- * Calls `use` with a listing. If either meets `DATA_LOSS`, the writer may have deleted an object
- * meanwhile, or a listing in another order may have missed an upload and shown the next one. So a loss
- * counts only if the same one repeats under the same `head`. Undefined if the location is empty. `admit`
- * can reject a `head` before its pages are read.
+ * Calls `use` with a listing. If listing or `use` fails with `DATA_LOSS`, the writer may have deleted an object
+ * meanwhile, or an unordered listing may have missed an upload and shown the next one. So a loss counts only if the
+ * same one repeats under the same `head`. Undefined if the location is empty. `admit` can reject a `head` before its
+ * pages are read.
  */
 export async function withListing<T>(
   store: ListableStore,
@@ -220,7 +220,9 @@ async function requireEmpty(store: ListableStore, { signal }: CallOptions): Prom
     );
 }
 
-/** Like `Promise.all` over the items, `catalogReadsMax` at a time. No call outlasts the result. */
+/**
+ * Like `Promise.all` over the items, `catalogReadsMax` at a time. Settles only after all started calls have finished.
+ */
 export async function inParallel<T, R>(
   items: readonly T[],
   call: (item: T) => Promise<R>,

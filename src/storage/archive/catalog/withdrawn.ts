@@ -1,7 +1,8 @@
 /**
- * The entries of a lost last pack, once a restore has guessed the state after them. The later entries continue that
- * guess, with offsets and topics that the lost ones would contradict. So `head` has a gap there for ever, and an
- * empty object with the range in its key keeps a rebuild from listing a pack that was put back.
+ * A *withdrawn* range holds the entries of a lost last pack, after a restore has guessed the state that follows them.
+ * Later entries build on that guess, with offsets and topics that the lost entries would contradict. `head` therefore
+ * has a permanent gap there, and an empty object with the range in its key prevents a rebuild from listing the pack if
+ * it is put back.
  */
 import { keyNumber } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";

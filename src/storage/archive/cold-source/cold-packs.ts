@@ -1,6 +1,6 @@
 /**
- * The archive's side of tiering: it answers a log's questions about packs, and reads entries from
- * them. `storage/log/tiering/tiering.ts` explains tiering, and does the evictions.
+ * The archive's side of tiering: it tells the log which packs exist, and reads entries from them.
+ * `storage/log/tiering/tiering.ts` explains tiering, and does the evictions.
  */
 import {
   assert,
@@ -62,11 +62,10 @@ interface Step {
 }
 
 /**
- * The packs of a continuous archive as the source of a log's cold segments. It changes nothing
- * in the store.
+ * The packs of a continuous archive as the source of a log's cold segments. It changes nothing in the store.
  *
- * Readers skip the records of a `DATA_LOSS`. So every failure is `UNAVAILABLE`, unless the server's own
- * archive answers and lacks the entries. If the location lacks that archive, the error has the detail `absent`.
+ * Readers skip records that fail with `DATA_LOSS`. So every failure is `UNAVAILABLE`, unless the server's own archive
+ * responds but lacks the entries. If the location lacks that archive, the error has the detail `absent`.
  */
 export class ColdPacks implements ColdSource {
   readonly runs: RunSource;
@@ -77,7 +76,7 @@ export class ColdPacks implements ColdSource {
   readonly #sortedPacks: SortedPacks;
   #listed: ListedPacks | undefined;
   #listing: Promise<ListedPacks> | undefined;
-  /** The last listing for evictions; undefined in the promise if it has failed. */
+  /** The cached listing on which evictions are based. The promise resolves with undefined if listing failed. */
   #forEvictions: { untilMs: number; listed: Promise<ListedPacks | undefined> } | undefined;
   /** The archive that the last successful `covers` has checked. */
   #coveringId: string | undefined;
@@ -99,7 +98,7 @@ export class ColdPacks implements ColdSource {
     const rows = listed?.verified(from.index, to.index) ?? [];
     const end = rows.at(-1)?.after;
     if (listed === undefined || end === undefined) return false;
-    // Reads need only the archive's id, so that they continue after `cluster recover`.
+    // Evictions require ownership. Reads need only the archive's id, so that they keep working after `cluster recover`.
     if (listed.head.owner !== this.#options.log.clusterId) return false;
     try {
       // The owner is not enough: a copy of a data directory has the same cluster id, and other entries from some index
@@ -141,7 +140,7 @@ export class ColdPacks implements ColdSource {
   }
 
   /**
-   * Passes the entries from `fromIndex` to `toIndex` in order, without those that retention has deleted.
+   * Calls `take` with the entries from `fromIndex` to `toIndex` in order, without those that retention has deleted.
    * `DATA_LOSS` has the details `from_index` and `to_index`.
    */
   async read(
@@ -210,7 +209,7 @@ export class ColdPacks implements ColdSource {
     });
   }
 
-  /** A generator, so that an error of its consumer does not count as one of the store. */
+  /** This is a generator so that errors thrown by its consumer are not mistaken for store errors. */
   async *#steps(fromIndex: number, toIndex: number, signal: AbortSignal): AsyncGenerator<Step> {
     const { store } = this.#ports;
     let listed = this.#listed ?? (await unlessAborted(this.#list(), signal));
@@ -245,7 +244,7 @@ export class ColdPacks implements ColdSource {
         // twice, and a `head` that was requested after that still lists it.
         await unlessAborted(Promise.allSettled([this.#listing]), signal);
         listed = await unlessAborted(this.#list(), signal);
-        // A rebuild of `head` cannot know of lost packs behind the last one.
+        // A rebuilt `head` does not record lost packs after its last pack, so check the store itself.
         if (listed.from(next) === undefined && failures.length > 0)
           throw unavailable(await this.#absentFrom(listed.head.packsEnd, error));
         const [key = "", listedKey] = [found, listed.from(next)].map((each) => each && keyOf(each));
@@ -303,8 +302,9 @@ export class ColdPacks implements ColdSource {
   }
 
   /**
-   * A leader begins a new archive when it has no cold segment left. The other servers can then use that one for
-   * theirs, on the conditions of an eviction: verified packs have the entries, and end at a position of this log.
+   * Whether this archive can replace the one that the cold segments rely on. A leader starts a new archive when it has
+   * no cold segments left. Other servers may switch to it under the same conditions as for an eviction: verified packs
+   * hold the entries, and end at a position that is in this log.
    */
   async #replacesFormer({ head, rows, missing }: ListedPacks): Promise<boolean> {
     const { reliance, log } = this.#options;
@@ -359,14 +359,14 @@ export class ColdPacks implements ColdSource {
 
 /** `row` is the pack with the entry `fromIndex`, or the one after its gap. */
 function lossOf(cause: ProglogError, row: Row, fromIndex: number, toIndex: number): ProglogError {
-  // The rest of a damaged pack may be readable.
+  // The rest of a damaged pack may be readable, so report only the requested entries as lost.
   const packEnd = Math.min(row.after.index, isMissingObject(cause) ? Infinity : toIndex + 1);
   const end = row.before.index > fromIndex ? row.before.index : packEnd;
   const details = { from_index: String(fromIndex), to_index: String(end - 1) };
   return new ProglogError("DATA_LOSS", cause.message, { cause, details });
 }
 
-/** The log asks the other replicas for these entries, but its readers must not skip them. */
+/** The error for entries in a frozen pack. The log fetches them from other replicas, and readers must not skip them. */
 function frozenAt(cause: ProglogError, { after }: Row, fromIndex: number): ProglogError {
   const range = { from_index: String(fromIndex), to_index: String(after.index - 1) };
   const details = { ...range, frozen: "true" };

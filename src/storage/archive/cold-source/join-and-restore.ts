@@ -50,7 +50,7 @@ async function coldPackOf(reading: Reading, row: Row): Promise<ColdPack> {
   return { side, sizeBytes, index, time, parts };
 }
 
-/** The pack that a merge has made of this one and its neighbours, as far as the reading knows. */
+/** The pack into which this pack was merged, if the current view of the archive shows one. */
 function mergedWith({ chain }: Reading, { before, after }: Row): Row | undefined {
   const row = chain.with(before.index)?.row;
   if (row === undefined || row.after.index < after.index) return undefined;
@@ -60,7 +60,7 @@ function mergedWith({ chain }: Reading, { before, after }: Row): Row | undefined
 /** Why a pack cannot become a cold segment. `lost` means missing or damaged. */
 export type Unreadable = "lost" | "frozen";
 
-/** For `catch`: other errors are thrown again. */
+/** Classifies a caught error, and rethrows it unless the pack is lost or frozen. */
 export function whyUnreadable(error: unknown): Unreadable {
   if (isFrozen(error)) return "frozen";
   if (hasCode(error, "DATA_LOSS")) return "lost";
@@ -70,7 +70,7 @@ export function whyUnreadable(error: unknown): Unreadable {
 export interface ColdHistory {
   /** The log to fill, which must be new. */
   readonly log: Log;
-  /** In order. The entries in a gap between them are lost. */
+  /** The packs in index order. The entries in a gap between them are lost. */
   readonly packs: readonly Row[];
   /** Whether the entries between the log start and the first pack are lost too. */
   readonly lacksFirst?: boolean | undefined;
@@ -95,11 +95,14 @@ export interface Stretch {
   readonly why: Unreadable;
   readonly start: Cursor;
   readonly end: Cursor;
-  /** None for a gap. */
+  /** The unreadable packs; empty for a gap between packs. */
   readonly rows: readonly Row[];
 }
 
-/** Lost and frozen entries stay apart, because readers skip all records of a segment that has lost some. */
+/**
+ * Keeps lost and frozen entries in separate stretches, because readers skip a whole segment if any of its entries are
+ * lost.
+ */
 function stretchesOf(
   start: Cursor,
   unread: readonly { readonly row: Row; readonly why: Unreadable }[],
@@ -201,14 +204,14 @@ export async function resetCold(reading: Reading, history: ColdHistory): Promise
 export interface JoinPlan {
   readonly view: ArchiveView;
   readonly packs: readonly Row[];
-  /** Whether the archive is known to lack some of their entries, which the leader may then be unable to send. */
+  /** Whether the archive is known to lack some of the planned entries, which the leader may then be unable to send. */
   readonly hasLosses: boolean;
 }
 
 /**
- * For a server that will join the owner of the archive: the verified packs from the log start on,
- * and one more. That one only supplies the state after the others, which is stored at its
- * beginning. The leader sends the entries from there on. Undefined if that would save nothing.
+ * Selects the packs for a server that will join the archive's cluster: the verified packs from the log start on, plus
+ * the next pack. The extra pack supplies only its initial state, and the leader sends the entries from there on.
+ * Returns undefined if using the archive would save nothing.
  */
 export async function planJoin(options: ReadOptions): Promise<JoinPlan | undefined> {
   const { store, signal, retry } = commandPorts(options);
@@ -235,7 +238,10 @@ export async function planJoin(options: ReadOptions): Promise<JoinPlan | undefin
   return packs.length > 1 || isLeftOut ? { view, packs, hasLosses } : undefined;
 }
 
-/** Whether a rebuild has left out the first pack. A first upload may only lack the entry that moves the log start. */
+/**
+ * Whether a rebuild has left out the first pack. This cannot be inferred during a first upload, which may not yet have
+ * reached the entry that advances the log start.
+ */
 function lacksFirstPack({ head, packs }: ArchiveView): boolean {
   const [first, last] = [packs[0], packs.at(-1)] as [Row, Row];
   return !head.isFirstUpload && first.before.index > last.logStartAfter;

@@ -5,7 +5,10 @@ import type { Page } from "../catalog/pages.ts";
 import { isSparse } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 
-/** Emptied entries take a few bytes in a pack, but a reader unpacks each of them. */
+/**
+ * The minimum size charged per entry. Emptied entries take only a few bytes in a pack, but a reader must unpack each
+ * one.
+ */
 const ENTRY_BYTES_MIN = 64;
 
 /** The packs of one `head` that a log can need, by the indexes of their entries. */

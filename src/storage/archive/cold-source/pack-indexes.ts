@@ -11,14 +11,14 @@ import type { ByteRange } from "../stores/object-store.ts";
 /** The offset indexes of the packs that were read last. Concurrent reads share one download. */
 export class PackIndexes {
   readonly #access: ReadAccess;
-  /** By key, the least recently used one first. */
+  /** An LRU cache by object key, least recently used first. */
   readonly #kept = new Map<string, Promise<OffsetIndex>>();
 
   constructor(access: ReadAccess) {
     this.#access = access;
   }
 
-  /** The part of the section `log` that has the frames of these entries. With a damaged index, all of it. */
+  /** The byte range of these entries in the `log` section, or the whole section if the index is damaged. */
   async find(row: Row, fromIndex: number, toIndex: number): Promise<ByteRange> {
     const all = { from: 0, to: row.sectionBytes.log };
     if (fromIndex <= row.before.index && toIndex >= row.after.index - 1) return all;
@@ -26,7 +26,7 @@ export class PackIndexes {
     return offsets === undefined ? all : framesOf(offsets, row, fromIndex, toIndex);
   }
 
-  /** Begins the download of an index. A read that needs it later reports a failure. */
+  /** Prefetches an index. Errors are left for the read that needs the index to report. */
   fetchAhead(row: Row | undefined): void {
     if (row !== undefined) void this.#indexOf(row);
   }

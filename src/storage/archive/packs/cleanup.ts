@@ -74,7 +74,10 @@ export async function stateAfter(
   return state;
 }
 
-/** A round of the cleaner rewrites many packs with the same list, which can have thousands of erasures. */
+/**
+ * Caches the table for each list, because a cleaner round rewrites many packs with the same list of possibly thousands
+ * of erasures.
+ */
 const tables = new WeakMap<readonly KnownErasure[], Erasures>();
 
 export function erasureTable(erasures: Iterable<KnownErasure>): Erasures {
@@ -144,14 +147,15 @@ async function erasuresInCopies(
   return inPartitions.filter(isCopied).flatMap(({ all }) => all.filter(isCopied));
 }
 
-/** The offsets of an erasure that some packs can have. */
+/** The part of an erasure's offset range that may lie in a given span of packs. */
 export interface ErasurePart extends Erasure {
   readonly erasure: KnownErasure;
 }
 
 /**
- * One binary search for all erasures, over the offsets before each pack. Each step narrows their ranges, so
- * a pack between two that have records of a range is found only if it has some too.
+ * Finds the packs that may hold the original (not compacted) records of the erasures, with one binary search over the
+ * packs' start offsets. Each step narrows the ranges, so a pack that lies between two matching packs is returned only
+ * if it has records in the range too.
  */
 export async function originalsIn(
   access: ReadAccess,
@@ -193,7 +197,7 @@ export async function erasuresBefore(
   return (await divide(access, row, whole)).earlier.map(({ erasure }) => erasure);
 }
 
-/** The offsets that can be before a pack, and those that can be in it or later. */
+/** Splits the ranges into the offsets that may precede a pack, and the offsets that may be in it or after it. */
 async function divide(
   access: ReadAccess,
   row: Row,
@@ -241,7 +245,7 @@ export function undefinedIfUnreadable(error: unknown): undefined {
   if (!isFrozen(error)) undefinedIfDamaged(error);
 }
 
-/** For `catch`: damage gives undefined, and other errors are thrown again. */
+/** A `catch` handler that returns undefined for `DATA_LOSS`, and rethrows other errors. */
 export function undefinedIfDamaged(error: unknown): undefined {
   if (hasCode(error, "DATA_LOSS")) return undefined;
   throw error;

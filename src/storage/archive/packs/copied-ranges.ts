@@ -8,9 +8,9 @@ const ROW_BYTES = 28;
 const CHECKSUM_BYTES = 4;
 
 /**
- * The section `copies` of a pack: for each compacted partition, the offsets between which the pack has
- * records in copies. Every round writes a surviving record again, so its offset does not tell which
- * packs have it. With this section, an erasure needs one small request for a pack.
+ * The `copies` section of a pack: for each compacted partition, the offset range of the records that compaction copied
+ * into the pack. Every compaction round rewrites surviving records, so a record's offset does not reveal which packs
+ * hold it. With this section, an erasure needs only one small request per pack.
  */
 export class CopiedRanges {
   readonly #byOrigin = new Map<string, CopiedRange>();

@@ -1,4 +1,6 @@
-/** Reads the entries of a few partitions from a pack, through its indexes. Every damage is `DATA_LOSS`. */
+/**
+ * Reads the entries of a few partitions from a pack, through its indexes. Any corruption is reported as `DATA_LOSS`.
+ */
 import { DEFAULT_TOPIC_ID, firstIndexWhere, Semaphore } from "#base";
 import type { Entry, ProglogError } from "#base";
 import {
@@ -37,7 +39,7 @@ interface Seen {
   readonly ends: Map<string, number>;
 }
 
-/** The entries of one row of an index. They begin less than `indexIntervalBytes` behind `position`. */
+/** The entries of one row of an index. They begin less than `indexIntervalBytes` after `position`. */
 interface Lookup {
   readonly position: number;
   readonly isComplete: (seen: Seen) => boolean;
@@ -74,13 +76,13 @@ export class IndexedPack {
     return this.#intact(await (await this.#openParts()).topicIds(this.#section));
   }
 
-  /** The index ranges of the pack's lost skips. */
+  /** The index ranges that an operator has given up as lost, which the pack stores as skip entries. */
   async givenUp(): Promise<{ readonly fromIndex: number; readonly toIndex: number }[]> {
     const { givenUp } = this.#intact(await (await this.#openParts()).aborted(this.#section));
     return givenUp.map(({ from, to }) => ({ fromIndex: from, toIndex: to - 1 }));
   }
 
-  /** Passes the entries with these indexes, and some around them. */
+  /** Calls `take` for the entries with these indexes, and for some neighbouring entries. */
   async readIndexes(indexes: readonly number[], take: TakeEntry): Promise<void> {
     if (indexes.length === 0) return;
     const offsets = await this.#openOffsets();
@@ -91,7 +93,9 @@ export class IndexedPack {
     await this.#read(lookups, take);
   }
 
-  /** Passes the entries with batches in these ranges, and some around them: in no order, and some twice. */
+  /**
+   * Calls `take` for the entries with batches in these ranges and for some neighbours, in any order and possibly twice.
+   */
   async readRanges(ranges: readonly Erasure[], take: TakeEntry): Promise<void> {
     const wanted = new Erasures();
     for (const range of ranges) wanted.add({ ...range, index: 0 });
@@ -111,7 +115,7 @@ export class IndexedPack {
     await this.#read(lookups, take);
   }
 
-  /** Passes all entries, and checks every byte. This needs no index, so it also reads a tail object. */
+  /** Calls `take` for all entries, and checks every byte. This needs no index, so it also reads a tail object. */
   readAll(take: TakeEntry): Promise<void> {
     const frames = async ({ entries }: Frames): Promise<void> => {
       for (const entry of entries) await take(entry);
@@ -151,8 +155,8 @@ export class IndexedPack {
   }
 
   /**
-   * Where the first request for a lookup ends. The last entry of a lookup can be a large one of another
-   * partition, so a large entry is read at once only if it is the first.
+   * Where the first request for a lookup ends. The last entry of a lookup can be a large one of another partition, so a
+   * large entry is included in that request only if it is the lookup's first entry.
    */
   #firstEnd(offsets: OffsetIndex, position: number): number {
     const end = this.#endOf(offsets, position);
@@ -205,7 +209,7 @@ export class IndexedPack {
     return (this.#parts ??= this.#intact(await PartsFile.open(this.#section, log)));
   }
 
-  /** Blocks count from the end of the section, so that the first request has its directory. */
+  /** Blocks are aligned to the end of the section, so that the first request fetches the section's directory. */
   async #readParts(into: Uint8Array, position: number): Promise<number> {
     const size = this.#row.sectionBytes.parts;
     const end = Math.min(size, position + into.length);

@@ -1,7 +1,8 @@
 /**
  * Merges neighbouring packs into one sparse pack, as a log merges its segments (`storage/log/sparse/merge.ts`). It
- * finds the live entries through the indexes of the packs, and downloads little else. So it has the same proof: the
- * states around the inputs say which offsets they have, and the bytes of the result must have all live ones.
+ * finds the live entries through the indexes of the packs, and downloads little else. It therefore uses the same safety
+ * check (`Proof`): the states around the inputs say which offsets they have, and the bytes of the result must have all
+ * live ones.
  */
 import { assert, ProglogError } from "#base";
 import {
@@ -27,7 +28,7 @@ import { PackSpool, type SpoolOptions } from "./spool.ts";
 import { damagedObject, readSide, readSideAfter } from "./stored.ts";
 import type { ReadAccess } from "./stored.ts";
 
-/** A pack, and where the state after it is. */
+/** A pack and its successor, which together provide the state after the pack. */
 export interface Neighbours {
   readonly row: Row;
   /**
@@ -38,7 +39,7 @@ export interface Neighbours {
 }
 
 export interface MergeInput extends Neighbours {
-  /** False saves all requests for most packs. The proof does not rely on it. */
+  /** A hint: if false, most packs are merged without any request. The safety check (`Proof`) does not rely on it. */
   readonly mayHaveLive: boolean;
 }
 

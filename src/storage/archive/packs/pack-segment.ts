@@ -44,7 +44,7 @@ interface Opened {
 
 /**
  * Presents a pack to the merge code as if it were a segment. The first use of its indexes downloads them all with one
- * request. Every damage is `DATA_LOSS`.
+ * request. Any corruption is reported as `DATA_LOSS`.
  */
 export class PackSegment implements Indexed {
   readonly start: Cursor;
@@ -91,7 +91,7 @@ export class PackSegment implements Indexed {
     return (await parts.aborted(file)) ?? this.#invalid();
   }
 
-  /** Some entries from an index on, with one request. It ends at the first row of the index after `maxBytes`. */
+  /** Reads entries from `fromIndex` with one request, which ends at the first index row after `maxBytes`. */
   async entries(
     fromIndex: number,
     { maxBytes, toIndex = Infinity }: ReadEntriesOptions,

@@ -72,7 +72,7 @@ export class PackSorter {
   #flush(): void {
     const bytes = this.#buffer?.subarray(0, this.#length);
     if (bytes === undefined || bytes.length === 0) return;
-    // A directory is smaller than its chunk.
+    // A directory is smaller than its chunk, so the chunk's size is a safe upper bound.
     const hasRoom = this.#sectionBytes + CHUNK_ROW_BYTES + bytes.length < RUNS_BYTES_MAX - 4;
     if (hasRoom && sortInPlace(bytes) === "sorted") {
       const row = new Uint8Array(CHUNK_ROW_BYTES);
@@ -94,7 +94,7 @@ export class PackSorter {
   }
 }
 
-/** The second pass: the same frames, in pieces of any size, with the chunks of the first pass sorted. */
+/** The second pass. Takes the same frames, split at any boundaries, and sorts the chunks that the first pass chose. */
 export async function* sortedAgain(
   frames: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   chunks: readonly ChunkRange[],

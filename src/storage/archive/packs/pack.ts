@@ -40,9 +40,9 @@ import type { PackSpool, SpoolOptions } from "./spool.ts";
 /** A pack or a tail object that is ready for its upload, before it has a name. */
 export interface Pack {
   readonly facts: RowFacts;
-  /** What its entries erase, also the skipped ones. */
+  /** The erasures in the pack's entries, including entries that skips have replaced. */
   readonly erasures: readonly KnownErasure[];
-  /** The erasures that the state before a pack remembers. After a gap, no entry has them. */
+  /** The erasures in the state before the pack. After a gap, no archived entry records them. */
   readonly earlierErasures: readonly KnownErasure[];
   /** The index of the latest forgotten erasure in the state before the pack, or in the state after a sparse pack. */
   readonly forgottenIndex: number;
@@ -57,11 +57,11 @@ export interface NamedPack {
   readonly key: string;
   readonly row: Row;
   /**
-   * The body of a log's pack reads the log again. If the entries have changed there, it throws an
-   * `UNAVAILABLE` that is not retryable: make the pack again.
+   * For a pack built from the local log, reading the body rereads the log. If the entries have changed, that throws a
+   * non-retryable `UNAVAILABLE`, and the pack must be rebuilt.
    */
   readonly body: ObjectBody;
-  /** Set if a job can upload it. */
+  /** Set if a worker thread can upload the object straight from the log's files. */
   readonly inFiles?: BodyInFiles;
   /** Set instead of `inFiles` if a worker thread holds the body. Resolves with true if the object is stored. */
   readonly putInThread?: (signal: AbortSignal | undefined) => Promise<boolean | undefined>;
@@ -110,7 +110,10 @@ export function chunkBytesLike(rows: readonly RowFacts[]): number | undefined {
   return rows.some(isSorted) ? memoryPlan().sortedChunkBytes : undefined;
 }
 
-/** The state before the first entry of a pack, which the log lacks. Its segment ends before `nextIndex`. */
+/**
+ * Fetches the state before a pack's first entry from the archive, because the log lacks it. The entry's segment ends
+ * before `nextIndex`.
+ */
 export async function archivedStart(
   { archivedStateAt }: PackOptions,
   fromIndex: number,
@@ -129,7 +132,7 @@ export function nextStateIndex({ details }: ProglogError): number | undefined {
 
 type Chunks = ObjectBody["chunks"];
 
-/** Collects what a row says about entries. */
+/** Accumulates the statistics about entries that are stored in an object's row. */
 export class EntryFacts {
   readonly erasures: Erasures = new Erasures();
   readonly copied: CopiedRanges = new CopiedRanges();
@@ -156,7 +159,10 @@ export class EntryFacts {
     this.logBytes += bytes.length;
   }
 
-  /** Skipped erasures are only in the state after the entries, which began at `firstIndex`. */
+  /**
+   * Adds the erasures since `firstIndex` from the final state, which is the only record of erasures that skips have
+   * replaced.
+   */
   addErasuresOf(end: PrefixMarker, firstIndex: number): void {
     for (const erasure of erasuresIn(end.state))
       if (erasure.index >= firstIndex) this.erasures.add(erasure);
@@ -233,8 +239,8 @@ export class PackBuilder {
   }
 
   /**
-   * `frames` yields the bytes of all added frames again. With `end`, the state after them, the pack is sparse. Skips
-   * require that, and raise `requiredCommitIndex` to their own.
+   * Completes the pack. `frames` must yield the bytes of all added frames again. Passing `end`, the state after the
+   * frames, makes the pack sparse. Skips require `end`, and raise `requiredCommitIndex` to their own value.
    */
   async finish(requiredCommitIndex: number, frames: Chunks, end?: PrefixMarker): Promise<Pack> {
     const { entries } = this;
@@ -261,7 +267,7 @@ export class PackBuilder {
       after,
       logStartBefore: start.logStart.index,
       logStartAfter: end?.logStart.index ?? (entries.logStart || start.logStart.index),
-      // No state is known between the ends of a sparse pack.
+      // No state is known inside a sparse pack, so a restore must reach at least its last entry.
       requiredCommitIndex:
         end === undefined
           ? requiredCommitIndex

@@ -21,15 +21,15 @@ export const SECTIONS = [
 ] as const;
 export type Section = (typeof SECTIONS)[number];
 
-/** What a row says about the content of its object. */
+/** The fields of a row (an object's footer) that describe the object's content. */
 export interface RowFacts {
   readonly kind: "pack" | "tail";
   /** The object has the entries from `before.index` to `after.index − 1`, at least one. */
   readonly before: Cursor;
   readonly after: Cursor;
   /**
-   * The index of the log start at these two positions. A tail object knows only its own entries: it
-   * has 0 before them, and after them too unless one is a log start.
+   * The index of the log start before and after the entries. In a tail object, `logStartBefore` is 0, and so is
+   * `logStartAfter` unless one of its entries sets the log start.
    */
   readonly logStartBefore: number;
   readonly logStartAfter: number;
@@ -66,11 +66,12 @@ export const TAIL_PREFIX = "tail/";
 
 const MAGIC = 0x52414c50; // "PLAR"
 const VERSION = 1;
-/** A release without sparse packs rejects their kinds, whatever the feature level of their entries is. */
+/** Sparse packs have their own kinds, so that older releases reject them regardless of their feature level. */
 const KIND = { pack: 0, tail: 1, sparse: 2, sparseWithLost: 3 } as const;
 /**
- * The size of `copies` is in the three bytes after the kind, and that of `runs` in those after the version. So a
- * release without sorted packs rejects their version. The sizes before `copies` follow each other.
+ * The size of `copies` is stored in the three bytes after the kind, and the size of `runs` in the three bytes after the
+ * version, so older releases reject a sorted pack as an unknown version. The sizes of the sections before `copies` are
+ * stored consecutively.
  */
 const SIZE_FACTOR = 256;
 export const RUNS_BYTES_MAX: number = 2 ** 24 - 1;
@@ -89,14 +90,14 @@ const AT = {
   erasureCount: 120,
   batchBytes: 124,
   defaultBytes: 128,
-  /** In a sparse pack, whose `defaultBytes` has only four bytes. */
+  /** Present only in a sparse pack, where `defaultBytes` takes four bytes instead of eight. */
   afterBytes: 132,
   sections: 136,
   sha256: 156,
   checksum: 188,
 } as const;
 
-/** A number in a key. All have the same length, so that keys are sorted like their numbers. */
+/** Zero-pads a number for an object key, so that keys sort numerically. */
 export function keyNumber(number: number): string {
   return String(number).padStart(16, "0");
 }
@@ -117,7 +118,7 @@ export function isSorted({ sectionBytes }: RowFacts): boolean {
   return sectionBytes.runs > 0;
 }
 
-/** Whether the state after the entry `index` is unknown, because that is not at an end of a sparse pack. */
+/** Whether the state after the entry `index` is unknown, because the position is inside a sparse pack. */
 export function hidesStateAfter(row: RowFacts, index: number): boolean {
   return isSparse(row) && row.before.index <= index && index < row.after.index - 1;
 }

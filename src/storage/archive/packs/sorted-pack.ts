@@ -97,9 +97,9 @@ export class SortedPack {
 /** An LRU cache of sorted packs, for one reader or for all cold reads of a server. */
 export class SortedPacks {
   readonly #cache: ChunkCache;
-  /** Each restore can need a whole chunk in memory. */
+  /** Limits concurrency, because restoring the original frame order can need a whole chunk in memory. */
   readonly #restores = new Semaphore(limits.chunkRestoresMax);
-  /** By key, the least recently used one first. */
+  /** An LRU cache by object key, least recently used first. */
   readonly #kept = new Map<
     string,
     { opening: Promise<SortedPack | undefined>; pack?: SortedPack }
@@ -110,7 +110,7 @@ export class SortedPacks {
     this.#cache = new ChunkCache(clock);
   }
 
-  /** Undefined unless it is in memory. */
+  /** Returns the pack only if it is cached. */
   known(row: Row): SortedPack | undefined {
     return this.#kept.get(keyOf(row))?.pack;
   }

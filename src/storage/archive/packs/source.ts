@@ -47,7 +47,7 @@ export interface SourceState {
   readonly featureLevel: number;
   /** The first entry that the log still has. */
   readonly firstIndex: number;
-  /** It includes everything that was acknowledged before the barrier began. */
+  /** Covers everything that was acknowledged before the barrier began. */
   readonly commitIndex: number;
 }
 
@@ -63,23 +63,25 @@ export interface BackupSource {
    */
   cursorAt(index: number, signal?: AbortSignal): Promise<KnownCursor | undefined>;
   /**
-   * The entries from `fromIndex` to the end of their segment, and at most to `lastIndex`. Both are
-   * committed indexes, or this throws `INVALID_ARGUMENT`. In a very large segment, it ends earlier. In a sparse one, it
-   * can end later.
+   * Builds a pack from `fromIndex` to the end of its segment, or to `lastIndex` if that comes first. Throws
+   * `INVALID_ARGUMENT` unless both indexes are committed. The pack ends earlier in a very large segment, and can end
+   * later in a sparse segment.
    */
   pack(fromIndex: number, lastIndex: number, options?: CallOptions & PackOptions): Promise<Pack>;
   /** An empty state of the kind that the log was opened with. */
   newState(): SideState;
 }
 
-/** For the entries that were read from an index on: the state at which their pack ends, if that must be sparse. */
+/**
+ * Given the entries read from `index`, returns the state at which their pack must end, if the pack has to be sparse.
+ */
 type EndOf = (index: number, entries: readonly Entry[]) => Promise<PrefixMarker | undefined>;
 
 interface Read extends CallOptions {
   readonly fromIndex: number;
   readonly toIndex: number;
   readonly bytesMax: number;
-  /** The position before the first entry. Without it, the first skip stays whole. */
+  /** The position before the first entry. Without it, the first skip is not trimmed. */
   readonly start: Cursor | undefined;
   readonly endOf: EndOf;
   readonly erased?: Erasures | undefined;
@@ -105,7 +107,7 @@ export function logSource(log: Log, options: LogSourceOptions): PackSource {
   return new PackSource(log, options);
 }
 
-/** What a server needs of its own log, to archive it and to answer backups. */
+/** Reads a server's own log, to archive it and to serve backup requests. */
 export class PackSource implements BackupSource {
   readonly #log: Log;
   readonly #entries: Log["entries"]["committed"];
@@ -140,7 +142,7 @@ export class PackSource implements BackupSource {
     return Math.max(this.#entries.lastIndex, this.firstIndex - 1);
   }
 
-  /** Keeps deleted records from this index on, while the disk has room. `Infinity` keeps none. */
+  /** Keeps deleted records on disk from this index on, as long as there is space. `Infinity` releases the hold. */
   hold(index: number): void {
     this.#entries.hold(index);
   }
@@ -154,7 +156,7 @@ export class PackSource implements BackupSource {
     return this.#entries.segmentEnds(fromIndex);
   }
 
-  /** About the size of the entries from `fromIndex` to the one before `nextIndex`. */
+  /** The approximate size of the entries from `fromIndex` to the one before `nextIndex`. */
   bytesBetween(fromIndex: number, nextIndex: number): number {
     return this.#entries.bytesFrom(fromIndex) - this.#entries.bytesFrom(nextIndex);
   }
@@ -178,8 +180,8 @@ export class PackSource implements BackupSource {
   }
 
   /**
-   * What is erased of the entries from `fromIndex` on. The log itself forgets an erasure when its start
-   * passes that entry, although a segment with the content can still be on the disk.
+   * The erasures that apply to the entries from `fromIndex` on. The log itself forgets an erasure when its start passes
+   * that entry, although a segment with the content can still be on the disk.
    */
   async erasuresFrom(fromIndex: number, signal?: AbortSignal): Promise<Erasures> {
     const erasures = erasureTable(this.#log.committedTopics.table.erasures.all);
@@ -198,7 +200,10 @@ export class PackSource implements BackupSource {
     return erasures;
   }
 
-  /** Reads the entries once for the row and the digests, and again for each upload, so that they need no memory. */
+  /**
+   * Reads the entries once for the row and the digests, and again for each upload, so that they need not stay in
+   * memory.
+   */
   async pack(fromIndex: number, lastIndex: number, options: LogPackOptions = {}): Promise<Pack> {
     const { signal, erased, archivedStateAt } = options;
     const range = this.#rangeOf(fromIndex, lastIndex);
@@ -275,8 +280,8 @@ export class PackSource implements BackupSource {
   }
 
   /**
-   * The entries from `fromIndex` to `lastIndex`, or the first `archiveTailBytes` of them. A tail object is replayed,
-   * so it ends before a sparse segment. Throws `UNAVAILABLE` if it would begin in one: a pack is due for that.
+   * The entries from `fromIndex` to `lastIndex`, or the first `archiveTailBytes` of them. A tail object is replayed, so
+   * it ends before a sparse segment. Throws `UNAVAILABLE` if it would begin in one: such entries must go into a pack.
    */
   async tail(
     fromIndex: number,
@@ -390,8 +395,8 @@ export class PackSource implements BackupSource {
   }
 
   /**
-   * Records are emptied only after their removal is committed, here or on the server that sent them.
-   * A barrier after the read therefore includes it.
+   * Records are emptied only after their removal is committed, here or on the server that sent them. A barrier after
+   * the read therefore covers that removal.
    */
   async #requiredIndexOf(hasEmptied: boolean, signal: AbortSignal | undefined): Promise<number> {
     return hasEmptied ? (await this.barrier(signal)).commitIndex : 0;
@@ -416,7 +421,8 @@ export class PackSource implements BackupSource {
         [toIndex, bytesMax] = [end.index - 1, Infinity];
       }
       if (end !== undefined) fitBetween(entries, cursor, end);
-      // All erasures of a pack enter `head` at once, and a segment can have more than fit there.
+      // End the pack early if needed: all its erasures enter `head` in one write, and a segment can have more than
+      // `head` holds.
       const fullAt =
         bytesMax === Infinity
           ? -1
@@ -457,7 +463,7 @@ export class PackSource implements BackupSource {
   }
 }
 
-/** Cuts the skips at both ends of a read. A position from the archive can contradict them. */
+/** Trims the skips at both ends of a read. Throws if a position from the archive contradicts them. */
 function fitBetween(entries: Entry[], start: Cursor | undefined, end: Cursor): void {
   entries.length = entries.findLastIndex(({ index }) => index < end.index) + 1;
   for (const at of new Set([0, entries.length - 1])) {

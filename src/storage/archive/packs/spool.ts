@@ -19,7 +19,10 @@ const NONCE_BYTES = 12;
 export const TMPFS = 0x01021994;
 
 export interface SpoolOptions {
-  /** The first of these that is a writable disk with room gets the file. Without one, packs stay in memory. */
+  /**
+   * The file is created in the first of these directories that is on a writable disk with enough space. If there is
+   * none, packs stay in memory.
+   */
   readonly spoolDirectories?: readonly string[] | undefined;
 }
 
@@ -29,7 +32,7 @@ interface SpoolFile {
   readonly key: Buffer;
 }
 
-/** `spoolBlockBytes` in the file. */
+/** A block of `spoolBlockBytes` bytes in the file. */
 interface Block {
   readonly file: SpoolFile;
   readonly position: number;

@@ -1,4 +1,4 @@
-/** Reads packs and tail objects from a store. Every damage is `DATA_LOSS`. */
+/** Reads packs and tail objects from a store. Any corruption is reported as `DATA_LOSS`. */
 import { createHash } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { equalBytes, onAbort, ProglogError, throwIfAborted } from "#base";
@@ -50,7 +50,7 @@ import {
 import type { Row, Section } from "./row.ts";
 import { type Download, SortedPacks } from "./sorted-pack.ts";
 
-/** A store, and the signal that ends the reads. The ports of a catalog and a `Reading` have both. */
+/** A store, and the signal that aborts the reads. The ports of a catalog and a `Reading` have both. */
 export interface ReadAccess extends CallOptions {
   readonly store: ReadableStore;
   /** Keeps sorted chunks between reads of parts of a pack. */
@@ -87,7 +87,7 @@ async function open(
   }
   const reader = new ChunkReader(object.chunks, () => damagedObject(store, key, "it ends early"));
   if (object.sizeBytes === sizeBytes) return reader;
-  // A store releases an object only after its reading has begun.
+  // Start reading before closing, because a store releases an object only once reading has begun.
   await reader.isAtEnd().catch(() => undefined);
   await reader.close();
   throw damagedObject(store, key, `it has ${object.sizeBytes} bytes instead of ${sizeBytes}`);
@@ -179,7 +179,8 @@ export async function readObject(
     const decoder = new FrameReader(row.before, damaged);
     const decode = decoderOf(row, decoder);
     for await (const piece of reader.pieces(log)) {
-      // The digest is that of the stored bytes. A plain pack is hashed in the steps of its frames, which are short.
+      // The digest covers the bytes as stored. An unsorted pack is hashed along with its frames, which keeps each step
+      // short.
       if (isSorted(row)) hash?.update(piece);
       for await (const frames of inTurns(decode(piece), access.signal)) {
         if (!isSorted(row)) hash?.update(frames.bytes);
@@ -248,14 +249,15 @@ export function checkInThread(
 async function* inTurns<T>(steps: Iterable<T>, signal: AbortSignal | undefined): AsyncGenerator<T> {
   let count = 0;
   for (const step of steps) {
-    // Most chunks have two steps: the frame that they complete, and the others.
+    // Do not yield for the usual two steps per chunk: the frame continued from the previous chunk, and the remaining
+    // frames.
     if (++count > 2) await nextTurn();
     throwIfAborted(signal);
     yield step;
   }
 }
 
-/** What the entries of an object erase. Needs no request if they erase nothing. */
+/** Reads the erasures in an object's entries. Makes no request if there are none. */
 export async function readErasures(access: ReadAccess, row: Row): Promise<readonly KnownErasure[]> {
   if (row.erasureCount === 0) return [];
   const entries = new EntryFacts(row.before);
@@ -291,8 +293,9 @@ export async function readEntries(
 }
 
 /**
- * The entries that an object has of a range, in steps. `byteRange` has their frames in the section `log`.
- * Only the checksums of these frames are checked. A skip is whole: it can begin before the range, and end after it.
+ * Yields an object's entries within an index range, in steps. `byteRange` locates their frames in the section `log`.
+ * Only the checksums of these frames are checked. Skips are not trimmed: one can begin before the range, and end after
+ * it.
  *
  * `onMemory` is called first if a job has downloaded the frames. It may keep their buffer, which nothing else uses
  * after the last step.
@@ -373,7 +376,7 @@ export async function* entriesAt(
 
 const NO_FRAMES = new Uint8Array(0);
 
-/** The intact frames at the beginning of a range, as far as the store has sent them in time. */
+/** Downloads a range, and returns the leading intact frames that arrived before the deadline. */
 export const framesJob: Job<
   StoreInput & { object: ListedObject; range: ByteRange },
   Uint8Array<ArrayBuffer>

@@ -17,7 +17,7 @@ import type { Row, RowFacts, RowName } from "./row.ts";
 
 export interface BuildInput {
   readonly entries: EntriesInFiles;
-  /** The object ends early after this size of entries. */
+  /** The object ends early once its entries reach this size. */
   readonly bytesMax: number;
   readonly name: RowName;
   readonly needsMd5: boolean;
@@ -30,7 +30,7 @@ export interface Built {
 }
 
 interface BuiltTail extends Built {
-  /** Each has a buffer of its own. */
+  /** Each element has its own buffer. */
   readonly frames: Uint8Array[];
 }
 
@@ -45,7 +45,7 @@ type PackJob = Job<
   Built & { readonly stateAfter: PrefixMarker | undefined }
 >;
 
-/** `newState` is that of `LogSourceOptions`. */
+/** For `newState`, see `LogSourceOptions`. */
 export function packJob(newState: () => SideState): PackJob {
   return {
     name: "archive.pack",
@@ -53,7 +53,7 @@ export function packJob(newState: () => SideState): PackJob {
       const { start, name, needsMd5, sortedChunkBytes } = input;
       const builder = await PackBuilder.after(start, { needsMd5, sortedChunkBytes });
       const state = input.needsStateAfter ? new ReplayedState(start, newState()) : undefined;
-      // A state may keep views of the entries.
+      // A state may keep views of the entries, so the read buffer can be reused only without a state.
       const how = { signal, reusesMemory: state === undefined };
       const read = await readPlain(input, builder.entries, how, (frames) => {
         builder.add(frames);
@@ -182,7 +182,7 @@ async function* framesOf(
   if (leftBytes > 0 || found !== checksum) throw changed();
 }
 
-/** What a job has built. `frames` yields its frames on the event loop. */
+/** Wraps a job's result as a `Pack`. `frames` yields its frames on the event loop. */
 export function packOf(
   { row, md5, inFiles }: Built,
   frames: ObjectBody["chunks"],

@@ -30,7 +30,7 @@ export interface BatchSearch {
   readonly ranges: readonly Erasure[];
   /** Whether all batches of a deleted topic with this derived name are wanted too. */
   readonly wantsDeleted: ((name: string) => boolean) | undefined;
-  /** The present topics. */
+  /** The current topics. */
   readonly topics: TopicTable;
   /** Objects that end before this entry are not read. */
   readonly fromIndex: number;
@@ -42,7 +42,7 @@ export interface BatchSearch {
 /** A topic or a copy that has batches in an object. */
 interface Content {
   readonly id: number;
-  /** The partition whose records they are. For a topic in a pack, its first one. */
+  /** The partition that the records belong to. For a topic in a pack, this is the topic's first partition. */
   readonly origin: PartitionId;
   /** The name of the origin's topic. Unknown in a tail object, which stores no state. */
   readonly name?: string | undefined;
@@ -55,8 +55,8 @@ interface Pass extends BatchSearch {
 }
 
 /**
- * Reads only the wanted batches of packs. The offsets before each pack show where the originals of a range are.
- * No state shows all former copies and deleted topics, so the index of each pack is read for them, once.
+ * Reads only the wanted batches of packs. The offsets before each pack show where the originals of a range are. No
+ * state shows all earlier copies and deleted topics, so the index of each pack is read for them, once.
  */
 export class ArchivedBatches {
   readonly #options: CommandOptions;
@@ -69,9 +69,9 @@ export class ArchivedBatches {
   }
 
   /**
-   * `owner` is the id of the cluster: in the archive of another one, the same offsets have other records.
-   * Rejects with `CONFIGURATION` then, and with the errors of the store. If an object is lost or frozen,
-   * the others are searched first.
+   * Rejects with `CONFIGURATION` unless the archive belongs to the cluster `owner`, because another cluster has
+   * different records at the same offsets. Store errors are passed on. If an object is lost or frozen, the other
+   * objects are searched before the call rejects.
    */
   async search(owner: string, search: BatchSearch): Promise<void> {
     const { signal } = search;
@@ -147,7 +147,7 @@ export class ArchivedBatches {
       await pack.readRanges([...originals, ...ended], take);
     } catch (error) {
       if (!hasCode(error, "DATA_LOSS")) throw error;
-      // The entries can be intact although an index is not.
+      // Fall back to a full scan: the entries may be intact even if an index is damaged.
       await pack.readAll(take);
     }
   }
@@ -204,9 +204,9 @@ function wantedOf(
 }
 
 /**
- * The copies and the derived topics of a pack. One that no longer exists is in the state before the pack, or
- * was created in the pack, by the entry whose index is its id. A sparse pack lacks such entries. But its batches
- * were live after it, so the state there has them all.
+ * Lists the compaction copies and derived topics in a pack. If one no longer exists, it is looked up in the state
+ * before the pack, or in the entry that created it, whose index is its id. A sparse pack lacks such entries, but all
+ * its batches were live at its end, so its final state is used instead.
  */
 async function contentsOf(
   { access, topics }: Pass,

@@ -1,6 +1,6 @@
 /**
- * Restores an archive that has lost packs. No entry can stand for lost ones, so the log gets cold segments, as in a
- * join. It therefore needs this archive from then on, and must own it.
+ * Restores an archive that has lost packs. Lost entries cannot be replaced by placeholder entries, so the log gets cold
+ * segments, as in a join. It therefore needs this archive from then on, and must own it.
  */
 import { ENTRY_TYPE, systemClock } from "#base";
 import { encodeTopicChange, ReplayedState } from "#storage/log";
@@ -39,13 +39,16 @@ export interface BehindLossesOptions extends RestoreOptions {
 }
 
 export interface LossReport {
-  /** The keys of the missing or damaged packs, and of the frozen ones. A pack that a rebuild has left out has none. */
+  /**
+   * The keys of the missing or damaged packs, and of the frozen ones. A pack that a rebuild has left out has no known
+   * key.
+   */
   readonly lostPacks: readonly string[];
   readonly frozenPacks: readonly string[];
   readonly ranges: readonly LostRange[];
   /**
-   * Only if entries of the last pack are lost, and with them its changes of topics. `renamedTopics` have the later
-   * records of topics that it has created.
+   * Set only if entries of the last pack are lost, along with their topic changes. Topics created in that pack get
+   * substitute names, which `renamedTopics` lists.
    */
   readonly guessed?: { readonly renamedTopics: readonly string[] };
 }
@@ -73,7 +76,7 @@ export async function restoreBehindLosses(options: BehindLossesOptions): Promise
       const intactCount = rows
         .filter((row) => faults.get(row)?.hasEntries === true)
         .reduce((count, { before, after }) => count + after.index - before.index, 0);
-      // The log needs only the entries to fetch the segment whole.
+      // Nothing is lost if all entries are intact, because the log can fetch the whole segment without its indexes.
       if (intactCount === next.firstIndex - start.index) return;
       const kind = stretches.some(({ why }) => why === "lost") ? "lost" : "frozen";
       unread.push({ kind, start, side, next });
@@ -101,7 +104,10 @@ export async function restoreBehindLosses(options: BehindLossesOptions): Promise
   };
 }
 
-/** Replays as far as entries are intact, and guesses the rest. */
+/**
+ * Computes the state after the last pack. Replays the entries while they are intact, and guesses the effect of the
+ * others.
+ */
 async function stateAfterPacks(
   reading: Reading,
   { log, losses, source }: BehindLossesOptions,
@@ -130,8 +136,9 @@ async function stateAfterPacks(
 }
 
 /**
- * Prepares the archive for new servers, which cannot get lost entries from their leader. They join from an only
- * copy, and need a pack after the last lost one. That pack also stores a guessed state, for later restores.
+ * Prepares the archive for new servers, which cannot get lost entries from their leader. To join from the archive, they
+ * need it to be marked as the only copy, and to have a pack after the last lost one. That pack also stores a guessed
+ * state, for later restores.
  */
 async function listLosses(
   options: BehindLossesOptions,

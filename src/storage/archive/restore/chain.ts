@@ -1,13 +1,14 @@
 /**
- * Which indexes of an archive can be restored exactly. The entries up to an index are not always a
- * point in time: a later removal may have emptied their batches, and retention or a gap may have
- * taken entries that its log start still needs.
+ * Determines which indexes of an archive can be restored exactly. The entries up to an index do not always reproduce
+ * the log at that time: a later removal may have emptied their batches, and retention or a gap may have taken entries
+ * that its log start still needs.
  *
- * For example, entry 150 removes the records of entry 40, and the log empties that batch before it is
- * packed. The pack then *needs* 150. A restore to index 100 would lack records that the log had at
- * that time, so it is rejected. From 150 on they are removed anyway, and a restore is exact.
+ * For example, entry 150 removes the records of entry 40, and the log empties that batch before it is packed. The pack
+ * then *needs* 150. A restore to index 100 would lack records that the log had at that time, so it is rejected. From
+ * 150 on they are removed anyway, and a restore is exact.
  *
- * A sparse pack has no state between its ends. It needs at least its last index, so no earlier one of it is exact.
+ * A sparse pack has no state between its ends. It needs at least its last index, so none of its earlier indexes is
+ * exact.
  */
 import { ENTRY_TYPE, firstIndexWhere, ProglogError } from "#base";
 import { decodeLogStart } from "#storage/log";
@@ -31,11 +32,14 @@ export interface Link {
   /** The index of the log start before and after these entries. */
   readonly logStartBefore: number;
   readonly logStartAfter: number;
-  /** The objects up to here whose `requiredCommitIndex` is a later index. One with a higher `requiredCommitIndex` replaces earlier ones. */
+  /**
+   * The objects up to this link whose `requiredCommitIndex` has not been reached yet. An object with a higher
+   * `requiredCommitIndex` supersedes earlier objects.
+   */
   readonly waiting: readonly Row[];
 }
 
-/** Restorable indexes, both included. */
+/** An inclusive range of restorable indexes. */
 export interface IndexRange {
   readonly firstIndex: number;
   readonly lastIndex: number;
@@ -93,7 +97,7 @@ export class Chain {
     return this.links.findLast((link) => this.isExact(link, link.lastIndex, link.logStartAfter));
   }
 
-  /** All exact indexes. Reads an object only if its own log start makes it exact. */
+  /** All exact indexes. Reads an object only if a log start entry inside it determines where the exact range begins. */
   async exactRanges(): Promise<IndexRange[]> {
     const ranges: IndexRange[] = [];
     for (const link of this.links) {
@@ -107,7 +111,7 @@ export class Chain {
     return ranges;
   }
 
-  /** The log start never falls, so all later entries of the link are exact too. */
+  /** The link's first exact index. The log start never decreases, so all later entries of the link are exact too. */
   async #firstExactIn(link: Link): Promise<number> {
     if (isSparse(link.row)) return link.lastIndex;
     const before = Math.max(link.firstIndex, exactFrom(link, link.logStartBefore));
@@ -146,7 +150,7 @@ export class Chain {
    * later entries up to that time may be missing, in a gap, in a sparse pack or after the end.
    */
   async indexAt(timeMs: number): Promise<{ readonly index: number; readonly isCertain: boolean }> {
-    // Not a binary search: times fall after the correction of a clock that was years ahead.
+    // A binary search would be wrong: timestamps go backwards when a clock that was years ahead is corrected.
     const link = this.links.findLast(
       ({ row }) => Math.min(row.before.appendedAt, row.after.appendedAt) <= timeMs,
     );

@@ -1,4 +1,4 @@
-/** Adds to the error about a damaged object what can still be restored. */
+/** Extends errors about damaged objects with advice on what can still be restored. */
 import { hasCode, ProglogError } from "#base";
 import { NO_OWNER } from "../catalog/head.ts";
 import { keyOf } from "../packs/row.ts";
@@ -52,7 +52,7 @@ export function lastPointBefore(reading: Reading, error: unknown): ArchivePoint 
 /** Advice with the restore command that skips unreadable packs; empty if this archive does not allow that. */
 export function passingAdvice({ view, store }: Reading): string {
   const { kind, owner, isOnlyCopy } = view.head;
-  // A rebuilt `head` has only a guess of its kind.
+  // Exclude backups, unless `head` was rebuilt, in which case its kind is only a guess.
   if (kind === "backup" && owner !== NO_OWNER) return "";
   if (view.damage !== undefined && !lacksLastPack(view)) return "";
   const risk = view.damage === undefined ? "" : ` ${FLAG}`;
@@ -60,7 +60,10 @@ export function passingAdvice({ view, store }: Reading): string {
   return `If its cluster has ended for good, restore the records of all other packs with ${commandText("restore", store, flags)}`;
 }
 
-/** `passingAdvice` for the object that an error names. Nothing can replace the state in a frozen last pack. */
+/**
+ * `passingAdvice` for the object that an error names. Empty for a frozen last pack, because nothing can replace its
+ * state.
+ */
 function adviceToPass(reading: Reading, error: unknown): string {
   if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) return "";
   if (error === reading.view.damage) return passingAdvice(reading);
@@ -105,7 +108,7 @@ function isEndSpared({ view, chain }: Reading, key: string | undefined): boolean
   return next.before.index <= (chain.links.at(-1)?.logStartAfter ?? 0);
 }
 
-/** For a target before the damage of the tail. `last` is the last such target. */
+/** The error for a target that precedes a damaged part of the tail. `last` is the latest such target. */
 export function erasuresUnknown(damage: ProglogError, last: ArchivePoint): ProglogError {
   const text = `${damage.message}. The last time before it that can be restored is ${pointText(last)}. ${RISK}. To accept that, add ${FLAG}`;
   return new ProglogError("DATA_LOSS", text, { details: damage.details });

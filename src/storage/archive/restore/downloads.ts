@@ -21,9 +21,9 @@ interface Kept {
 }
 
 /**
- * The store of one restore or check. These need a tail object several times: for its row, for the state
- * at the target, and for its entries. Packs and tail objects never change, so they are downloaded once
- * and kept in memory, up to `restoreKeptBytes`. Objects that do not fit are read from the store each time.
+ * A caching store for one restore or verification, which reads a tail object several times: for its row, for the state
+ * at the target, and for its entries. Packs and tail objects never change, so they are downloaded once and kept in
+ * memory, up to `restoreKeptBytes`. Objects that do not fit are read from the store each time.
  */
 export class Downloads extends ForwardingStore {
   readonly #kept = new Map<string, Kept>();
@@ -67,8 +67,8 @@ export class Downloads extends ForwardingStore {
   }
 
   /**
-   * Calls `read`, which reads the first of the rows for the last time. Meanwhile, the others are
-   * downloaded, as far as they fit into `restoreReadAheadBytes`.
+   * Calls `read`, which must be the final read of `rows[0]`. Meanwhile, prefetches the other rows, up to
+   * `restoreReadAheadBytes`.
    */
   async inOrder(
     rows: readonly Row[],
@@ -110,7 +110,7 @@ export class Downloads extends ForwardingStore {
     const whole = this.#download(object, signal);
     this.#kept.set(key, { sizeBytes, whole });
     this.#keptBytes += sizeBytes;
-    // Only bytes are kept. After a failure, the next reader asks the store again.
+    // Failures are not cached, so the next reader tries the store again.
     const forget = (): void => this.#forget(key);
     void whole.then((found) => found ?? forget(), forget);
   }

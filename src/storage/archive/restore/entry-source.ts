@@ -14,11 +14,11 @@ interface Known {
 }
 
 /**
- * The entries of an archive, for the repair of a log of the cluster `owner`. The archive of another
- * cluster has none. As after any repair, the log itself erases records again.
+ * Provides archived entries for repairing a log of the cluster `owner`. Another cluster's archive yields no entries. As
+ * after any repair, the log reapplies erasures itself.
  *
- * Repair asks twice a second, and a store charges for requests, so a request that got nothing
- * is followed by a pause.
+ * Repair polls twice a second and stores charge per request, so the source pauses after a request that returned
+ * nothing.
  */
 export function archiveEntrySource(
   options: ReadOptions & { readonly owner: () => string },

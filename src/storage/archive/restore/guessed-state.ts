@@ -45,7 +45,7 @@ export interface Guess {
   readonly copies: readonly number[];
 }
 
-/** What the entries of the tail need of the state before them. */
+/** The constraints that the tail's entries place on the state before them. */
 interface Traces {
   /** By topic id, then by partition. */
   readonly firstOffsets: Map<number, Map<number, number>>;
@@ -70,7 +70,8 @@ export async function guessState(
   }
   const renamed = addTopics(topics, traces);
   const lost = packs.filter(({ after }) => after.index > start.index);
-  // Emptied batches count in neither `batchBytes` nor `defaultBytes`.
+  // Emptied batches are missing from `batchBytes`, so comparing the sizes is conclusive only if `requiredCommitIndex`
+  // is 0.
   const hasOnlyDefault = lost.every(
     (row, at) =>
       row.requiredCommitIndex === 0 &&
@@ -80,12 +81,13 @@ export async function guessState(
   const count = Math.min((end.index - start.index) * lostOffsetsPerEntry, SKIPPED_OFFSETS_MAX);
   skipOffsets(topics, traces, hasOnlyDefault ? 0 : count);
   addProducers(topics, traces, end.index);
-  // `head` keeps an erasure until no pack has its content.
+  // Recover the lost entries' erasures from `head`, which keeps an erasure until no pack has the erased content.
   for (const erasure of reading.view.erasures)
     if (erasure.index >= start.index && erasure.index < end.index) topics.erasures.add(erasure);
   await removeBefore(reading, topics, packs[0] as Row);
   const marker = state.marker();
-  // A row has only the index of the log start. The log has no entries before its first pack.
+  // A row stores the log start's index but not its offset, so use the start of the first pack. The log has no earlier
+  // entries.
   const { index, offset } = (packs[0] as Row).before;
   const isRaised = index > marker.logStart.index && index <= logStartAfter;
   const raised = { index, offset: Math.max(offset, marker.logStart.offset) };
@@ -125,7 +127,7 @@ async function tracesIn(reading: Reading, firstIndex: number): Promise<Traces> {
 /** Creates the topics and partitions that the tail uses. Returns the names of the new topics. */
 function addTopics(topics: TopicTable, { firstOffsets, copies }: Traces): string[] {
   const renamed: string[] = [];
-  // The table keeps its topics in the order of their ids.
+  // Sort first, because the table must keep its topics in id order.
   for (const [topicId, offsets] of [...firstOffsets].sort(([a], [b]) => a - b)) {
     const partitions = [...offsets.keys()].reduce((count, each) => Math.max(count, each + 1), 1);
     const topic = topics.withId(topicId);
@@ -144,9 +146,10 @@ function addTopics(topics: TopicTable, { firstOffsets, copies }: Traces): string
 }
 
 /**
- * A partition continues with its first batch in the tail. Without one, it skips as many offsets as the lost entries
- * can have had. Internal topics do not: a gap would make all of their state unusable, although it may lack nothing.
- * No client has their offsets, and the withdrawn entries never return.
+ * Sets each partition's next offset to that of its first batch in the tail. A partition without such a batch skips as
+ * many offsets as the lost entries could have used. Internal topics skip none, because a gap would make their whole
+ * state unusable even if nothing is missing. That is safe: no client holds their offsets, and the withdrawn entries
+ * never return.
  */
 function skipOffsets(topics: TopicTable, { firstOffsets }: Traces, count: number): void {
   const guessed = [...topics.all]
@@ -162,7 +165,10 @@ function skipOffsets(topics: TopicTable, { firstOffsets }: Traces, count: number
   topics.skipTo([...guessed, ...known]);
 }
 
-/** Without the row of its producer, a transaction that never ends would count as committed. */
+/**
+ * Registers the tail's transactional producers. Without its producer's row, a transaction that never ends would count
+ * as committed.
+ */
 function addProducers(topics: TopicTable, { producers }: Traces, firstIndex: number): void {
   for (const producer of producers.values()) {
     const { id } = producer;
@@ -173,7 +179,10 @@ function addProducers(topics: TopicTable, { producers }: Traces, firstIndex: num
   }
 }
 
-/** The log start passes only removed records, so the lost entries have removed those before the first pack. */
+/**
+ * Removes the records before the first pack. The log start advances only past removed records, so the lost entries must
+ * have removed them.
+ */
 async function removeBefore(reading: Reading, topics: TopicTable, first: Row): Promise<void> {
   const side = await sideBefore(reading, first).catch(
     (error: unknown) => void whyUnreadable(error),
@@ -181,7 +190,7 @@ async function removeBefore(reading: Reading, topics: TopicTable, first: Row): P
   const rows = new TopicRows(topicsIn(side?.state ?? new Uint8Array(0)));
   for (let at = 0; at < rows.count; at++) {
     const { nextOffset: offset, appendedBytes: removedBytes, ...id } = rows.at(at);
-    // Below that offset, a removal would cut the copy of a compacted partition.
+    // Skip removals at or below `ownLowestOffset`, which would truncate the copy of a compacted partition.
     if (offset <= (topics.partition(id)?.ownLowestOffset ?? Infinity)) continue;
     topics.apply(entryOf(0, ENTRY_TYPE.removal, encodeRemovals([{ ...id, offset, removedBytes }])));
   }

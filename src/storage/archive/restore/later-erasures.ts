@@ -31,8 +31,8 @@ export interface LaterErasuresOptions extends ReadOptions {
 /**
  * Appends the erasures that the archive has after the target. They are durable when this resolves.
  *
- * A restore to an earlier time has no content of records that were erased after it. Only an erasure
- * in the log tells such a record from one that was appended empty, so that consumers skip it.
+ * A restore to an earlier time lacks the content of records that were erased after it. Only an erasure in the log
+ * distinguishes such a record from one that was appended empty, so that consumers skip it.
  */
 export async function appendLaterErasures(options: LaterErasuresOptions): Promise<void> {
   const { log, nowMs, observer } = options;
@@ -40,8 +40,8 @@ export async function appendLaterErasures(options: LaterErasuresOptions): Promis
     const reason = `${message}. The restore continues, but consumers may get erased records as empty ones`;
     observer?.log("warn", "archive.failed", { task: "restore", code, reason });
   };
-  // Each range is cut at the end of the restored partition. New records get the offsets after that
-  // again, and the erasure was not meant for them.
+  // Clamp each range to the end of the restored partition. New records will reuse the later offsets, and must not be
+  // erased.
   const erasures = erasureTable(await erasuresAfter(options, warn)).all.flatMap((erasure) => {
     const records = erasure.topicId === DEFAULT_TOPIC_ID ? log : log.topics.partition(erasure);
     const to = Math.min(erasure.to, records?.nextOffset ?? 0);
@@ -53,7 +53,7 @@ export async function appendLaterErasures(options: LaterErasuresOptions): Promis
       ? log.control.logStart.offset
       : (log.topics.partition(erasure)?.lowestOffset ?? 0));
   const room = erasedRangesMax - log.topics.erasures.count;
-  // No consumer gets removed records, so their ranges are left out first.
+  // If there are too many ranges, drop those of removed records first, because no consumer can read them.
   if (erasures.length > room)
     erasures.sort((a, b) => Number(isReadable(b)) - Number(isReadable(a)));
   if (erasures.splice(room).some(isReadable)) {
@@ -72,7 +72,7 @@ export async function appendLaterErasures(options: LaterErasuresOptions): Promis
   await log.sync();
 }
 
-/** `head` forgets an erasure when the packs are rewritten, so the packs after the target are asked too. */
+/** `head` forgets an erasure when the packs are rewritten, so the packs after the target are searched too. */
 async function erasuresAfter(
   options: LaterErasuresOptions,
   warn: (error: ProglogError) => void,
@@ -101,7 +101,10 @@ async function erasuresAfter(
   return [...found, reading.view.erasures].flat().filter((erasure) => erasure.index > index);
 }
 
-/** A sparse pack has the erasures of its skipped entries only in the state after it, which lacks the forgotten ones. */
+/**
+ * Whether erasures may be missing. A sparse pack records the erasures of its skipped entries only in its final state,
+ * which omits any that the log had already forgotten.
+ */
 async function lacksErasures(reading: Reading, { row }: Link, fromIndex: number): Promise<boolean> {
   return isSparse(row) && forgottenIndexIn((await readSideAfter(reading, row)).state) >= fromIndex;
 }
@@ -117,8 +120,8 @@ async function erasuresUpTo(
   if (row.kind !== "pack") return [];
   const inGap = firstIndex > fromIndex ? erasuresIn((await readSide(reading, row)).state) : [];
   if (row.erasureCount === 0) return inGap;
-  // The state before the next pack is much smaller than this pack. It has the erasures from the log start on, unless
-  // some are forgotten.
+  // Prefer the state before the next pack, which is much smaller than this pack. It has all erasures from the log start
+  // on, unless the log has forgotten some.
   const next = chain.with(row.after.index)?.row;
   const isUsable = next?.kind === "pack" && logStartAfter <= firstIndex;
   const state = isUsable ? (await readSide(reading, next)).state : undefined;
@@ -130,8 +133,8 @@ async function erasuresUpTo(
 }
 
 /**
- * Aborts the transactions that are open at the end of a restored log, as their timeouts would. Their
- * producers belong to the former cluster, and may have written more than the archive has.
+ * Aborts the transactions that are open at the end of a restored log, as their timeouts would. Their producers belong
+ * to the original cluster, and may have written more than the archive has.
  *
  * The log must have a term of its own, and no other voter. The entries are durable when this resolves.
  */

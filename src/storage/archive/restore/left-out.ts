@@ -18,7 +18,7 @@ export function lacksLastPack({ head, tail, damage }: ArchiveView): boolean {
   return head.owner === NO_OWNER && tail.length === 0 && isGap;
 }
 
-/** Lists a pack that does not exist for the gap, so that it is a missing pack like any other. */
+/** Fills the gap with a placeholder row in `head`, so that it is treated like any other missing pack. */
 export async function listLastPack(options: ReadOptions): Promise<void> {
   const ports = commandPorts(options);
   await checkConditions(ports.store, ports);

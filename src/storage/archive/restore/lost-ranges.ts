@@ -23,7 +23,7 @@ export interface LostRange {
 export interface Unread {
   readonly kind: "lost" | "frozen";
   readonly start: Cursor;
-  /** The states before and after them. The first one can be lost too. */
+  /** The states before and after the entries. `side` is undefined if it is lost too. */
   readonly side: PrefixMarker | undefined;
   readonly next: PrefixMarker;
 }
@@ -40,7 +40,7 @@ export function lostRangesOf(log: Log, { kind, start, side, next }: Unread): Los
     for (const own of topic.partitions) {
       const { partition } = own;
       const where = { topic: topic.name, partition, isInternal: isInternalTopic(topic) };
-      // The copy has the offsets that compaction has passed, in the entries of its round.
+      // Check the compaction copy too: it holds the already compacted offsets, in the entries that its round wrote.
       for (const source of own.copy === undefined ? [own] : [own.copy, own]) {
         const lowest = source.ownLowestOffset;
         const from = Math.max(before?.partition(source)?.nextOffset ?? 0, lowest);

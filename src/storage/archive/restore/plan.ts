@@ -23,7 +23,7 @@ import { Downloads } from "./downloads.ts";
 import { Reading, readView, sizeOf } from "./reading.ts";
 import type { ReadOptions } from "./reading.ts";
 
-/** A time means the last entry that was appended at or before it. */
+/** A time target selects the last entry that was appended at or before it. */
 export type RestoreTarget =
   | { readonly kind: "end" }
   | { readonly kind: "time"; readonly timeMs: number }
@@ -67,7 +67,8 @@ export async function planRestore(options: PlanOptions): Promise<RestorePlan> {
     reading.run(() => planIn(reading, target, options.allowLostPacks));
   const plan = await withAdvice(reading, () =>
     planFor(target).catch((error: unknown) => {
-      // The search for the time of an object's last entry reads the next object.
+      // Looking up the time of an object's last entry also reads the next object. If that one is damaged, plan by index
+      // instead.
       const last = lastPointBefore(reading, error);
       if (target.kind !== "time" || target.timeMs !== last?.appendedAt) throw error;
       return planFor({ kind: "index", index: last.index });
@@ -135,7 +136,7 @@ async function planIn(
   };
 }
 
-/** The entries of a plan that an operator has given up. The restored log has lost skips for them too. */
+/** The entries of a plan that an operator has given up. The restored log marks them as lost too. */
 export async function givenUpIn(options: ReadOptions, plan: RestorePlan): Promise<Gap[]> {
   const reading = new Reading(options, plan.view);
   const rangesOf = ({ row }: Link): Promise<Gap[]> =>
@@ -198,7 +199,7 @@ export interface ArchiveDescription {
   readonly packs: number;
   readonly tailObjects: number;
   readonly sizeBytes: number;
-  /** Ranges of erased records whose content may still be in objects. No restore has it. */
+  /** Ranges of erased records whose content may still be in objects. A restore never includes that content. */
   readonly pendingErasures: number;
   /** The last entry; undefined if there is none. */
   readonly end: ArchivePoint | undefined;

@@ -66,8 +66,8 @@ export class Reading {
   }
 
   /**
-   * Calls `read` for each object that `choose` returns for the index after the object before it, up to
-   * `lastIndex`. The next objects are downloaded meanwhile.
+   * Calls `read` for each object up to `lastIndex`, while prefetching the following objects. `choose` returns the
+   * object for the next unread index.
    */
   async each(
     { firstIndex, lastIndex }: IndexRange,
@@ -121,9 +121,9 @@ export class Reading {
 }
 
 /**
- * The view with which a reading of `former` continues; undefined if `current` is another history. A tail that has lost
- * an object looks like a shorter one. Its rows and erasures are kept, so that the loss stops only a reading that needs
- * this object, and the error names it.
+ * The view with which to resume a read of `former`; undefined if `current` has a different history. A tail that has
+ * lost an object merely looks shorter, so the old view's rows and erasures are kept. The loss then fails only a read
+ * that needs the object, and the error names it.
  */
 function continuing(former: ArchiveView, current: ArchiveView): ArchiveView | undefined {
   const { head, nextIndex } = current;

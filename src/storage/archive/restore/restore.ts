@@ -38,7 +38,7 @@ export interface RestoreOptions extends ReadOptions {
    * targets before their removal would no longer be exact.
    */
   readonly continuesArchive?: boolean | undefined;
-  /** Makes cold segments of all packs but the last. Only for the owner of an archive that is an only copy. */
+  /** Makes cold segments of all packs but the last. Only for the owner of a tiered archive (`isOnlyCopy`). */
   readonly leavesCold?: ColdRestore | undefined;
   /** Called before the first entry is written. */
   readonly onStart?: ((sizes: RestoreSizes) => void) | undefined;
@@ -55,7 +55,7 @@ export interface ColdRestore {
 export interface RestoreSizes {
   /** The size of the objects to read. */
   readonly totalBytes: number;
-  /** About the disk space that the restore needs, and the free space there. */
+  /** The estimated disk space that the restore needs, and the space that is available. */
   readonly neededBytes: number;
   readonly freeBytes: number;
   /** A server accepts appends only while this much is free. */
@@ -69,9 +69,10 @@ interface LeftOut {
 }
 
 /**
- * Fills a log as a leader fills a follower: with the state before a pack, and then the entries. Those of sparse packs
- * become pieces. When this resolves, all are durable, and the log has the configuration of the archived cluster.
- * Records that were erased later are erased too, and records that are removed at the target are left out.
+ * Fills a log as a leader fills a follower: with the state before a pack, and then the entries. Sparse packs are
+ * installed as sparse snapshots. When this resolves, all entries are durable, and the log has the configuration of the
+ * archived cluster. Records that were erased later are erased too, and records that are removed at the target are left
+ * out.
  */
 export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint> {
   const { log, plan, leavesCold, continuesArchive = true } = options;
@@ -128,21 +129,21 @@ export function appendRest(options: RestoreOptions, reading: Reading): Promise<v
   return new Restore({ ...options, plan }, reading, { keepRemovedFromIndex: 0 }).run();
 }
 
-/** A piece costs several fsyncs and a segment, so consecutive sparse packs share one. */
+/** A sparse snapshot costs several fsyncs and a segment, so consecutive sparse packs share one. */
 interface OpenPiece {
   readonly piece: Piece;
   /** The time at which it begins, in ms since 1970. */
   readonly fromMs: number;
   sizeBytes: number;
-  /** The state after the last pack that was completely written to the piece. */
+  /** The state after the last pack that was completely written to the sparse snapshot. */
   end?: PrefixMarker;
 }
 
 function endsBefore({ piece, fromMs, sizeBytes, end }: OpenPiece, row: Row): boolean {
   if (!isSparse(row)) return true;
-  // After a failed download, the piece has a part of this pack.
+  // After a failed download, the sparse snapshot already contains part of this pack, so it cannot end here.
   if (end?.firstIndex !== piece.cursor.index) return false;
-  // Retention treats a segment that spans more time as a clock error, and does not count that time.
+  // Limit the time span, because retention treats a longer span within one segment as a clock error and ignores it.
   const isLong = row.after.appendedAt - fromMs > logLimits.clockErrorMsMin;
   return isLong || sizeBytes + row.sectionBytes.log > limits.packBytesMax;
 }
@@ -157,11 +158,11 @@ class Restore {
   #erasuresFrom: ArchiveView | undefined;
   /** The index of the next entry to append; undefined until the log has its prefix. */
   #next: number | undefined;
-  /** The piece that is being written. It continues the log at `#next`. */
+  /** The sparse snapshot that is being written. It continues the log at `#next`. */
   #open: OpenPiece | undefined;
   #doneBytes = 0;
   #unsyncedBytes = 0;
-  /** About the size of the entries without records since the segments were last rewritten. */
+  /** The approximate size of the emptied entries appended since the segments were last rewritten. */
   #emptiedBytes = 0;
   #syncing: Promise<void> = Promise.resolve();
 
@@ -215,14 +216,17 @@ class Restore {
     if (!isSparse(row)) await this.#reclaim();
   }
 
-  /** The pack can begin before the piece, if the writer has merged packs meanwhile. */
+  /**
+   * Writes entries to the open sparse snapshot. The pack may begin before the snapshot if the writer has merged packs
+   * meanwhile.
+   */
   async #write(row: Row, { entries }: Frames): Promise<void> {
     const { log } = this.#options;
     if (this.#open === undefined) {
       await this.#startSync();
       await this.#syncing;
       const piece = await log.truncation.beginPiece(log.lastIndex + 1);
-      // No entry precedes the first pack of a log.
+      // A log's first pack has no preceding timestamp, so fall back to the pack's end time.
       this.#open = { piece, fromMs: piece.cursor.appendedAt || row.after.appendedAt, sizeBytes: 0 };
     }
     const open = this.#open;
@@ -235,7 +239,7 @@ class Restore {
     if (this.#open === undefined) return;
     const { log, store } = this.#options;
     const { piece, end } = this.#open;
-    // The piece ends inside a sparse pack, because a repair has replaced that pack.
+    // The sparse snapshot can end inside a sparse pack if a repair has replaced that pack.
     if (end?.firstIndex !== piece.cursor.index) throw overtaken(store);
     await piece.finish(end);
     await log.truncation.installPiece(piece);
@@ -244,7 +248,7 @@ class Restore {
     await piece.drop();
   }
 
-  /** Packs entries without records into runs, as the server did. They can be most of its entries. */
+  /** Collapses emptied entries into runs, as the original server did. They can make up most of a log's entries. */
   async #reclaim(): Promise<void> {
     const { log } = this.#options;
     const bytesMin = Math.max(

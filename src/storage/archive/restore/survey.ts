@@ -26,7 +26,7 @@ export interface Losses {
   readonly faults: ReadonlyMap<Row, Fault>;
 }
 
-/** Reads every byte of the packs, each once: only that finds all damage, and so all lost records. */
+/** Reads every pack in full, once. Only a full read finds all damage, and therefore all lost records. */
 export class Survey {
   readonly #options: ReadOptions;
   /** By key; undefined for an intact pack. Packs never change. */

@@ -68,9 +68,9 @@ export async function verifyArchive(options: VerifyOptions): Promise<ArchiveDesc
 }
 
 /**
- * Throws `DATA_LOSS` if a pack with entries from this index on is missing or has another size. A plan and a
- * description trust `head`, and this costs only a listing. It finds changed bytes only in the packs that
- * `head` lists as lost, and no frozen pack.
+ * Throws `DATA_LOSS` if a pack with entries from this index on is missing or has another size. Plans and descriptions
+ * trust `head`, so this adds a check that costs only a listing. It detects corruption only in the packs that `head`
+ * lists as lost, and does not detect frozen packs.
  */
 export async function checkPacksListed(options: ReadOptions, fromIndex = 0): Promise<void> {
   const reading = await Reading.open(options);
@@ -83,7 +83,7 @@ export async function checkPacksListed(options: ReadOptions, fromIndex = 0): Pro
     for (const row of reading.view.packs) {
       const pack = objectOf(row);
       if (row.after.index <= fromIndex) continue;
-      // A listing can lag, and a pack can have been put back, so the object itself decides.
+      // A listing can lag, and a pack can have been put back, so confirm by reading the object.
       if (sizes.get(pack.key) !== pack.sizeBytes) await readRow(reading, pack);
       if (!lost.has(row.before.index)) continue;
       await readObject(reading, row, { frames: () => undefined }).catch((error: unknown) => {
@@ -105,7 +105,7 @@ export function checkState(
   { control, topics }: { readonly control: Control; readonly topics: TopicTable },
 ): void {
   const stored = topicsIn(side.state);
-  // A server that computed its state without damaged entries has marked it, and it may differ.
+  // A state that was computed while skipping damaged entries is marked incomplete, and may legitimately differ.
   if (topics.isIncomplete || flagsOfTable(stored).isIncomplete) return;
   const isSame =
     control.featureLevel === side.featureLevel &&

@@ -14,7 +14,10 @@ export interface S3Flags {
   readonly kmsKey?: string | undefined;
 }
 
-/** Without its flags, a command for this location would contact Amazon. */
+/**
+ * The location and its flags as shell words. Without the flags, a suggested command would contact AWS instead of the
+ * configured endpoint.
+ */
 export function s3Words(location: string, settings: S3Flags): string {
   const flags = Object.entries({
     "--archive-endpoint": settings.endpoint,

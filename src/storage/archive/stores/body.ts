@@ -30,7 +30,7 @@ export function bodyChanged(key: string): ProglogError {
   return new ProglogError("UNAVAILABLE", `the bytes of ${key} changed while they were stored`);
 }
 
-/** The chunks of a body. Throws after the last one if they do not have its size. */
+/** The chunks of a body. Throws after the last one if their total differs from `sizeBytes`. */
 export async function* checkedChunks(
   key: string,
   body: ObjectBody,

@@ -52,7 +52,7 @@ export async function checkConditions(
         "Use a store with conditional writes, or a newer version of this one. " +
         "On Ceph, use an unversioned bucket: versioned buckets can ignore conditions",
     );
-  // Some servers create a missing bucket at the first write, so a misspelt name would succeed.
+  // List first, because some servers create a missing bucket on the first write, which would hide a misspelt name.
   await retry(() => store.list(key, { signal })[Symbol.asyncIterator]().next());
   try {
     const first = await swap(1, undefined);
@@ -65,7 +65,7 @@ export async function checkConditions(
     // The form that succeeded must also fail with a stale ETag: a store may ignore a header that it cannot parse.
     if ((await swap(4, first)) !== undefined) throw unsafe("ignores If-Match");
   } catch (error) {
-    // A store that does not answer would delay the error by another timeout.
+    // Skip the cleanup if the store is unreachable, because it would delay the error by another timeout.
     const isReachable = !hasCode(error, "UNAVAILABLE");
     if (isReachable) await store.delete([key], { signal }).catch(() => undefined);
     throw error;

@@ -1,6 +1,6 @@
 /**
- * A directory keeps `head` as `head.<n>`, and other stores under its key. A copy between them keeps
- * the name, and a copy onto an older one leaves both names. So every store reads both.
+ * A directory store names `head` as `head.<n>`, while other stores use the plain key. Copying an archive between stores
+ * preserves the name, and copying over an older archive leaves both names. Every store therefore reads both forms.
  */
 import { concatBytes } from "#base";
 import { epochOfHead, HEAD_KEY } from "../catalog/head.ts";
@@ -42,9 +42,9 @@ export function isCopyNewer(copied: Uint8Array, own: Uint8Array): boolean {
 
 /** A bucket or a tar file that may be the copy of a directory. A `swap` replaces the copied files. */
 export class CopiedHeadStore extends ForwardingStore {
-  /** Jobs do not use `head`. */
+  /** Jobs never access `head`, so they can use the inner store directly. */
   readonly threads: StoreThreads | undefined = this.inner.threads;
-  /** From the last listing, the newest first. */
+  /** The `head.<n>` files from the last listing, newest first. */
   #copies: readonly Numbered[] = [];
   /** Whether `head` was last found without copies. Reads, which are frequent on servers, then skip the listing. */
   #isAlone = false;

@@ -42,12 +42,12 @@ const RENAME_ATTEMPTS_MAX = 3;
 const STATS_PER_TURN = 64;
 
 /**
- * Objects as files. The directory is created at the first write; its parent must exist, as a bucket must. Files that
- * root creates are given to the directory's owner: a take-over runs as root, and the server that continues the archive
- * has a user of its own.
+ * Stores objects as files. The directory is created at the first write; its parent must exist, as a bucket must. Files
+ * that root creates are given to the directory's owner: a take-over runs as root, and the server that continues the
+ * archive has a user of its own.
  *
- * A file system has no conditional rename, but `link` fails if the name exists. So `swap` writes
- * `head.<n+1>`, and the highest number counts. Only keys without a folder can be swapped.
+ * A file system has no conditional rename, but `link` fails if the name exists. So `swap` writes `head.<n+1>`, and the
+ * highest number is current. Only keys without a folder can be swapped.
  */
 export class DirectoryStore implements ObjectStore {
   readonly location: string;
@@ -147,7 +147,7 @@ export class DirectoryStore implements ObjectStore {
       }
       for (const folder of folders) {
         await inPool(() => syncDirectory(folder)).catch(unlessMissing);
-        // Each epoch has a folder of its own. One that still has files stays.
+        // Remove an epoch's folder once it is empty. `rmdir` fails harmlessly if files remain.
         const isNested = folder !== this.#root && dirname(folder) !== this.#root;
         if (isNested) await inPool(() => fs.rmdir(folder)).catch(() => undefined);
       }
@@ -196,7 +196,7 @@ export class DirectoryStore implements ObjectStore {
     );
   }
 
-  /** The newest first. */
+  /** The files that hold versions of this key, newest first. */
   async #filesOf(key: string): Promise<Numbered[]> {
     const files = (await this.#namesAtTop()).map(numbered).filter((file) => file.key === key);
     return files.sort((a, b) => b.number - a.number);
@@ -301,7 +301,7 @@ export class DirectoryStore implements ObjectStore {
     }
   }
 
-  /** A killed process leaves its partial files, and they can hold records that were erased since. */
+  /** Deletes the partial files of killed processes, because they may hold records that have since been erased. */
   async #deleteAbandoned(): Promise<void> {
     const nowMs = this.#clock.now();
     if (Math.abs(nowMs - this.#tidiedAtMs) < partialFileAgeMsMax) return;
@@ -328,7 +328,7 @@ export class DirectoryStore implements ObjectStore {
   }
 }
 
-/** Numbers begin again after a deletion, so the content is a part of the version. */
+/** File numbers restart after a deletion, so the version includes a hash of the content. */
 function versionOf(number: number, bytes: Uint8Array): string {
   return `${number}-${createHash("sha256").update(bytes).digest("hex")}`;
 }

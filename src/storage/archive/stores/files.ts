@@ -1,4 +1,4 @@
-/** What the stores on a file system share. */
+/** Helpers shared by the file-based stores. */
 import { open } from "node:fs/promises";
 import type { FileHandle } from "node:fs/promises";
 import { isError, misconfigured, printable, ProglogError, throwIfAborted } from "#base";
@@ -22,7 +22,10 @@ const NEEDS_OPERATOR: Readonly<Record<string, string>> = {
   EPIPE: "the program that reads it has ended",
 };
 
-/** Runs one call of the file system. An archive can be on a network file system that hangs. */
+/**
+ * Runs one file system call in the scheduler's `archive` lane, because an archive may be on a network file system that
+ * hangs.
+ */
 export function inPool<T>(call: () => Promise<T>): Promise<T> {
   return scheduled({ kind: "archive" }, call);
 }
@@ -40,7 +43,7 @@ export function fileError(location: string, cause: unknown): unknown {
     const message = `the disk of ${location} is full (${reason}). Free space there, or use another place`;
     return new ProglogError("RESOURCE_EXHAUSTED", message, { cause });
   }
-  // Windows also refuses to replace a file that is being read, and to open one that is being deleted.
+  // Windows also reports EPERM when replacing a file that is being read, or opening one that is being deleted.
   if (errno === "EPERM" && process.platform === "win32") {
     const message = `${location} failed: a file is in use, or permission is denied (${reason})`;
     return new ProglogError("UNAVAILABLE", message, { cause });
@@ -51,13 +54,13 @@ export function fileError(location: string, cause: unknown): unknown {
     : misconfigured(`${location} cannot be used: ${words} (${reason})`, cause);
 }
 
-/** For `catch`: a missing file gives undefined. */
+/** A `catch` handler that returns undefined for a missing file. */
 export function unlessMissing(error: unknown): undefined {
   if (errnoOf(error) !== "ENOENT") throw error;
   return undefined;
 }
 
-/** The requested range of an object, cut to its size. */
+/** The requested range of an object, clamped to its size. */
 export function rangeIn(sizeBytes: number, { range }: GetOptions): ByteRange {
   const to = Math.min(range?.to ?? sizeBytes, sizeBytes);
   return { from: Math.min(range?.from ?? 0, to), to };

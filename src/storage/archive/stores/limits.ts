@@ -5,9 +5,9 @@ const MiB = 1024 * KiB;
 export const storeBackoffMsMin = 100;
 export const storeBackoffMsMax = 30_000;
 
-/** One read of a file. */
+/** The size of one file read. */
 export const fileChunkBytes: number = MiB;
-/** One write of a file. */
+/** The size of one file write. */
 export const fileWriteBytes: number = MiB;
 /** The bytes that are hashed in one turn of the event loop. */
 export const hashStepBytes: number = 256 * KiB;
@@ -16,11 +16,11 @@ export const partialFileAgeMsMax: number = 60 * 60 * 1000;
 /** Attempts to read an object whose file is replaced between the lookup and the open. */
 export const replacedReadsMax = 16;
 
-/** A request ends if no byte is sent or received for this long. */
+/** A request times out if no byte is sent or received for this long. */
 export const requestIdleMsMax = 30_000;
-/** One write to a connection, so that a slow upload shows progress. */
+/** The size of one socket write, kept small so that a slow upload still shows progress. */
 export const uploadChunkBytes: number = 256 * KiB;
-/** Below the 20 s or so after which S3 closes an idle connection. */
+/** The keep-alive timeout, which is below the 20 s or so after which S3 closes an idle connection. */
 export const connectionIdleMsMax = 15_000;
 /** Connections to one S3 endpoint. */
 export const s3ConnectionsMax = 32;
@@ -28,7 +28,7 @@ export const s3ConnectionsMax = 32;
 export const xmlBytesMax: number = 4 * MiB;
 /** S3's limit for one `DeleteObjects`. */
 export const deleteKeysMax = 1000;
-/** The part of a store's own error text that a message quotes. */
+/** The maximum length of a store's error text when a message quotes it. */
 export const quotedCharsMax = 300;
 /** After this many consecutive empty pages, a listing is assumed to be endless. */
 export const emptyPagesMax = 10_000;

@@ -11,7 +11,7 @@ import type { Credentials } from "./s3/credentials.ts";
  * operator. A store does not retry: its caller knows what may be repeated, and `retryingStore` does it for reads.
  */
 export interface ObjectStore {
-  /** For messages; it has no credentials. */
+  /** The location as shown in messages. It contains no credentials. */
   readonly location: string;
   /** The location and the flags that a suggested command needs, quoted. Default: the location. */
   readonly commandWords?: string | undefined;
@@ -19,13 +19,13 @@ export interface ObjectStore {
   readonly needsMd5?: boolean;
   /** Set if jobs can use the store in other threads. See `threads.ts`. */
   readonly threads?: StoreThreads | undefined;
-  /** Undefined if there is no such object. A range that ends after the object is cut. */
+  /** Undefined if there is no such object. A range that ends after the object is truncated. */
   get(key: string, options?: GetOptions): Promise<StoredObject | undefined>;
   /** Resolves when the object is durable. It exists whole, or not at all. */
   put(key: string, body: ObjectBody, options?: CallOptions): Promise<void>;
   /**
-   * Writes the object if it has the version `expected`, or with undefined, if it does not exist.
-   * Returns its new version, or undefined if the condition failed.
+   * Compare-and-swap: writes the object only if its version is `expected`, where undefined means that it must not
+   * exist. Returns its new version, or undefined if the condition failed.
    */
   swap(
     key: string,
@@ -37,7 +37,7 @@ export interface ObjectStore {
   setEtagForm?(form: EtagForm): void;
   /** All objects whose keys begin with the prefix, in any order. */
   list(prefix: string, options?: ListOptions): AsyncIterable<ListedObject>;
-  /** A missing object is no error. */
+  /** Deleting a missing object is not an error. */
   delete(keys: readonly string[], options?: CallOptions): Promise<void>;
 }
 
@@ -46,11 +46,13 @@ export type ReadableStore = Pick<ObjectStore, "get" | "location" | "commandWords
 export interface StoreThreads {
   readonly jobs: JobRunner;
   address(): Promise<StoreAddress>;
-  /** The simulator's jobs run in its own thread, read its disk, and take small objects too. */
+  /** In the simulator, jobs run in the calling thread, read the simulated disk, and handle small objects too. */
   readonly simulated?: { readonly disk: Disk; readonly bytesMin: number };
 }
 
-/** The plain data with which a job opens a store. For S3, it has the credentials and corrections of one moment. */
+/**
+ * The plain data with which a job opens a store. For S3, it is a snapshot of the credentials, region and clock skew.
+ */
 export type StoreAddress =
   | { readonly kind: "simulated"; readonly store: ObjectStore; readonly clock: Clock }
   | { readonly kind: "directory"; readonly root: string }
@@ -105,15 +107,15 @@ export interface GetOptions extends CallOptions {
 export interface StoredObject {
   /** The size of the whole object. */
   readonly sizeBytes: number;
-  /** For `swap`. */
+  /** The version to pass to `swap` as its condition. */
   readonly version: string;
-  /** Read it once: to its end, or leave the loop. The chunks stay valid. */
+  /** Iterate exactly once, either to the end or by breaking out of the loop. The chunks stay valid afterwards. */
   readonly chunks: AsyncIterable<Uint8Array>;
 }
 
 export interface ObjectBody {
   readonly sizeBytes: number;
-  /** For a store with `needsMd5`, which keeps no object whose bytes have another digest. */
+  /** Used by stores with `needsMd5`, which reject the upload if the digest does not match. */
   readonly md5?: Uint8Array | undefined;
   /**
    * Each call yields the bytes from the beginning, so that an upload can be repeated. If they have

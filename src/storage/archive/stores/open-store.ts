@@ -21,11 +21,11 @@ export interface StoreOptions extends EncryptionOptions {
   readonly clock?: Clock | undefined;
   /** Runs the uploads and downloads of large objects in worker threads. */
   readonly jobs?: JobRunner | undefined;
-  /** Called at most once for each text, such as that the bucket keeps former versions. */
+  /** Called at most once per distinct warning, such as that the bucket has versioning enabled. */
   readonly onWarning?: ((message: string) => void) | undefined;
 }
 
-/** What a location names. `-` is a tar file on standard output. */
+/** The kind of store at a location. `-` is a tar file on standard output. */
 export function storeKind(location: string): "s3" | "tar" | "directory" {
   if (/^s3:\/\//i.test(location)) return "s3";
   return location === "-" || isTarName(location) ? "tar" : "directory";

@@ -58,8 +58,8 @@ export async function retrying<T>(call: () => Promise<T>, options: RetryOptions)
 
 export interface RetryingStoreOptions extends RetryOptions {
   /**
-   * Whether the progress of one read lets the others wait longer. Default: true. The tasks of a server never
-   * end, so their progress would hide a read that always fails.
+   * Whether progress on any read extends the retry deadline of all reads. Default: true. A server turns this off,
+   * because its tasks run forever and their progress would hide a read that always fails.
    */
   readonly sharesProgress?: boolean | undefined;
 }
@@ -139,7 +139,7 @@ async function* continued(download: Download): AsyncGenerator<Uint8Array> {
     try {
       // Read even if the version differs, because a store releases an object only after reading has begun.
       let step = await chunks.next();
-      // An empty chunk is no progress.
+      // Empty chunks do not count as progress.
       while (step.done !== true && step.value.length === 0) step = await chunks.next();
       if (!isSame) return "changed";
       return step.done === true ? "ended" : step.value;

@@ -80,7 +80,7 @@ function checksum(header: Buffer): number {
 
 type Members = ReadonlyMap<string, { readonly at: number; readonly sizeBytes: number }>;
 
-/** `tar -c backup` puts the name of the directory before each key. */
+/** Strips the directory name that `tar -c backup` puts before each key. */
 function withoutFolder(members: Members): Members {
   const heads = [...members.keys()].map((name) => /^(.*\/)?head(\.\d+)?$/.exec(name));
   const [folder = "", ...others] = new Set(heads.flatMap((match) => (match ? [match[1]] : [])));
@@ -89,7 +89,7 @@ function withoutFolder(members: Members): Members {
   return new Map(inside.map(([name, member]) => [name.slice(folder.length), member]));
 }
 
-/** Reads the objects of a tar file. A file that is cut anywhere is `DATA_LOSS`. */
+/** Reads the objects of a tar file. A truncated file fails with `DATA_LOSS`. */
 export class TarReader implements ObjectStore {
   readonly location: string;
   readonly #path: string;
@@ -235,7 +235,7 @@ export class TarWriter implements AsyncDisposable {
   }
 }
 
-/** A new file. It has another name until it is complete, and never replaces an existing file. */
+/** Creates a file under a temporary name, and renames it when it is complete. Never replaces an existing file. */
 export async function tarFileOutput(path: string): Promise<TarOutput> {
   const whole = resolve(path);
   const location = printable(whole);
@@ -254,7 +254,7 @@ export async function tarFileOutput(path: string): Promise<TarOutput> {
       write: (bytes) => file.writeFile(bytes),
       async commit() {
         await file.datasync();
-        // Not `link`, because removable disks often have no hard links.
+        // Check and rename instead of using `link`, because removable disks often do not support hard links.
         await refuseExisting();
         await fs.rename(partial, whole);
         await syncDirectory(dirname(whole));

@@ -1,10 +1,10 @@
 /**
- * Lets a job use a store in another thread, so that the bytes of large objects do not pass the event loop.
+ * Lets a job use a store in another thread, so that the bytes of large objects bypass the event loop.
  *
- * Such a job handles only the usual case: intact entries, and a store that answers. If it meets anything else, its
- * caller does the same work on the event loop. So retries, the renewal of credentials and the reports of damage
- * exist only there. That includes a failed connection: a thread lacks what the application has changed in Node's
- * modules, such as a proxy agent or a resolver, so the event loop may still reach the store.
+ * Such a job handles only the happy path: intact entries, and a store that responds. In any other case, its caller does
+ * the same work on the event loop. So retries, the renewal of credentials and the reports of damage exist only there.
+ * That includes a failed connection: a thread lacks what the application has changed in Node's modules, such as a proxy
+ * agent or a resolver, so the event loop may still reach the store.
  */
 import { type Clock, type Job, ProglogError, sleep, systemClock, throwIfAborted } from "#base";
 import * as limits from "../limits.ts";
@@ -24,7 +24,7 @@ export function isForThread(
   return threads !== undefined && bytes >= (threads.simulated?.bytesMin ?? limits.jobBytesMin);
 }
 
-/** Runs a job with the present address of a store. Undefined if the job fails with a `ProglogError`. */
+/** Runs a job with the current address of a store. Undefined if the job fails with a `ProglogError`. */
 export async function tryInThread<Input, Output>(
   threads: StoreThreads,
   job: Job<Input & StoreInput, Output>,
@@ -74,7 +74,7 @@ function open(address: Exclude<StoreAddress, { kind: "simulated" }>): ObjectStor
     encryption,
     clock: systemClock,
     skewMs,
-    // The requests for `head` cause the same warnings on the event loop.
+    // Drop warnings, because the main thread's requests for `head` already report them.
     warn: () => undefined,
     isInJob: true,
   });

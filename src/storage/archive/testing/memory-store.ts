@@ -13,18 +13,18 @@ import type {
 
 export interface StoreRequest {
   readonly method: "get" | "put" | "swap" | "list" | "delete";
-  /** The key; of `list`, the prefix; of `delete`, all keys with spaces between them. */
+  /** The object key. For `list` it is the prefix, and for `delete` all keys, separated by spaces. */
   readonly key: string;
   readonly signal: AbortSignal | undefined;
 }
 
 /**
- * Stands between a caller and the store. `carryOut` gives the request its effect. To refuse a
- * request, throw before it; to lose the answer, throw after it; to delay either, wait.
+ * Intercepts requests to the store. `carryOut` executes the request. Throw before calling it to reject the request,
+ * throw afterwards to lose the response, or wait to delay either.
  */
 export type Interceptor = <T>(request: StoreRequest, carryOut: () => T) => Promise<T>;
 
-/** The error of a store that does not answer. */
+/** The error of a store that does not respond. */
 export function storeDown(): ProglogError {
   return new ProglogError("UNAVAILABLE", "the store in memory does not answer");
 }
@@ -38,9 +38,9 @@ export class MemoryStore implements ObjectStore {
   intercept: Interceptor | undefined;
   /** The number of requests so far. */
   requests = 0;
-  /** The keys in one answer to a listing. */
+  /** The maximum number of keys per listing page. */
   pageKeysMax = 1_000;
-  /** A listing has the order of this text, which must differ for all keys. */
+  /** Determines the listing order. It must return a distinct value for each key. */
   sortKeyOf: (key: string) => string = (key) => key;
 
   /** Stores with the same `objects` are clients of one bucket, each with faults of its own. */
@@ -48,7 +48,7 @@ export class MemoryStore implements ObjectStore {
     this.objects = objects;
   }
 
-  /** A store with the present objects, which later changes do not reach. */
+  /** A snapshot of the store, unaffected by later changes. */
   copy(): MemoryStore {
     return new MemoryStore(new Map(this.objects));
   }

@@ -11,7 +11,7 @@ export function launchMinio(port: number): Promise<S3Server> {
       MINIO_ROOT_USER: KEYS.accessKeyId,
       MINIO_ROOT_PASSWORD: KEYS.secretAccessKey,
       MINIO_KMS_SECRET_KEY: `${MINIO_KMS_KEY}:${Buffer.alloc(32, 1).toString("base64")}`,
-      // Otherwise it opens a second port, and asks its maker's server for a new version.
+      // By default, MinIO opens a second port for its console, and checks online for updates.
       MINIO_BROWSER: "off",
       MINIO_UPDATE: "off",
     },

@@ -26,14 +26,14 @@ export interface S3Server extends AsyncDisposable {
 
 export interface S3Program {
   readonly program: string;
-  /** It runs in a new folder, which has these files and the empty directory `data`. */
+  /** The program runs in a new folder, which has these files and the empty directory `data`. */
   readonly args: readonly string[];
   readonly files?: Readonly<Record<string, string>>;
   readonly variables?: Readonly<Record<string, string>>;
   readonly port: number;
 }
 
-/** Resolves when objects are stored without a wait. */
+/** Resolves once the server accepts writes without delay. */
 export async function launchS3Server(options: S3Program): Promise<S3Server> {
   const { program, args, files = {}, variables, port } = options;
   const folder = mkdtempSync(join(tmpdir(), `proglog-${program}-`));
@@ -41,7 +41,7 @@ export async function launchS3Server(options: S3Program): Promise<S3Server> {
   for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text);
   const child = spawn(program, args, {
     cwd: folder,
-    // It would take the user's own AWS keys from the environment, and its settings from the home.
+    // Isolate the server from the user's AWS keys and from the settings in the home directory.
     env: { PATH: process.env["PATH"], HOME: folder, ...variables },
     stdio: ["ignore", "ignore", "pipe"],
   });

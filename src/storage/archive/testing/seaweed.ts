@@ -8,7 +8,7 @@ const PORT_FLAGS = ["s3", "master", "volume", "filer"].flatMap((part) => [
 
 export type Seaweed = S3Server;
 
-/** Resolves when objects are stored without a wait, after about 17 s. Each volume holds 256 MiB. */
+/** Resolves once the server accepts writes without delay, after about 17 s. Each volume holds 256 MiB. */
 export async function launchSeaweed({
   volumesMax = 32,
   freePort = automaticPort,

@@ -1,4 +1,4 @@
-/** What every `ObjectStore` must do. */
+/** The contract tests that every `ObjectStore` must pass. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { ProglogError } from "#base";
@@ -30,7 +30,7 @@ export async function keysIn(store: ObjectStore, prefix = ""): Promise<string[]>
   return keys;
 }
 
-/** Longer than a chunk of any store, and without a period that could hide a wrong position. */
+/** Longer than any store's chunk size, and non-repeating, so that a read at a wrong position is detected. */
 export const LONG: Buffer = Buffer.from(
   Uint32Array.from({ length: 600_001 }, (_, at) => at).buffer,
 );

@@ -5,10 +5,13 @@ import type { AddressInfo } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 
-/** Delivers an intercepted request to the store, and discards the answer. */
+/** Delivers an intercepted request to the store, and discards the response. */
 export type Deliver = () => Promise<void>;
 
-/** Returns a function to intercept the request: its sender gets no answer, and is cut when that has ended. */
+/**
+ * Returns a handler to intercept the request. The client gets no response, and is disconnected when the handler
+ * finishes.
+ */
 export type Interceptor = (
   method: string,
   url: string,
@@ -16,7 +19,7 @@ export type Interceptor = (
 
 /** An HTTP proxy on loopback in front of an S3 server, which delays or intercepts requests. */
 export class StoreProxy implements AsyncDisposable {
-  /** Added to each request, like the distance to a cloud. */
+  /** Latency added to each request, to simulate a remote store. */
   delayMs = 0;
   intercept: Interceptor | undefined;
   requests = 0;
@@ -51,7 +54,7 @@ export class StoreProxy implements AsyncDisposable {
 
   async #take(from: IncomingMessage, to: ServerResponse): Promise<void> {
     this.requests++;
-    // The header `Host` stays, because the signature covers it.
+    // Forward the `Host` header unchanged, because the signature covers it.
     const { method = "", url: path = "", headers } = from;
     const options = { method, path, headers, agent: this.#agent };
     const handle = this.intercept?.(method, path);

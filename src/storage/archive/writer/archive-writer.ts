@@ -42,22 +42,22 @@ export interface ArchiveWriterOptions extends SpoolOptions {
   readonly source: PackSource;
   /** The time between two uploads of the tail. */
   readonly intervalMs: number;
-  /** How far back a restore can go; 0: without a limit. */
+  /** How far back a restore can go; 0 means unlimited. */
   readonly retentionMs: number;
-  /** The rate at which a leader reads its objects back. Default: it does not. */
+  /** The rate at which a leader reads its objects back. Scrubbing is off by default. */
   readonly scrubBytesPerSecond?: number | undefined;
   readonly clock?: Clock | undefined;
   readonly random?: Random | undefined;
   readonly observer?: Observer | undefined;
   /**
-   * Called when a leader finds that another cluster owns the archive, or that another log has continued
-   * it, and not again while that lasts.
+   * Called when a leader finds that another cluster owns the archive, or that another log has continued it. Called only
+   * once while the condition persists.
    */
   readonly onLost?: ((error: ProglogError) => void) | undefined;
   /** Whether a server that starts from an empty directory must leave the archive to this one. */
   readonly isReserved?: boolean | undefined;
   readonly reliance?: Reliance | undefined;
-  /** Only for a server that evicts: whether all members can continue an archive that is the only copy. */
+  /** Set only with tiering. Returns whether all members support an archive that is the only copy. */
   readonly beginsTiering?: (() => boolean) | undefined;
   readonly limits?: Partial<WriterLimits> | undefined;
 }
@@ -69,8 +69,8 @@ interface Lead {
 }
 
 /**
- * The continuous archive on one server. The leader uploads its committed entries. Every server holds
- * the part of its log that is in no pack yet, because it may be the next leader.
+ * The continuous archive on one server. The leader uploads its committed entries. Every server protects the not yet
+ * packed part of its log from retention (a *hold*), because it may be the next leader.
  *
  * The writer polls the commit index once per interval, so appends do no work for it and never wait for it. After any
  * failure it retries, even if only an operator can remove the cause.
@@ -148,12 +148,12 @@ export class ArchiveWriter implements AsyncDisposable {
     };
   }
 
-  /** Returns a test for the erasures whose content no listed pack has. Only a leader knows any. */
+  /** Returns a predicate for erasures whose content is gone from all listed packs. It is always false on a follower. */
   finishedErasures(): (erasure: KnownErasure) => boolean {
     return this.#session?.finishedErasures() ?? (() => false);
   }
 
-  /** Begins to erase now, and not only with the next maintenance. */
+  /** Applies pending erasures now instead of in the next maintenance round. */
   hurryErasures(): void {
     this.#session?.hurryErasures();
   }
@@ -165,7 +165,7 @@ export class ArchiveWriter implements AsyncDisposable {
     );
   }
 
-  /** Updates the gauges of its problems. */
+  /** Updates the gauges for failing tasks, damaged objects and pending erasures. */
   collect(): void {
     for (const task of TASKS)
       this.#observer.gauge("archive_failing", Number(this.#problems.has(task)), byTask(task));
@@ -270,10 +270,10 @@ export class ArchiveWriter implements AsyncDisposable {
 
   #start(name: TaskName, signal: AbortSignal, step: () => Promise<number>): BackgroundLoop {
     const onOutcome = (error: ProglogError | undefined): undefined => {
-      // A session has its own task `head`, whose outcome counts instead.
+      // During a session, the session's own `head` task reports the outcome instead.
       if (name !== "head" || this.#session === undefined) this.#note(name, error);
     };
-    // Until a claim detects a take-over, the server acknowledges appends that are never archived.
+    // Cap the backoff: until a claim detects a take-over, the server acknowledges appends that are never archived.
     const isUrgent = name === "claim" && this.#options.onLost !== undefined;
     const backoffMsMax = isUrgent ? this.#limits.headPollMs : undefined;
     const ports = { clock: this.#clock, random: this.#random, signal };
@@ -316,7 +316,7 @@ export class ArchiveWriter implements AsyncDisposable {
     const release = onAbort(leading, () => stop.abort());
     try {
       const claimed = await this.#claim(stop.signal);
-      // The lag continues from the first entry that the archive lacks. If that is unreadable, its upload reports it.
+      // Measure the lag from the first unarchived entry. If that entry is unreadable, its upload reports the error.
       const waiting = await source
         .cursorAt(claimed.chain.nextIndex + 1)
         .catch((error: unknown) => void problemOf(error));
@@ -354,7 +354,7 @@ export class ArchiveWriter implements AsyncDisposable {
       this.#note("claim", undefined);
       await session.ended;
       if (isDeposed(stop.signal.reason) && !leading.aborted) {
-        // A former leader has claimed late, or the archive has another owner. The next claim shows which.
+        // A previous leader has claimed late, or the archive has another owner. The next claim shows which.
         this.#observer.log("warn", "archive.deposed", { epoch: head.epoch });
         this.#session = undefined;
         this.#problems.clear();
@@ -376,7 +376,8 @@ export class ArchiveWriter implements AsyncDisposable {
     if (this.#options.onLost !== undefined) await checkOwnerFirst(ports, this.#request(owner));
     if (!this.#hasCheckedStore) await checkConditions(store, ports);
     this.#hasCheckedStore = true;
-    // While the store is down, the backoff of the task is enough: each attempt sends a whole pack.
+    // Do not retry requests while pack uploads are failing. Each attempt sends a whole pack, and the task's backoff is
+    // enough.
     const retry: typeof ports.retry = (step) =>
       this.#problems.has("packs") ? step() : ports.retry(step);
     const tiers = this.#options.beginsTiering !== undefined;
@@ -388,8 +389,8 @@ export class ArchiveWriter implements AsyncDisposable {
   }
 
   #request(owner: string): ClaimRequest {
-    // Behind a gap the comparison is weaker (`compare` in `claim.ts`). A log that has failed the
-    // exact one must not pass later, when retention has deleted the entries that differ.
+    // After a gap, the comparison is weaker (`compare` in `claim.ts`). A log that has failed the exact comparison must
+    // not pass later, when retention has deleted the entries that differ.
     const allowsGap = !this.#hasDiverged;
     const beginsAnew = { former: this.#former };
     const { source: log, reliance, isReserved } = this.#options;
@@ -403,7 +404,7 @@ export class ArchiveWriter implements AsyncDisposable {
     this.#changed();
   }
 
-  /** Logs a failure when it begins or changes, and its end. */
+  /** Logs a task's failure when it first occurs or changes, and logs the recovery. */
   #note(task: TaskName, error: ProglogError | undefined): void {
     const former = this.#problems.get(task);
     if (error === undefined) {
@@ -445,7 +446,10 @@ async function checkOwnerFirst(
   if (head !== undefined) checkOwner(store, head, request);
 }
 
-/** Damage in the log is repaired. Damage in the archive has the key of its object. */
+/**
+ * Damage in the log is repaired automatically. Damage in the archive, identified by the detail `key`, needs an
+ * operator.
+ */
 function needsOperator({ code, details }: ProglogError): boolean {
   if (code === "DATA_LOSS") return details["key"] !== undefined;
   return code === "CONFIGURATION" || code === "UNSUPPORTED_FORMAT" || code === "RESOURCE_EXHAUSTED";

@@ -18,7 +18,7 @@ import type { Gap } from "./pack-run.ts";
 
 export interface BackupOptions extends CommandOptions {
   readonly source: BackupSource;
-  /** How far back a restore can go afterwards. Default, and 0: without a limit. */
+  /** How far back a restore can go afterwards. The default, 0, means unlimited. */
   readonly retentionMs?: number | undefined;
   readonly onProgress?: ((progress: BackupProgress) => void) | undefined;
   /** Called once if the packs before an index may keep the content of erasures that the log has forgotten. */
@@ -72,8 +72,8 @@ export interface OneTimeBackupOptions extends Omit<BackupOptions, "store" | "ret
 }
 
 /**
- * A whole backup for a tar file: it writes one object at a time, and `head` last. It keeps the last pack, which has the
- * only state at its end if the server merges the segments there before the next pack.
+ * Writes a full backup for a tar file, one object at a time with `head` last. The most recent pack stays readable: if
+ * the server merges segments before the next pack is read, only that pack can provide the state at the boundary.
  */
 export async function runOneTimeBackup(options: OneTimeBackupOptions): Promise<BackupSummary> {
   const { output, source } = options;
@@ -221,7 +221,7 @@ class BackupRun {
       clock,
       retentionMs,
       ages: new PackAges(clock, this.#catalog.packs.at(-1)?.after.appendedAt ?? 0),
-      // This limit and `pause` protect a server's appends, and a command has none.
+      // No throttling is needed: this limit and `pause` protect a server's appends, and a CLI command has no appends.
       examinedPacksMax: Infinity,
       onRewritten: (_, formerCount) => (this.#counts.rewrittenPacks += formerCount),
       onUnproven: (inputs, { missing: { topicId, partition, from, to } }) => {

@@ -1,28 +1,27 @@
 /**
- * Takes erased and expired records out of an archive. Objects never change, so a pack is rewritten
- * under a new name. An erasure takes these durable steps, and after a crash the next writer
- * continues from `head` alone:
+ * Removes erased and expired records from an archive. Objects never change, so a pack is rewritten under a new name. An
+ * erasure takes these durable steps, and after a crash the next writer continues from `head` alone:
  *
- * 1. Upload the packs without the records. After a crash they are unlisted garbage, and the erasure
- *    is still in `head`, so the work begins again.
- * 2. Swap `head` to list them in place of the old ones. After a crash the packs are examined again,
- *    and need no rewrite.
- * 3. Swap `head` to strike the erasure. Restores have applied it from there until now.
- * 4. Sweep the old packs. After a crash they still have the content, until the sweep that every
- *    session and every backup makes.
+ * 1. Upload the packs without the records. After a crash they are unlisted garbage, and the erasure is still in `head`,
+ *    so the work begins again.
+ * 2. Swap `head` to list them in place of the old ones. After a crash the packs are examined again, and need no
+ *    rewrite.
+ * 3. Swap `head` to remove the erasure. Until this step, restores apply the erasure from `head`.
+ * 4. Sweep the old packs. After a crash they still have the content, until the sweep that every session and every
+ *    backup makes.
  *
- * In an archive that is the only copy, 4 comes before 3. The sweep can refuse to delete a pack
- * there, and the erasure must then stay pending.
+ * In an archive that is the only copy, step 4 comes before step 3. The sweep may have to keep a pack there, and the
+ * erasure must then stay pending.
  *
- * A lost pack cannot be rewritten, so its erasures wait for its repair. If it has only entries below the log start,
- * no repair will come and no live record needs it, so step 2 unlists it instead.
+ * A lost pack cannot be rewritten, so its erasures wait for its repair. If it has only entries below the log start, no
+ * repair will come and no live record needs it, so step 2 unlists it instead.
  *
- * Retention replaces packs by the steps 1, 2 and 4, or only unlists and sweeps them. From feature level 6 on, it
- * merges neighbours into one sparse pack (`pack-merger.ts`). Below that level, it rewrites each pack on its own.
+ * Retention replaces packs with steps 1, 2 and 4, or only unlists and sweeps them. From feature level 6 on, it merges
+ * neighbours into one sparse pack (`pack-merger.ts`). Below that level, it rewrites each pack on its own.
  *
- * A merge changes no erasure in `head`. Its result has no content that its inputs lack, and erasures are searched
- * in the packs that are listed at the time. One swap lists the result and unlists all inputs. In an only copy, the
- * result is read back before that, so `verifiedEnd` holds for it, wherever that is.
+ * A merge changes no erasure in `head`. Its result has no content that its inputs lack, and erasures are searched in
+ * the packs that are listed at the time. One swap lists the result and unlists all inputs. If the archive is the only
+ * copy, the result is read back before the swap, so `verifiedEnd` stays valid wherever it points.
  */
 import { assert, below, ProglogError, SPARSE_LEVEL } from "#base";
 import { ProofFailed } from "#storage/log";
@@ -42,20 +41,20 @@ import { PackMerger } from "./pack-merger.ts";
 import type { PackMergerOptions } from "./pack-merger.ts";
 
 export interface CleanerOptions extends PackMergerOptions {
-  /** How far back a restore can go; 0: without a limit. */
+  /** How far back a restore can go; 0 means unlimited. */
   readonly retentionMs: number;
   readonly ages: PackAges;
   /** Whether erasures or repairs may be waiting for `clean` to return. Default: retention runs to its end. */
   readonly isAwaited?: () => boolean;
-  /** A pack has replaced this number of others. */
+  /** Called when a new pack is listed, with the number of packs that it replaces. */
   readonly onRewritten: (row: Row, formerCount: number) => void;
-  /** The replacement of these packs lacked live records, so they stay. */
+  /** Called when a replacement lacked live records, so that the input packs are kept. */
   readonly onUnproven: (inputs: readonly Row[], failure: ProofFailed) => void;
-  /** No object has the content of this number of erasures any more. */
+  /** Called with the number of erasures whose content is now gone from all objects. */
   readonly onErased?: (count: number) => void;
-  /** This number of packs has left the catalog. */
+  /** Called with the number of expired packs that were removed from the catalog. */
   readonly onExpired: (count: number) => void;
-  /** A lost pack has left the catalog, because it may contain erased records. */
+  /** Called when a lost pack is removed from the catalog because it may contain erased records. */
   readonly onDropped?: (row: Row) => void;
 }
 
@@ -72,7 +71,10 @@ interface Replacing {
 export class Cleaner {
   readonly #options: CleanerOptions;
   readonly #merger: PackMerger;
-  /** Below level 6, the pass through all packs: the position of its state, and of the next pack to examine. */
+  /**
+   * The progress of the rewrite pass used below feature level 6: the index of its state, and of the next pack to
+   * examine.
+   */
   #pass: { stateIndex: number; nextIndex: number } | undefined;
   /** The monotonic time until which retention continues even if other work waits. */
   #turnEndMs = 0;
@@ -82,7 +84,10 @@ export class Cleaner {
     this.#merger = new PackMerger(options);
   }
 
-  /** Erasure, retention and the sweep. Returns whether retention has made progress, and has left more for the next call. */
+  /**
+   * Runs erasure, retention and the sweep. Returns whether retention has made progress, and has left more for the next
+   * call.
+   */
   async clean(): Promise<boolean> {
     const { catalog, clock } = this.#options;
     const failures: ProglogError[] = [];
@@ -113,8 +118,8 @@ export class Cleaner {
     const failures = new Map<Row, ProglogError>();
     await this.#replaceAll(this.#rewritesOf(found.keys(), undefined), failures);
     await this.#dropObsolete(failures);
-    // Only the erasures with records in a failed pack stay pending. If one bad pack kept them all,
-    // `head` would grow until it has no room for more.
+    // Only the erasures with records in a failed pack stay pending. If one bad pack kept them all, `head` would grow
+    // until it reaches its size limit.
     const done = new Set(pending);
     for (const row of failures.keys()) {
       for (const erasure of found.get(row) ?? []) done.delete(erasure);
@@ -122,7 +127,7 @@ export class Cleaner {
     const { isOnlyCopy } = catalog.head;
     const blocked = isOnlyCopy ? await this.#sweepErased(done) : undefined;
     if (done.size > 0) {
-      // Even if no pack was rewritten, a late upload of a former writer can have the content.
+      // Even if no pack was rewritten, a late upload of a previous writer can have the content.
       catalog.hasGarbage = true;
       await catalog.update(({ head }) => ({
         erasures: head.erasures.filter((erasure) => !done.has(erasure)),
@@ -151,7 +156,10 @@ export class Cleaner {
     }
   }
 
-  /** The sweep of an only copy keeps some packs. This takes their erasures out of `done`, and returns the reason. */
+  /**
+   * Sweeps an archive that is the only copy. If the sweep must keep packs, removes their erasures from `done` and
+   * returns an error that says why.
+   */
   async #sweepErased(done: Set<KnownErasure>): Promise<ProglogError | undefined> {
     const { catalog } = this.#options;
     const { ports } = catalog;
@@ -171,8 +179,8 @@ export class Cleaner {
   }
 
   /**
-   * Removes what no restore within the retention needs: packs below the log start, and removed records
-   * in the others. Returns what `clean` does.
+   * Removes the data that no restore within the retention period needs: packs below the log start, and removed records
+   * in other packs. Returns whether work remains, like `clean`.
    */
   async #expire(): Promise<boolean> {
     const { catalog, retentionMs, onExpired } = this.#options;
@@ -197,7 +205,7 @@ export class Cleaner {
     return isAwaited?.() === true && clock.monotonic() >= this.#turnEndMs;
   }
 
-  /** Takes replacements from the queue until retention's turn is over; at least one. The others stay in it. */
+  /** Takes replacements from the queue until retention's time slice is over, but always at least one. */
   *#takeInTurn(queue: Replacing[]): Generator<Replacing, void> {
     for (let next = queue.shift(); next !== undefined; next = queue.shift()) {
       yield next;
@@ -205,7 +213,7 @@ export class Cleaner {
     }
   }
 
-  /** Merges packs with the state after the entry `index`. Returns what `clean` does. */
+  /** Merges packs with the state after the entry `index`. Returns whether work remains, like `clean`. */
   async #merge(index: number): Promise<boolean> {
     const { catalog } = this.#options;
     const { ports } = catalog;
@@ -242,7 +250,10 @@ export class Cleaner {
     return new Chain(catalog.ports, { packs: old, tail: [] }).lastExact?.row;
   }
 
-  /** Continues the pass through the packs with the state after the entry `index`. Returns what `clean` does. */
+  /**
+   * Continues the pass through the packs with the state after the entry `index`. Returns whether work remains, like
+   * `clean`.
+   */
   async #reclaim(index: number): Promise<boolean> {
     const { catalog, examinedPacksMax } = this.#options;
     const { ports } = catalog;
@@ -253,7 +264,7 @@ export class Cleaner {
       Object.assign(pass, { stateIndex: index, nextIndex: 0 });
     }
     const left = packs.filter(({ before }) => before.index >= pass.nextIndex);
-    // A pack is compared with the next one.
+    // Take one extra pack, because each pack is compared with its successor.
     const part = left.slice(0, examinedPacksMax + 1);
     const state = await ports.retry(() => stateAfter(ports, packs, index));
     const rows = await ports.retry(async () => {
@@ -364,7 +375,7 @@ export class Cleaner {
   }
 }
 
-/** Whether a step would fail again soon, although other steps can succeed. */
+/** Whether an error is persistent: retrying this step soon would fail again, although other steps may succeed. */
 export function isLasting(error: ProglogError): boolean {
   return error.code !== "UNAVAILABLE" && error.code !== "CANCELLED" && !isDeposed(error);
 }

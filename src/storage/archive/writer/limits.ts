@@ -6,7 +6,10 @@ const DAY_MS = 24 * 60 * MINUTE_MS;
 export interface WriterLimits {
   /** Tail uploads pause while more closed segments than this wait to be packed: their packs hold the same entries. */
   readonly waitingSegmentsMax: number;
-  /** New entries of this size go into a pack without a tail. A lower value makes more rows in the catalog. */
+  /**
+   * New entries of at least this size skip the tail and go straight into an *early pack*. Lower values produce more
+   * catalog rows.
+   */
   readonly earlyPackBytesMin: number;
   /** The entries of an early pack must also be this many times as large as the state that each pack begins with. */
   readonly earlyPackSidesMin: number;
@@ -19,7 +22,7 @@ export interface WriterLimits {
   readonly tailObjectsMax: number;
   readonly tailEpochsMax: number;
   readonly tailAgeMsMax: number;
-  /** Packs that are being read or uploaded. A backup has a temporary file for each. */
+  /** The maximum number of packs being read or uploaded concurrently. A backup has a temporary file for each. */
   readonly packUploadsMax: number;
   /** The interval between checks for closed segments, and between writes of `head` that list packs. */
   readonly packIntervalMs: number;
@@ -27,7 +30,7 @@ export interface WriterLimits {
   readonly slowPackMs: number;
   /** The time between two rounds of erasure and retention. */
   readonly maintenanceIntervalMs: number;
-  /** A backup rewrites packs before its end if `head` has this many erasures. */
+  /** A backup applies erasures before it has finished copying if this many are pending in `head`. */
   readonly pendingErasuresMax: number;
   /** The rate at which a server rewrites packs. */
   readonly rewriteBytesPerSecond: number;
@@ -76,7 +79,10 @@ export const writerLimits: WriterLimits = {
 export const mergePassesPerRetentionMin = 4;
 /** The minimum interval at which a running scrub stores its progress. A new leader repeats the work since then. */
 export const scrubStoreIntervalMs = 2_000;
-/** The damaged or unread objects that the progress lists. After a change of leader, others wait for the next round. */
+/**
+ * The maximum number of damaged or unread objects in the stored scrub progress. After a leader change, any others wait
+ * for the next round.
+ */
 export const scrubUnprovenMax = 10_000;
 /** The size of the stored scrub progress. It fits the keys of `scrubUnprovenMax` objects. */
 export const scrubProgressBytesMax: number = MiB;
@@ -84,7 +90,9 @@ export const scrubProgressBytesMax: number = MiB;
 export const scrubRequestBytes: number = MiB / 4;
 /** An object counts as lost only after two failed reads. This is the delay between them. */
 export const secondReadAfterMs = 500;
-/** How often a backup continues to a later read barrier, because the server deleted records meanwhile. */
+/**
+ * How many times a backup may extend its target to a later read barrier, because the server deleted records meanwhile.
+ */
 export const backupRoundsMax = 64;
 /** How long a server retries a failed request before the task reports the failure and restarts. */
 export const requestRetriesMsMax = 2_000;

@@ -4,18 +4,22 @@ import type { Row } from "../packs/row.ts";
 
 /**
  * The minimum ages of an archive's packs. While the wall clock is not trusted, an age counts from the moment when this
- * object first saw the pack. A server therefore keeps one for all its terms, or frequent elections would stop retention.
+ * object first saw the pack. A server therefore keeps one instance across all its terms, or frequent elections would
+ * stop retention.
  */
 export class PackAges {
   readonly #clock: Clock;
   readonly #ages: SegmentAges;
-  /** `SegmentAges` knows a pack by the identity of its end. The key is the end's index, which rewrites and merges keep. */
+  /**
+   * Stable end cursors, because `SegmentAges` tracks packs by object identity. Keyed by end index, which rewrites and
+   * merges preserve.
+   */
   #ends = new Map<number, Cursor>();
 
   /** A wall clock that is far ahead of `lastAppendedAt`, the time of the newest entry, is not trusted immediately. */
   constructor(clock: Clock, lastAppendedAt: number) {
     this.#clock = clock;
-    // The log reports the jumps of the clock.
+    // Use a silent observer, because the log already reports clock jumps.
     this.#ages = new SegmentAges({ clock, observer: silentObserver }, lastAppendedAt);
   }
 

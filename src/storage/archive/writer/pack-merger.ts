@@ -47,7 +47,7 @@ export interface PackMergerOptions {
 interface Estimate {
   /** Exact, unlike `keptBytes`. Once false it stays false, because removals are final. */
   readonly mayHaveLive: boolean;
-  /** About the size of the live batches. */
+  /** The approximate size of the live batches. */
   readonly keptBytes: number;
 }
 
@@ -67,7 +67,7 @@ export class PackMerger {
   readonly #retryAtMs = new WeakMap<Row, number>();
   /** The index of the state for which the estimates hold, and all offsets that are live in it. */
   #estimated: { readonly index: number; readonly live: readonly PartitionRange[] } | undefined;
-  /** Where the examination continues if more packs wait than one call takes. */
+  /** The index at which `examine` resumes if there are more packs than one call handles. */
   #nextIndex: number | undefined;
 
   constructor(options: PackMergerOptions) {
@@ -77,7 +77,7 @@ export class PackMerger {
   /** Whether the state after the entry `index` can lead to a merge. This needs no request. */
   hasWork(index: number): boolean {
     const { index: formerIndex = 0 } = this.#estimated ?? {};
-    // After a jump of the clock, the retention can begin earlier. The estimates do not hold there.
+    // A clock jump can move the retention boundary backwards, and the estimates are invalid for an earlier state.
     if (index < formerIndex) return false;
     const packs = this.#mergeable(index);
     if (index > formerIndex) return packs.length > 0;
@@ -93,7 +93,7 @@ export class PackMerger {
     );
     const isCut = due.length > examinedPacksMax;
     const part = isCut ? this.#nextOf(due) : due;
-    // Neighbours share a state, so each request for one serves two packs.
+    // Examine packs in consecutive runs: neighbours share a boundary state, so each request serves two packs.
     const runLength = Math.max(
       limits.catalogReadsMax,
       Math.ceil(part.length / limits.catalogReadsMax),
@@ -120,12 +120,12 @@ export class PackMerger {
     const candidates = this.#mergeable(index).flatMap((pack) => this.#candidateOf(pack) ?? []);
     return planMerges(candidates, {
       segmentBytesMax: limits.mergedPackBytesMax,
-      // A new server makes a cold segment of each pack.
+      // Pack ages matter only with tiering, where a new server turns each pack into a cold segment.
       newestMs: catalog.verifies ? catalog.packs.at(-1)?.after.appendedAt : undefined,
     });
   }
 
-  /** Undefined if the inputs must stay. */
+  /** Returns the merged pack; undefined if it would be too large. */
   async merge(
     inputs: readonly MergeInput[],
     state: ReplayedState,
@@ -147,7 +147,7 @@ export class PackMerger {
         .catch((error: unknown) => {
           if (error instanceof ProofFailed) this.#leaveOut(rows, logLimits.mergeRefusedRetryMs);
           if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) throw error;
-          // The next plan merges the packs around one that cannot be read.
+          // Exclude the unreadable pack, so that the next plan merges the packs on either side of it.
           const isBad = (row: Row): boolean => keyOf(row) === error.details["key"];
           const bad =
             inputs.find(({ row }) => isBad(row)) ?? inputs.find(({ next }) => isBad(next));
@@ -189,7 +189,7 @@ export class PackMerger {
     });
   }
 
-  /** Drops the estimates of the packs with records that were removed since the former state. */
+  /** Drops the estimates of the packs with records that were removed since the previous state. */
   async #dropChanged(state: ReplayedState): Promise<void> {
     const { ports, packs } = this.#options.catalog;
     const { cursor, topics } = state;
@@ -242,7 +242,7 @@ export class PackMerger {
       // All batches of a sparse pack were live when it was made.
       mergedBytes: mergedBytes ?? (isSparse(row) ? batchBytes : undefined),
     });
-    // A sparse pack has two states.
+    // A sparse pack stores two states, so making a dense pack sparse costs one more state.
     const savedBytes = sizeBytes - resultBytes - (isSparse(row) ? 0 : sectionBytes.side);
     return {
       row,
@@ -254,7 +254,7 @@ export class PackMerger {
       liveBytes: mayHaveLive ? resultBytes : 0,
       isWorthAlone: savedBytes >= sizeBytes * limits.rewrittenFractionMin,
       isCold: resultBytes > limits.smallPackBytesMax,
-      // No entry precedes the first pack of a log.
+      // A log's first pack has no preceding timestamp, so fall back to the pack's end time.
       fromMs: before.appendedAt || after.appendedAt,
       toMs: after.appendedAt,
     };

@@ -44,8 +44,8 @@ export interface PackRunOptions {
   readonly isWithdrawn?: (row: Row) => boolean;
   readonly onUploaded: (row: Row) => void;
   /**
-   * The log has forgotten erasures whose entries no pack has, so the packs before this index may keep their content.
-   * Called before the next pack is listed, because no later run notices it.
+   * Reports that the log has forgotten erasures whose entries no pack has, so the packs before this index may keep
+   * their content. Called before the next pack is listed, because no later run notices it.
    */
   readonly onMissedErasures?: (beforeIndex: number) => void;
   /** Called after each write of `head`. */
@@ -67,11 +67,11 @@ export class PackRun {
   /** The packs of this run can be restored only if the archive reaches this index. */
   requiredCommitIndex = 0;
   readonly #options: PackRunOptions;
-  /** In the order of their indexes. */
+  /** The uploads in progress, in index order. */
   readonly #uploading: Promise<Uploaded>[] = [];
   readonly #unlisted: Uploaded[] = [];
   #listedAtMs: number;
-  /** The erasures of the packs that were made since the last listing of all. */
+  /** The number of erasures in the packs built since the last `#listAll`. */
   #erasureCount = 0;
   /** In a new archive: the erasures up to this index were committed before any pack was read, so none has their content. */
   #appliedIndex = 0;
@@ -82,7 +82,9 @@ export class PackRun {
     this.#listedAtMs = options.clock.monotonic();
   }
 
-  /** Lists the packs that `copy` makes. If it fails, those that are not listed yet are given up. */
+  /**
+   * Runs `copy`, and lists the resulting packs in `head`. If `copy` fails, packs that are not yet listed are abandoned.
+   */
   static async with(options: PackRunOptions, copy: (run: PackRun) => Promise<void>): Promise<void> {
     await options.catalog.settle();
     const run = new PackRun(options);
@@ -168,7 +170,7 @@ export class PackRun {
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       if (error.code === "OFFSET_OUT_OF_RANGE") return this.#firstIndexAfter(fromIndex);
-      // New records must still be archived, so they follow a gap. The repair of the lost pack fills it.
+      // Leave a gap, so that new records are still archived. Repairing the lost pack fills the gap later.
       const stateIndex = nextStateIndex(error);
       if (catalog.head.kind === "continuous" && stateIndex !== undefined) return stateIndex;
       // The log is damaged here, and every run fails until it is repaired. The packs before the
@@ -229,7 +231,8 @@ export class PackRun {
     const added = this.#unlisted;
     if (added.length === 0) return;
     const all = added.flatMap(({ erasures }) => erasures);
-    // A tar file has one `head` for all erasures of the log's life.
+    // A tar file has a single `head` for all erasures in the log's history. If they do not fit, omit those already
+    // applied.
     const erasures =
       all.length <= limits.headErasuresMax
         ? all
@@ -288,10 +291,7 @@ export async function tailErasures(catalog: Catalog): Promise<TailErasures> {
   }
 }
 
-/**
- * The pack after `last`, from the first of the tail objects that continue it. It is for
- * entries that the log no longer has.
- */
+/** Builds the pack after `last` from as many tail objects as fit. Used for entries that the log no longer has. */
 export async function packOfTail(
   access: ReadAccess,
   last: Row,

@@ -1,16 +1,16 @@
 /**
- * Uploads entries again whose pack is lost. A new pack has a new name, so no object is overwritten.
- * Its entries come from `CommittedEntries.read` like those of a first upload, which proves what it drops.
+ * Re-uploads the entries of lost packs. A new pack has a new name, so no object is overwritten. Its entries come from
+ * `CommittedEntries.read` as in a first upload, and that read verifies that it drops no live records.
  *
- * One swap of `head` lists the new packs and unlists the lost one. After a crash before it, the next
- * session finds the loss again, and the uploads are garbage for its sweep.
+ * One swap of `head` lists the new packs and unlists the lost one. After a crash before it, the next session finds the
+ * loss again, and the uploads are garbage for its sweep.
  *
- * A sparse segment has a state only at its ends. If a repair begins or ends inside one, the neighbouring packs have
- * the state there. If these are lost too, the repair replaces them as well (`rangeOf`).
+ * A sparse segment has a state only at its ends. If a repair begins or ends inside one, the neighbouring packs have the
+ * state there. If these are lost too, the repair replaces them as well (`rangeOf`).
  *
- * A repair must not run beside the `Cleaner`. A record could be erased after the repair has read it
- * from the log. The cleaner would search only the listed packs, and strike the erasure from `head`.
- * The new pack would then be listed with the record, and nothing would rewrite it.
+ * A repair must not run concurrently with the `Cleaner`. A record could be erased after the repair has read it from the
+ * log. The cleaner would search only the listed packs, and remove the erasure from `head`. The new pack would then be
+ * listed with the record, and nothing would rewrite it.
  */
 import { misconfigured, ProglogError } from "#base";
 import type { Cursor, KnownErasure, PrefixMarker } from "#storage/log";
@@ -35,10 +35,10 @@ export interface Repair {
 }
 
 /**
- * The repairs that the log can make. A part of a lost pack is uploaded only if a restore to the present
- * needs it: the pack leaves the catalog then, and can no longer be put back. The same holds for a gap,
- * such as a rebuild of `head` leaves for a lost pack, because retention makes gaps too. `rangeOf` makes an
- * exception if the next pack cannot be repaired without that part.
+ * The repairs that the log can make. If the log has only part of a lost pack, that part is uploaded only if a restore
+ * to the present needs it, because the pack is then unlisted and can no longer be put back. The same rule applies to
+ * gaps: a rebuild of `head` leaves a gap for a lost pack, but retention leaves gaps too. `rangeOf` makes an exception
+ * if the next pack cannot be repaired without that part.
  */
 export function repairsOf(
   packs: readonly Row[],

@@ -1,8 +1,8 @@
 /**
- * How far the scrub has come, for the next leader. `docs/internals/format.md` describes the bytes.
+ * The scrub's progress, stored for the next leader. `docs/internals/format.md` describes the bytes.
  *
- * It is only a hint, so it needs no field in `head` and no fence: if the object is lost or damaged, or a
- * former leader overwrites it with an earlier state, some objects are read once more.
+ * It is only a hint, so it needs no field in `head` and no fencing: if the object is lost or damaged, or a previous
+ * leader overwrites it with an earlier state, some objects are read once more.
  */
 import { crc32 } from "node:zlib";
 import { FieldReader, FieldWriter, getU32, ProglogError } from "#base";

@@ -18,7 +18,7 @@ export interface ScheduleOptions {
   readonly roundMs: number;
 }
 
-/** Decides which objects the scrub reads, and continues where the former leader has stopped. */
+/** Decides which objects the scrub reads, and resumes where the previous leader stopped. */
 export class ScrubSchedule {
   readonly #options: ScheduleOptions;
   readonly #progress: ScrubProgress;
@@ -27,7 +27,7 @@ export class ScrubSchedule {
   #stored: Uint8Array;
   #storedAtMs = -Infinity;
 
-  /** `inherited` has the objects of former leaders. */
+  /** `inherited` has the objects of previous leaders. */
   static async load(
     options: ScheduleOptions,
     inherited: readonly Scheduled[],
@@ -61,7 +61,7 @@ export class ScrubSchedule {
     for (const key of unproven) if (!keys.has(key)) unproven.delete(key);
     const isPassed = (object: T): boolean => object.nextIndex <= progress[endFor(object)];
     const passed = needed.filter(isPassed);
-    // A rewrite or a repair has stored a new object behind the round.
+    // Schedule the objects that a rewrite or a repair has stored in a range that this round has already passed.
     for (const { key } of passed) if (!this.#known.has(key)) unproven.add(key);
     this.#known = keys;
     const ahead = needed.filter((object) => !isPassed(object));
@@ -80,7 +80,7 @@ export class ScrubSchedule {
     else this.doubt(object);
   }
 
-  /** The object is due until it has been read and is intact. */
+  /** Marks an object as suspect. It stays due until it has been read and found intact. */
   doubt({ key }: Scheduled): void {
     this.#progress.unproven.add(key);
   }

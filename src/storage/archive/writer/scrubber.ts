@@ -17,7 +17,7 @@ import type { Scheduled } from "./scrub-schedule.ts";
 
 /** An object that a restore can need. */
 export interface Needed extends ListedObject, Scheduled {
-  /** Absent for a page, and for a tail object of a former writer. */
+  /** Absent for a page, and for a tail object of a previous writer. */
   readonly row?: Row;
   readonly page?: Page;
 }
@@ -34,7 +34,7 @@ export function neededFor(row: Row): Needed {
 export interface ScrubberOptions {
   readonly catalog: Catalog;
   readonly clock: Clock;
-  /** The tail objects that count now. */
+  /** The tail objects that are currently part of the archive. */
   readonly tail: () => readonly Needed[];
   readonly roundMs: number;
   /** The rate that the pauses of `readNext` enforce. A job cannot call `pause`, so it throttles itself to this rate. */
@@ -91,13 +91,13 @@ export class Scrubber {
     const suspects = unlisted.filter(({ key }) => !this.#losses.has(key));
     await this.#examine(suspects, (object) => this.#readEnd(object));
     await this.readBack([...this.#unlisted].filter((key) => !keys.has(key)));
-    // A listing does not show that the store has brought an object online again.
+    // Probe frozen objects directly, because a listing does not show that they are back online.
     const frozen = this.losses.filter(({ error }) => isFrozen(error));
     await this.#examine(frozen, (object) => this.#readEnd(object));
     this.#unlisted = new Set([...keys].filter((key) => this.#losses.has(key)));
   }
 
-  /** Reads these objects now, as far as they are needed. */
+  /** Reads these objects now, skipping any that the archive no longer needs. */
   async readBack(keys: readonly string[]): Promise<void> {
     if (keys.length === 0) return;
     const sought = new Set(keys);
@@ -111,7 +111,7 @@ export class Scrubber {
     this.#schedule ??= await ScrubSchedule.load({ catalog, clock, roundMs }, this.#inherited);
     const schedule = this.#schedule;
     if (this.#due.length === 0) {
-      // Other tasks find losses too.
+      // Also schedule the losses that other tasks have found.
       for (const loss of this.losses) schedule.doubt(loss);
       this.#due = schedule.due(this.#needed()).reverse();
     }
@@ -120,7 +120,8 @@ export class Scrubber {
       try {
         schedule.pass(object, { isIntact: await this.#scrub(object, pause) });
       } catch (error) {
-        // One object that the store refuses must not keep this leader or the next from reading the others.
+        // Advance anyway, so that one rejected read does not stop this leader or the next from scrubbing the other
+        // objects.
         schedule.pass(object, { isIntact: false });
         if (error instanceof ProglogError && isLasting(error))
           await schedule.store({ isLast: true });
@@ -133,7 +134,8 @@ export class Scrubber {
 
   /** Returns false if the object is lost. */
   async #scrub(object: Needed, pause: (bytes: number) => Promise<void>): Promise<boolean> {
-    // Cleanup may have replaced it since it became due, and one merge replaces many packs.
+    // Check that the object is still needed. Cleanup may have replaced it since it was scheduled, and one merge
+    // replaces many packs.
     if (this.#isNeeded(object)) await pause(limits.scrubRequestBytes);
     if (this.#isNeeded(object)) await this.#examine([object], () => this.#readAll(object, pause));
     return !this.#losses.has(object.key);
@@ -169,7 +171,7 @@ export class Scrubber {
           return [];
         } catch (error) {
           if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) throw error;
-          // A frozen object that turns out to be lost can be repaired.
+          // Update the error, because a frozen object that turns out to be lost can be repaired.
           if (isFrozen(this.#losses.get(object.key)?.error))
             this.#losses.set(object.key, { ...object, error });
           return [{ ...object, error }];
@@ -190,7 +192,7 @@ export class Scrubber {
     if (found.length > 0) onLost(found);
   }
 
-  /** Shows with one small request that an object exists, and has its size. */
+  /** Checks with one small request that an object exists and has the expected size. */
   #readEnd(object: Needed): Promise<unknown> {
     const { ports } = this.#options.catalog;
     const { page } = object;

@@ -12,15 +12,15 @@
  *
  * ## States
  *
- * Of a server (`archive-writer.ts`). The session has no durable state besides the store.
+ * The states of a server (`archive-writer.ts`). The session has no durable state besides the store.
  *
- *                  leads               epoch raised, former tail ended (`catalog/claim.ts`)
+ *                  leads               epoch raised, previous tail ended (`catalog/claim.ts`)
  *     standby ─────────────► claiming ─────────────► session
  *        ▲                    │    ▲                  │   │
  *        │                    │    └──── deposed ─────┘   │    `head` has another epoch
  *        └────────────────────┴──── no longer leads ──────┘
  *
- * Of an entry. Under heavy load, and at the beginning of an archive, it skips the tail.
+ * The states of an entry. Under heavy load, and at the beginning of an archive, it skips the tail.
  *
  *     committed ──► in the tail ──► in a listed pack ──► verified ──► expired
  *                   (archived)      (the log may         (only with tiering:
@@ -28,7 +28,7 @@
  *
  * ## Marks
  *
- * A name with `End` is the index after a last entry. `#assertOrder` checks these relations:
+ * A name ending in `End` is an exclusive end index. `#assertOrder` checks these relations:
  *
  *     handledPacksEnd ≤ packsEnd                    what `head` lists
  *     brokenTailEnd   ≤ forcedPackEnd ≤ tailEnd     what the tail has
@@ -51,7 +51,7 @@
  *    Its pack is never listed. Its tail object lies beyond the end that the claim has stored for
  *    its epoch. Its deletions name only objects that no later `head` needs (`catalog/sweep.ts`).
  * 4. `head` lists only objects that were stored: the PUT ends before the swap begins, and an
- *    object is deleted only after a swap has stopped listing it. A sweep leaves a new pack from the
+ *    object is deleted only after a swap has stopped listing it. A sweep spares a new pack from the
  *    moment at which it has a name, which a job needs before it builds the pack.
  * 5. The log has every entry from `packsEnd` on, so a lost tail object can be replaced by a pack.
  *    Every server *holds* its log from there against retention. The hold ends if it would fill the
@@ -66,7 +66,7 @@
  * 3. B checks that its log has entry 120, and swaps `head` to epoch 8.
  * 4. B lists the tail again, finds only `101-121`, and stores in `head` that epoch 7 ends at 121.
  * 5. B uploads `tail/8/121-141` from its own log.
- * 6. A's PUT arrives. It ends at 131, beyond 121, so no reader counts it. A reads `head`, finds
+ * 6. A's PUT arrives. It ends at 131, beyond 121, so readers ignore it. A reads `head`, finds
  *    epoch 8, and ends its session without having reported entry 130 as archived.
  * 7. B lists a pack with the entries 101 to 200, and its sweep deletes all three tail objects.
  *
@@ -77,9 +77,9 @@
  *
  * A restarted server holds its whole log until it has read `head`. The next leader, which can be
  * the same server, claims a new epoch and begins a new session. Its first maintenance sweeps the
- * whole store. By the last step that took effect, that leader finds:
+ * whole store. Depending on the last step that took effect, that leader finds:
  *
- * - A claim has raised the epoch, but not ended the former tail. Two epochs have no end, so all
+ * - A claim has raised the epoch, but not ended the previous tail. Two epochs have no end, so all
  *   their tail objects count, and the next claim ends both.
  * - A tail object is stored, but was not confirmed. Its epoch has no end, so it counts. The next
  *   claim keeps it, and the new tail begins after it.
@@ -177,7 +177,7 @@ export class Session {
   readonly #verifier: BackgroundLoop | undefined;
   /** The tail objects that were inherited or confirmed, until packs replace them. */
   #tail: Needed[];
-  /** The end of the newest of those objects; at first, that of the archive. It never falls. */
+  /** The end of the newest tail object, initially the end of the archive. It never decreases. */
   #tailEnd: number;
   /** The end of the packs that `#handleListedPacks` has seen. */
   #handledPacksEnd: number;
@@ -197,13 +197,13 @@ export class Session {
    * PUT may still take effect, and an object with more entries would then overlap it.
    */
   #unconfirmed: NamedPack | undefined;
-  /** Whether the tail of the former writers has been searched for erasures. */
+  /** Whether the tail of the previous writers has been searched for erasures. */
   #isInheritedTailSearched = false;
   /** The inherited tail objects that have erasures. Their elements in `#tail` have no row. */
   #inheritedErasureRows: readonly Row[] = [];
   /** Whether the store may have tail objects that packs have replaced. */
   #isTailSweepDue = false;
-  /** The tail has left the entries of this interval to an early pack. */
+  /** Whether this interval's tail upload was skipped, because an early pack will hold its entries. */
   #isTailSkipped = false;
   /**
    * A large pack competes with the tail for CPU and network, so uploads of the tail take longer. They are then begun
@@ -213,7 +213,7 @@ export class Session {
   #arePacksFailing = false;
   #isMaintenanceFailing = false;
   #nextSweepAtMs = -Infinity;
-  /** The next regular maintenance. One that is woken earlier asks for no pack. */
+  /** When the next regular maintenance round is due. A round that is triggered earlier does not request a pack. */
   #nextMaintenanceAtMs = -Infinity;
   /**
    * `asked` counts the calls of `check`. `done` is that count at the beginning of the last complete
@@ -293,7 +293,7 @@ export class Session {
     return (erasure) => erasure.index < packsEnd && pending.within(erasure, erasure).length === 0;
   }
 
-  /** The oldest erasure that the archive has received but not applied was appended by this time, in ms since 1970. */
+  /** An upper bound on the append time of the oldest erasure that is archived but not yet applied, in ms since 1970. */
   get erasurePendingSinceMs(): number | undefined {
     const { head, packs } = this.#catalog;
     if (head.erasures.length > 0) {
@@ -361,10 +361,10 @@ export class Session {
   }
 
   /**
-   * Runs after each step of each task. The marks on the left are only ever set to 0, or to at most
-   * the present value of the one on their right. `tailEnd` never falls, and neither does `packsEnd`:
-   * rewrites and repairs keep the end of a pack, and the last pack is never merged and never expires. `forcedPackEnd`
-   * returns to 0 when packs reach it, and then they have reached `brokenTailEnd` too.
+   * Runs after each step of each task. The marks on the left are only ever set to 0, or to at most the current value of
+   * the one on their right. `tailEnd` never decreases, and neither does `packsEnd`: rewrites and repairs keep the end
+   * of a pack, and the last pack is never merged and never expires. `forcedPackEnd` returns to 0 when packs reach it,
+   * and then they have reached `brokenTailEnd` too.
    */
   #assertOrder(): void {
     assert(this.#handledPacksEnd <= this.#packsEnd, "the end of the packs never falls");
@@ -387,8 +387,8 @@ export class Session {
   async #pollHead(): Promise<number> {
     const { head, ports } = this.#catalog;
     await this.#catalog.confirm();
-    // A server that starts from an empty directory asks whether the owner still runs
-    // (`catalog/presence.ts`). It never takes over an only copy, so it does not ask there.
+    // A server that starts from an empty directory asks whether the owner still runs (`catalog/presence.ts`). It never
+    // takes over an archive that is the only copy, so no response is needed in that case.
     if (head.isReserved && !head.isOnlyCopy) await answerQuestion(ports);
     return this.#options.limits.headPollMs;
   }
@@ -399,7 +399,7 @@ export class Session {
     const begunAtMs = clock.monotonic();
     const { commitIndex } = this.#options.source;
     if (commitIndex < this.#archivedEnd) this.#options.onCaughtUp(clock.now());
-    // An unconfirmed object is given up only if packs have all its entries. It then cannot count, even if its PUT still
+    // Abandon an unconfirmed object only if packs cover all its entries. Readers then ignore it even if its PUT still
     // arrives.
     if ((this.#unconfirmed?.row.after.index ?? 0) <= this.#packsEnd)
       this.#unconfirmed = await this.#nextTail(commitIndex);
@@ -414,7 +414,7 @@ export class Session {
     this.#tailEnd = row.after.index;
     this.#tail.push(neededFor(row));
     if (row.erasureCount > 0) this.#tailErasuresEnd = row.after.index;
-    // A pack has overtaken this upload, and the sweep after that pack may have come before it.
+    // If a pack has overtaken this upload, sweep again: the pack's sweep may have run before the object existed.
     if (row.after.index <= this.#packsEnd) this.#isTailSweepDue = true;
     this.#countUpload(row);
     onArchived(row.after.index - 1, row.after.appendedAt);
@@ -441,11 +441,10 @@ export class Session {
   }
 
   /**
-   * Asks for a pack if the new entries are large enough for one, so that they are uploaded once and
-   * not twice.
+   * Asks for a pack if the new entries are large enough for one, so that they are uploaded once and not twice.
    *
-   * Returns whether the tail can skip them. The pack begins at `packsEnd`, so it first repeats the
-   * present tail. If that is larger than the new entries, they would wait too long for the pack.
+   * Returns whether the tail can skip them. The pack begins at `packsEnd`, so it first repeats the current tail. If
+   * that is larger than the new entries, they would wait too long for the pack.
    */
   #requestEarlyPack(commitIndex: number): boolean {
     const { source, limits } = this.#options;
@@ -525,21 +524,20 @@ export class Session {
     }
   }
 
-  /** The index up to which packs should be made now; below their end if none is due. */
+  /** The last index that should be packed now; less than `packsEnd` if no pack is due. */
   #lastIndexDue(): number {
     const { source, clock, limits } = this.#options;
     const { packs, head } = this.#catalog;
     const last = packs.at(-1);
-    // The tail cannot begin or continue without a pack (see `#nextTail`), so one is due at once.
+    // The tail cannot begin or continue without a pack (see `#nextTail`), so one is due immediately.
     if (last === undefined || head.packsEnd < source.firstIndex) return source.commitIndex;
     const ageMs = clock.now() - last.after.appendedAt;
     const isTailLong =
       this.#tail.length >= limits.tailObjectsMax ||
       head.tails.length >= limits.tailEpochsMax ||
       ageMs >= limits.tailAgeMsMax;
-    // Restores and new servers need the state in the last pack, so a frozen one gets a successor.
-    // It must have some age, or a store that freezes every pack at once would cause a pack in each
-    // step.
+    // Restores and new servers need the state in the last pack, so add a new pack if the last one is frozen. Require a
+    // minimum age, or a store that freezes every pack immediately would trigger a pack in each step.
     const isLastFrozen =
       ageMs >= limits.checkIntervalMs &&
       this.losses.some(({ row, error }) => row === last && isFrozen(error));
@@ -554,9 +552,9 @@ export class Session {
   }
 
   /**
-   * Merges use only the removals that packs have, and leave the last pack as it is. So once that is older than the
-   * retention, the tail becomes a pack. Its last entry is left for a further one, or a quiet log would keep up to a
-   * segment of removed records in the archive.
+   * Merges see only the removals in packs, and never touch the last pack. So once the last pack is older than the
+   * retention, the tail is packed. The tail's last entry is left for one more pack, because a quiet log would otherwise
+   * keep up to a segment of removed records in the archive.
    */
   #endForMerges(lastPackAgeMs: number): number {
     const level = this.#tail.at(-1)?.row?.featureLevel ?? this.#catalog.head.featureLevel;
@@ -617,9 +615,9 @@ export class Session {
   }
 
   /**
-   * Reads new packs back, and states in `head` how far it has come and which packs are lost.
-   * Servers evict only entries of packs before `verifiedEnd` that are not in `lostPacks`. So
-   * `verifiedEnd` can pass a lost pack, because one swap stores both.
+   * Reads new packs back, and records the progress and the lost packs in `head`. Servers evict only entries of packs
+   * before `verifiedEnd` that are not in `lostPacks`. So `verifiedEnd` can pass a lost pack, because one swap stores
+   * both.
    */
   async #verify(): Promise<number> {
     const { clock, limits, beginsTiering, observer, reliance } = this.#options;
@@ -640,9 +638,9 @@ export class Session {
     const missed = reliance?.takeDoubted() ?? [];
     const isMissed = ({ before, after }: Row): boolean =>
       missed.some((index) => before.index <= index && index < after.index);
-    // A former leader has listed these packs as lost, or a server has missed their entries.
-    // `lostPacks` is computed from this session's own reads, so they must be read first. Otherwise
-    // a new leader would strike out losses that it has not found yet.
+    // A previous leader has listed these packs as lost, or a server has failed to fetch their entries. `lostPacks` is
+    // computed from this session's own reads, so they must be read first. Otherwise a new leader would clear losses
+    // that it has not found yet.
     const doubted = packs.filter(
       (row) => (listed.has(row.before.index) || isMissed(row)) && !known.has(row),
     );
@@ -749,8 +747,8 @@ export class Session {
     try {
       hasMore = await this.#cleaner.clean();
     } catch (error) {
-      // The cleaner may have met a damaged pack that the scrub has not reached. Only the scrubber's
-      // losses are repaired, so it must read that pack too.
+      // The cleaner may have hit a damaged pack that the scrub has not reached. Only the scrubber's losses are
+      // repaired, so it must read that pack too.
       const key = error instanceof ProglogError ? error.details["key"] : undefined;
       if (key !== undefined && !this.losses.some((loss) => loss.key === key))
         await this.#scrubber.readBack([key]);

@@ -17,7 +17,7 @@ export interface TaskOptions {
 
 /**
  * Starts a loop that survives every failure except an assertion, and repeats a failed step after a backoff. The first
- * step begins at once, but not within this call.
+ * step begins without delay, but asynchronously.
  */
 export function startTask(options: TaskOptions): BackgroundLoop {
   const { name, clock, random, signal, onOutcome, backoffMsMax = Infinity } = options;

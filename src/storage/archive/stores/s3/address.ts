@@ -67,7 +67,7 @@ export function bucketUrl({ bucket, endpoint, region }: S3Address): string {
     return base.includes(BUCKET_MARK) ? base.replace(BUCKET_MARK, bucket) : `${base}/${bucket}`;
   }
   const host = `s3.${region}.amazonaws.com${region.startsWith("cn-") ? ".cn" : ""}`;
-  // Amazon's wildcard certificate does not cover a name with dots.
+  // Use a path-style URL if the bucket name has dots, which Amazon's wildcard certificate does not cover.
   return /^[a-z\d-]{3,63}$/.test(bucket)
     ? `https://${bucket}.${host}`
     : `https://${host}/${bucket}`;

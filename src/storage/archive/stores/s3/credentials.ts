@@ -42,7 +42,7 @@ export function credentialProvider(
 function fromVariables(env: Variables): Credentials {
   const read = (name: string): string | undefined => {
     const value = firstSet(env[name]);
-    // Node would reject such a header, and quote it in its error.
+    // Validate here, because Node would reject such a header with an error that quotes the secret.
     if (value === undefined || /^[ -~]+$/.test(value)) return value;
     throw misconfigured(`${name} has a character that is not printable ASCII`);
   };
@@ -63,8 +63,8 @@ export interface AwsProviders {
 }
 
 /**
- * A credentials file does not say when its keys expire, so Amazon's provider keeps them for ever, and
- * its loader keeps the text of the file. A new provider without that cache reads the file again.
+ * A credentials file does not say when its keys expire, so Amazon's provider caches them forever, and its loader caches
+ * the text of the file. A new provider without that cache reads the file again.
  */
 export function renewingProvider(providers: AwsProviders): CredentialProvider {
   const create = (): (() => Promise<Credentials>) =>

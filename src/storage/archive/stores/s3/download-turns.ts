@@ -2,8 +2,8 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import * as limits from "../limits.ts";
 
 /**
- * Limits what all downloads together pass on in one turn of the event loop. Node reads up to 2 MiB from each
- * socket at once, and an append needs several turns, so it would wait for the checksums of many megabytes.
+ * Limits the bytes that all downloads together deliver per event loop turn. Node reads up to 2 MiB from each socket at
+ * a time, and an append needs several turns, so it would otherwise wait while many megabytes are checksummed.
  */
 export class DownloadTurns {
   #bytes = 0;

@@ -19,15 +19,15 @@ export interface Outgoing {
 export interface Answer {
   readonly status: number;
   readonly headers: http.IncomingHttpHeaders;
-  /** Throws if the body is cut. Leaving the loop closes the connection. */
+  /** Throws if the body is truncated. Leaving the loop closes the connection. */
   readonly chunks: AsyncIterable<Uint8Array>;
-  /** For a body that is not read. */
+  /** Releases the response without reading its body. */
   discard(): void;
 }
 
 /** Node's codes for a certificate that is not trusted, and for a failed handshake. */
 const TLS_PROBLEM = /CERT|SELF_SIGNED|UNABLE_TO_VERIFY|^EPROTO$/;
-/** OpenSSL's reasons if the answer is plain HTTP. They differ between its versions. */
+/** OpenSSL's errors for a plain HTTP response, which vary by version. */
 const NO_TLS = /wrong version number|packet length too long/;
 
 export class HttpClient {
@@ -52,7 +52,8 @@ export class HttpClient {
       maxSockets: limits.s3ConnectionsMax,
       timeout: limits.connectionIdleMsMax,
     });
-    // A server that rejects a long upload closes the connection, and its reason would be lost.
+    // Use `Expect: 100-continue` for large bodies. A server that rejects an upload midway closes the connection, and
+    // its error would be lost.
     const asksFirst = (body?.sizeBytes ?? 0) > limits.unaskedUploadBytesMax;
     const request = protocol.request(url, {
       method,
@@ -138,7 +139,7 @@ class S3Exchange {
       if (this.#isUploadOver()) return;
     }
     let leftBytes = body?.sizeBytes ?? 0;
-    // The last piece waits until the source has ended, so that an error at its end leaves no object.
+    // Hold back the last chunk until the source has finished, so that a late error from the source leaves no object.
     let last: Uint8Array | undefined;
     this.#stopTimer();
     for await (const chunk of body?.chunks() ?? []) {

@@ -3,7 +3,7 @@ import { type ErrorCode, ProglogError } from "#base";
 /** An error response from S3. Its texts are safe to show. */
 export interface Refusal {
   readonly status: number;
-  /** Such as `NoSuchKey`. Empty if the answer was not an error of S3. */
+  /** The S3 error code, such as `NoSuchKey`. Empty if the response is not an S3 error. */
   readonly code: string;
   readonly message: string;
 }
@@ -77,13 +77,13 @@ export function rejectsCredentials({ code }: Refusal): boolean {
 }
 
 function adviceFor({ code, message }: Refusal): string {
-  // Stores differ in the code for an encryption that they lack, and for an unknown key.
+  // Match on the text, because stores use different codes for unsupported encryption and for an unknown KMS key.
   const isEncryption = code !== "AccessDenied" && /kms|encryption/i.test(`${code} ${message}`);
   if (isEncryption) return CHECK_ENCRYPTION;
   return (Object.hasOwn(ADVICE, code) ? ADVICE[code] : undefined) ?? CHECK_ADDRESS;
 }
 
-/** `action` is such as "reading s3://bucket/head". `key` is that of the object that was read. */
+/** `action` is a phrase such as "reading s3://bucket/head". For a read, `key` is the object's key. */
 export function refusalError(action: string, refusal: Refusal, key = ""): ProglogError {
   const { status, code, message } = refusal;
   const errorCode = codeOf(refusal);

@@ -43,7 +43,7 @@ function notEncrypted(encryption: string): ProglogError {
 
 export interface S3Request {
   readonly method: "GET" | "PUT" | "POST";
-  /** With the prefix. Undefined for a request to the bucket. */
+  /** The object key, including the prefix. Undefined for a request to the bucket. */
   readonly key?: string;
   readonly query?: Readonly<Record<string, string>>;
   readonly headers?: Readonly<Record<string, string>>;
@@ -63,13 +63,12 @@ export interface S3ClientOptions {
   readonly isInJob?: boolean;
 }
 
-/** One correction each of the region, the time and the credentials. */
+/** Allows one retry each to correct the region, the clock skew and the credentials. */
 const CORRECTIONS_MAX = 3;
 
 /**
- * Signs and sends requests to one bucket. If S3 rejects the region, the time or the credentials of a
- * signature, the request has had no effect, and is sent again with better ones. A `Location` is never
- * followed.
+ * Signs and sends requests to one bucket. If S3 rejects the region, the time or the credentials of a signature, the
+ * request has had no effect, and is sent again with corrected values. A `Location` is never followed.
  */
 export class S3Client {
   readonly #options: S3ClientOptions;
@@ -120,7 +119,10 @@ export class S3Client {
     }
   }
 
-  /** A store may ignore a header that it does not know. The first upload is a probe without records. */
+  /**
+   * Checks that the response confirms the encryption, because a store may ignore unknown headers. The first upload is a
+   * probe, so this fails before any records are stored.
+   */
   async #confirmed(answer: Answer, encryption: string | undefined): Promise<Answer | Refusal> {
     if (encryption === undefined || answer.headers[ENCRYPTION_HEADER] === encryption) return answer;
     const error = await readXml(answer);

@@ -97,7 +97,7 @@ export class S3Store implements ObjectStore {
     const { signal, repeat = NO_RETRY } = options;
     const action = `listing ${this.location}`;
     const wholePrefix = this.#address.prefix + prefix;
-    // XML cannot hold every character of a key.
+    // Request URL-encoded keys, because XML cannot represent every character.
     const base = { "list-type": "2", "encoding-type": "url", prefix: wholePrefix };
     let token: string | undefined;
     for (let emptyPages = 0; emptyPages < emptyPagesMax; emptyPages++) {
@@ -114,7 +114,7 @@ export class S3Store implements ObjectStore {
           throw unexpected(action, "an entry has no size, or a key outside of the prefix");
         }
         emptyPages = 0;
-        // Consoles create such keys to show folders.
+        // Skip the placeholder keys that web consoles create for folders.
         if (!key.endsWith("/")) yield { key: key.slice(this.#address.prefix.length), sizeBytes };
       }
       if (textOf(page, "IsTruncated") === "false") return;
@@ -231,7 +231,10 @@ function decodeKey(text: string | undefined): string | undefined {
   }
 }
 
-/** `lengthBytes` of a body, after `skipBytes`. A server may answer a range with the whole object. */
+/**
+ * Yields `lengthBytes` of a body after `skipBytes`, because a server may respond to a range request with the whole
+ * object.
+ */
 async function* part(
   answer: Answer,
   skipBytes: number,
