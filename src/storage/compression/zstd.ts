@@ -30,7 +30,7 @@ const WORKER_SOURCE = `
     const { memory, malloc, free, ZSTD_decompress } = exports;
     parentPort.on("message", ({ frames, bytesMax }) => {
       const [from, to] = [malloc(frames.length), malloc(bytesMax)];
-      if (from === 0 || to === 0) throw new Error("there is no memory to decompress a zstd batch");
+      if (from === 0 || to === 0) throw new Error("there is not enough memory to decompress a zstd batch");
       new Uint8Array(memory.buffer).set(frames, from);
       const length = Math.max(0, ZSTD_decompress(to, bytesMax, from, frames.length));
       const content = new Uint8Array(memory.buffer).slice(to, to + length);

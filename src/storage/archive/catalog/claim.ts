@@ -203,8 +203,8 @@ export function firstUploadUnfinished(
   const restore =
     lastExact === undefined ? "" : `run ${commandText("restore", store, flags)}, and `;
   return misconfigured(
-    `the first upload to ${store.location} ends at index ${nextIndex - 1} of ${head.goalIndex}, so it is not a whole copy. ` +
-      `Let its server finish it. If that is lost, ${restore}use another location for the archive`,
+    `the first upload to ${store.location} ends at index ${nextIndex - 1} of ${head.goalIndex}, so it is not a complete copy. ` +
+      `Let its server finish it. If that server is lost, ${restore}use another location for the archive`,
   );
 }
 
@@ -224,8 +224,8 @@ export function checkOwner(store: NamedStore, head: HeadSummary, request: ClaimR
   if (head.kind !== request.kind && (!isRebuilt || head.isOnlyCopy)) {
     const message =
       head.kind === "backup"
-        ? `${location} has backups, so a server cannot use it as its archive. Use another location`
-        : `${location} is the continuous archive of a cluster, so it cannot take a backup. Use another location`;
+        ? `${location} contains backups, so a server cannot use it as its archive. Use another location`
+        : `${location} is the continuous archive of a cluster, so a backup cannot be written to it. Use another location`;
     throw misconfigured(message);
   }
   if (isRebuilt || head.owner === request.owner || request.isTakeOver === true) return;
@@ -238,7 +238,7 @@ export function checkOwner(store: NamedStore, head: HeadSummary, request: ClaimR
   const advice =
     head.kind === "backup"
       ? "Use another location"
-      : `${otherwise}If this cluster was made by "proglog cluster recover", stop its server and run ${commandText("archive take-over", store, `--data-dir DIRECTORY${flags}`)}. ` +
+      : `${otherwise}If this cluster was created by "proglog cluster recover", stop its server and run ${commandText("archive take-over", store, `--data-dir DIRECTORY${flags}`)}. ` +
         `If its log is behind the archive, ${stepsIfBehind(store, head, request.reliance)}`;
   throw new ProglogError(
     "CONFIGURATION",
@@ -262,7 +262,7 @@ async function compare(
   const advice = isTakeOver
     ? `Nothing was changed. If the server was behind when it was recovered, ${stepsIfBehind(store, listing.head, reliance)}`
     : "Another server with this cluster's id has written there, perhaps from a copy of a data directory, or this log is an older copy. " +
-      `Both can have records that the other lacks, so keep the data directory. ${beforeLeaving(reliance)}To continue with this log, use another location`;
+      `Each may have records that the other lacks, so keep the data directory. ${beforeLeaving(reliance)}To continue with this log, use another location`;
   const diverged = (why: string): ProglogError =>
     new ProglogError(
       "CONFIGURATION",
@@ -279,7 +279,7 @@ async function compare(
     );
   const cursor = await log.cursorAt(Math.max(end.index, firstIndex), signal);
   if (cursor === undefined) {
-    const message = "retention deleted entries while the log was compared with its archive";
+    const message = "retention deleted entries while the log was being compared with its archive";
     throw new ProglogError("UNAVAILABLE", message);
   }
   // The entries themselves are not compared, only the position after the archive's last one. After a gap, the log no
@@ -394,7 +394,7 @@ async function epochOfRemains(
       const rebuild = rebuildSteps(store, { hasHead: false });
       const advice = isOnlyCopy
         ? `They are the only copy of the older records, so delete nothing there, and ${rebuild}`
-        : `To keep them, ${rebuild}. To begin anew, delete all objects there`;
+        : `To keep them, ${rebuild}. To start a new archive, delete all objects there`;
       throw refusal("packs", advice);
     }
     epoch = Math.max(epoch, name.epoch);

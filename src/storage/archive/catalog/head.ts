@@ -150,7 +150,7 @@ export function encodeHead(head: Head): Uint8Array {
   if (SUMMARY_BYTES + rest.length <= limits.headBytesMax) return concatBytes([bytes, rest]);
   throw new ProglogError(
     "RESOURCE_EXHAUSTED",
-    `the head of the archive has no room for ${head.erasures.length} pending erasures: resolve the error that keeps packs from being rewritten${head.isOnlyCopy ? "" : ", or use a new archive"}`,
+    `the head of the archive cannot hold ${head.erasures.length} pending erasures: resolve the error that keeps packs from being rewritten${head.isOnlyCopy ? "" : ", or use a new archive"}`,
   );
 }
 
@@ -187,7 +187,7 @@ function encodeRest(head: Head): Uint8Array {
 function damaged(store: NamedStore, why: string): ProglogError {
   return new ProglogError(
     "DATA_LOSS",
-    `${HEAD_KEY} in the archive ${store.location} is damaged: it ${why}. To write it again, ${rebuildSteps(store, { hasHead: true })}`,
+    `${HEAD_KEY} in the archive ${store.location} is damaged: it ${why}. To rebuild it, ${rebuildSteps(store, { hasHead: true })}`,
     { details: { key: HEAD_KEY } },
   );
 }
@@ -210,7 +210,7 @@ function decodeSummary(bytes: Uint8Array, store: NamedStore): HeadSummary {
   const kind = KINDS[bytes[AT.kind] as number];
   if (!VERSIONS.includes(version) || kind === undefined) {
     throw unsupportedFormat(
-      `the archive ${store.location} has version ${version} and kind ${bytes[AT.kind] ?? 0}, which this version of proglog does not support: use a newer one`,
+      `the archive ${store.location} has version ${version} and kind ${bytes[AT.kind] ?? 0}, which this version of proglog does not support: upgrade proglog`,
     );
   }
   const featureLevel = getU32(bytes, AT.featureLevel);

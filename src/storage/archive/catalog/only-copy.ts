@@ -61,16 +61,16 @@ export function wrongArchive(
   const what = `the older records of this server are only in the archive ${archiveId}, and ${store.location} has ${found}. `;
   if (head?.owner === NO_OWNER) {
     return misconfigured(
-      `${what}Its head was rebuilt, and gets another id if the object "${ID_KEY}" is lost too. If its packs are of this cluster, ` +
+      `${what}Its head was rebuilt, which assigns a new id if the object "${ID_KEY}" is also lost. If its packs belong to this cluster, ` +
         `store an object "${ID_KEY}" with the text ${archiveId} there, then ${rebuildSteps(store, { hasHead: true })}. ` +
-        'Otherwise set --archive to the former location. If that is lost for good, use an empty one, and run "proglog archive give-up"',
+        'Otherwise set --archive to the previous location. If that archive is permanently lost, use an empty location, and run "proglog archive give-up"',
     );
   }
   return misconfigured(
     what +
-      "Set --archive to the former location, or copy all objects from there. " +
-      "To begin a new archive, first run with the former one and --local-bytes 0, until the server has no cold bytes. " +
-      'If the former one is lost for good, use an empty location, and run "proglog archive give-up"',
+      "Set --archive to the previous location, or copy all objects from there. " +
+      "To start a new archive, first run with the previous archive and --local-bytes 0, until the server has no cold bytes. " +
+      'If the previous archive is permanently lost, use an empty location, and run "proglog archive give-up"',
   );
 }
 
@@ -115,10 +115,10 @@ export function stepsIfBehind(
   const download =
     reliance?.archiveId === undefined
       ? ""
-      : "first run it with this archive and --local-bytes 0 until it has no cold bytes, which needs a disk for all records. Then ";
+      : "first run it with this archive and --local-bytes 0 until it has no cold bytes, which needs disk space for all records. Then ";
   return (
     `continue with the archive's records: run ${commandText("restore", store, flags)}, and start the server there. ` +
-    "Keep the present directory, because only it has the records that were appended after the recovery. " +
+    "Keep the current directory, because only it has the records that were appended after the recovery. " +
     `To continue with the log of the recovered server instead, ${download}give it another --archive`
   );
 }
@@ -128,6 +128,6 @@ export function checkTakeOver({ location }: NamedStore, head: HeadSummary, isFor
   if (!head.isOnlyCopy || isForced) return;
   throw misconfigured(
     `${location} has the only copy of its cluster's older records, because that cluster has used --local-bytes. ` +
-      "After a take-over, the retention of the new owner deletes them. If the former servers have ended for good, add --force",
+      "After a take-over, the retention of the new owner deletes them. If the original servers are permanently shut down, add --force",
   );
 }

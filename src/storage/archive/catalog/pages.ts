@@ -19,7 +19,7 @@ export async function readPage({ store, signal }: ReadAccess, link: PageLink): P
   const lost = (what: string): ProglogError =>
     new ProglogError(
       "DATA_LOSS",
-      `${key} in the archive ${store.location} is ${what}. To write it again, ${rebuildSteps(store, { hasHead: true })}`,
+      `${key} in the archive ${store.location} is ${what}. To rebuild it, ${rebuildSteps(store, { hasHead: true })}`,
       { details: { key } },
     );
   const object = await store.get(key, { signal });

@@ -54,8 +54,8 @@ export function reservedArchive(
     ? `has the only copy of the older records of the cluster ${printable(owner)}, whose server does not use`
     : `belongs to the cluster ${printable(owner)}, whose server is running without`;
   return misconfigured(
-    `${store.location} ${why} --archive-restore, so this start does not take it over. ` +
-      `To replace that server, stop it for good, and run ${commandText("restore", store, "--data-dir DIRECTORY --take-over --force")}. ` +
+    `${store.location} ${why} --archive-restore, so this server will not take it over. ` +
+      `To replace that server, stop it permanently, and run ${commandText("restore", store, "--data-dir DIRECTORY --take-over --force")}. ` +
       `For a copy of its records, run ${commandText("restore", store, "--data-dir DIRECTORY")}, and start with another --archive`,
   );
 }

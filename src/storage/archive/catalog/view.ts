@@ -183,7 +183,7 @@ export async function withListing<T>(
       losses.add(loss);
     }
   }
-  const message = `the archive ${store.location} changes too fast to be read: try again`;
+  const message = `the archive ${store.location} is changing too fast to be read: try again`;
   throw new ProglogError("UNAVAILABLE", message);
 }
 
@@ -204,9 +204,9 @@ async function requireEmpty(store: ListableStore, { signal }: CallOptions): Prom
       // Retention deletes the first packs too, so only the operator knows whether they are lost.
       const ifLost =
         key !== HEAD_KEY && firstIndexOfPack(key) > 1
-          ? `. Its oldest pack is ${key}. A rebuild brings no older pack back: if its servers need one that is lost, see proglog archive give-up --help`
+          ? `. Its oldest pack is ${key}. A rebuild cannot recover older packs: if the servers need a lost pack, see proglog archive give-up --help`
           : "";
-      throw headless(`To write it again, ${rebuildSteps(store, { hasHead: false })}${ifLost}`);
+      throw headless(`To rebuild it, ${rebuildSteps(store, { hasHead: false })}${ifLost}`);
     }
     if (!isOwn) {
       const message = `${location} is neither an archive nor empty: it has "${printable(key)}". Use another location`;

@@ -238,7 +238,7 @@ export class IndexedPack {
   }
 
   #intact<T>(read: T | undefined): T {
-    if (read === undefined) throw this.#damaged("its index of partitions is invalid");
+    if (read === undefined) throw this.#damaged("its partition index is invalid");
     return read;
   }
 

@@ -295,7 +295,7 @@ export class PackSource implements BackupSource {
     const merged = (): ProglogError =>
       new ProglogError(
         "UNAVAILABLE",
-        `the log has merged entry ${fromIndex}, so the tail waits for a pack with it`,
+        `the log has merged entry ${fromIndex}, so tail uploads are paused until that entry is archived in a pack`,
       );
     if (before.offsetMin !== undefined) throw merged();
     if (inThread !== undefined) {
@@ -448,7 +448,7 @@ export class PackSource implements BackupSource {
     let logBytes = 0;
     let checksum = 0;
     const changed = (): ProglogError => {
-      const message = `records in the entries from ${read.fromIndex} on were removed or erased during their upload`;
+      const message = `records in the entries from ${read.fromIndex} onwards were removed or erased during their upload`;
       return new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
     };
     for await (const steps of this.#reads(read)) {

@@ -85,7 +85,7 @@ async function open(
     const message = `${key} is missing from the archive ${store.location}: put it back if you have a copy`;
     throw new ProglogError("DATA_LOSS", message, { details: { key, missing: "true" } });
   }
-  const reader = new ChunkReader(object.chunks, () => damagedObject(store, key, "it ends early"));
+  const reader = new ChunkReader(object.chunks, () => damagedObject(store, key, "it is truncated"));
   if (object.sizeBytes === sizeBytes) return reader;
   // Start reading before closing, because a store releases an object only once reading has begun.
   await reader.isAtEnd().catch(() => undefined);
@@ -114,7 +114,7 @@ export async function readRow(access: ReadAccess, object: ListedObject): Promise
   if (row === false || row === undefined)
     throw damagedObject(access.store, key, "it does not end with a valid row");
   if (keyOf(row) !== key || objectBytes(row) !== sizeBytes)
-    throw damagedObject(access.store, key, "its row has another name or size");
+    throw damagedObject(access.store, key, "its name or size does not match its catalog row");
   return row;
 }
 
@@ -194,7 +194,7 @@ export async function readObject(
     const end = isSparse(row) ? await nextSide("after", after) : undefined;
     for await (const piece of reader.pieces(runs)) hash?.update(piece);
     if (!equalBytes(await reader.bytes(ROW_BYTES), encodeRow(row)))
-      throw damaged("its row is not that of the catalog");
+      throw damaged("its row does not match the catalog");
     if (hash?.digest().equals(row.sha256) === false) throw damaged("its SHA-256 is wrong");
     // Reading to the end lets a store use the connection again.
     await reader.isAtEnd();

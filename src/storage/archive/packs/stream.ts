@@ -76,7 +76,7 @@ async function receiveInto(
   fromIndex: number,
   options: PackOptions,
 ): Promise<Pack> {
-  const reader = new ChunkReader(chunks, () => invalid("it ends too early"));
+  const reader = new ChunkReader(chunks, () => invalid("it is truncated"));
   try {
     const start =
       (await nextState(reader)) ??

@@ -162,7 +162,7 @@ async function* framesOf(
   how: How,
 ): AsyncGenerator<Uint8Array> {
   const changed = (cause?: unknown): ProglogError => {
-    const message = `the entries from ${entries.fromIndex} on have changed in the log's files`;
+    const message = `the entries from ${entries.fromIndex} onwards have changed in the log's files`;
     return new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE, cause });
   };
   let leftBytes = sizeBytes - before.length - after.length;

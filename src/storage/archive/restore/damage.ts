@@ -15,10 +15,10 @@ export interface ArchivePoint {
 }
 
 const FLAG = "--allow-lost-erasures";
-const RISK = "The lost entries may have erased records, which a restore brings back";
+const RISK = "The lost entries may have erased records, which a restore would bring back";
 const REPAIR = "If its cluster still has its data, restart the leader, which repairs what it can";
 const GIVE_UP =
-  'If its cluster runs, and neither a server nor a copy has the records, give them up with "proglog archive give-up"';
+  'If its cluster is running, and neither a server nor a copy has the records, give them up with "proglog archive give-up"';
 const NEEDS_NEW_ARCHIVE = "The restored server then needs another --archive";
 
 export function timeText(timeMs: number): string {
@@ -57,7 +57,7 @@ export function passingAdvice({ view, store }: Reading): string {
   if (view.damage !== undefined && !lacksLastPack(view)) return "";
   const risk = view.damage === undefined ? "" : ` ${FLAG}`;
   const flags = `--data-dir DIRECTORY --take-over${isOnlyCopy ? " --force" : ""} --allow-lost-packs${risk}`;
-  return `If its cluster has ended for good, restore the records of all other packs with ${commandText("restore", store, flags)}`;
+  return `If its cluster is permanently shut down, restore the records of all other packs with ${commandText("restore", store, flags)}`;
 }
 
 /**
@@ -93,10 +93,10 @@ export async function withAdvice<T>(reading: Reading, work: () => Promise<T>): P
       ? `${RISK}. To accept that, run ${command}`
       : `To restore that state, run ${command}`;
     const spared = isEndSpared(reading, details["key"])
-      ? " A restore of the end does not need this object."
+      ? " A restore to the latest state does not need this object."
       : "";
     const isContinuous = reading.view.head.kind === "continuous";
-    const text = `${message}.${spared}${isContinuous ? ` ${REPAIR}.` : ""}${passing && ` ${passing}.`} The last time before it that can be restored is ${pointText(point)}. ${advice}${isContinuous ? `. ${NEEDS_NEW_ARCHIVE}` : ""}`;
+    const text = `${message}.${spared}${isContinuous ? ` ${REPAIR}.` : ""}${passing && ` ${passing}.`} The last restorable point before the damage is ${pointText(point)}. ${advice}${isContinuous ? `. ${NEEDS_NEW_ARCHIVE}` : ""}`;
     throw new ProglogError("DATA_LOSS", text, { details, cause: error });
   }
 }
@@ -110,6 +110,6 @@ function isEndSpared({ view, chain }: Reading, key: string | undefined): boolean
 
 /** The error for a target that precedes a damaged part of the tail. `last` is the latest such target. */
 export function erasuresUnknown(damage: ProglogError, last: ArchivePoint): ProglogError {
-  const text = `${damage.message}. The last time before it that can be restored is ${pointText(last)}. ${RISK}. To accept that, add ${FLAG}`;
+  const text = `${damage.message}. The last restorable point before the damage is ${pointText(last)}. ${RISK}. To accept that, add ${FLAG}`;
   return new ProglogError("DATA_LOSS", text, { details: damage.details });
 }

@@ -102,24 +102,24 @@ async function planIn(
     return invalid(message);
   };
   if (target.kind === "end" && isIncomplete(view.head, view.nextIndex)) {
-    const why = `${whyIncomplete(view.head)}, or name a target with --to`;
+    const why = `${whyIncomplete(view.head)}, or specify a target with --to`;
     throw await rejected(why, end + 1);
   }
   const around = chain.with(isCertain ? index : index + 1)?.row;
   if (around !== undefined && (isCertain ? hidesStateAfter(around, index) : isSparse(around)))
     throw await rejected(
-      "the entries of that time were merged, and only the records that were live later are archived",
+      "the entries from that time were merged, and only the records that were still live at the merge are archived",
     );
   const link = isCertain && Number.isInteger(index) ? chain.with(index) : undefined;
   if (link === undefined) throw await rejected(whyOutside(chain, index, end));
   const logStart = await chain.logStartAt(link, index);
   if (logStart < link.runStart && !allowsGap) {
     const passing = target.kind === "end" ? passingAdvice(reading) : "";
-    const why = "the log had older records then, which the archive does not have";
+    const why = "at that point, the log contained older records that the archive does not have";
     throw await rejected(passing === "" ? why : `${why}. ${passing}`);
   }
   if (!chain.isExact(link, index, Math.max(logStart, link.runStart)))
-    throw await rejected("the log had records then that were deleted later, and are not archived");
+    throw await rejected("at that point, the log contained records that were deleted later and are not archived");
   const isEarlyEnough = ({ row, firstIndex }: Link): boolean =>
     row.kind === "pack" && firstIndex <= Math.min(logStart, index);
   const first = Math.max(0, chain.links.findLastIndex(isEarlyEnough));

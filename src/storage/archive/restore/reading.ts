@@ -156,7 +156,7 @@ async function existingView(options: ReadOptions): Promise<ArchiveView> {
 }
 
 export function overtaken({ location }: ObjectStore): ProglogError {
-  const message = `the archive ${location} has replaced or deleted entries while they were read: try again`;
+  const message = `entries in the archive ${location} were replaced or deleted while they were being read: try again`;
   return new ProglogError("UNAVAILABLE", message, {
     details: { ...NOT_RETRYABLE, reason: "overtaken" },
   });

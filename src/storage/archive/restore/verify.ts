@@ -63,7 +63,7 @@ export async function verifyArchive(options: VerifyOptions): Promise<ArchiveDesc
   onProgress?.({ doneBytes: totalBytes, totalBytes, index: end });
   const { head, nextIndex } = reading.view;
   if (!isIncomplete(head, nextIndex)) return describe(reading);
-  const message = `the objects in ${store.location} are intact, but it is not complete: ${whyIncomplete(head)}`;
+  const message = `the objects in ${store.location} are intact, but the archive is not complete: ${whyIncomplete(head)}`;
   throw new ProglogError("UNAVAILABLE", message);
 }
 
@@ -112,5 +112,5 @@ export function checkState(
     Buffer.compare(encodeLogStart(control.logStart), encodeLogStart(side.logStart)) === 0 &&
     Buffer.compare(topics.encode(), stored) === 0;
   if (isSame) return;
-  throw damagedObject(store, keyOf(row), "the entries before it lead to another state than it has");
+  throw damagedObject(store, keyOf(row), "its stored state does not match the entries before it");
 }

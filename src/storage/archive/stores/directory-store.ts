@@ -166,7 +166,7 @@ export class DirectoryStore implements ObjectStore {
         if (errnoOf(error) !== "ENOENT") throw error;
       }
     }
-    throw new ProglogError("UNAVAILABLE", `the folder of ${key} was deleted meanwhile`);
+    throw new ProglogError("UNAVAILABLE", `the folder of ${key} was deleted while the object was being written`);
   }
 
   async #call<T>({ signal }: CallOptions, call: () => Promise<T>): Promise<T> {
@@ -181,7 +181,7 @@ export class DirectoryStore implements ObjectStore {
   /** Keys can come from a stored `head`, so they must not lead out of the directory. */
   #pathOf(key: string): string {
     if (key.split("/").some((part) => !/^\w[\w.-]*$/.test(part))) {
-      throw new ProglogError("DATA_LOSS", `"${printable(key)}" is not the key of an object`);
+      throw new ProglogError("DATA_LOSS", `"${printable(key)}" is not a valid object key`);
     }
     return join(this.#root, key);
   }

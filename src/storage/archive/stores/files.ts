@@ -11,7 +11,7 @@ export const FILE_MODE = 0o640;
 
 const NEEDS_OPERATOR: Readonly<Record<string, string>> = {
   EACCES: "permission is denied",
-  EPERM: "it is not permitted, or the file system has no hard links",
+  EPERM: "the operation is not permitted, or the file system has no hard links",
   ENOTSUP: "the file system has no hard links",
   EROFS: "the file system is read-only",
   ENOENT: "it does not exist",
@@ -19,7 +19,7 @@ const NEEDS_OPERATOR: Readonly<Record<string, string>> = {
   EISDIR: "there is a directory where a file should be",
   ELOOP: "its path is a loop of symbolic links",
   ENAMETOOLONG: "its path is too long",
-  EPIPE: "the program that reads it has ended",
+  EPIPE: "the program reading it has exited",
 };
 
 /**
@@ -40,17 +40,17 @@ export function fileError(location: string, cause: unknown): unknown {
   if (!isError(cause) || errno === undefined || !("syscall" in cause)) return cause;
   const reason = printable(cause.message);
   if (errno === "ENOSPC" || errno === "EDQUOT" || errno === "EFBIG") {
-    const message = `the disk of ${location} is full (${reason}). Free space there, or use another place`;
+    const message = `the disk of ${location} is full (${reason}). Free up space there, or use another location`;
     return new ProglogError("RESOURCE_EXHAUSTED", message, { cause });
   }
   // Windows also reports EPERM when replacing a file that is being read, or opening one that is being deleted.
   if (errno === "EPERM" && process.platform === "win32") {
-    const message = `${location} failed: a file is in use, or permission is denied (${reason})`;
+    const message = `accessing ${location} failed: a file is in use, or permission is denied (${reason})`;
     return new ProglogError("UNAVAILABLE", message, { cause });
   }
   const words = NEEDS_OPERATOR[errno];
   return words === undefined
-    ? new ProglogError("UNAVAILABLE", `${location} failed: ${reason}`, { cause })
+    ? new ProglogError("UNAVAILABLE", `accessing ${location} failed: ${reason}`, { cause })
     : misconfigured(`${location} cannot be used: ${words} (${reason})`, cause);
 }
 
@@ -74,7 +74,7 @@ export async function* fileChunks(
   signal: AbortSignal | undefined,
 ): AsyncGenerator<Uint8Array> {
   const changed = (): ProglogError =>
-    new ProglogError("UNAVAILABLE", `${printable(path)} was deleted or cut while it was read`);
+    new ProglogError("UNAVAILABLE", `${printable(path)} was deleted or truncated while it was being read`);
   try {
     const file = await inPool(() => open(path, "r")).catch(unlessMissing);
     if (file === undefined) throw changed();

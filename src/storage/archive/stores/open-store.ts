@@ -60,13 +60,13 @@ export function openStore(location: string, options: StoreOptions): ObjectStore 
   if (location === "-") {
     throw misconfigured(
       "a backup cannot be read from standard input, because its list of objects is at its end. " +
-        "Save it as FILE.tar, or unpack it with `tar -x -C DIRECTORY`, and give that",
+        "Save it as FILE.tar, or unpack it with `tar -x -C DIRECTORY`, and pass that path",
     );
   }
   const scheme = /^([a-z][a-z\d+.-]+):\//i.exec(location)?.[1];
   if (location === "" || scheme !== undefined) {
     throw misconfigured(
-      `${scheme === undefined ? "an empty text" : `a URL with "${printable(scheme)}:"`} is not the place of an archive. ` +
+      `${scheme === undefined ? "an empty string" : `a URL with "${printable(scheme)}:"`} is not a valid archive location. ` +
         "Use s3://BUCKET/PREFIX or a directory; the URL of an S3 server belongs in AWS_ENDPOINT_URL",
     );
   }

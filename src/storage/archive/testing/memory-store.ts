@@ -26,7 +26,7 @@ export type Interceptor = <T>(request: StoreRequest, carryOut: () => T) => Promi
 
 /** The error of a store that does not respond. */
 export function storeDown(): ProglogError {
-  return new ProglogError("UNAVAILABLE", "the store in memory does not answer");
+  return new ProglogError("UNAVAILABLE", "the in-memory store is not responding");
 }
 
 /** A store in memory, with the conditions, digests and paged listings of S3. */
@@ -79,7 +79,7 @@ export class MemoryStore implements ObjectStore {
     await this.#request("put", key, options, () => {
       const { sizeBytes, md5 } = body;
       if (bytes.length !== sizeBytes || (md5 !== undefined && !md5Of(bytes).equals(md5))) {
-        throw new ProglogError("UNAVAILABLE", `the bytes of ${key} changed while they were stored`);
+        throw new ProglogError("UNAVAILABLE", `the bytes of ${key} changed while they were being stored`);
       }
       this.objects.set(key, bytes);
     });

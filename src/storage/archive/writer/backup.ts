@@ -226,7 +226,7 @@ class BackupRun {
       onRewritten: (_, formerCount) => (this.#counts.rewrittenPacks += formerCount),
       onUnproven: (inputs, { missing: { topicId, partition, from, to } }) => {
         const message =
-          `the replacement of the packs from ${keyOf(inputs[0] as Row)} on lacked the offsets ${from} to ${to - 1} of partition ${partition} of topic ${topicId}, so they stay. ` +
+          `the replacement of the packs from ${keyOf(inputs[0] as Row)} onwards lacked the offsets ${from} to ${to - 1} of partition ${partition} of topic ${topicId}, so the original packs were kept. ` +
           "The backup has all new entries. Run archive verify, and report this as a bug if that finds no damage";
         throw new ProglogError("DATA_LOSS", message);
       },

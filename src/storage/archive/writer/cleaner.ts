@@ -171,7 +171,7 @@ export class Cleaner {
       for (const erasure of waiting) done.delete(erasure);
       if (waiting.length === 0) continue;
       const message =
-        `${key} in the archive ${ports.store.location} may have erased content, and the only copy of other records, but head does not list it. ` +
+        `${key} in the archive ${ports.store.location} may contain both erased content and the only copy of other records, but head does not list it. ` +
         "Replace it with an intact copy and rebuild head, or delete it to give up those records";
       blocked ??= new ProglogError("DATA_LOSS", message, { details: { key } });
     }

@@ -188,7 +188,7 @@ export class PackRun {
     // A restore needs the deleted entries unless its target is at or after the entry that moved the log start.
     this.requiredCommitIndex = Math.max(this.requiredCommitIndex, commitIndex);
     if (firstIndex > index) return firstIndex;
-    const message = `retention deleted entries after index ${index} while they were copied: try again`;
+    const message = `retention deleted entries after index ${index} while they were being copied: try again`;
     throw new ProglogError("UNAVAILABLE", message);
   }
 

@@ -77,7 +77,7 @@ export async function repair(catalog: Catalog, source: PackSource, due: Repair):
     const advice = catalog.head.isOnlyCopy
       ? "Keep this location, which has the only copy of the older records, and put the object back from a copy"
       : "Use another location";
-    const message = `${store.location} cannot be repaired at ${key}, because this log has another entry ${end.index - 1}. ${advice}`;
+    const message = `${store.location} cannot be repaired at ${key}, because this log has a different entry at index ${end.index - 1}. ${advice}`;
     throw misconfigured(message);
   }
   const states = new Map<number, PrefixMarker | undefined>();

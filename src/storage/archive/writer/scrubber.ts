@@ -237,7 +237,7 @@ export function damageOf(
     return new ProglogError(error.code, text, { details: error.details });
   }
   if (lasting.length === 0 || row === undefined)
-    return new ProglogError("DATA_LOSS", `${what}. The leader uploads the entries again`);
+    return new ProglogError("DATA_LOSS", `${what}. The leader will upload the entries again`);
   const end = new Date(row.after.appendedAt).toISOString();
   const [failing, otherwise] = isBelowLogStart(row, packs)
     ? ["restores to the past", "wait until the archive's retention or an erasure removes it"]

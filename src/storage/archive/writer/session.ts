@@ -790,7 +790,7 @@ export class Session {
 }
 
 const LOST_REASON =
-  "the pack with these entries is lost, and the log has deleted them. A restore cannot go to their time";
+  "the pack with these entries is lost, and the log has deleted them. The archive cannot be restored to a point in this range";
 const GAP_REASON =
-  "the log deleted these entries before they were in a pack. A restore cannot go to their time. " +
-  "Records that they erase may stay in older packs until those expire";
+  "the log deleted these entries before they were archived in a pack. The archive cannot be restored to a point in this range. " +
+  "Records that they erase may remain in older packs until those packs expire";

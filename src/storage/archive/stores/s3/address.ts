@@ -26,20 +26,20 @@ export function parseAddress(
   const [bucket = "", ...parts] = location.slice("s3://".length).replace(/\/$/, "").split("/");
   if (!/^[A-Za-z\d][\w.-]{1,253}[A-Za-z\d]$/.test(bucket)) {
     throw misconfigured(
-      "the name after s3:// is not that of a bucket. Write s3://BUCKET/PREFIX; keys belong in " +
+      "the name after s3:// is not a valid bucket name. Use s3://BUCKET/PREFIX; keys belong in " +
         "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and the server in AWS_ENDPOINT_URL",
     );
   }
   // URL normalisation drops such parts, so the objects would not be stored under the prefix that listings use.
   if (parts.some((part) => /^\.{0,2}$|[\p{Cc}\p{Cs}]/u.test(part))) {
     throw misconfigured(
-      `the prefix in the bucket ${bucket} has an empty part, ".", ".." or a control character`,
+      `the prefix in the bucket ${bucket} contains an empty path segment, ".", ".." or a control character`,
     );
   }
   const region =
     firstSet(given.region, env["AWS_REGION"], env["AWS_DEFAULT_REGION"]) ?? DEFAULT_REGION;
   if (!REGION.test(region)) {
-    throw misconfigured(`"${printable(region)}" is not a region. An example is eu-central-1`);
+    throw misconfigured(`"${printable(region)}" is not a valid region. Use a name such as eu-central-1`);
   }
   const endpoint = firstSet(given.endpoint, env["AWS_ENDPOINT_URL_S3"], env["AWS_ENDPOINT_URL"]);
   if (endpoint !== undefined && !isEndpoint(endpoint.replace(BUCKET_MARK, bucket))) {

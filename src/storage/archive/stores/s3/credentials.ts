@@ -84,7 +84,7 @@ function amazonsProvider(): CredentialProvider {
   const providers = installedAwsProviders() as AwsProviders | undefined;
   if (providers !== undefined) return renewingProvider(providers);
   throw misconfigured(
-    "--archive-credentials aws needs a package that is not installed beside proglog: " +
+    "--archive-credentials aws needs a package that is not installed alongside proglog: " +
       "run `npm install @aws-sdk/credential-provider-node` in its project, or with -g if proglog is installed globally",
   );
 }

@@ -214,7 +214,7 @@ class S3Exchange {
     const reason = printable(message.trim() || code);
     const server = `the S3 server ${this.#outgoing.url.origin}`;
     if (NO_TLS.test(message)) {
-      const text = `${server} does not answer with TLS. Check its port, or use http:// in the endpoint`;
+      const text = `${server} did not respond with TLS. Check its port, or use http:// in the endpoint`;
       return misconfigured(text);
     }
     if (!TLS_PROBLEM.test(code)) {

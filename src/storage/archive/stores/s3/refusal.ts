@@ -12,8 +12,8 @@ const CHECK_KEYS =
   "Check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or the profile or role of " +
   "--archive-credentials aws";
 const RENEW_KEYS =
-  "Renew the credentials. With --archive-credentials aws, a server reads their file again; " +
-  "variables need a restart";
+  "Renew the credentials. With --archive-credentials aws, a server rereads the credentials file; " +
+  "changing environment variables requires a restart";
 const CHECK_ENCRYPTION = "Check --archive-encryption and --archive-kms-key";
 const CHECK_ADDRESS = "Check the endpoint and the region";
 const FROZEN = "InvalidObjectState";
@@ -34,12 +34,12 @@ const ADVICE: Readonly<Record<string, string>> = {
   NoSuchBucket: "Create the bucket, or check its name and the endpoint",
   AccessDenied:
     "Check the credentials. They need s3:ListBucket and s3:GetObject, and to write, " +
-    "s3:PutObject and s3:DeleteObject. If the bucket's policy demands encryption, set --archive-encryption",
-  RequestTimeTooSkewed: "Set the clock of this machine",
+    "s3:PutObject and s3:DeleteObject. If the bucket's policy requires encryption, set --archive-encryption",
+  RequestTimeTooSkewed: "Correct this machine's clock",
   NotImplemented: "The store must support If-Match and If-None-Match on PUT",
   [FROZEN]:
-    "The store has frozen this object in an offline storage class, and its content is not lost. Restore it in the " +
-    "store, copy it to a class that can be read at once, and change the rule that has moved it",
+    "The store has frozen this object in an offline storage class, but its content is not lost. Restore it in the " +
+    "store, copy it to a class that can be read immediately, and change the lifecycle rule that moved it",
 };
 
 /**
@@ -89,7 +89,7 @@ export function refusalError(action: string, refusal: Refusal, key = ""): Proglo
   const errorCode = codeOf(refusal);
   const advice =
     errorCode === "RESOURCE_EXHAUSTED"
-      ? "Free space in the store"
+      ? "Free up space in the store"
       : errorCode === "CONFIGURATION" && adviceFor(refusal);
   const answer = code === "" ? `status ${status}` : `${code}, status ${status}`;
   const quoted = message === "" ? "" : ` (${message})`;

@@ -179,7 +179,7 @@ export class S3Client {
     if (Number.isNaN(serverMs)) return false;
     this.#skewMs = serverMs - this.#options.clock.now();
     this.#options.warn(
-      "the clock of this machine differs from that of the S3 server by many minutes. Set the clock",
+      "this machine's clock differs from the S3 server's by many minutes. Correct the system clock",
     );
     return true;
   }
@@ -207,5 +207,5 @@ export function isRefusal(result: Answer | Refusal): result is Refusal {
 export async function readXml(answer: Answer): Promise<XmlElement | undefined> {
   const bytes = await bytesOf(answer, xmlBytesMax);
   if (bytes !== undefined) return parseXml(Buffer.from(bytes).toString());
-  throw new ProglogError("UNAVAILABLE", `an answer of S3 is longer than ${xmlBytesMax} bytes`);
+  throw new ProglogError("UNAVAILABLE", `a response from S3 is longer than ${xmlBytesMax} bytes`);
 }

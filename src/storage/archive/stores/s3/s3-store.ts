@@ -64,7 +64,7 @@ export class S3Store implements ObjectStore {
     const wanted = rangeIn(sizeBytes ?? 0, options);
     if (sizeBytes === undefined || version === undefined || Number(first) > wanted.from) {
       answer.discard();
-      throw unexpected(action, "the answer has no ETag, no length or another range");
+      throw unexpected(action, "the response has no ETag, no length, or the wrong range");
     }
     this.#warnIfVersioned(answer);
     const chunks = part(answer, wanted.from - Number(first), wanted.to - wanted.from, action);
@@ -122,7 +122,7 @@ export class S3Store implements ObjectStore {
       if (next === undefined || next === "" || next === token) break;
       token = next;
     }
-    throw unexpected(action, "the listing neither ends nor continues");
+    throw unexpected(action, "the listing is incomplete, and its pagination makes no progress");
   }
 
   async delete(keys: readonly string[], { signal }: CallOptions = {}): Promise<void> {
@@ -173,7 +173,7 @@ export class S3Store implements ObjectStore {
     }
     this.#throwIfError(action, await readXml(answer));
     const { etag } = answer.headers;
-    if (etag === undefined) throw unexpected(action, "the answer has no ETag");
+    if (etag === undefined) throw unexpected(action, "the response has no ETag");
     this.#hasWrittenVersionId = hasVersionId(answer);
     return etag;
   }
@@ -185,7 +185,7 @@ export class S3Store implements ObjectStore {
   #warnIfVersioned(getResponse: Answer): void {
     if (this.#hasWrittenVersionId && hasVersionId(getResponse)) {
       this.#warn(
-        `the bucket ${this.#address.bucket} has versioning, so it keeps deleted objects and erased ` +
+        `the bucket ${this.#address.bucket} has versioning enabled, so it keeps deleted objects and erased ` +
           "records. Add a lifecycle rule that expires noncurrent versions, after as many days as you need to notice a lost object. Suspending versioning does not delete them",
       );
     }
@@ -196,7 +196,7 @@ export class S3Store implements ObjectStore {
     if (isRefusal(answer)) throw refusalError(action, answer);
     const root = await readXml(answer);
     this.#throwIfError(action, root);
-    if (root?.name !== rootName) throw unexpected(action, `the answer is not a whole ${rootName}`);
+    if (root?.name !== rootName) throw unexpected(action, `the response is not a complete ${rootName}`);
     return root;
   }
 
@@ -253,5 +253,5 @@ async function* part(
     if (piece.length > 0) yield piece;
     if (at > end) return;
   }
-  if (at < end) throw unexpected(action, "the answer is cut");
+  if (at < end) throw unexpected(action, "the response is truncated");
 }
