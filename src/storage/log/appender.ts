@@ -46,7 +46,10 @@ export interface AppenderDeps {
   readonly commitIndex: number;
   /** The file of the active segment, open for writing. */
   readonly file: DiskFile;
-  /** Restores the state to the end of the active segment. Calls back in the tick in which readers get that state. */
+  /**
+   * Replays the state up to the end of the active segment. `onReplayed` runs in the same tick in which that state
+   * becomes visible to readers.
+   */
   readonly replay: (onReplayed: (control: Control) => void) => Promise<void>;
 }
 
@@ -144,7 +147,7 @@ export class Appender {
   get commitIndex(): number {
     return this.#commitIndex;
   }
-  /** Whether entries are being truncated. The side state is then being computed again. */
+  /** Whether entries are being truncated. The side state is recomputed during a truncation. */
   get isTruncating(): boolean {
     return this.#exclusive || this.#isTruncating;
   }
@@ -191,8 +194,8 @@ export class Appender {
   }
 
   /**
-   * Makes everything durable that was written, even if fsync is relaxed. Rejects if the log is closed, and after a
-   * failure: an fsync could then succeed although the kernel has dropped the pages.
+   * Makes all written entries durable, even if fsync is relaxed. Rejects if the log is closed or has failed, because
+   * after a failure an fsync could succeed although the kernel has dropped the dirty pages.
    */
   async syncWritten(): Promise<void> {
     if (this.#failure !== undefined) throw this.#failure;
@@ -269,7 +272,7 @@ export class Appender {
   /** Completes a truncation, writes all queued entries and a last fence, then closes the file. */
   async close(): Promise<void> {
     this.#cancelFence?.();
-    // The caller of a truncation can append, or truncate again, when it has ended.
+    // Loop, because the caller of a truncation may append or truncate again as soon as the truncation finishes.
     let fenced: Cursor;
     const isIdle = (): boolean => !this.#hasWork() && this.#running === undefined;
     do {
@@ -308,7 +311,7 @@ export class Appender {
   }
 
   #planRoll(): void {
-    // Another segment with the same first index would use the same files.
+    // Never roll an empty segment: the new one would have the same first index, and therefore the same file names.
     if (this.#appended.index === this.#plannedFirstIndex) return;
     this.#plannedFirstIndex = this.#appended.index;
     this.#plannedBytes = 0;
@@ -388,14 +391,14 @@ export class Appender {
 
   async #writeDurably(bytes: Uint8Array, position: number): Promise<void> {
     const writer = this.#zeros.writerFor(position, bytes.length);
-    // Every error of this call counts as a failed fsync, even `ENOSPC`.
+    // This call both writes and syncs, so any error counts as a failed fsync, even `ENOSPC`.
     if (writer !== undefined) return this.#awaitSync(writer.write(bytes, position));
     await this.#file.write(bytes, position);
     await this.#zeros.extend(this.#file, position + bytes.length);
     await this.#sync();
   }
 
-  /** Makes the file of the active segment end with its last frame, durably. */
+  /** Durably truncates the preallocated zeros, so that the active segment's file ends with its last frame. */
   async #cutZeros(): Promise<void> {
     if (await this.#zeros.cut(this.#file, this.#segments.active.sizeBytes)) await this.#sync();
   }
@@ -478,7 +481,7 @@ export class Appender {
     });
   }
 
-  /** Clears the "clean" flag before the first write. A start trusts that flag, so this is always durable. */
+  /** Clears the "clean" flag before the first write. Recovery trusts that flag, so the change is always fsynced. */
   async #clearClean(): Promise<void> {
     const { mark } = this.#stateFile;
     if (mark?.clean === true) await durably(this.#stateFile.lowerMark({ ...mark, clean: false }));
@@ -498,7 +501,7 @@ export class Appender {
 
   async #roll({ roll }: Roll): Promise<void> {
     if (!this.#options.fsync) await this.#syncRelaxed();
-    // Recovery compares the length of the file with that in the next segment's `.side`.
+    // Remove the zeros, because recovery compares the file's length with the length in the next segment's `.side`.
     await this.#cutZeros();
     const ended = this.#segments.active;
     const next = await this.#editor.apply({ kind: "roll" }, async (swap) => {
@@ -539,10 +542,7 @@ export class Appender {
     for (const waiter of waiters) waiter.reject(error);
   }
 
-  /**
-   * After a full disk, truncates everything that was not written completely. Any other error is
-   * final.
-   */
+  /** If the disk is full, truncates everything that was not written completely. Any other error is fatal. */
   async #failedWrite(error: unknown): Promise<void> {
     if (!isDiskFull(error)) {
       this.fail("writing to the log failed", error);

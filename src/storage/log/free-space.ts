@@ -57,7 +57,7 @@ export class SpaceGuard {
   take(bytes: number): void {
     this.#freeBytes = Math.max(0, this.#freeBytes - bytes);
     this.#takenBytes += bytes;
-    // Other programs also use the disk.
+    // Read the actual free space from time to time, because other programs also use the disk.
     if (this.#takenBytes >= limits.freeBytesCheckBytes) void this.refresh();
   }
 
@@ -111,7 +111,10 @@ export class SpaceGuard {
   }
 }
 
-/** A follower can fill its disk while the archive is down, and must write these files before it can evict. */
+/**
+ * The files that may grow into the spare space. A follower can fill its disk while the archive is down, and must write
+ * these files before it can evict segments.
+ */
 const EVICTION_FILE = /(cold\.list|\.kept)\.tmp$/;
 
 /**
@@ -126,8 +129,8 @@ const EVICTION_FILE = /(cold\.list|\.kept)\.tmp$/;
  * when there is space for appends again. A write that extends a file fails as on any other disk,
  * unless an eviction needs it.
  *
- * A deletion is an entry too. So if other programs have taken the whole reserve, a part of the spare
- * file is freed in advance. New data is rejected at that point, and cannot use it.
+ * Deleting records requires appending an entry. So if other programs have taken the whole reserve, a part of the spare
+ * file is freed in advance. New data is rejected at that point, and cannot use the freed space.
  */
 export function spareSpaceDisk(below: Disk, sparePath: string): Disk {
   const spare = new SpareFile(below, sparePath);
@@ -158,7 +161,7 @@ class SpareFile {
   readonly #disk: Disk;
   readonly #path: string;
   #isFull = false;
-  /** The last call. Calls run one after another. */
+  /** The most recently queued operation. Operations run one at a time. */
   #lastWork: Promise<unknown> = Promise.resolve();
 
   constructor(disk: Disk, path: string) {
@@ -173,8 +176,8 @@ class SpareFile {
       try {
         await this.#use("grow", async (file) => {
           for (let at = await file.size(); at < limits.spareBytes; at += limits.sparePieceBytes) {
-            // Random data cannot be compressed. Each piece is fsynced separately, so that it
-            // becomes a separate extent, because btrfs frees only whole extents.
+            // Use random data, so that the file system cannot compress it. Each chunk is fsynced separately to give it
+            // its own extent, because btrfs frees only whole extents.
             await file.write(randomBytes(limits.sparePieceBytes), at);
             await file.sync();
           }
@@ -186,7 +189,7 @@ class SpareFile {
     });
   }
 
-  /** Frees one piece. Returns false if only `keptBytes` are left. */
+  /** Frees one chunk. Returns false if only `keptBytes` are left. */
   free(keptBytes: number = 0): Promise<boolean> {
     return this.#exclusively(async () => {
       this.#isFull = false;
@@ -225,7 +228,7 @@ class SpareFile {
 }
 
 function overwritableFile(file: DiskFile, spare: SpareFile, mayGrow: boolean): DiskFile {
-  /** Repeats a call that changes no byte after `end`, as long as spare space can be freed for it. */
+  /** Retries a call on a full disk for as long as spare space can be freed. The call changes no byte after `end`. */
   const withSpare = (end: number, call: () => Promise<void>): Promise<void> =>
     call().catch(async (first: unknown) => {
       if (!isDiskFull(first) || (!mayGrow && end > (await file.size()))) throw first;

@@ -7,9 +7,9 @@
  * stored and served unchanged. Each entry has an *index* among all entries and the *base offset* of
  * its records, so no translation table is needed.
  *
- * `Log` appends and commits. Callers use its parts directly: `entries` and `records` read, `retention` removes
- * old records, and `truncation` and `repairs` change what was written. Programs get the members of earlier
- * releases from `released-log.ts`. Each subfolder imports only those listed before it:
+ * `Log` appends and commits. Callers use its parts directly: `entries` and `records` read, `retention` removes old
+ * records, and `truncation` and `repairs` change what was written. Users' programs get the released API from
+ * `released-log.ts`. Each subfolder imports only those listed before it:
  *
  * | folder      | subject                                                                       |
  * | ----------- | ----------------------------------------------------------------------------- |
@@ -22,7 +22,7 @@
  * | `cold`      | the list of cold segments, and downloads for their readers                    |
  * | `read`      | reading records                                                               |
  * | `replace`   | how a file is copied without removed records, proved and installed            |
- * | `sparse`    | how merges and pieces build sparse segments                                   |
+ * | `sparse`    | how merges and sparse snapshots build sparse segments                         |
  * | `copy`      | reading entries for followers and the archive                                 |
  * | `reclaim`   | when segments are rewritten, merged or sorted                                 |
  * | `tiering`   | when and how segments are evicted, fetched back or salvaged                   |

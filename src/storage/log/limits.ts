@@ -4,7 +4,9 @@ const KiB = 1024;
 const MiB = 1024 * KiB;
 const DAY_MS = 24 * 60 * 60 * 1000;
 
-/** The ranges of erased records that a log tracks. The log can forget a range once its records are removed. */
+/**
+ * The maximum number of erased record ranges that a log tracks. A range can be forgotten once its records are removed.
+ */
 export const erasedRangesMax = 50_000;
 /** The pause between searches for erased ranges to forget, and the shorter pause while the archive is erasing them. */
 export const forgettingPauseMs = 5_000;
@@ -40,7 +42,7 @@ export const looksPerTurn = 5_000;
 export const rowsPerSlice = 512;
 /** The blocks of live entries that a merge finds in the indexes in one turn. Each needs a binary search. */
 export const blocksPerTurn = 256;
-/** Empty topics that one retention pass deletes, if their settings ask for it. */
+/** The maximum number of empty topics that one retention pass deletes. Only topics configured for this are deleted. */
 export const topicsEmptiedMax = 100;
 
 /** The initial size of the buffer for a write. */
@@ -70,7 +72,7 @@ export const windowBytesMax: number = windowBytes + 1 * MiB;
 export const windowStepBytes: number = 256 * KiB;
 /** A smaller window is scanned on the event loop, because a worker thread would not pay off. */
 export const windowThreadBytesMin: number = 1 * MiB;
-/** The windows that a log loads concurrently, and the windows that one read may load. */
+/** The maximum number of windows that a log loads concurrently, and that a single read may load. */
 export const windowLoadsMax = 2;
 export const windowsPerReadMax = 16;
 /**
@@ -81,17 +83,17 @@ export const windowFirstReadFraction: number = 1 / 4;
 /** The number of cached windows, and the idle time after which a window is dropped. */
 export const windowsMax = 1_024;
 export const windowIdleMs = 2_000;
-/** Loading this much of a window costs as much as reading one batch through the index. */
+/** The break-even point for windows: loading this many bytes costs as much as reading one batch through the index. */
 export const windowBytesPerBatchMax: number = 128 * KiB;
-/** Larger batches are read through the index, which needs no copy. */
+/** Batches above this size bypass the shared windows and are read through the index, which avoids a copy. */
 export const windowBatchBytesMax: number = 16 * KiB;
-/** A smaller read is a lookup, and loads no window. */
+/** A read below this size counts as a point lookup, and does not load a window. */
 export const windowReadBytesMin: number = 1 * KiB;
 /** The number of partitions with which a first read expects to share its window, unless its topic has more. */
 export const windowReadersExpected = 16;
 /**
- * For this many loading reads of a partition, windows cache the batches of its whole topic. Later loads cache only the
- * partitions that are being read.
+ * The first reads of a partition that load windows, up to this number, cache the batches of the whole topic. Later
+ * loads cache only the partitions that are being read.
  */
 export const windowWholeTopicReadsMax = 4;
 /**
@@ -106,29 +108,29 @@ export const windowNearBytes: number = 2 * MiB;
 export const rowScanRowsMin = 64;
 export const rowScanRowsMax = 1_024;
 /**
- * A row scan reads one entry at a time, which is fast only in the page cache. It ends when it has taken longer than
- * this allowance, which grows with each read and with its size.
+ * The time budget of a row scan: a base allowance, plus an amount per read and per byte. A row scan reads one entry at
+ * a time, which is fast only from the page cache, so it stops when it exceeds the budget.
  */
 export const rowScanAllowanceMs = 5;
 export const rowScanMsPerRead = 0.05;
 export const rowScanBytesPerMs: number = 512 * KiB;
 /** `BatchPlaces` uses a worker thread only to load at least this many batches. */
 export const placesThreadRowsMin = 16;
-/** A run of a sorted chunk ends at this size. A read verifies whole runs, so this bounds what a short read wastes. */
+/** The target size of a run in a sorted chunk. Reads verify whole runs, so this bounds the overhead of a short read. */
 export const sortedRunBytes: number = 32 * KiB;
-/** Larger batches are cheap to read wherever they are, and so are no reason to sort. */
+/** Batches above this size are cheap to read wherever they are, so they do not justify sorting a segment. */
 export const sortedBatchBytesMax: number = 8 * KiB;
 /** Entries are sorted only if that saves readers at least one disk call or archive request per 128 KiB. */
 export const sortedBytesPerGatheredBatchMax: number = 128 * KiB;
 /**
- * A partition is a reason to sort only if the distance between its batches is at least `sortedSpacingRatioMin` times
+ * A partition justifies sorting only if the distance between its batches is at least `sortedSpacingRatioMin` times
  * their size, and it has at least `sortedBatchesPerChunkMin` batches per chunk.
  */
 export const sortedSpacingRatioMin = 3;
 export const sortedBatchesPerChunkMin = 3;
 /** A segment that is smaller than this fraction of the chunk size is not sorted. */
 export const sortedSegmentFractionMin: number = 1 / 8;
-/** Records are no reason to sort if retention removes them within this time, or within this many segments. */
+/** Records do not justify sorting if retention removes them within this time, or within this many segments. */
 export const sortedLifetimeMsMin: number = 5 * 60 * 1000;
 export const sortedLifetimeSegmentsMin = 3;
 /** Added to the backlog from which the sorter's write rate is computed, so the rate is at least about 50 MB/s. */
@@ -139,7 +141,9 @@ export const sortPauseMs = 10;
 export const sortUploadWaitMsMax = 15_000;
 /** The pause before a failed or postponed sort is tried again. */
 export const sortRetryMs = 10_000;
-/** The part of a sorted chunk that is written and fsynced at once. An append can wait for that fsync. */
+/**
+ * A sorted chunk is written and fsynced in steps of this size, because an append may have to wait for such an fsync.
+ */
 export const sortedWriteBytes: number = 1 * MiB;
 /** Extra capacity in a chunk's buffer, because a chunk ends only at the first fence after its target size. */
 export const sortedChunkSlackBytes: number = 256 * KiB;
@@ -152,30 +156,39 @@ export const sortedSlicesMax = 48;
 export const sortedSliceRoundsMax = 4;
 /** The idle time after which a sorted chunk is dropped from the cache. */
 export const sortedChunkIdleMs = 1_000;
-/** The chunks from which one read of a partition loads runs concurrently. */
+/** The maximum number of chunks from which one partition read loads runs concurrently. */
 export const sortedReadsMax = 16;
-/** A read may return this fraction less than was requested, in order to end with a whole chunk. */
+/** A read may fall short of the requested size by this fraction, in order to stop at a chunk boundary. */
 export const sortedPostponedFraction: number = 1 / 8;
-/** The adjacent reads that share one system call, and their total size. Other flows wait for the whole call. */
+/**
+ * The maximum number and total size of adjacent reads that are merged into one system call. They are limited because
+ * other I/O flows wait for the whole call.
+ */
 export const mergedReadsMax = 64;
 export const mergedReadBytesMax: number = 1 * MiB;
-/** Segment files that are open for reading. */
+/** The maximum number of segment files that are kept open for reading. */
 export const openSegmentsMax = 64;
-/** Segments that all readers of a log together read ahead. Each takes an open file and the memory of its batches. */
+/**
+ * The maximum number of segments being read ahead, across all readers of a log. Each costs an open file and the memory
+ * for its batches.
+ */
 export const segmentsAheadMax = 12;
 /** A read up to this size does not queue behind the replays of its topic. */
 export const lookupBytesMax: number = 128 * KiB;
-/** Large entries that all readers of a process load at a time. Their size is not known when a read begins. */
+/**
+ * The maximum number of large entries that a process loads concurrently. They need a limit of their own because their
+ * size is unknown when a read begins.
+ */
 export const largeEntryReadsMax = 2;
 /** Bytes per read when a whole segment is scanned. */
 export const scanChunkBytes: number = 1 * MiB;
-/** The entries that a copy of the log reads or decodes in one turn of the event loop. */
+/** The total size of the entries that a copy of the log reads or decodes in one turn of the event loop. */
 export const copyStepBytes: number = 512 * KiB;
 /**
  * A copy of the log reuses an entry's stored frame, without encoding it again, if the payload has at least this size.
  */
 export const reusedFrameBytesMin: number = 32 * KiB;
-/** A segment's side or index file; larger files are invalid. */
+/** The maximum size of a segment's side or index file. Larger files are treated as invalid. */
 export const sideFileBytesMax: number = 64 * MiB;
 /** After this time without an append, an idle fence is written and the synced mark is updated. */
 export const idleFenceMs = 20;
@@ -203,19 +216,24 @@ export const scrubThreadStepMs = 500;
  */
 export const scrubBusyEntriesPerSecond = 20;
 export const scrubBusySteps = 20;
-/** Changes that a read-only log keeps in memory: recovery makes a few writes, and indexes. */
+/**
+ * The maximum size of the changes that a read-only log buffers in memory: recovery's few writes, and rebuilt indexes.
+ */
 export const overlayBytesMax: number = 256 * MiB;
-/** `meta.json`, which has only a few names and numbers. */
+/** The maximum size of `meta.json`, which holds only a few names and numbers. */
 export const metaBytesMax: number = 64 * KiB;
 /** A process that does not respond on its lock socket within this time counts as the holder of the data directory. */
 export const lockAnswerTimeoutMs = 250;
 /** The size of a response on a lock socket, which contains a pid and a host name. */
 export const lockAnswerBytesMax = 1_024;
-/** Concurrent connections to a lock holder. It closes further connections, which still shows that it is alive. */
+/**
+ * The maximum number of concurrent connections to a lock holder. The holder closes any further connection, which still
+ * shows that it is alive.
+ */
 export const lockConnectionsMax = 16;
 /**
- * If two processes compete for a directory: how often, and at what interval, the winner checks whether the other has
- * withdrawn its claim.
+ * If two processes compete for a directory: how many times, and at what interval, the winner checks whether the other
+ * has withdrawn its claim.
  */
 export const lockRoundsMax = 50;
 export const lockRoundMs = 10;
@@ -248,7 +266,10 @@ export const reclaimFullFractionMin = 0.001;
 export const reserveLentFractionMax: number = 7 / 8;
 /** Added to the space that an operator is asked to free for a rewrite, because its size is an estimate. */
 export const rewriteMarginBytes: number = 1 * MiB;
-/** On a full disk, the active segment is sealed if it has this size, and this much is free for its indexes. */
+/**
+ * On a full disk, the active segment is sealed early if it is at least this large, and this much space is free for its
+ * indexes.
+ */
 export const earlySealBytesMin: number = 1 * MiB;
 /**
  * A merge of several segments plans to use at most this fraction of the free space, because the size of its result is
@@ -260,12 +281,15 @@ export const reclaimPauseMs = 10_000;
 export const reclaimBusyPauseMs = 1_000;
 /** The time for which a rewrite waits if the next pass of retention may make it unnecessary. */
 export const reclaimWaitMs = 15_000;
-/** Searches that find nothing to rewrite use at most this part of the time, unless the pause would exceed the maximum. */
+/**
+ * Searches that find nothing to rewrite may take this fraction of the elapsed time. The pause between them is extended
+ * accordingly, up to `reclaimSearchPauseMsMax`.
+ */
 export const reclaimSearchTimeRatioMax = 0.05;
 export const reclaimSearchPauseMsMax = 60_000;
 /** A cold segment is merged on its own only if that frees this fraction of it, because the merge needs a download. */
 export const mergeColdFractionMin = 0.5;
-/** The segments of one merge. Their readers wait while their files are deleted. */
+/** The maximum number of input segments per merge, limited because readers wait while the inputs' files are deleted. */
 export const mergeInputsMax = 64;
 /**
  * Adjacent segments are merged if the result is smaller than `mergeSmallBytes`, or at least `mergeGrowthMin` times as
@@ -286,7 +310,7 @@ export const mergeSpanMsMin: number = 10 * 60 * 1000;
  * minimum size and needs two headers and a skip.
  */
 export const mergeFramedRatioMax = 3.5;
-/** How often one pass merges the results of its own merges. */
+/** The maximum number of merge rounds per pass. Each round can merge the results of the previous one. */
 export const mergeRoundsMax = 4;
 /**
  * The backoff before merges retry a segment that could not be read, and the backoff for the inputs of a merge whose
@@ -302,17 +326,17 @@ export const mergeHoldMsMax = 30_000;
 export const sparseLocalFractionMax = 0.25;
 /** Sparse segments of at most one disk page are never evicted, unless they exceed this fraction of the segment size. */
 export const sparseTinyFractionMax: number = 1 / 16;
-/** How often one read or task starts again because an edit has changed its segments. */
+/** How many times a read or task is retried after a concurrent edit has changed its segments. */
 export const editRetriesMax = 16;
-/** How often, and at what interval, an erasure checks whether the segment that it has sealed is committed. */
+/** How many times, and at what interval, an erasure checks whether the segment that it has sealed is committed. */
 export const erasureCommitChecksMax = 50;
 export const erasureCommitCheckMs = 100;
 /** The minimum write rate of rewrites. The rate is raised if the backlog would take longer than `rewriteBacklogMs`. */
 export const rewriteBytesPerSecondMin: number = 8 * MiB;
 export const rewriteBacklogMs = 5_000;
-/** Small segments that are rewritten at a time to free their space. */
+/** The maximum number of small segments that are rewritten concurrently to reclaim space. */
 export const rewritesMax = 4;
-/** How much a rewrite reads in one turn of the event loop: while the log is idle, and at most. */
+/** How much a rewrite reads per event loop turn: the limit while the log is idle, and the upper limit under load. */
 export const rewriteStepAtRest: StepLimit = { entries: 128, bytes: 256 * KiB };
 export const rewriteStepMax: StepLimit = { entries: 4_096, bytes: 8 * MiB };
 /**
@@ -325,7 +349,7 @@ export const threadStepMax: StepLimit = { entries: 16_384, bytes: 8 * MiB };
 export const threadChunkBytesMin: number = 64 * KiB;
 /** A merge reads through a gap of removed entries up to this size, which is cheaper than starting another chunk. */
 export const chunkGapBytesMax: number = 256 * KiB;
-/** The stretches of live entries in one chunk. Each needs a binary search on the event loop. */
+/** The maximum number of contiguous ranges of live entries per chunk. Each needs a binary search on the event loop. */
 export const chunkStretchesMax = 512;
 export interface StepLimit {
   readonly entries: number;
@@ -338,8 +362,8 @@ export const erasingBurstRounds = 30;
 export const replacementStepBytes: number = 32 * KiB;
 export const replacementSyncBytes: number = 4 * MiB;
 /**
- * A deleted segment's file is truncated in steps, because freeing it in one call would delay fsyncs. A step has this
- * size for each file that waits to be freed.
+ * A deleted segment's file is truncated in steps, because freeing it in one call would delay fsyncs. The step size is
+ * this value times the number of files waiting to be freed.
  */
 export const freedStepBytes: number = 1 * MiB;
 
@@ -347,13 +371,12 @@ export const freedStepBytes: number = 1 * MiB;
 export const heldFileWaitMs = 5_000;
 export const heldFilePauseMs = 20;
 
-/** The path of a Unix socket: 104 bytes on macOS, 108 on Linux, with a terminating zero. */
+/** The maximum length of a Unix socket path. macOS allows 104 bytes and Linux 108, including the terminating NUL. */
 export const socketPathBytesMax = 103;
 
 /**
- * The spare file in each data directory, which is freed if a full disk has no space to overwrite a
- * file. It is freed in pieces, because other programs may take the free space. Overwriting
- * `raft.state` needs 12 KiB.
+ * The size of the spare file in each data directory, which is freed if a full disk has no space to overwrite a file. It
+ * is freed in chunks, because other programs may take the free space. Overwriting `raft.state` needs 12 KiB.
  */
 export const spareBytes: number = 1024 * 1024;
 export const sparePieceBytes: number = 128 * 1024;
@@ -369,7 +392,7 @@ export const spareKeptBytes: number = spareBytes - 2 * sparePieceBytes;
 export const spareDescriptors = 8;
 export const spareDescriptorsIntervalMs = 1_000;
 
-/** Earlier times are certainly wrong. Machines without a battery often start in 1970. */
+/** A clock reading before this time is certainly wrong. Machines without a clock battery often boot in 1970. */
 export const clockMsMin: number = Date.UTC(2026, 0, 1);
 /**
  * If two consecutive timestamps in a log differ by more than this, a clock was wrong, and the time
@@ -377,14 +400,14 @@ export const clockMsMin: number = Date.UTC(2026, 0, 1);
  * necessary, never earlier.
  */
 export const clockErrorMsMin: number = 365 * DAY_MS;
-/** If the wall clock differs from the monotonic clock by more than this, it was changed. */
+/** If the wall clock moves by more than this relative to the monotonic clock, it is considered to have jumped. */
 export const clockJumpMsMin = 1_000;
-/** The time without a clock jump after which records may be deleted by the wall clock. */
+/** Time-based retention trusts the wall clock only after this long without a clock jump. */
 export const clockSettledMs: number = 60 * 60 * 1000;
 /** If the clock is behind the log's last entry by more than this, a warning is logged. */
 export const clockBehindMsMin = 60_000;
 
-/** An encoded configuration. It must fit into a slot of `raft.state` next to the header. */
+/** The maximum size of an encoded configuration, which must fit into a `raft.state` slot along with the header. */
 export const configurationBytesMax: number = 8 * KiB - 56;
 
 /** The page size of disks and of the page cache, which is the unit of read errors. */
@@ -394,8 +417,9 @@ export const diskPageBytes = 4_096;
 export const erasedBatchesKeptMax = 8;
 
 /**
- * Retention looks inside a segment when a partition exceeds its limit by this fraction, at most by this
- * time. Busy partitions lose whole segments before that, which needs no read.
+ * Retention removes batches from within a segment only once a partition exceeds its limit by some slack: a fraction of
+ * the time limit, capped at `retentionSlackMsMax`, or a fraction of the size limit. Busy partitions drop whole segments
+ * before that, which needs no reads.
  */
 export const retentionSlackFraction = 0.01;
 export const retentionSlackMsMax: number = 10 * 60 * 1000;
@@ -403,15 +427,17 @@ export const retentionSlackBytesFraction = 0.1;
 /** The read budget of one retention pass, and the minimum that each read is charged against it. */
 export const retentionReadBytesMax: number = 32 * MiB;
 export const retentionReadBytesMin: number = 16 * 1024;
-/** The size of the segments in which one pass counts the bytes of `default`, and the size of one such read. */
+/**
+ * How much segment data one retention pass scans to count the bytes of the topic `default`, and the size of each read.
+ */
 export const retentionCountBytesMax: number = 1024 * MiB;
 export const retentionCountStepBytes: number = 256 * 1024;
-/** The passes for which a partition is skipped after a failed read, which can scan a whole segment. */
+/** How many retention passes skip a partition after a failed read, because each attempt can scan a whole segment. */
 export const retentionFailedPasses = 60;
 
 /**
- * Topics beyond `partitionsMax` and `topicStateBytesMax` that subjects can create on first use, after
- * another subject has filled the table. They need at most 1 MiB.
+ * Extra topics beyond `partitionsMax` and `topicStateBytesMax`, so that subjects (client identities) can still
+ * auto-create topics after another subject has filled the topic table. The extra topics need at most 1 MiB.
  */
 export const topicsReserved = 2_000;
 /**
@@ -436,17 +462,17 @@ export const coldErasuresPollMs = 5_000;
  */
 export const hurriedEvictionRatio = 1.5;
 /**
- * The newest segments, which are never evicted. If the `.side` file of the active one is damaged, recovery computes that
- * state from the entries of the one before it.
+ * The number of newest segments that are never evicted. If the active segment's `.side` file is damaged, recovery
+ * recomputes it from the entries of the previous segment.
  */
 export const unevictedSegmentsMin = 2;
-/** The cold segments of one log. The number is limited because each eviction rewrites the whole `cold.list`. */
+/** The maximum number of cold segments per log, limited because each eviction rewrites the whole `cold.list`. */
 export const coldSegmentsMax = 100_000;
 /** Delayed records of cold segments stay on the disk up to this fraction of `localBytes`. */
 export const keptDelayedFractionMax = 0.5;
 /** The time for which fetched entries stay in memory without a read. */
 export const fetchedIdleMs = 30_000;
-/** The cold segments that a read-ahead looks at. */
+/** The maximum number of cold segments that one read-ahead spans. */
 export const coldReadAheadSegmentsMax = 8;
 /** The fractions of the cold cache that prefetched, unread entries may use: in total, per subject, and per reader. */
 export const aheadFraction: number = 3 / 4;
@@ -464,7 +490,7 @@ export const fetchBytesMin: number = 256 * KiB;
 export const fetchBytesMax: number = 4 * MiB;
 /** A download includes a gap of other partitions' entries up to this size, which is cheaper than another request. */
 export const fetchGapBytesMax: number = 32 * KiB;
-/** A read-ahead counts a shorter run as this size, because it may need a request of its own. */
+/** A shorter run is charged this size against the read-ahead budget, because it may need a request of its own. */
 export const coldRunBytesMin: number = 16 * KiB;
 /** The request for a run also downloads the queued runs that begin within this distance of it. */
 export const coldRunSpanBytes: number = 1 * MiB;
@@ -484,13 +510,19 @@ export const lostPollMs = 30_000;
  */
 export const salvagePauseMs = 2_000;
 export const salvageRetryMs = 600_000;
-/** Readers get `DATA_LOSS` for this time after a loss was last confirmed. Then the entries may be back. */
+/**
+ * Readers get `DATA_LOSS` for this long after a loss was last confirmed. The loss is then forgotten, because the
+ * entries may have been restored.
+ */
 export const lossFinalMs = 300_000;
-/** Entries that replicas could not find in the archive, and whose packs the leader has not checked yet. */
+/**
+ * The maximum number of entries suspected to be lost: replicas could not find them in the archive, and the leader has
+ * not checked their packs yet.
+ */
 export const doubtedEntriesMax = 1_024;
 /** The time for which a segment with entries from another replica is not evicted. */
 export const copyKeptMs = 30_000;
 /** Copying lost entries from another replica must leave disk space for this many segments, so that appends continue. */
 export const spareSegmentsMin = 2;
-/** Cold segments whose indexes stay in memory. */
+/** The maximum number of cold segments whose indexes stay in memory. */
 export const coldIndexesMax = 16;

@@ -39,8 +39,8 @@ import { LogState } from "./topics/log-state.ts";
 import type { TopicTable } from "./topics/topic-table.ts";
 
 /**
- * One log on one disk. The class itself opens, appends, commits and closes. Everything else is a part
- * that callers use directly. No part knows this class.
+ * One log on one disk. The class itself opens, appends, commits and closes. Everything else is a part that callers use
+ * directly. No part depends on this class.
  *
  * Invariants: indexes and offsets have no gaps; everything confirmed by `sync` survives a crash;
  * recovery truncates durable data only if it is unreadable and other replicas have it (`loseTail`); readers
@@ -56,7 +56,7 @@ export class Log implements AsyncDisposable {
   readonly repairs: LogRepair;
   readonly tiering: Tiering;
   readonly space: SpaceGuard;
-  /** The topics after the last appended entry, committed or not. Decisions depend on them. */
+  /** The topics after the last appended entry, committed or not. New entries are validated against this table. */
   readonly topics: TopicTable;
   /** The topics after the last committed entry, for readers. */
   readonly committedTopics: CommittedTopics;
@@ -74,7 +74,7 @@ export class Log implements AsyncDisposable {
   readonly #reclaim: Reclaim;
   #closing: Promise<void> | undefined;
 
-  /** Each part gets only parts that were built before it, except that merges use tiering. */
+  /** Each part depends only on parts constructed before it, except that merges use tiering. */
   private constructor(options: ResolvedLogOptions, topics: TopicTable, found: Recovered) {
     // The state that the parts share.
     const { stateFile } = found;
@@ -115,7 +115,7 @@ export class Log implements AsyncDisposable {
     const tiering = new Tiering({ ...parts, reclaim });
     this.#scrub = new Scrub({ ...parts, tiering });
 
-    // The parts for callers.
+    // The public parts.
     const all = { ...parts, appendedTopics: topics, topicRetention, reclaim, tiering };
     const copied = new CommittedEntries(parts, tiering.reader, reclaim.sortPolicy);
     this.entries = new LogEntries({ ...all, reader: tiering.reader, committed: copied });
@@ -162,9 +162,9 @@ export class Log implements AsyncDisposable {
   }
 
   /**
-   * The second step of a replica's start. Opening has applied all entries, but uncommitted ones may still be
-   * truncated. This sets the log start and `committedTopics` to those of the committed entries. Only then
-   * may segments be rewritten, because that is final. Returns the first damaged range that was skipped.
+   * The second step of a replica's startup. Opening has applied all entries, but uncommitted ones may still be
+   * truncated. This sets the log start and `committedTopics` to those of the committed entries. Only then may segments
+   * be rewritten, because a rewrite cannot be undone. Returns the first damaged range that was skipped.
    */
   async startAsOf(commitIndex: number): Promise<DamagedRange | undefined> {
     const lacked = await this.#committedState.restore(commitIndex);
@@ -186,7 +186,7 @@ export class Log implements AsyncDisposable {
   get nextOffset(): number {
     return this.#appender.appended.offset;
   }
-  /** The last commit index set by `setCommitIndex`, or after a start, the last one stored. */
+  /** The last commit index set by `setCommitIndex`. After startup, this is the last stored commit index. */
   get commitIndex(): number {
     return this.#appender.commitIndex;
   }
@@ -221,9 +221,9 @@ export class Log implements AsyncDisposable {
   }
 
   /**
-   * Resolves when everything appended before the call is durable. Rejects with `RESOURCE_EXHAUSTED`
-   * if the disk was full and all undurable entries were truncated, and with `STORAGE_FAILED` if a
-   * write or fsync failed and the log accepts no more entries.
+   * Resolves when everything appended before the call is durable. Rejects with `RESOURCE_EXHAUSTED` if the disk was
+   * full and all unsynced entries were truncated, and with `STORAGE_FAILED` if a write or fsync failed and the log
+   * accepts no more entries.
    */
   sync(): Promise<void> {
     return this.#appender.sync();

@@ -41,7 +41,7 @@ export interface LogOptions {
   readonly ifMissing?: "make" | "refuse" | "damaged";
   /** Opens a segment whose `.log` file is missing as a damaged one, instead of throwing `DATA_LOSS`. */
   readonly toleratesMissingFiles?: boolean;
-  /** Whether segments were evicted. Without an intact `cold.list`, a missing file may then be no damage. */
+  /** Whether segments have been evicted. If so, and `cold.list` is not intact, a missing file does not imply damage. */
   readonly hasColdSegments?: boolean;
   /** The replica that opens the log. Default: its first voter. */
   readonly replicaId?: number;

@@ -1,5 +1,5 @@
 /**
- * `Log` in the shape that released programs use. They get it from `Log.open` and `engine` of `proglog/log`, and from
+ * The released public API of `Log`. Users' programs get it from `Log.open` and `engine` of `proglog/log`, and from
  * `openDataLog` of `proglog/agent`. No member is added or removed here, so the real `Log` can change freely.
  */
 import type { Entry, ReclaimStatus, ProglogError } from "#base";
@@ -143,7 +143,7 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.entries.syncedOffset;
   }
 
-  /** The last commit index set by `setCommitIndex`, or after a start, the last one stored. */
+  /** The last commit index set by `setCommitIndex`. After startup, this is the last stored commit index. */
   get commitIndex(): number {
     return this.#log.commitIndex;
   }
@@ -183,9 +183,9 @@ export class ReleasedLog implements AsyncDisposable {
   }
 
   /**
-   * Resolves when everything appended before the call is durable. Rejects with `RESOURCE_EXHAUSTED`
-   * if the disk was full and all undurable entries were truncated, and with `STORAGE_FAILED` if a
-   * write or fsync failed and the log accepts no more entries.
+   * Resolves when everything appended before the call is durable. Rejects with `RESOURCE_EXHAUSTED` if the disk was
+   * full and all unsynced entries were truncated, and with `STORAGE_FAILED` if a write or fsync failed and the log
+   * accepts no more entries.
    */
   sync(): Promise<void> {
     return this.#log.sync();
@@ -201,7 +201,7 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.truncation.isRunning;
   }
 
-  /** The topics after the last appended entry, committed or not. Decisions depend on them. */
+  /** The topics after the last appended entry, committed or not. New entries are validated against this table. */
   get topics(): TopicTable {
     return this.#log.topics;
   }
@@ -217,8 +217,8 @@ export class ReleasedLog implements AsyncDisposable {
   }
 
   /**
-   * Why an entry from another replica does not continue the partitions of topics here; undefined if
-   * it does. `default` is checked by the entry's own offset.
+   * Describes how an entry from another replica conflicts with the local partitions, or returns undefined if it does
+   * not. The topic `default` is checked separately, through the entry's base offset.
    */
   conflictWith(entry: Entry): string | undefined {
     return this.#log.entries.conflictWith(entry);
@@ -254,8 +254,8 @@ export class ReleasedLog implements AsyncDisposable {
   }
 
   /**
-   * Written entries from `fromIndex`, without those that a server's merge has dropped. Waits for those of cold
-   * segments.
+   * Reads written entries from `fromIndex`, except entries that a segment merge has dropped. Waits for the download if
+   * the entries are in a cold segment.
    */
   async readEntries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
     // Skips are filtered out: a program that continues at a skip's index plus one would get the same skip forever.
@@ -388,7 +388,7 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.retention.planExpiry(nowMs, commitIndex);
   }
 
-  /** What to remove from all topics, so that the segments count at most `rule.bytesMax`. */
+  /** Plans the removals across all topics that bring the total size of the segments down to `rule.bytesMax`. */
   planTotalCut(rule: TotalRule): Promise<TotalCut | undefined> {
     return this.#log.retention.planTotalCut(rule);
   }
@@ -423,19 +423,19 @@ export class ReleasedLog implements AsyncDisposable {
   }
 
   /**
-   * Stores what is deleted, for `formerState`. Call this before a truncation that can remove the
-   * entries of deletions. Throws `RESOURCE_EXHAUSTED` if the disk is full.
+   * Persists the current deletions, for `formerState`. Call this before a truncation that could remove the entries that
+   * recorded them. Throws `RESOURCE_EXHAUSTED` if the disk is full.
    */
   async saveDeletions(): Promise<void> {
     await this.#log.truncation.saveDeletions();
   }
 
-  /** The log start and the topics before a truncation whose deletions were not repeated yet. */
+  /** The log start and the topics from before a truncation, until the truncated deletions have been appended again. */
   formerState(): Promise<Pick<PrefixMarker, "logStart" | "state"> | undefined> {
     return this.#log.truncation.formerState();
   }
 
-  /** Call this when the deletions are repeated and durable, and before anything else is appended. */
+  /** Call this once the saved deletions have been appended again and are durable, before appending anything else. */
   forgetDeletions(): Promise<void> {
     return this.#log.truncation.forgetDeletions();
   }

@@ -33,7 +33,7 @@ export class ZerosAhead {
     this.#deps = deps;
   }
 
-  /** Counts a group. Returns the writer for it if it fits into the zeros. */
+  /** Counts a group commit. Returns the durable writer if the group fits into the preallocated zeros. */
   writerFor(position: number, bytes: number): DurableWriter | undefined {
     if (bytes > limits.zerosGroupBytesMax) this.rest();
     else {
@@ -43,10 +43,10 @@ export class ZerosAhead {
     return position + bytes <= this.#end && this.#hasRoom ? this.#writer : undefined;
   }
 
-  /** Writes zeros behind a group that did not fit, if more groups are likely. The caller fsyncs. */
+  /** Writes zeros after a group that did not fit, if more groups are likely. The caller fsyncs. */
   async extend(file: DiskFile, position: number): Promise<void> {
     if (this.#groups < limits.zerosAfterGroups || !this.#hasRoom) return;
-    // In proportion to the groups so far, so that a short burst wastes little.
+    // Preallocate in proportion to the bytes written so far, so that a short burst wastes little.
     const wanted = Math.max(2 * this.#groupBytes, limits.zerosBytesMin);
     const bytes = Math.min(wanted, limits.zerosBytesMax, this.#deps.segmentBytesMax - position);
     if (bytes <= 0) return;
@@ -68,7 +68,7 @@ export class ZerosAhead {
     }
   }
 
-  /** Removes the zeros behind `sizeBytes`. Returns true if there were any; the caller fsyncs then. */
+  /** Truncates the zeros after `sizeBytes`. Returns true if there were any, in which case the caller must fsync. */
   async cut(file: DiskFile, sizeBytes: number): Promise<boolean> {
     const hasZeros = this.#end > sizeBytes;
     await this.forget();

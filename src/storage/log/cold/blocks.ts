@@ -1,6 +1,6 @@
 /**
- * Finds the entries that a read of a cold segment needs, from its indexes alone. The archive is asked by
- * index, never by position, so its packs may have other boundaries and may be rewritten.
+ * Finds the entries that a read of a cold segment needs, from its indexes alone. The archive is addressed by entry
+ * index, never by file position, so its packs may have different boundaries than the segments and may be rewritten.
  */
 import { DEFAULT_TOPIC_ID, firstIndexWhere } from "#base";
 import type { Entry } from "#base";
@@ -12,7 +12,7 @@ import type { Indexes, IndexRow } from "../segment/indexes.ts";
 import type { PartRow } from "../segment/parts-index.ts";
 import type { Segment } from "../segment/segment.ts";
 
-/** The blocks that are computed at once. */
+/** The maximum number of blocks that one call of `blocksOf` returns. */
 const BLOCKS_MAX = 256;
 
 /** A segment, or a pack of the archive, which has the same indexes. */
@@ -23,7 +23,7 @@ export interface Indexed extends Pick<
   indexes(): Promise<Pick<Indexes, "offsets">>;
 }
 
-/** The entries of one row of an index: from `from` up to but not including `to`. */
+/** The entries that one index row covers: from `from` up to but not including `to`. */
 export interface Block {
   readonly from: number;
   readonly to: number;
@@ -38,13 +38,14 @@ export interface Block {
   readonly isSkip?: boolean;
   /** Whether the segment has any skip. With this field and `part`, a reader of cached blocks needs no index file. */
   readonly hasSkips?: boolean;
-  /** Only for a topic: its row in `.parts`, and the index at which the window with that row ends. */
+  /** Set only for a topic's block: its row in `.parts`, and the entry index at which the row's window ends. */
   readonly part?: (PartRow & { readonly windowEnd: number }) | undefined;
 }
 
 /**
- * Some blocks of a partition from the offset `next` on; without `id`, those of all entries from that index on.
- * `recordBytes` is the usual size of the partition's records. With 0, every large last entry counts as foreign.
+ * Returns a partition's next blocks, starting at the offset `next`. Without `id`, `next` is an entry index, and the
+ * blocks cover all entries. `recordBytes` is the partition's typical record size. If it is 0, a large entry at the end
+ * of a block is always assumed to belong to another partition.
  */
 export async function blocksOf(
   segment: Indexed,
@@ -72,7 +73,7 @@ export async function blocksOf(
   ): Block => {
     const { index, position } = rowAt(first);
     const { index: to, position: endPosition } = rowAt(after);
-    // All entries of a row but the last one end within the interval of the index.
+    // Only the last entry of a row can be large: all others end within `indexIntervalBytes` of the row's position.
     const smallEnd = rowAt(after - 1).position + baseLimits.indexIntervalBytes;
     const expectedBytes = recordBytes === 0 ? 0 : 4 * recordBytes * (until - from);
     const ownBytes = Math.max(baseLimits.indexIntervalBytes, expectedBytes);
@@ -103,7 +104,7 @@ export async function blocksOf(
   return blocks;
 }
 
-/** The skip of a block, from the indexes. Its `requiredCommitIndex` is the highest one of the segment. */
+/** Rebuilds a block's skip entry from the indexes, using the segment's highest `requiredCommitIndex`. */
 export async function skipAt(segment: Indexed, { from, to }: Block): Promise<Entry> {
   const { start, end } = segment;
   const { offsets } = await segment.indexes();

@@ -3,8 +3,8 @@ import type { Entry } from "#base";
 /**
  * Holds the payloads of fetched entries in buffers that can be freed immediately.
  *
- * They live long enough to reach V8's old generation, where each 64 MB of dead buffers cause a full garbage
- * collection. During a replay, those would delay appends several times a second.
+ * The payloads live long enough to reach V8's old generation, where each 64 MB of dead buffers causes a full garbage
+ * collection. During a replay, these collections would delay appends several times a second.
  */
 export class EntryMemory {
   readonly #buffers: ArrayBuffer[] = [];
@@ -13,7 +13,7 @@ export class EntryMemory {
     return this.#buffers.reduce((sum, { byteLength }) => sum + byteLength, 0);
   }
 
-  /** Takes over a buffer that nothing else uses, if it has all these payloads. They then need no copy. */
+  /** Takes ownership of an otherwise unused buffer if it contains all the payloads, which avoids copying them. */
   adopt(entries: readonly Entry[], buffer: ArrayBuffer): boolean {
     if (entries.some(({ payload }) => payload.buffer !== buffer)) return false;
     if (!this.#buffers.includes(buffer)) this.#buffers.push(buffer);
@@ -25,7 +25,7 @@ export class EntryMemory {
     const { buffer } = Buffer.allocUnsafeSlow(
       entries.reduce((sum, { payload }) => sum + payload.length, 0),
     );
-    // Empty buffers can be shared.
+    // An empty buffer may be shared with other code, so `free` must not detach it.
     if (buffer.byteLength > 0) this.#buffers.push(buffer);
     let position = 0;
     return entries.map((entry) => {

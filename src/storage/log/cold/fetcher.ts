@@ -12,7 +12,7 @@ import { type ColdSource, frozenRangeOf, type IndexRange, lostRangeOf } from "./
 const ENTRY_MEMORY_BYTES = 200;
 const CHUNK_MEMORY_BYTES = 16 * 1024;
 
-/** The entries from `from` up to but not including `to`, and about their size. */
+/** The entries from `from` up to but not including `to`, and their approximate size. */
 export interface Span {
   from: number;
   to: number;
@@ -24,7 +24,7 @@ export interface Demand {
   readonly subject: string;
   readonly aheadBytes: number;
   readonly limit?: number | undefined;
-  /** When one of this reader's chunks was last loaded or read. All of them share this object. */
+  /** When one of this reader's chunks was last loaded or read. All the reader's chunks share this object. */
   readonly active: { atMs: number };
 }
 
@@ -53,8 +53,8 @@ export interface Chunk extends Span, Demand {
 type DropRemoved = (entries: readonly Entry[]) => Promise<readonly Entry[]>;
 
 /**
- * Downloads entries of cold segments, and keeps them in memory for a short time. Subjects get the
- * slots for requests round robin.
+ * Downloads entries of cold segments, and keeps them in memory for a short time. Request slots are assigned to subjects
+ * (client identities) round-robin.
  *
  * Nothing is cached on the disk. So a replay needs no free space, adds no fsync to those of
  * appends, and leaves no copy that an erasure would have to find.
@@ -84,13 +84,13 @@ export class Fetcher {
     this.#dropRemoved = dropRemoved;
   }
 
-  /** The chunk that has an entry, or will have it. */
+  /** The loaded or loading chunk that covers the entry `index`. */
   chunkWith(index: number): Chunk | undefined {
     const chunk = this.#chunks[this.#positionOf(index)];
     return chunk !== undefined && chunk.from <= index ? chunk : undefined;
   }
 
-  /** The first entry from this one on that no chunk has or will have. */
+  /** The first index at or after `index` that no loaded or loading chunk covers. */
   firstMissing(index: number): number {
     let next = index;
     for (let at = this.#positionOf(index); (this.#chunks[at]?.from ?? Infinity) <= next; at++)
@@ -129,7 +129,7 @@ export class Fetcher {
     const isAwaited = this.#isAwaited(limits.coldReaderIdleMs);
     const own = this.#chunks.filter(({ subject }) => subject === demand.subject);
     const others = this.#chunks.filter(({ subject }) => subject !== demand.subject);
-    // Readers that pause still count for the total of their own subject, so that they do not displace each other.
+    // Paused readers of the same subject still count toward the total, so that they do not evict each other's chunks.
     let roomBytes = Math.min(
       memoryPlan().coldCacheBytes * limits.aheadFraction -
         bytesOf(own.filter(isAwaited)) -
@@ -232,12 +232,12 @@ export class Fetcher {
   }
 
   /**
-   * One request, which waits for a slot of its subject. It fails if it makes no progress for
+   * Downloads a span with one request, after waiting for one of the subject's slots. Fails if it makes no progress for
    * `fetchMsMax`.
    *
-   * What it finds lost is remembered, and readers then skip it. For a damaged pack, the archive
-   * reports the whole rest of the span as lost, although smaller requests may get most of it. The
-   * caller of a long span therefore lets at most `lostEntriesMax` count.
+   * Entries found to be lost are remembered, and readers then skip them. For a damaged pack, the archive reports the
+   * whole rest of the span as lost, although smaller requests may get most of it. For a long span, the caller therefore
+   * passes `lostEntriesMax`, which limits how many entries are marked as lost.
    */
   async download(
     span: Span,
@@ -320,7 +320,7 @@ export class Fetcher {
     }
   }
 
-  /** Fetches a span from `from` up to the next chunk. Undefined if too many requests wait. */
+  /** Starts fetching a span from `from` up to the next chunk. Returns undefined if too many requests are queued. */
   #begin(span: Span, demand: Demand, from = span.from): Chunk | undefined {
     const { subject, aheadBytes, limit, active } = demand;
     if (!this.mayRequest(subject)) return undefined;
@@ -344,7 +344,7 @@ export class Fetcher {
     };
     this.#chunks.splice(position, 0, chunk);
     chunk.loaded = this.#load(chunk);
-    // A reader that needs the entries later gets the error of its own request.
+    // Ignore a failed prefetch. A reader that needs the entries later sends its own request, and sees that error.
     chunk.loaded.catch(() => undefined);
     return chunk;
   }
@@ -359,9 +359,8 @@ export class Fetcher {
         async (some, requiredCommitIndex, isSparse = false, memory) => {
           chunk.requiredCommitIndex = Math.max(chunk.requiredCommitIndex, requiredCommitIndex);
           chunk.isSparse ||= isSparse;
-          // The chunk is far larger than the indexes said, so the pack still has records that had
-          // left the segment before its eviction. They are dropped, to keep the memory near what was
-          // planned.
+          // If the chunk is far larger than the indexes predicted, the pack still has records that were removed from
+          // the segment before its eviction. Drop them, to keep memory use close to the estimate.
           const needed = bytes > 2 * chunk.bytes ? await this.#dropRemoved(some) : some;
           const isAdopted =
             memory !== undefined &&
@@ -409,7 +408,7 @@ export class Fetcher {
     if (excessBytes <= 0) return;
     const isAwaited = this.#isAwaited(limits.coldReaderIdleMs);
     loaded.sort((a, b) => Number(isAwaited(a)) - Number(isAwaited(b)) || a.usedAtMs - b.usedAtMs);
-    // More than necessary, so that many small chunks do not each cause a sort.
+    // Free more than necessary, so that many small chunks do not each cause a sort.
     excessBytes += slotBytes();
     // An entry can be larger than the cache. Smaller downloads must not displace it before its reader gets to it.
     const isClaimed = this.#isAwaited(limits.aheadClaimMs);

@@ -21,9 +21,9 @@ interface Stage {
 }
 
 /**
- * Writes the `.side` file and the indexes of a cold segment for each pack, and then the list. A
- * start ignores and deletes them until the installation of the marker `installIndex` has begun, so
- * a join takes effect for all packs or for none. A pack replaces earlier ones that do not begin before it.
+ * Writes the `.side` file and the indexes of a cold segment for each pack, and then `cold.list`. Recovery ignores and
+ * deletes these files until the installation of the marker `installIndex` has begun, so a join takes effect for all
+ * packs or for none. A pack replaces previously staged packs that begin at or after its first index.
  */
 export async function stageCold(
   where: LogDirectory,
@@ -51,10 +51,12 @@ async function writeCold(
     const { side, sizeBytes, index, time, parts } = isLost ? await standInFor(pack) : pack;
     const indexes = Indexes.decode({ index, time }, side.previousTerm, sizeBytes);
     assert(indexes !== undefined, "the archive has checked the indexes");
-    // The archive has merged the last packs meanwhile. A start deletes the files of segments without a row.
+    // If the archive has merged the last packs in the meantime, drop their rows. Recovery deletes the files of segments
+    // that have no row.
     while ((rows.at(-1)?.head.firstIndex ?? 0) >= side.firstIndex) rows.pop();
     const head = { ...side, salt, ...linkTo(rows.at(-1)) };
-    // A file without its body counts as damaged, so no reader or follower gets an invented state.
+    // If the state is lost, write only the head of the `.side` file. The file then counts as damaged, so no reader or
+    // follower gets a made-up state.
     const sideBytes = pack.side === undefined ? SIDE_HEAD_BYTES : undefined;
     const files = { side: encodeSide(head).subarray(0, sideBytes), index, time, parts };
     let indexBytes = 0;
@@ -64,8 +66,8 @@ async function writeCold(
       indexBytes += files[extension].length;
     }
     const termRuns = indexes.offsets.termRuns();
-    // Only the entries show whether the segment has batches of internal topics. With `keptBytes` 1,
-    // it seems to have lost its `.kept` file, and `Tiering` builds that from the archive.
+    // Only the entries show whether the segment has batches of internal topics. Setting `keptBytes` to 1 makes the
+    // segment's `.kept` file look lost, so `Tiering` rebuilds it from the archive.
     const sizes = isLost ? { indexBytes: 0, keptBytes: 0 } : { indexBytes, keptBytes: 1 };
     rows.push({ head: headOnly(head), sizeBytes, ...sizes, termRuns });
   }
@@ -74,12 +76,12 @@ async function writeCold(
 }
 
 /**
- * Stands for lost packs: indexes without batches, which say that any entry may have aborted a
+ * Builds a placeholder for lost packs. Its indexes list no batches, and state that any entry may have aborted a
  * transaction.
  *
- * The terms of the entries are unknown too, and all get that of the last one. Raft sees no false
- * match from this. If a follower has an entry of that term at one of these indexes, it has it from
- * the leader that wrote the last one, so its log is the same up to there.
+ * The terms of the entries are unknown too, and so all get the last entry's term. This cannot cause a false log match
+ * in Raft. If a follower has an entry of that term at one of these indexes, that entry came from the leader that wrote
+ * the last entry, so the logs match up to that index.
  */
 async function standInFor({ start, side, next, sizeBytes }: LostPack): Promise<ColdPack> {
   const { offsets, times } = new Indexes(start.term);

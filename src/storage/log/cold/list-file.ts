@@ -1,4 +1,4 @@
-/** Reads and writes `cold.list`, which names the cold segments. `format/cold-list.ts` has its bytes. */
+/** Reads and writes `cold.list`, which names the cold segments. `format/cold-list.ts` defines its encoding. */
 import { join } from "node:path";
 import { equalBytes, LAST_COPY_ADVICE, TOPICS_LEVEL } from "#base";
 import type { Observer, ProglogError } from "#base";
@@ -32,9 +32,9 @@ import { readStoredIndexes } from "../segment/stored-indexes.ts";
 export type LogDirectory = Pick<ResolvedLogOptions, "disk" | "directory">;
 
 /**
- * Replaces `cold.list` atomically. The directory is synced first too, because the list relies on
- * earlier changes: a new row on its index files, and the removal of a row on the rename of a `.log`
- * file. A log without cold segments has no list.
+ * Replaces `cold.list` atomically. The directory is synced first too, because the list relies on earlier changes: a new
+ * row depends on its index files, and the removal of a row depends on the rename of a `.log` file. A log without cold
+ * segments has no list.
  */
 export async function writeColdList(
   { disk, directory }: LogDirectory,
@@ -47,7 +47,7 @@ export async function writeColdList(
   await durably(disk.syncDirectory(directory));
 }
 
-/** The first intact half of the file; undefined if it has none, or is missing. */
+/** The file holds two copies of the list. Returns the first intact copy, or undefined if there is none. */
 async function readColdList({ disk, directory }: LogDirectory): Promise<ColdList | undefined> {
   const file = await disk.open(join(directory, COLD_FILE), "read").catch(ignoreMissing);
   if (file === undefined) return undefined;
@@ -80,9 +80,10 @@ function damagedList(directory: string): ProglogError {
 }
 
 /**
- * The rows of a lost list, from the `.side` and index files of segments without a `.log` file. It ends at the newest
- * one that has a `.kept` or `.newest` file. That proves an eviction, and so that all entries up to there are committed.
- * A later segment without a `.log` file may have lost it, and must not count as committed.
+ * Rebuilds the rows of a lost list from the `.side` and index files of segments without a `.log` file. The list ends at
+ * the newest segment that has a `.kept` or `.newest` file. Such a file proves that the segment was evicted, and
+ * therefore that all entries up to there are committed. A later segment without a `.log` file may have lost that file,
+ * and must not count as committed.
  */
 async function rebuildRows(where: LogDirectory, files: FoundFiles): Promise<ColdRow[]> {
   const local = new Set(files.firstIndexes);
@@ -94,7 +95,8 @@ async function rebuildRows(where: LogDirectory, files: FoundFiles): Promise<Cold
       .sort((a, b) => a - b);
   const lastCold = having(COLD_FILES).at(-1) ?? 0;
   const rows: ColdRow[] = [];
-  // An interrupted deletion leaves some files of a segment. If the log needs one without a row, the start fails.
+  // An interrupted deletion can leave some of a segment's files behind, so incomplete segments get no row. If the log
+  // needs such a segment, startup fails.
   for (const firstIndex of having(["side"]).filter((each) => each <= lastCold)) {
     const row = await rebuildRow(where, firstIndex);
     if (row !== undefined) rows.push(row);
@@ -125,12 +127,12 @@ async function rebuildRow(
 }
 
 /**
- * For a start: the rows of the list that are cold segments. A lost list is rebuilt in memory. The list is written before an eviction,
- * and after the other changes, so it can have three kinds of rows that are not:
+ * Finds the cold segments at startup. A lost list is rebuilt in memory. The list is written before an eviction but
+ * after any other change, so it can have three kinds of stale rows, which are ignored:
  *
  * - A row whose segment has a `.log` file, after an interrupted eviction or fetch back.
  * - Rows after the last `.log` file, after an interrupted join. A log never ends with a cold segment.
- * - Rows before the first `.side` file. Retention has deleted their segments, and writes no list.
+ * - Rows before the first `.side` file. Retention has deleted their segments without updating the list.
  */
 export async function findCold(where: LogDirectory, files: FoundFiles): Promise<FoundSegment[]> {
   const local = new Set(files.firstIndexes);
@@ -196,7 +198,7 @@ export async function findColdFront(
   return front;
 }
 
-/** Stores a list that `findCold` has rebuilt. Call this when the start has accepted its segments. */
+/** Stores a list that `findCold` has rebuilt. Call this when recovery has accepted its segments. */
 export async function storeRebuiltList(
   options: LogDirectory & Pick<ResolvedLogOptions, "observer">,
   chain: readonly ChainLink[],
@@ -205,7 +207,7 @@ export async function storeRebuiltList(
   reportDamage(options.observer, join(options.directory, COLD_FILE));
   const rows = chain.flatMap(({ cold }) => cold ?? []);
   await writeColdList(options, { installIndex: 0, rows }).catch((error: unknown) => {
-    // The server must start to free space. `Tiering` writes the list later.
+    // Tolerate a full disk, because only a running server can free space. `Tiering` writes the list later.
     if (!isDiskFull(error)) throw error;
   });
 }
@@ -217,9 +219,9 @@ export function reportDamage(observer: Observer, file: string): void {
 }
 
 /**
- * For the installation of a prefix marker, which replaces the whole log: deletes the cold segments.
- * The list goes last, so that a start can repeat this. Returns false and deletes nothing if a join
- * has written the list for this marker, because those segments are the history before it.
+ * Deletes the cold segments when a prefix marker replaces the whole log. The list is deleted last, so that recovery can
+ * repeat an interrupted call. Returns false and deletes nothing if a join has written the list for this marker, because
+ * those segments are the history before it.
  */
 export async function removeCold(where: LogDirectory, installIndex: number): Promise<boolean> {
   const list = await readColdList(where);

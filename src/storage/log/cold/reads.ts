@@ -17,30 +17,32 @@ import type { Chunk, Demand, Fetcher, Span } from "./fetcher.ts";
 import { RecentBlocks } from "./recent-blocks.ts";
 import type { ColdRuns, FetchedRun } from "./runs.ts";
 
-/** The factor by which the read-ahead grows while a reader uses it, and the requests into which it is divided. */
+/** The factor by which the read-ahead grows while a reader uses it, and the number of requests it is split into. */
 const AHEAD_FACTOR = 4;
 
-/** One read. `next` and `limit` are offsets of the partition `id`, or without it, indexes of entries. */
+/**
+ * The state of one read. `next` and `limit` are offsets in the partition `id`, or entry indexes if `id` is undefined.
+ */
 export interface ColdWalk {
   readonly id: PartitionId | undefined;
   readonly next: () => number;
-  /** Nothing is fetched ahead from here on. */
+  /** Prefetching stops at this position. */
   readonly limit: number;
   /**
-   * Gets entries in order, also those of other partitions. Returns true to end the read. A skip can overlap
-   * what came before, and reach beyond the segment.
-   * It must copy the bytes that it keeps, because a payload is valid only during the call.
+   * Receives entries in order, including those of other partitions, and returns true to stop the read. A skip can
+   * overlap earlier entries and extend beyond the segment. The callback must copy any bytes that it keeps, because a
+   * payload is valid only during the call.
    */
   readonly take: (entry: Entry) => boolean;
   readonly hasSome: () => boolean;
 }
 
 export interface WalkResult {
-  /** Whether the next entry is not in memory. */
+  /** Whether the read stopped because the next entry is not in memory. */
   isPaused: boolean;
   /** Whether entries were passed over because the archive has lost them. */
   hasLost: boolean;
-  /** Whether the read met a lost skip from the archive. */
+  /** Whether the archive returned a skip that stands for lost entries. */
   hasGivenUp?: boolean;
 }
 
@@ -59,15 +61,14 @@ interface ColdReadsDeps {
 }
 
 /**
- * Reads cold segments from fetched entries. Readers that use fetched entries get further ones
- * ahead.
+ * Reads cold segments from fetched entries. As a reader consumes them, more are prefetched.
  *
- * A read never waits for the archive, because it occupies a slot that readers of local records need
- * too, and a store can hang for long. It throws `ColdRead`. Its caller releases the slot, calls the
- * error's `fetch`, and reads again. No download begins without that call.
+ * A read never waits for the archive, because it occupies a slot that readers of local records need too, and an object
+ * store can hang for a long time. Instead, the read throws `ColdRead`. Its caller releases the slot, calls the error's
+ * `fetch`, and reads again. No download begins without that call.
  *
- * Segments and packs are merged at different times. So the archive can answer with a skip where the indexes have
- * entries, and it can have entries where the indexes have a skip. Such a skip is answered from the indexes.
+ * Segments and packs are merged at different times. So the archive can return a skip where the indexes have entries,
+ * and it can have entries where the indexes have a skip. In the latter case, the skip is rebuilt from the indexes.
  */
 export class ColdReads {
   readonly #deps: ColdReadsDeps;
@@ -89,8 +90,8 @@ export class ColdReads {
   }
 
   /**
-   * Passes on the runs of a topic that are in memory, as long as `take` returns true. Undefined if there is none at
-   * the reader's offset.
+   * Passes a partition's cached runs to `take` for as long as it returns true. Returns undefined if no cached run
+   * contains the reader's offset.
    */
   takeRuns(
     walk: Pick<ColdWalk, "limit" | "next"> & { readonly id: PartitionId },
@@ -119,7 +120,7 @@ export class ColdReads {
     return nextTurn();
   }
 
-  /** Passes on the entries that are in memory. Throws `ColdRead` if the reader has got nothing from them. */
+  /** Passes the cached entries to `walk.take`. Throws `ColdRead` on a cache miss if the read has no results yet. */
   async walk(segment: Segment, walk: ColdWalk): Promise<WalkResult> {
     const { fetcher } = this.#deps;
     if (segment.cold?.indexBytes === 0) return this.#withoutIndexes(segment, walk);
@@ -165,8 +166,8 @@ export class ColdReads {
   }
 
   /**
-   * The error for entries of the first segment whose pack retention has deleted. After its `fetch`, the log
-   * begins where the archive does.
+   * The error for entries in the first segment after retention has deleted their pack. The error's `fetch` moves the
+   * beginning of the log up to the beginning of the archive.
    */
   beforeArchive(segment: Segment): ColdRead {
     return new ColdRead(async () => {
@@ -180,7 +181,7 @@ export class ColdReads {
   #withoutIndexes(segment: Segment, walk: ColdWalk): WalkResult {
     const { fetcher, fetchBack, logStartIndex } = this.#deps;
     const { firstIndex, end } = segment;
-    // The other replicas may have deleted the entries before the log start, and still have all records.
+    // Probe at the log start, because other replicas may have deleted earlier entries and still have every record.
     const from = Math.max(firstIndex, Math.min(logStartIndex(), end.index - 1));
     const isLost = (): boolean => fetcher.lostEnd(from, end.index) !== undefined;
     if (walk.hasSome()) return { isPaused: true, hasLost: false };
@@ -195,15 +196,14 @@ export class ColdReads {
   }
 
   #use(chunk: Chunk, { id }: ColdWalk): void {
-    // The chunk lacks records that entries up to `requiredCommitIndex` have removed. Until this replica has
-    // applied those, it would take the records for present, so their readers must wait. Readers of
-    // entries need not: a new leader may have to send emptied entries to a follower before it can
-    // commit.
+    // The chunk lacks records that entries up to `requiredCommitIndex` have removed. Until this replica has applied
+    // those entries, it considers the records present, so record reads must wait. Entry reads do not wait, because a
+    // new leader may have to send emptied entries to a follower before it can commit.
     if (id !== undefined && chunk.requiredCommitIndex > this.#deps.committed.index)
       throw behindArchive(chunk.requiredCommitIndex);
     chunk.isRead = true;
-    // This chunk came from another replica without a barrier, and never serves records. If reads of
-    // entries kept it fresh, it would keep the readers of records from fetching a usable one.
+    // An infinite index marks a chunk that came from another replica without a barrier, and cannot serve record reads.
+    // Let it expire: if entry reads kept it cached, record reads could never fetch a usable chunk.
     if (chunk.requiredCommitIndex === Infinity) return;
     chunk.usedAtMs = chunk.active.atMs = this.#deps.clock.monotonic();
   }
@@ -261,14 +261,14 @@ export class ColdReads {
     return { ...former, aheadBytes };
   }
 
-  /** Partitions share no runs, so they divide the memory for reading ahead. */
+  /** Divides the read-ahead memory among the partitions being read, because each needs its own runs. */
   #shared(demand: Demand): Demand {
     const allBytes = memoryPlan().coldCacheBytes * limits.subjectAheadFraction;
     const shareBytes = allBytes / Math.max(1, this.#readAtMs.size);
     return { ...demand, aheadBytes: Math.min(demand.aheadBytes, shareBytes) };
   }
 
-  /** The requests for what a reader needs next. Each separate range counts as at least a small request. */
+  /** Plans the requests for a reader's next entries. Each separate range is charged at least `fetchBytesMin`. */
   async #plan(first: Segment, walk: ColdWalk, { aheadBytes }: Demand): Promise<Span[]> {
     const { fetcher, segments } = this.#deps;
     const limitIndex = walk.id === undefined ? walk.limit : Infinity;
@@ -289,7 +289,7 @@ export class ColdReads {
         for await (const blocks of this.#blocks(segment, walk.id, walk.next())) {
           if (blocks.length === 0) break;
           const { hasSkips = false } = blocks[0] as Block;
-          // The positions say nothing about the entries of skips, which the archive may still have.
+          // Ask for the size in the archive, which may still have entries that a skip has replaced locally.
           const inArchive = (from: number, to: number): number =>
             hasSkips && from < to ? (fetcher.source?.bytesIn({ from, to }) ?? Infinity) : -Infinity;
           for (const block of blocks) {
@@ -323,13 +323,16 @@ export class ColdReads {
         segment = segments.after(segment);
       }
     } catch (error) {
-      // The read that reaches a damaged or deleted index reports it.
+      // Ignore a damaged or deleted index here. The read that reaches it reports the error.
       if (!(error instanceof ProglogError) && !isDiskError(error)) throw error;
     }
     return spans;
   }
 
-  /** The more partitions are read at a time, the more likely one of them needs the entries in a gap. */
+  /**
+   * The largest gap worth downloading. It grows with the number of partitions being read, because one of them is then
+   * more likely to need the entries in the gap.
+   */
   #gapBytes(blockBytes: number): number {
     const sharedBytes = 2 * blockBytes * (this.#readAtMs.size - 1);
     return Math.min(limits.fetchGapBytesMax + sharedBytes, limits.fetchBytesMax / 2);
@@ -358,7 +361,7 @@ export class ColdReads {
     }
   }
 
-  /** Some blocks from `next` on, as `blocksOf` describes them. */
+  /** Like `blocksOf`, but uses the cache of recent blocks. */
   async blocksFrom(segment: Segment, id: PartitionId | undefined, next: number): Promise<Block[]> {
     const known = this.#recent.get(segment, id, next);
     if (known !== undefined) return known;

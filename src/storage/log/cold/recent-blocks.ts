@@ -20,9 +20,9 @@ interface Known {
 }
 
 /**
- * The blocks that readers of topics have used last. A replay needs the same ones for many reads and for their
- * read-ahead, and a round of compaction for each pass. Each use would otherwise read the segment's index files.
- * The limit is in bytes, so a small partition fits even if it is spread over thousands of segments.
+ * An LRU cache of the blocks of topics. A replay needs the same blocks for many reads and for their read-ahead, and a
+ * compaction round needs them for each pass. Each use would otherwise read the segment's index files. The limit is in
+ * bytes, so a small partition fits even if it is spread over thousands of segments.
  */
 export class RecentBlocks {
   /** The least recently used first. */
@@ -50,7 +50,7 @@ export class RecentBlocks {
     return blocks.slice(first);
   }
 
-  /** Calls `blocksOf`, and keeps the result for a topic. */
+  /** Calls `blocksOf`, and caches the result for partitions of topics other than `default`. */
   async load(
     segment: Source,
     id: PartitionId | undefined,

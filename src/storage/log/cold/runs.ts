@@ -14,7 +14,7 @@ const RUN_MEMORY_BYTES = 500;
 export interface FetchedRun extends ArchivedRun {
   /** Undefined during the download. The bytes are verified, and readers may keep views of them. */
   bytes: Uint8Array | undefined;
-  /** Resolves when the download has ended, in whatever way. */
+  /** Resolves when the download has succeeded or failed. */
   readonly ended: Deferred<void>;
   /** The demand of the reader for which the run was fetched. */
   readonly demand: Demand;
@@ -22,18 +22,18 @@ export interface FetchedRun extends ArchivedRun {
   usedAtMs: number;
 }
 
-/** Where a reader is. `index` is that of an entry at or before its next batch. */
+/** A reader's position. `index` is the index of an entry at or before the reader's next batch. */
 export interface RunRequest {
   readonly id: PartitionId;
   readonly offset: number;
   readonly index: number;
-  /** Nothing is fetched ahead from this offset on. */
+  /** Prefetching stops at this offset. */
   readonly limit: number;
 }
 
 /**
- * Downloads the runs of sorted packs, and keeps them in memory for a short time. Neighbouring runs that wait for a
- * request share it, so the readers of a whole topic need no more requests than one of them.
+ * Downloads the runs of sorted packs, and keeps them in memory for a short time. Adjacent queued runs share one
+ * request, so reading a whole topic needs no more requests than reading one partition.
  *
  * Runs are only an optimization. If a run is unavailable, the reader fetches its entries instead, and that path reports
  * errors and losses.
@@ -49,7 +49,7 @@ export class ColdRuns {
   /** The runs whose request has not begun, by the key of their pack. */
   readonly #waiting = new Map<string, Set<FetchedRun>>();
   #loadedBytes = 0;
-  /** The runs that are being downloaded, or were not read yet. */
+  /** The total size of the runs that are being downloaded or have not been read yet. */
   #unreadBytes = 0;
 
   constructor(fetcher: Fetcher, clock: Clock) {
@@ -57,7 +57,7 @@ export class ColdRuns {
     this.#clock = clock;
   }
 
-  /** The run with this offset, if it is in memory. It then counts as read. */
+  /** Returns the cached run that contains `offset`, if any, and marks it as read. */
   take(id: PartitionId, offset: number): { run: FetchedRun; isFresh: boolean } | undefined {
     const run = this.#runWith(id, offset);
     if (run?.bytes === undefined) return undefined;
@@ -78,7 +78,7 @@ export class ColdRuns {
     return run?.bytes !== undefined;
   }
 
-  /** Begins to download about `aheadBytes` from the offset on, as far as runs continue each other. Rejects only for a bug. */
+  /** Starts downloading about `aheadBytes` from the offset, up to the first gap between runs. Rejects only on a bug. */
   async fetchAhead(request: RunRequest, demand: Demand, isAwaited = false): Promise<void> {
     const { id, limit } = request;
     let { offset, index } = request;
@@ -145,7 +145,7 @@ export class ColdRuns {
     return run !== undefined && run.from <= offset ? run : undefined;
   }
 
-  /** Returns false if too many requests wait, or if a run of a replaced pack is in the way. */
+  /** Queues a download. Returns false if too many requests are queued, or if a run from a replaced pack overlaps. */
   #begin(archived: ArchivedRun, demand: Demand): boolean {
     const runs = this.#byPartition.get(archived) ?? [];
     const position = positionOf(runs, archived.from);
@@ -163,7 +163,7 @@ export class ColdRuns {
   }
 
   async #request(run: FetchedRun, waiting: Set<FetchedRun>): Promise<void> {
-    // The other partitions of a Fetch ask for their runs in the same turn.
+    // Wait one turn, so that the other partitions of the same Fetch can queue their runs and share this request.
     await nextTurn();
     let taken: FetchedRun[] = [];
     const takeNeighbours = (): boolean => (taken = this.#takeAround(run, waiting)).length > 0;
@@ -181,7 +181,7 @@ export class ColdRuns {
     } catch (error) {
       ignoreUnlessBug(error);
     } finally {
-      // A request can fail while it waits for its slot.
+      // If the request failed while waiting for its slot, its runs are still queued and must be released too.
       if (waiting.has(run)) takeNeighbours();
       for (const each of taken) {
         if (each.bytes === undefined) this.#drop(each);
@@ -190,7 +190,7 @@ export class ColdRuns {
     }
   }
 
-  /** Removes a run and its neighbours from the waiting ones, in the order of their positions. */
+  /** Removes a run and its neighbours from `waiting`, and returns them ordered by position. */
   #takeAround(run: FetchedRun, waiting: Set<FetchedRun>): FetchedRun[] {
     if (!waiting.has(run)) return [];
     const near = [...waiting]

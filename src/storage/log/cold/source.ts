@@ -1,4 +1,4 @@
-/** What a log needs of the archive that has the entries of its cold segments. */
+/** The interface through which a log reads the entries of its cold segments from the archive. */
 import { type Entry, hasCode, type ProglogError } from "#base";
 import type { PrefixMarker } from "../format/side-file.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
@@ -12,14 +12,15 @@ export interface ColdSource {
   /** Records durably whether the log depends on the archive: before an eviction, and after the last fetch back. */
   setOnlyCopy(isOnlyCopy: boolean): Promise<void>;
   /**
-   * Passes the entries from `fromIndex` to `toIndex` in order, except those before the first pack. They lack
-   * records that entries up to `requiredCommitIndex` have removed. A skip is whole: it can begin before the range or before the
-   * end of what was passed, and end after the range. `isSparse`: they are from a sparse pack, and must not be replayed.
-   * `memory` is a buffer that payloads may be views of. `take` may keep it, and detach it after the read.
+   * Passes the entries from `fromIndex` to `toIndex` to `take` in order, except those before the first pack. They lack
+   * records that entries up to `requiredCommitIndex` have removed. A skip is never clipped: it can begin before the
+   * range or before the end of the entries already passed, and end after the range. If `isSparse` is set, the entries
+   * are from a sparse pack, and must not be replayed. `memory` is a buffer that payloads may be views of. `take` may
+   * keep it, and detach it after the read.
    *
-   * Throws `UNAVAILABLE`, or `DATA_LOSS` with the first and
-   * the last lost entry in the details `from_index` and `to_index`. An `UNAVAILABLE` has them too,
-   * and the detail `frozen`, if the store keeps the entries offline, or `absent`, if it has no such archive.
+   * Throws `UNAVAILABLE`, or `DATA_LOSS` with the first and the last lost entry in the details `from_index` and
+   * `to_index`. An `UNAVAILABLE` error also has these details in two cases: along with `frozen` if the object store
+   * keeps the entries offline, and along with `absent` if the store has no such archive.
    */
   read(
     fromIndex: number,
@@ -32,16 +33,16 @@ export interface ColdSource {
     ) => Promise<void> | void,
     signal: AbortSignal,
   ): Promise<void>;
-  /** About the bytes that a `read` of these entries would cost, without a request. Infinite if unknown. */
+  /** Estimates how many bytes a `read` of these entries would download, without a request. Infinity if unknown. */
   bytesIn(range: IndexRange): number;
   readonly runs?: RunSource;
   /** The records of `default` in each pack, in order, without reading the packs. Throws `UNAVAILABLE`. */
   defaultSpans(): Promise<DefaultSpan[]>;
-  /** Returns a test for the erasures whose content may be in the archive now. Throws `UNAVAILABLE`. */
+  /** Returns a predicate that tells whether an erasure's records may still be in the archive. Throws `UNAVAILABLE`. */
   pendingErasures(): Promise<(erasure: KnownErasure) => boolean>;
   /** The entries that the archive knows to be lost, without reading its packs. Throws `UNAVAILABLE`. */
   missing(): Promise<IndexRange[]>;
-  /** The state before the first pack, if retention has deleted the one with this entry. */
+  /** The state before the first pack, if retention has deleted the pack that contained the entry `index`. */
   startAfter(index: number, signal: AbortSignal): Promise<PrefixMarker | undefined>;
 }
 
@@ -69,7 +70,7 @@ export interface RunPack {
   readonly firstIndex: number;
   /** See `ColdSource.read`. */
   readonly requiredCommitIndex: number;
-  /** A range of the object, with one request. */
+  /** Reads a byte range of the pack's object with one request. */
   read(from: number, to: number, signal: AbortSignal): Promise<Uint8Array>;
 }
 
@@ -134,9 +135,9 @@ export type ColdPacks = AsyncIterable<ColdPack | LostPack> | Iterable<ColdPack |
 export interface TieringStatus {
   /** The limit for the sum of `localBytes` and `indexBytes`; 0 if there is no limit. */
   readonly limitBytes: number;
-  /** The entries on the disk. */
+  /** The size of the entries on the local disk. */
   readonly localBytes: number;
-  /** The `.side` and index files of cold segments, which are on the disk too. */
+  /** The size of the `.side` and index files of cold segments, which stay on the local disk. */
   readonly indexBytes: number;
   readonly coldBytes: number;
   readonly coldSegments: number;

@@ -20,7 +20,7 @@ import { removedBatches } from "./removed-batches.ts";
 import type { StoredBatch } from "./removed-batches.ts";
 import { ReplayedState } from "./replayed-state.ts";
 
-/** A position, as far as the log still knows it. */
+/** A position in the log, which is approximate if a merge has dropped the entries around it. */
 export interface KnownCursor extends Cursor {
   /**
    * Set if a skip has replaced the previous entry. The true offset is then between `offsetMin` and `offset`, and the
@@ -36,7 +36,7 @@ interface Sorting {
 }
 
 /**
- * The committed entries of a log, for a copy of it. Each step reads by index, so a segment may be
+ * Reads the committed entries of a log, for backups and archives. Each step reads by index, so a segment may be
  * rewritten or merged meanwhile. Reads throw `OFFSET_OUT_OF_RANGE` for entries that retention has deleted, and
  * `DATA_LOSS` for damaged ones.
  */
@@ -70,7 +70,7 @@ export class CommittedEntries {
     return ends.filter((end) => end >= fromIndex && end <= lastIndex);
   }
 
-  /** About the size of the entries from `index` on. Without its index in memory, a segment counts whole. */
+  /** The approximate size of the entries from `index` on. A segment whose index is not loaded counts in full. */
   bytesFrom(index: number): number {
     const { segments } = this.#deps;
     const later = segments.all.filter(({ end }) => end.index > index);
@@ -78,7 +78,7 @@ export class CommittedEntries {
     return later.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) - position;
   }
 
-  /** The size of the chunks in which a copy of the segment with this entry is sorted; undefined if it is not. */
+  /** The chunk size for sorting a copy of the segment that contains `index`; undefined if the copy stays unsorted. */
   sortedChunkBytesAt(index: number): Promise<number | undefined> | undefined {
     const segment = this.#deps.segments.forIndex(index);
     if (segment === undefined || !this.#sorting.isAllowed) return undefined;
@@ -128,8 +128,9 @@ export class CommittedEntries {
   }
 
   /**
-   * Undefined if the entries that were just read from `index` on can be replayed. Otherwise they are from a sparse
-   * segment, and this is the state after it. Only the entries show that the archive has merged a cold segment.
+   * If the `entries` just read from `index` come from a sparse segment, they cannot be replayed, and this returns the
+   * state after that segment. Otherwise it returns undefined. The entries are needed because only they show whether the
+   * archive has merged a cold segment.
    */
   stateAfterSparse(index: number, entries: readonly Entry[]): Promise<PrefixMarker | undefined> {
     return retryAfterEdits(async () => {
@@ -152,7 +153,7 @@ export class CommittedEntries {
   }
 
   /**
-   * Some entries from `fromIndex` on, at least one, without the content of erased records. A skip is whole: it can
+   * Reads one or more entries from `fromIndex`, without the content of erased records. A skip is never clipped: it can
    * begin before `fromIndex`, and end after `toIndex`.
    */
   async read(fromIndex: number, toIndex: number, maxBytes?: number): Promise<Entry[]> {
@@ -162,7 +163,7 @@ export class CommittedEntries {
     const removed = removedFor(this.#deps);
     const rules = { removed, dropsOnlyForgotten: true, erasures: table.erasures };
     return copyEntries(entries, rules).catch((error: unknown) => {
-      // The original entries are no fallback, because the archive would keep their erased content forever.
+      // Do not fall back to the original entries, because the archive would keep their erased content forever.
       if (error instanceof ProofFailed)
         error.alert(this.#deps.options.observer, "log", { writer: "upload" });
       throw error;
@@ -170,8 +171,9 @@ export class CommittedEntries {
   }
 
   /**
-   * Lets `read` get entries from their files, without this log. Undefined if the files may have other entries than
-   * `CommittedEntries.read` returns: they are cold, sparse or damaged, may have erased records, or changed meanwhile.
+   * Lets `read` load entries directly from the segment files. Returns undefined if the files could differ from the
+   * result of `CommittedEntries.read`: the segments are cold, sparse or damaged, may contain erased records, or changed
+   * during the call.
    */
   async inFiles<T>(
     fromIndex: number,
@@ -245,7 +247,8 @@ export class CommittedEntries {
 
   /** A damaged follower can truncate committed entries during a copy (`LogTruncation.giveUpFrom`). */
   #refuseTruncated(index: number): void {
-    // An embedded log commits only its topics, and replays entries to repair a `.side` file.
+    // Also accept `committed.index`, because an embedded log commits only its topics, and replays entries to repair a
+    // `.side` file.
     const { appender, committed } = this.#deps;
     if (index <= Math.max(this.lastIndex, Math.min(committed.index, appender.syncedIndex))) return;
     const message = `this server is catching up, and lacks the committed entry ${index}: try again, or use another server`;

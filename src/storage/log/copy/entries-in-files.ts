@@ -21,7 +21,7 @@ export interface EntriesInFiles {
   readonly disk?: Disk | undefined;
 }
 
-/** A segment's file from a frame on. `cursor` is the position in the log before that frame. */
+/** The part of a segment's file that starts at a given frame. `cursor` is the log position before that frame. */
 export interface FilePart {
   readonly path: string;
   readonly salt: Uint8Array;
@@ -38,8 +38,8 @@ export interface ReadInFilesOptions {
 }
 
 /**
- * The entries in steps of about `stepBytes`, with checked checksums. Nothing keeps the log from deleting or replacing
- * the files meanwhile. Throws `UNAVAILABLE` if they do not have the entries, for whatever reason.
+ * Yields the entries in steps of about `stepBytes`, verifying their checksums. The log may delete or replace the files
+ * concurrently. Throws `UNAVAILABLE` if the files do not contain the entries, for any reason.
  */
 export async function* readInFiles(
   { fromIndex, toIndex, files, disk = realDisk }: EntriesInFiles,
@@ -53,7 +53,7 @@ export async function* readInFiles(
         throwIfAborted(signal);
         const entries = found.filter(({ index }) => index >= fromIndex);
         if (entries[0] === undefined) continue;
-        // A merge replaces a file with a sparse one of the same name and salt.
+        // Check for skips too, because a merge replaces a file with a sparse file that has the same name and salt.
         if (entries[0].index !== next || found.some(isSkip)) throw notInFiles(next);
         next += entries.length;
         yield entries;
@@ -66,7 +66,7 @@ export async function* readInFiles(
   throw notInFiles(next);
 }
 
-/** Ends at the first damage. */
+/** Yields the entries of one file in steps, and stops at the first damaged frame. */
 async function* stepsOf(
   disk: Disk,
   { path, salt, sizeBytes, position, cursor }: FilePart,

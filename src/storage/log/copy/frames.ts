@@ -21,7 +21,7 @@ import type { Cursor } from "../segment/scan.ts";
 export interface Frames {
   readonly bytes: Uint8Array;
   readonly entries: readonly Entry[];
-  /** The position of each entry's frame in `bytes`. The emptied entries of a run share one. */
+  /** The position of each entry's frame in `bytes`. The emptied entries of a run share a frame. */
   readonly positions: readonly number[];
 }
 
@@ -43,7 +43,7 @@ export function encodeFrames(entries: readonly Entry[]): Frames {
   return { bytes, entries, positions };
 }
 
-/** The bytes of `encodeFrames`, in which a large entry that was read from a frame is not copied. */
+/** Produces the same bytes as `encodeFrames`, but reuses the stored frames of large entries to avoid copying them. */
 export function framesInSteps(entries: readonly Entry[]): Frames[] {
   const steps: Frames[] = [];
   let from = 0;
@@ -83,7 +83,7 @@ function endOfRun(entries: readonly Entry[], from: number): number {
 
 const LENGTH_BYTES = 4;
 
-/** The size of the whole frames with right checksums at the beginning of some bytes. */
+/** The total size of the complete frames with valid checksums at the beginning of `bytes`. */
 export function intactFramesBytes(bytes: Uint8Array): number {
   let at = 0;
   while (at + LENGTH_BYTES <= bytes.length) {
@@ -135,7 +135,7 @@ export class FrameReader {
     }
   }
 
-  /** `take` for bytes that have passed `intactFramesBytes` whole. It checks all but their checksums. */
+  /** Like `take`, but skips the checksums. All of `bytes` must have passed `intactFramesBytes`. */
   *takeChecked(bytes: Uint8Array): Generator<Frames, void, undefined> {
     assert(this.#piecesBytes === 0, "checked frames do not follow a part of a frame");
     for (let rest = bytes; rest.length > 0;) {
@@ -146,7 +146,7 @@ export class FrameReader {
     }
   }
 
-  /** Returns the frame if this piece completes it. */
+  /** Returns the frame if this chunk completes it. */
   #collect(piece: Uint8Array): Uint8Array | undefined {
     this.#pieces.push(piece);
     this.#piecesBytes += piece.length;

@@ -67,15 +67,16 @@ export class LogEntries {
   }
 
   /**
-   * Why an entry from another replica does not continue the partitions of topics here; undefined if
-   * it does. `default` is checked by the entry's own offset.
+   * Describes how an entry from another replica conflicts with the local partitions, or returns undefined if it does
+   * not. The topic `default` is checked separately, through the entry's base offset.
    */
   conflictWith(entry: Entry): string | undefined {
-    // After a full disk, the topics are incomplete for a moment, and `append` rejects every entry.
+    // Skip the check while truncating after a full disk: the topic table is incomplete, and `append` rejects every
+    // entry anyway.
     return this.#appender.isTruncating ? undefined : this.#appendedTopics.conflictWith(entry);
   }
 
-  /** Written entries from `fromIndex`. Waits for those of cold segments. See `Reader.entries` for skips. */
+  /** Reads written entries from `fromIndex`, downloading them if they are cold. See `Reader.entries` for skips. */
   async read(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
     const lowestOffset = (): number => this.#start.lowestOffset;
     return readTwice(lowestOffset(), lowestOffset, () =>
@@ -151,7 +152,8 @@ export class LogEntries {
       });
       if (found !== undefined) return found;
       const side = await segment.readSide();
-      // If the file is damaged or unreadable, the previous segment may have a later configuration than the caller.
+      // If the file is damaged or unreadable, search the previous segment, which may have a newer configuration than
+      // the caller knows.
       if (side === undefined && segments.forIndex(segment.firstIndex - 1)?.isCold === false)
         continue;
       if (side === undefined || side.configurationIndex <= afterIndex) return undefined;
@@ -175,8 +177,9 @@ export class LogEntries {
   }
 
   /**
-   * The first state after an entry at which a piece can end: that before a later segment, if it is committed, intact
-   * and complete. Undefined if the entry is deleted. Throws `DATA_LOSS` if there is no such state.
+   * The first prefix marker after the entry `index` at which a sparse snapshot can end. This is the state before a
+   * later segment, and must be committed, intact and complete. Returns undefined if the entry has been deleted. Throws
+   * `DATA_LOSS` if there is no such marker.
    */
   markerAfter(index: number): Promise<PrefixMarker | undefined> {
     return retryAfterEdits(async () => {

@@ -1,4 +1,6 @@
-/** The batches that readers no longer get, as far as this disk still has them. An erasure must find them. */
+/**
+ * Finds the batches that are no longer visible to readers but are still on this disk, because erasures must cover them.
+ */
 import { batchEndOffset, DEFAULT_TOPIC_ID, isEmptiedBatch, ProglogError } from "#base";
 import { isDiskError, unreadable } from "../disk/disk-errors.ts";
 import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
@@ -13,17 +15,18 @@ import type { FoundBatch } from "../read/found-batches.ts";
 /** Rows of a segment's index that are read in one step. Each can lead to a batch of the largest size. */
 const ROWS_PER_STEP = 8;
 
-/** A batch, and the partition whose records it has: for a copy, the origin. */
+/** A batch and its partition. A batch in a compaction copy is reported under the original partition. */
 export interface StoredBatch extends Pick<TopicPart, "topicId" | "partition" | "batch"> {
-  /** A copy lacks the records that compaction has removed between its offsets. */
+  /** Whether the batch is from a compaction copy, and so may have gaps in its offsets. */
   readonly isCopy: boolean;
 }
 
 type RemovedBatchesDeps = Pick<LogParts, "committed" | "reader" | "segments" | "start">;
 
 /**
- * The deleted and compacted batches of some topics, those of their copies, and optionally those of deleted
- * topics, in no order, and some twice. Damaged batches are left out. A batch can have records that are not removed.
+ * Yields the deleted and compacted batches of the given topics and their compaction copies, and optionally those of
+ * deleted topics. The order is unspecified, and duplicates are possible. Damaged batches are omitted. A batch can also
+ * contain live records.
  */
 export async function* removedBatches(
   deps: RemovedBatchesDeps,
@@ -94,7 +97,7 @@ async function* removedOfDefault(deps: RemovedBatchesDeps): AsyncGenerator<Store
       }
     } catch (error) {
       if (!(error instanceof ProglogError)) throw isDiskError(error) ? unreadable(error) : error;
-      // The batches there are emptied, skipped, damaged or cold.
+      // Continue after the unreadable range, whose batches are emptied, skipped, damaged or cold.
       const next = Number(error.details["to_offset"] ?? error.details["lowest"]);
       if (!(next > offset)) throw error;
       offset = next;

@@ -34,7 +34,7 @@ const NEXT = ".next";
 const SPARE_FILE = "spare-space";
 /** Exists from a restore until the first start of a server, which chooses the names. */
 const UNNAMED_FILE = "restored";
-/** Files that an empty directory may have. */
+/** A directory that contains only these files still counts as empty. */
 const IGNORED_FILE = /^(?:lost\+found|LOCK\..*\.sock|spare-space|meta\.json\.next)$/;
 const LOGS = "logs";
 const DEFAULT_LOG = "default";
@@ -78,13 +78,13 @@ export interface DataDirectory extends AsyncDisposable {
   /** The absolute path. */
   readonly path: string;
   readonly meta: Meta;
-  /** Whether no start has created a log here yet. If false, a missing log is a data loss. */
+  /** True until the first startup has created a log here. After that, a missing log means data loss. */
   readonly fresh: boolean;
   /** The disk for the logs. */
   readonly disk: Disk;
   /** False for a reader without write permission: a server may start while it reads. */
   readonly isLocked: boolean;
-  /** The directory of a log. That of the log "default" exists. */
+  /** The path of a log's directory. The directory of the log "default" always exists. */
   logDirectory(name: string): string;
   /** Reads a small file next to `meta.json`; undefined if it does not exist. */
   readSmallFile(name: string): Promise<Uint8Array | undefined>;
@@ -161,9 +161,9 @@ export async function openDataDirectory(
 }
 
 /**
- * - `none`: no server has begun a log here, and no restore.
- * - `incomplete`: a restore has begun, and has not ended.
- * - `unnamed`: a restore has ended, and no server has started since.
+ * - `none`: neither a server nor a restore has created a log here.
+ * - `incomplete`: a restore has started but not finished.
+ * - `unnamed`: a restore has finished, and no server has started since.
  * - `used`: everything else. If `meta.json` cannot be read, opening the directory reports why.
  */
 export async function directoryState(
@@ -201,7 +201,7 @@ function diskFor(
   return readOnly ? overlayDisk(below) : spareSpaceDisk(below, join(directory, SPARE_FILE));
 }
 
-/** Errors of a directory in which this process cannot create files, and therefore no lock. */
+/** Error codes which mean that this process cannot create files in the directory, and therefore cannot lock it. */
 const CANNOT_WRITE: readonly unknown[] = ["EROFS", "EACCES", "ENOSPC", "EDQUOT"];
 
 /**
@@ -232,7 +232,7 @@ async function makeDurably(disk: Disk, directory: string): Promise<void> {
     there = dirname(there);
   }
   await disk.syncDirectory(dirname(there)).catch((error: unknown) => {
-    // The parent of a given directory may not be readable.
+    // Ignore permission errors, because this process may have no access to the parent of an existing directory.
     const { code } = error as NodeJS.ErrnoException;
     if (code !== "EACCES" && code !== "EPERM" && code !== "EROFS") throw error;
   });
@@ -342,9 +342,8 @@ async function emptyLogs(disk: Disk, dataDirectory: string): Promise<string[]> {
 }
 
 /**
- * Returns undefined if writing the file was interrupted; nothing was created under that identity
- * then. A complete file is written again, because a killed process may have left it only in the
- * page cache.
+ * Reads `meta.json.tmp`. Returns undefined if its write was interrupted, in which case nothing was created under that
+ * identity. A complete file is written again, because a killed process may have left it only in the page cache.
  */
 async function unfinishedMeta(disk: Disk, path: string): Promise<Meta | undefined> {
   const bytes = await readSmall(disk, path);
@@ -503,7 +502,7 @@ class HeldDirectory implements DataDirectory {
   }
 
   async remove(): Promise<void> {
-    // If the removal is interrupted, the rest must not look like a lost log.
+    // Mark the directory as unfinished first, so that an interrupted removal does not look like a lost log.
     if (!this.fresh) await this.#rename(META_FILE, UNFINISHED_META_FILE);
     this.fresh = true;
     const logs = join(this.path, LOGS);
@@ -513,7 +512,7 @@ class HeldDirectory implements DataDirectory {
     if (this.#lock !== undefined) await unlinkIfThere(this.disk, join(this.path, SPARE_FILE));
     await this.disk.syncDirectory(this.path);
     await this.close();
-    // Only the real disk has a lock.
+    // Without a lock, this is not the real disk, so there are no real directories to remove.
     if (this.#lock === undefined) return;
     for (const empty of [...directories, logs, this.path])
       await rmdir(empty).catch(() => undefined);

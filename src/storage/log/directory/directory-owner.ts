@@ -43,8 +43,8 @@ export async function refuseSharedDirectory(directory: string): Promise<void> {
 }
 
 /**
- * The directory of logs and the log directories in it; empty if it does not exist. Rejects with
- * `CONFIGURATION` if one of them is a symbolic link.
+ * Returns `logs` and its subdirectories, or an empty array if `logs` does not exist. Rejects with `CONFIGURATION` if
+ * one of them is a symbolic link.
  */
 export async function logDirectories(logs: string): Promise<string[]> {
   const found = await lstat(logs).catch(unlessAbsent);
@@ -58,7 +58,7 @@ export async function logDirectories(logs: string): Promise<string[]> {
   return directories;
 }
 
-/** For `catch`: gives undefined if there is no such directory, and rethrows read errors. */
+/** A `catch` handler that returns undefined if the directory does not exist, and rethrows all other errors. */
 export function unlessAbsent(error: unknown): undefined {
   const { code } = error as NodeJS.ErrnoException;
   if (code !== "ENOENT" && code !== "ENOTDIR") throw error;

@@ -14,11 +14,10 @@ import type { SocketDirectory } from "./socket-directory.ts";
 /**
  * A lock that allows one process per data directory, without a native addon and without `flock`.
  *
- * A claim is a Unix socket in the directory. The kernel closes it when the process ends, even after
- * `kill -9`, so a claim is alive exactly as long as its process. Every process that can open the
- * directory can connect to the claim, even from another network namespace. Each claim has a unique
- * name (`LOCK.<pid>.<random>.sock`) and is created before the process looks for others, for two
- * reasons:
+ * A claim is a Unix socket in the directory. The kernel closes it when the process exits, even after `kill -9`, so a
+ * claim is alive exactly as long as its process. Every process that can open the directory can connect to the claim,
+ * even from another network namespace. Each claim has a unique name (`LOCK.<pid>.<random>.sock`) and is created before
+ * the process looks for others, for two reasons:
  *
  * - If two processes start at the same time, at least one sees the other.
  * - A dead claim can be removed safely. With one common name, a new process could replace the dead
@@ -40,16 +39,15 @@ interface Rival {
   readonly pid: number | undefined;
   readonly host: string | undefined;
   /**
-   * - `holds`: the process has the lock, or did not answer in time.
+   * - `holds`: the process has the lock, or did not respond in time.
    * - `asks`: it is also a candidate.
-   * - `hung up`: it closed the connection without an answer, because it is giving up or has too
-   *   many connections.
+   * - `hung up`: it closed the connection without a response, because it is giving up or has too many connections.
    */
   readonly state: "holds" | "asks" | "hung up";
 }
 
 const CLAIM_FILE = /^LOCK\.(\d+)\.[0-9a-f]{16}\.sock$/;
-/** For a pid of ten digits. */
+/** The length of a claim's file name with a ten-digit pid. */
 const CLAIM_NAME_BYTES_MAX = 37;
 /** The errors of `bind` on file systems without sockets. */
 const NO_SOCKETS: readonly unknown[] = ["EOPNOTSUPP", "ENOTSUP", "EPERM", "ENOSYS"];
@@ -132,7 +130,7 @@ async function settle(claim: Claim, folder: LockFolder): Promise<void> {
     );
     if (stronger !== undefined) throw locked(folder.directory, stronger);
     if (rivals.length === 0 && names.includes(claim.name)) return;
-    // Another candidate has removed this claim, because it was not listening yet.
+    // If this claim is missing, another candidate has removed it as dead before it started listening.
     if (!names.includes(claim.name)) throw locked(folder.directory, rivals[0]);
     if (round === limits.lockRoundsMax) throw locked(folder.directory, rivals[0]);
     await delay(limits.lockRoundMs);
@@ -140,8 +138,7 @@ async function settle(claim: Claim, folder: LockFolder): Promise<void> {
 }
 
 /**
- * Asks the process behind a claim for its state. If the process has ended, removes the claim and
- * returns undefined.
+ * Asks the process behind a claim for its state. If the process has exited, removes the claim and returns undefined.
  */
 async function ask(folder: LockFolder, name: string): Promise<Rival | undefined> {
   try {
@@ -222,7 +219,7 @@ function answerOf(socketPath: string): Promise<Answer> {
   });
 }
 
-/** A listening socket that answers each connection. It does not keep the process alive. */
+/** A listening socket that responds to each connection. It does not keep the process alive. */
 class Claim {
   readonly name: string;
   holds = false;
@@ -246,13 +243,14 @@ class Claim {
       // All users may connect, independent of the umask. Abstract sockets have no file mode.
       const forAll = !path.startsWith("\0");
       const mode = { readableAll: forAll, writableAll: forAll };
-      // Not shared between the workers of a `cluster`.
+      // `exclusive` prevents `node:cluster` workers from sharing the socket.
       server.listen({ path, exclusive: true, ...mode }, () => {
         server.off("error", reject);
         resolve();
       });
     });
-    // Without a free descriptor, the connection gets no response, which other processes treat as "holds".
+    // Ignore accept errors. If the process is out of descriptors, the connection gets no response, which other
+    // processes treat as "holds".
     server.on("error", () => undefined);
     server.unref();
     return claim;
@@ -297,7 +295,7 @@ async function openFolder(directory: string): Promise<LockFolder> {
   return { ...(await openSocketDirectory(directory, CLAIM_NAME_BYTES_MAX)), directory, links };
 }
 
-/** Rejects with `ENOTDIR` for a file, which `open` accepts. */
+/** The names of the symbolic links in a directory. Unlike `open`, this rejects with `ENOTDIR` if the path is a file. */
 async function linksIn(directory: string): Promise<ReadonlySet<string>> {
   // Some file systems need a second call for the type, which fails if the file was removed
   // meanwhile.
@@ -355,7 +353,7 @@ function locked(directory: string, holder: Rival | undefined): ProglogError {
   const elsewhere = host === undefined ? "" : ` on ${host}`;
   const by = pid === undefined ? "another process" : `process ${pid}${elsewhere}`;
   const mine = pid === process.pid && host === undefined ? " (this process)" : "";
-  // See `mayBeStopped`: another program can have got the pid of a server that was killed.
+  // The claim may be stale, because another program can reuse the pid of a killed server. See `mayBeStopped`.
   const mayBeStale =
     process.platform !== "linux" && holder?.state === "hung up" && CLAIM_FILE.test(holder.name);
   const remedy = mayBeStale

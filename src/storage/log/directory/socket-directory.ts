@@ -12,7 +12,7 @@ export interface SocketDirectory {
   readonly path: string;
   /** The path of a socket, for `listen` and `connect`. */
   socketPath(name: string): string;
-  /** Removes a socket, if permitted. A remaining socket has no effect. */
+  /** Removes a socket file. Errors are ignored, because a leftover socket is harmless. */
   remove(name: string): Promise<void>;
   /** Call this after the last socket is bound and the last connection is made. */
   releaseLink(): Promise<void>;
@@ -71,7 +71,7 @@ function isShortEnough(directory: string, nameBytesMax: number): boolean {
 /** Creates a folder with a link to the directory and returns the folder's path. */
 async function makeLinkFolder(directory: string, nameBytesMax: number): Promise<string> {
   let cause: unknown;
-  // `TMPDIR` may be too long as well; on macOS it almost is.
+  // Fall back to `/tmp`, because `TMPDIR` can be too long as well. On macOS, it is close to the limit.
   for (const temporary of new Set([tmpdir(), "/tmp"])) {
     const prefix = join(temporary, LINK_FOLDER);
     if (!isShortEnough(join(`${prefix}XXXXXX`, LINK), nameBytesMax)) continue;

@@ -12,7 +12,10 @@ export async function durably(sync: Promise<void>): Promise<void> {
   }
 }
 
-/** Waits for a rename or an unlink. After `EIO`, POSIX leaves open whether it took effect, so that is `STORAGE_FAILED`. */
+/**
+ * Waits for a rename or an unlink. Turns `EIO` into `STORAGE_FAILED`, because POSIX does not specify whether the call
+ * took effect.
+ */
 export async function atomically(change: Promise<void>): Promise<void> {
   await change.catch((cause: unknown) => {
     throw isIoError(cause)
@@ -22,8 +25,8 @@ export async function atomically(change: Promise<void>): Promise<void> {
 }
 
 /**
- * Reads data that has another source; undefined if the disk cannot read it. The caller must treat that as damage, and
- * never as an absent file. A single error can be transient, so the read is tried twice.
+ * Reads data that can also be obtained elsewhere. Returns undefined if the disk cannot read it. The caller must treat
+ * that as damage, and never as an absent file. A single error can be transient, so the read is tried twice.
  */
 export function unlessUnreadable<T>(read: () => Promise<T>): Promise<T | undefined> {
   const onIoError = (fallback: () => Promise<T> | undefined) => (error: unknown) => {
@@ -49,7 +52,7 @@ export function diskFull(nothingWas: "appended" | "cut", cause?: unknown): Progl
   return new ProglogError("RESOURCE_EXHAUSTED", message, { cause, notAppended: true });
 }
 
-/** Whether a write failed because of missing disk space. */
+/** Whether a write failed because the disk is full or a quota is exceeded. */
 export function isDiskFull(error: unknown): boolean {
   const code = error instanceof ProglogError ? undefined : (error as NodeJS.ErrnoException).code;
   return code === "ENOSPC" || code === "EDQUOT";
@@ -61,8 +64,9 @@ export function isIoError(error: unknown): boolean {
 }
 
 /**
- * The error for a read that failed twice: `UNAVAILABLE` for a lack of resources, and `DATA_LOSS` for any other error
- * of the disk. Readers skip lost records, so a bug is `INTERNAL`, and a failed assertion is thrown again.
+ * The error for a read that failed twice: `UNAVAILABLE` for a lack of resources, and `DATA_LOSS` for any other error of
+ * the disk. A bug must not look like data loss, because readers skip lost records, so it becomes `INTERNAL`. A failed
+ * assertion is rethrown.
  */
 export function unreadable(cause: unknown): ProglogError {
   const reason = errorText(cause);

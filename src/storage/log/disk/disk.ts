@@ -10,7 +10,7 @@ export interface Disk {
    * - `create` creates an empty file and fails with `EEXIST` if it exists.
    * - `replace` creates an empty file or truncates the existing one.
    *
-   * `flow` is a scheduling hint for the calls of the file. Without it, a writable file never waits.
+   * `flow` is a scheduling hint for the file's I/O. Without it, calls on a writable file are never queued.
    */
   open(
     path: string,
@@ -30,8 +30,8 @@ export interface Disk {
   /** Free bytes on the file system of `directory`. */
   free(directory: string): Promise<number>;
   /**
-   * Called when the process has no file descriptors left, until one closes an idle file and returns
-   * true. Undefined if the disk has no such limit.
+   * Callbacks that close an idle file. When the process runs out of file descriptors, they are called in order until
+   * one returns true. Undefined if the disk has no descriptor limit.
    */
   readonly idleFileClosers?: Set<() => boolean> | undefined;
   /**
@@ -44,8 +44,8 @@ export interface DiskFile {
   /** The file descriptor, with which another thread can read while the file is open. */
   readonly descriptor?: number | undefined;
   /**
-   * Fills `into` from `position`. Returns the number of bytes, which is smaller only at the end of
-   * the file. `flow` overrides that of the file.
+   * Fills `into` from `position`. Returns the number of bytes, which is smaller only at the end of the file. `flow`
+   * overrides the flow with which the file was opened.
    */
   read(into: Uint8Array, position: number, flow?: IoFlow): Promise<number>;
   /** Writes all of `bytes` at `position`. */
@@ -55,13 +55,12 @@ export interface DiskFile {
   sync(): Promise<void>;
   size(): Promise<number>;
   /**
-   * Whether the file has a name: its own, or a hard link that a backup made. A disk without this
-   * method cannot tell.
+   * Whether the file is still linked, under its own name or as a backup's hard link. Absent if the disk cannot tell.
    */
   hasName?(): Promise<boolean>;
   /**
-   * Opens the file once more, for writes that need no `sync`. Undefined, or missing, unless such a
-   * write is as durable as `sync`, and the file system overwrites bytes in place.
+   * Opens a second handle, whose writes need no `sync`. The method is absent, or resolves with undefined, unless such a
+   * write is as durable as `sync` and the file system overwrites in place.
    */
   openDurable?(): Promise<DurableWriter | undefined>;
   close(): Promise<void>;
@@ -69,14 +68,14 @@ export interface DiskFile {
 
 export interface DurableWriter {
   /**
-   * Overwrites bytes of a file that has no unsynced changes, and resolves when they are durable.
-   * Every error may be that of a failed fsync, so the call must not be repeated.
+   * Overwrites bytes of a file that has no unsynced changes, and resolves when they are durable. Any error may be a
+   * failed fsync, so the call must not be retried.
    */
   write(bytes: Uint8Array, position: number): Promise<void>;
   close(): Promise<void>;
 }
 
-/** Passes all calls to a file. A wrapper spreads the result, and replaces the calls that it changes. */
+/** Returns an object that delegates every method to `file`. Wrappers spread it and override individual methods. */
 export function callsOf(file: DiskFile): DiskFile {
   return {
     read: (into, position, flow) => file.read(into, position, flow),

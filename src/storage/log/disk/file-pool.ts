@@ -24,11 +24,13 @@ export class FilePool {
   #onLeft: (() => void)[] = [];
   /** Resolves when the space of the last removed file is freed. Files are freed one after another. */
   #freed: Promise<void> = Promise.resolve();
-  /** The files that are being freed, or wait for it. */
+  /** The number of removed files whose space has not been freed yet. */
   #unfreed = 0;
   #isClosed = false;
   #temporaryCount = 0;
-  /** Temporary files whose deletion has failed. They can have records that are erased later. */
+  /**
+   * Temporary files whose deletion failed. It must be retried, because they may contain records that are erased later.
+   */
   readonly #undeleted = new Set<string>();
 
   constructor(disk: Disk, openMax: number) {
@@ -89,9 +91,9 @@ export class FilePool {
   }
 
   /**
-   * Runs `remove`, which durably deletes or replaces a large file and forgets it here. Its space is
-   * then freed in small steps, in the background. Otherwise fsyncs of all other files would wait: on
-   * ext4 100 ms for 128 MiB.
+   * Runs `remove`, which durably deletes or replaces a large file and forgets it here. Its space is then freed in small
+   * steps, in the background. Freeing it in one step would stall the fsyncs of all other files, on ext4 by 100 ms for
+   * 128 MiB.
    */
   async removing(path: string, remove: () => Promise<void>): Promise<void> {
     const file = await this.#disk.open(path, "write").catch(() => undefined);
@@ -105,14 +107,14 @@ export class FilePool {
     this.#unfreed += 1;
     this.#freed = this.#freed
       .then(() => this.#free(path, file))
-      // Closing the file frees the rest.
+      // Errors can be ignored, because closing the file frees its remaining space.
       .catch(() => undefined)
       .then(() => file.close())
       .catch(() => undefined)
       .then(() => void (this.#unfreed -= 1));
   }
 
-  /** Resolves when the file system has got back the space of all files that were removed so far. */
+  /** Resolves when the space of all files removed so far has been freed. */
   async untilFreed(): Promise<void> {
     await this.#freed;
   }

@@ -4,14 +4,14 @@ import * as limits from "../limits.ts";
 import { isIoError } from "./disk-errors.ts";
 import type { DiskFile } from "./disk.ts";
 
-/** Returns memory of this size for the next load of a window, which begins at this position of the file. */
+/** Allocates the buffer for a window's next load. `position` is the file position at which that load begins. */
 export type Allocate = (bytes: number, position?: number) => Buffer;
 
 const allocateNew: Allocate = (bytes) => Buffer.allocUnsafeSlow(bytes);
 
 /**
- * The same memory for each load, for a reader that keeps no view of the bytes. New memory costs more
- * than reading it and checking it together: page faults, and collections of the whole heap.
+ * An allocator that reuses one buffer, for readers that keep no views of it. A new buffer causes page faults and full
+ * garbage collections, which cost more than reading and verifying the data.
  */
 export function reusedMemory(): Allocate {
   let memory = Buffer.alloc(0);

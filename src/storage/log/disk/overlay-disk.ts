@@ -6,10 +6,10 @@ import type { Disk, DiskFile } from "./disk.ts";
 const PAGE_BYTES = 4096;
 
 /**
- * A disk that reads from another one and keeps all changes in memory. A log opened through it is
- * recovered as usual, but its files do not change, so that the state after a crash or on a failing
- * disk can be examined. It supports what a log needs: files in a few flat directories. Writes
- * beyond `limits.overlayBytesMax` are refused with `RESOURCE_EXHAUSTED`.
+ * A disk that reads from another one and keeps all changes in memory. A log opened through it is recovered as usual,
+ * but its files do not change, so that the state after a crash or on a failing disk can be examined. It supports what a
+ * log needs: files in a few flat directories. Writes beyond `limits.overlayBytesMax` are rejected with
+ * `RESOURCE_EXHAUSTED`.
  */
 export function overlayDisk(below: Disk): Disk {
   return new OverlayDisk(below);
@@ -22,7 +22,7 @@ interface Layered {
   /** The underlying file, while this one is open. */
   below: DiskFile | undefined;
   handles: number;
-  /** The last call. Calls run one after another, because a page is read before it is modified. */
+  /** The most recently queued call. Calls run one at a time, because a write is a read-modify-write of a page. */
   lastCall: Promise<unknown>;
   /**
    * The visible size of the underlying file. A truncation hides the rest, even if the file grows

@@ -43,7 +43,7 @@ export class ReadMerger {
       return Math.max(0, Math.min(into.length, endPosition - position));
     } catch (error) {
       if (call.buffers.length === 1 || this.#isClosed) throw error;
-      // A bad sector must fail only the read that needs it.
+      // Retry this read on its own, so that a bad sector does not fail the other reads that were merged with it.
       return this.#schedule(flow, () => ({ position, buffers: [into] }));
     }
   }
@@ -55,7 +55,7 @@ export class ReadMerger {
 
   #join(into: Uint8Array, position: number, flow: IoFlow): WaitingCall | undefined {
     const call = this.#waiting.get(position);
-    // A read of another flow would get the wrong priority.
+    // Merge only within one flow, because a read from another flow would get the wrong priority.
     if (call?.flow.kind !== flow.kind || call.flow.name !== flow.name) return undefined;
     const endPosition = position + into.length;
     const isFull =

@@ -49,7 +49,7 @@ const DIRECTORY_MODE = 0o750;
 const systemDisk: Disk = {
   expedite: lendWriteThread,
   async open(path, mode, flow = mode === "read" ? METADATA_FLOW : WRITE_FLOW) {
-    // Opening never has a low priority, because Windows runs all calls on names one at a time.
+    // Never open with a low priority: on Windows, all path operations are serialized, so others would wait too.
     const openFlow = mode === "read" ? METADATA_FLOW : WRITE_FLOW;
     const descriptor = await scheduled(openFlow, () => openFile(path, mode));
     return new RealFile(path, descriptor, mode !== "read", flow);
@@ -103,13 +103,13 @@ async function openFile(path: string, mode: keyof typeof FLAGS): Promise<number>
 }
 
 /**
- * Gives a new file of root the owner of a directory. Errors are ignored, because root may not be
- * allowed to do this, as on NFS with `root_squash`.
+ * When running as root, changes a new file's owner to the owner of `directory`. Errors are ignored, because root may
+ * not be allowed to do this, as on NFS with `root_squash`.
  */
 export async function giveToOwner(descriptor: number, directory: string): Promise<void> {
   if (!isRoot()) return;
   const { uid, gid } = await stat(directory);
-  // A file with another hard link may belong to root; the owner of the directory could have linked it there.
+  // Skip files with several hard links, because the directory's owner could have linked one of root's files here.
   const stats = await fstat(descriptor);
   if (!stats.isDirectory() && stats.nlink > 1) return;
   await fchown(descriptor, uid, gid).catch(() => undefined);
@@ -229,8 +229,8 @@ class RealFile implements DiskFile {
   }
 
   sync(): Promise<void> {
-    // Windows can sync only files that are open for writing; other systems would not reveal the
-    // bug.
+    // Windows can sync only files that are open for writing. Assert this everywhere, so that the bug also shows on
+    // other systems.
     assert(this.#isWritable, `${this.#path} is open for writing`);
     return this.#call((end) => fs.fdatasync(this.descriptor, end));
   }
@@ -251,7 +251,7 @@ class RealFile implements DiskFile {
       true,
       this.#flow,
     );
-    // The name may belong to another file by now.
+    // Compare the inodes, because the path may refer to another file by now.
     const isSame = await Promise.all([this.#stats(), other.#stats()]).then(
       ([mine, its]) => mine.dev === its.dev && mine.ino === its.ino,
       () => false,
@@ -261,7 +261,9 @@ class RealFile implements DiskFile {
     return undefined;
   }
 
-  /** With `bigint`, because the number of an inode can exceed 2^53. An open inode is in memory, so this need not wait. */
+  /**
+   * Uses `bigint`, because inode numbers can exceed 2^53. An open file's inode is in memory, so the call is not queued.
+   */
   #stats(): Promise<fs.BigIntStats> {
     return this.#call((end) => fs.fstat(this.descriptor, { bigint: true }, end), WRITE_FLOW);
   }
@@ -313,7 +315,10 @@ class RealFile implements DiskFile {
  * VirtualBox, SMB shares, some FUSE file systems. Disk errors are `EIO`.
  */
 const CANNOT_SYNC: readonly unknown[] = ["EINVAL", "ENOTSUP", "EOPNOTSUPP", "ENOSYS"];
-/** Also for a directory that cannot be opened for writing. `EISDIR` is libuv's name for `ERROR_INVALID_FUNCTION`. */
+/**
+ * The equivalent errors on Windows, including those for a directory that cannot be opened for writing. `EISDIR` is
+ * libuv's name for `ERROR_INVALID_FUNCTION`.
+ */
 const CANNOT_SYNC_ON_WINDOWS: readonly unknown[] = ["EPERM", "EACCES", "EBUSY", "EISDIR"];
 /** Windows flushes only what is open for writing, and other systems open a directory only for reading. */
 const DIRECTORY_FLAGS = process.platform === "win32" ? "r+" : "r";
@@ -336,7 +341,7 @@ export async function syncDirectory(directory: string): Promise<boolean> {
   }
 }
 
-/** The synchronous version. */
+/** The synchronous version of `syncDirectory`. */
 export function syncDirectorySync(directory: string): boolean {
   let descriptor: number | undefined;
   try {

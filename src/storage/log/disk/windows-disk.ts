@@ -1,15 +1,15 @@
 /**
- * Gives a disk of Windows the rules of POSIX for open files. The log replaces and deletes files
- * while readers, also in other threads, finish on the old content. Windows differs in three ways:
+ * Emulates POSIX semantics for open files on Windows. The log replaces and deletes files while readers, including those
+ * in other threads, are still reading the old content. Windows differs in three ways:
  *
  * - A rename fails with `EPERM` while its target is open, because libuv calls `MoveFileExW`. An open
  *   file can be renamed, so the target is first moved aside.
- * - A deleted file keeps its name until it is closed (before libuv 1.49, and on FAT). So it first
- *   gets a name that nothing else needs.
- * - Virus scanners and indexers open files for a moment, and calls fail meanwhile. These are repeated.
+ * - A deleted file keeps its name until it is closed (before libuv 1.49, and on FAT). So it is first renamed to a
+ *   unique name.
+ * - Virus scanners and indexers open files for a moment, and calls fail meanwhile. Such calls are retried.
  *
- * If the process ends while a target is aside, `finishRenames` moves it back. After a power failure,
- * that needs a file system that keeps the order of renames, as the journal of NTFS does.
+ * If the process exits while a target is moved aside, `finishRenames` moves it back. After a power failure, that needs
+ * a file system that keeps the order of renames, as the journal of NTFS does.
  */
 import { randomBytes } from "node:crypto";
 import { basename, dirname, join } from "node:path";
@@ -17,17 +17,17 @@ import { setTimeout as delay } from "node:timers/promises";
 import * as limits from "../limits.ts";
 import type { Disk } from "./disk.ts";
 
-/** The suffix of a file while another one takes its name. */
+/** The suffix of a file that has been moved aside, so that its replacement can take its name. */
 export const ASIDE = ".proglog-aside";
 /** The suffix of a file that is being deleted. */
 const DELETED = ".proglog-deleted";
 
 /** A sharing violation. */
 const IS_HELD: readonly unknown[] = ["EBUSY"];
-/** For a change of names, `EPERM` also means that a file is open. */
+/** For a rename or an unlink, `EPERM` can also mean that the file is open. */
 const MAY_BE_HELD: readonly unknown[] = ["EBUSY", "EPERM"];
 
-/** A disk of the operating system, with the rules that `Disk` promises. */
+/** Wraps an operating system disk so that it has the POSIX semantics that `Disk` specifies. */
 export function withPosixRules(disk: Disk): Disk {
   return process.platform === "win32" ? windowsDisk(disk) : disk;
 }
@@ -61,8 +61,8 @@ export function windowsDisk(below: Disk, wait: (ms: number) => Promise<unknown> 
 }
 
 /**
- * Cleans up after a process that ended within a rename or a deletion on Windows. Call it with the
- * lock of the directory, on any system: the directory may have been copied.
+ * Cleans up after a process that crashed during a rename or a deletion on Windows. The caller must hold the directory's
+ * lock. Call this on every platform, because the directory may have been copied from Windows.
  */
 export async function finishRenames(disk: Disk, directory: string): Promise<void> {
   for (const name of await disk.list(directory)) {
@@ -72,7 +72,7 @@ export async function finishRenames(disk: Disk, directory: string): Promise<void
   }
 }
 
-/** Deletes the file that is aside if another one has taken its name, and otherwise moves it back. */
+/** Deletes a file that was moved aside if its replacement is in place, and otherwise moves the file back. */
 async function settle(disk: Pick<Disk, "list" | "rename" | "unlink">, path: string): Promise<void> {
   const isReplaced = (await disk.list(dirname(path))).includes(basename(path));
   await (isReplaced ? disk.unlink(path + ASIDE) : disk.rename(path + ASIDE, path));
@@ -112,7 +112,7 @@ class Names {
       await this.#below.rename(from, to);
     } catch (error) {
       if (codeOf(error) !== "EPERM" || !(await this.#moveAside(to))) throw error;
-      // If this cannot be settled now, the next call with that path tries again.
+      // If cleaning up the file that was moved aside fails, the next call on that path retries it.
       await this.#below.rename(from, to).finally(() => succeeds(this.#settle(to)));
     }
   }

@@ -1,6 +1,7 @@
 /**
- * `cold.list` names the segments whose entries are only in the archive. It has all that a start needs to
- * know about them, so a start opens none of their files. A rebuild reads all their indexes, so it has its content twice:
+ * `cold.list` names the segments whose entries are only in the archive. It has everything that recovery needs to know
+ * about them, so startup opens none of their files. Rebuilding the list means reading all their indexes, so the file
+ * holds two copies of this content:
  *
  *     CRC-32 u32 of the rest · install index u64 · rows
  *     row: head of the `.side` file · size u64 · index bytes u64 · kept bytes u64 · term runs u32 ·
@@ -18,7 +19,7 @@ export interface ColdRow {
   readonly sizeBytes: number;
   /** The size of the `.side` and index files; 0 if the indexes were lost before this server joined. */
   readonly indexBytes: number;
-  /** About the size of the `.kept` file; 0 only if the segment needs none. */
+  /** The approximate size of the `.kept` file; 0 only if the segment needs none. */
   readonly keptBytes: number;
   readonly termRuns: readonly TermRun[];
 }

@@ -5,7 +5,7 @@
 import { FieldReader, FieldWriter, type ProglogError, unsupportedFormat } from "#base";
 import type { PartitionId } from "./topic-entry.ts";
 
-/** The tombstones below `offset` have been in a copy since a time, in ms since 1970. */
+/** The tombstones below `offset` have been in a compacted copy since `sinceMs` (Unix time in milliseconds). */
 export interface Tombstones {
   readonly offset: number;
   readonly sinceMs: number;
@@ -26,7 +26,7 @@ export interface CompactionSwitch extends PartitionId {
   readonly offset: number;
   /** The approximate size of all batches ever appended to the partition itself below `offset`. */
   readonly removedBytes: number;
-  /** The records that this round has left out. */
+  /** The number of records that this compaction round has removed. */
   readonly removedRecords: number;
   readonly tombstones: Tombstones | undefined;
 }

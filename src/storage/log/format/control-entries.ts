@@ -11,8 +11,8 @@ export interface Control {
   readonly featureLevel: number;
   readonly logStart: LogStart;
   /**
-   * The size of all entries with batches of topics; undefined means 0. Without them, a segment's size is
-   * that of `default`.
+   * The total size of all entries with topic batches; undefined means 0. Subtracting these entries from a segment's
+   * size gives the size of the topic `default`.
    */
   readonly topicBytes?: number | undefined;
 }
@@ -76,7 +76,7 @@ export interface SideState {
   restore(bytes: Uint8Array): void;
 }
 
-/** For a log without such state. */
+/** A no-op `SideState`, for a log that has no derived state. */
 export const noSideState: SideState = {
   apply: () => undefined,
   encode: () => new Uint8Array(0),

@@ -44,7 +44,9 @@ export const FRAME_CHECKSUM_AT: number = AT.checksum;
 const COUNT_AT = 40;
 const TYPE_AT = 44;
 const FLAGS_AT = 45;
-/** The flag of a fence that begins a range of a sorted file, and has its length in place of a commit index. */
+/**
+ * Marks a fence that begins a range in a sorted file. Such a fence stores the range's length instead of a commit index.
+ */
 const RANGE_FLAG = 1;
 
 const KNOWN_TYPES: ReadonlySet<number> = new Set(Object.values(ENTRY_TYPE));

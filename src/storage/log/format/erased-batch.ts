@@ -37,7 +37,7 @@ export interface OffsetRange {
 const STEP_BYTES = 256 * 1024;
 /** The fields after offset and time in a record without content: null, null, and no headers. */
 const NO_CONTENT = new Uint8Array([1, 1, 0]);
-/** Pieces below this size are joined for gzip, because each write goes through the thread pool. */
+/** Chunks below this size are joined for gzip, because each write goes through the thread pool. */
 const WRITE_BYTES_MIN = 64 * 1024;
 /** Positions in the header of a batch. */
 const LAST_OFFSET_DELTA_AT = 23;
@@ -46,20 +46,21 @@ const RECORD_COUNT_AT = 57;
 /** Limits memory: the whole process decompresses only one large batch at a time for erasures. */
 const largeSlot = new Semaphore(1);
 /**
- * The latest results for large batches, by a hash of batch and ranges; undefined: nothing to erase.
- * Every read of an erased record needs such a result, even after its segment was rewritten.
+ * An LRU cache of erasure results for large batches, keyed by a hash of the batch and the ranges. An undefined value
+ * means that there was nothing to erase. Every read of an erased record needs such a result, even after its segment was
+ * rewritten.
  */
 const largeResults = new Map<string, Uint8Array | undefined>();
 
 /**
- * The batch without the content of the records in `ranges`, which are sorted and do not touch; the
- * same array if they have none. Each of them keeps its offset and time, and has neither key nor value
- * nor headers. It therefore never becomes larger, so that a batch without compression does not
- * either. Compressed batches are compressed again, always with gzip, which every client supports.
+ * Returns the batch without the content of the records in `ranges`, which must be sorted and non-adjacent. Returns the
+ * same array if there is nothing to erase. An erased record keeps its offset and time, and has neither key nor value
+ * nor headers. A record therefore never grows, and neither does an uncompressed batch. Compressed batches are
+ * compressed again, always with gzip, which every client supports.
  *
- * An unreadable batch can be erased only as a whole, and its records get the time in its header.
- * Otherwise this throws the error of `inflateBatch`. Throws `UNSUPPORTED_COMPRESSION` if the result
- * is too large for a batch.
+ * An unreadable batch can be erased only as a whole, and its records get the time in its header. A partial erasure of
+ * such a batch throws the error of `inflateBatch`. Throws `UNSUPPORTED_COMPRESSION` if the result is too large for a
+ * batch.
  */
 export async function eraseRecords(
   batch: Uint8Array,
@@ -73,17 +74,17 @@ export async function eraseRecords(
 }
 
 /**
- * Whether a batch has records of a client. Emptied batches and gap batches are only a header. A marker
- * stays, because clients parse its key.
+ * Whether a batch contains client records. Emptied batches and gap batches consist of a header only. Transaction
+ * markers are never erased, because clients parse their keys.
  */
 export function isErasable(batch: Uint8Array): boolean {
   return batch.length > BATCH_OVERHEAD_BYTES && !isMarkerBatch(batch);
 }
 
 /**
- * What a reader at `offset` gets of a batch if it skips the records in `ranges`, which are sorted and do not
- * touch. The result is never stored. The other records keep their offsets, and a gap batch covers the offsets after
- * the last of them: some of Kafka's clients continue after the last record, whatever the header says.
+ * Removes the records in `ranges` (sorted and non-adjacent) from a batch, for a reader at `offset`. The result is never
+ * stored. The other records keep their offsets, and a gap batch covers the offsets after the last of them, because some
+ * Kafka clients continue after the last record, whatever the header says.
  */
 export async function dropRecords(
   batch: Uint8Array,
@@ -136,7 +137,7 @@ async function recordsOutside(
   return { pieces, count, endOffset };
 }
 
-/** Undefined if there is nothing to erase. */
+/** `eraseRecords` for a compressed batch. Returns undefined if there is nothing to erase. */
 async function eraseCompressed(
   batch: Uint8Array,
   ranges: readonly OffsetRange[],
@@ -160,7 +161,7 @@ async function eraseCompressed(
     largeResults.delete(key);
     largeResults.set(key, result);
     dropOldResults();
-    // Callers may modify their batch.
+    // Return a copy of the cached result, because callers may modify their batch.
     return result?.slice();
   };
   return inflateSmallBatch(batch).then(

@@ -69,8 +69,8 @@ export type PrefixMarker = Omit<
 >;
 
 /**
- * Marks a `.side` file as following a sparse segment. A sparse segment is committed, so neither recovery nor a
- * truncation goes back into it.
+ * Marks a `.side` file as following a sparse segment. This also marks all earlier entries as committed, so that neither
+ * recovery nor a truncation reaches back into the sparse segment.
  */
 export function followingSparse(side: Side): Side {
   return { ...side, followsSparse: true, commitIndex: side.firstIndex - 1 };

@@ -5,8 +5,8 @@
  *
  *     next index u64 · next offset u64 · required commit index u64 · flags u32 (1: lost)
  *
- * Reads by index return a skip like an entry, and copies of a log pass it on. But it is never appended or
- * replayed: what its entries did to the state is only in the `.side` file of the next segment.
+ * Reads by index return a skip like an entry, and copies of a log pass it on. But it is never appended or replayed: the
+ * effect of its entries on the state is recorded only in the `.side` file of the next segment.
  */
 import { assert, ENTRY_TYPE, getU32, getU64, putU32, putU64, unsupportedFormat } from "#base";
 import type { Entry } from "#base";
@@ -15,7 +15,7 @@ import type { Cursor } from "./cursor.ts";
 export interface SkipCause {
   /** The commit index of the server that dropped the entries. All their records were removed by then. */
   readonly requiredCommitIndex: number;
-  /** An operator has given the entries up, so they may have had records that are not removed. */
+  /** Whether an operator has given up the entries as lost, in which case they may have contained live records. */
   readonly isLost: boolean;
 }
 
@@ -68,7 +68,7 @@ export function decodeSkip({ index, baseOffset, payload }: Entry): Skip {
   throw unsupportedFormat(`the skip at index ${index} is malformed`);
 }
 
-/** The index after an entry, or after all that a skip stands for. */
+/** The index after an entry or, for a skip, after the last entry that it replaces. */
 export function indexAfter(entry: Entry): number {
   return isSkip(entry) ? decodeSkip(entry).nextIndex : entry.index + 1;
 }
@@ -81,10 +81,10 @@ export function clippedToSegment(entry: Entry, from: Cursor, end: Cursor): Entry
 }
 
 /**
- * The part of a skip between two positions; any other entry as it is. Servers merge at different times,
- * so a skip from another server can begin before the entries that were asked for, and end after them. Only the caller
- * knows the offsets at these positions. If they contradict the skip, it is returned unchanged, and the caller's check
- * that it continues the log fails.
+ * Clips a skip to the range between two positions. Any other entry is returned unchanged. Servers merge at different
+ * times, so a skip from another server can begin before the entries that were asked for, and end after them. Only the
+ * caller knows the offsets at these positions. If they contradict the skip, it is returned unchanged, and the caller's
+ * check that it continues the log fails.
  */
 export function clipped(entry: Entry, from: Pick<Cursor, "index" | "offset">, to?: Cursor): Entry {
   if (!isSkip(entry)) return entry;

@@ -31,7 +31,7 @@ export interface HardState {
    */
   readonly installing: number;
   /**
-   * This replica may have lost acknowledged data. It does not vote or count until it is repaired.
+   * This replica may have lost acknowledged data. It does not vote or count toward a quorum until it is repaired.
    * Stored here, because the repair removes the other signs of the loss.
    */
   readonly damaged: boolean;
@@ -72,9 +72,9 @@ const CLEAN = 1;
 const CUTTING = 2;
 
 /**
- * The file `raft.state`: 24 KiB, allocated at once. It has two copies of the hard state, at 0 and
- * 8192, which are written one after the other with an fsync between them, so that one is always
- * intact. The synced mark is at 16384. All numbers are little-endian.
+ * The file `raft.state`: 24 KiB, preallocated. It has two copies of the hard state, at 0 and 8192, which are written
+ * one after the other with an fsync between them, so that one is always intact. The synced mark is at 16384. All
+ * numbers are little-endian.
  *
  * - A copy: magic "PLRS" u32 · version u32 · checksum u32 (CRC-32 of the version and everything
  *   after the checksum) · configuration bytes u16 · flags u16 (1: damaged) · sequence u64 · term

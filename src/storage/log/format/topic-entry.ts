@@ -30,14 +30,14 @@ import type { OffsetRange } from "./erased-batch.ts";
 export interface PartitionId {
   /** The index of the entry that created the topic. */
   readonly topicId: number;
-  /** From 0. */
+  /** The partition number, starting at 0. */
   readonly partition: number;
 }
 
 /** The only partition of `default`. */
 export const DEFAULT_PARTITION: PartitionId = { topicId: DEFAULT_TOPIC_ID, partition: 0 };
 
-/** Below, equal to or above 0: the order of partitions in all tables. */
+/** The comparator by which all tables sort partitions: by topic id, then by partition number. */
 export function comparePartitions(a: PartitionId, b: PartitionId): number {
   return a.topicId - b.topicId || a.partition - b.partition;
 }
@@ -51,7 +51,7 @@ export interface LostEnd extends PartitionId {
 export interface TopicPart extends PartitionId {
   /** A RecordBatch with the partition's offsets. */
   readonly batch: Uint8Array;
-  /** The size that the batch had when it was appended, if records of it were erased. */
+  /** The batch's original size, set if some of its records were erased. */
   readonly formerBytes?: number | undefined;
   /** Set on every batch of a compacted copy, until the batch is emptied. */
   readonly origin?: PartOrigin | undefined;
@@ -67,10 +67,9 @@ export interface PartOrigin extends PartitionId {
 }
 
 /**
- * The bytes before each batch: topic id u64 · partition u32 · bytes of the batch u32. A batch with
- * erased records is followed by its former size u32. In a copy, the highest bit of that is set, and
- * the origin stands before it: topic id u64 · partition u32 · time of the append u64. The bytes of the
- * batch include all this.
+ * The bytes before each batch: topic id u64 · partition u32 · bytes of the batch u32. A batch with erased records is
+ * followed by its original size u32. In a copy, the highest bit of that size is set, and the origin precedes it: topic
+ * id u64 · partition u32 · time of the append u64. The field "bytes of the batch" includes this trailer.
  */
 export const PART_HEAD_BYTES = 16;
 
@@ -99,7 +98,7 @@ export function readPartHead(
   };
 }
 
-/** What `isForOthers` needs of a frame. */
+/** The number of bytes at the start of a frame that `isForOthers` reads. */
 export const FRAME_HEAD_BYTES: number = ENTRY_HEADER_BYTES + PART_HEAD_BYTES;
 
 /**
@@ -134,7 +133,8 @@ const UNZEROED_BYTES_MIN = 64 * 1024;
 
 export function encodeParts(parts: readonly TopicPart[]): Uint8Array {
   const length = parts.reduce((sum, part) => sum + PART_HEAD_BYTES + bytesOf(part), 0);
-  // Every byte is written below. For a small payload, the allocation with zeros is faster.
+  // Every byte is written below, so the buffer need not be zeroed. For small payloads, a zeroed allocation is faster
+  // anyway.
   const payload =
     length < UNZEROED_BYTES_MIN
       ? new Uint8Array(length)
@@ -183,7 +183,7 @@ export function batchesOf(entry: Content): readonly TopicPart[] {
   return [{ topicId: DEFAULT_TOPIC_ID, partition: 0, batch: entry.payload }];
 }
 
-/** The position of the parts in the payload of an entry that can have some. */
+/** The position at which the parts begin in the payload. Only for entry types that can have parts. */
 export function partsStart({ type, payload }: Content): number {
   return type === ENTRY_TYPE.transaction ? transactionHeadBytes(payload) : 0;
 }
@@ -195,7 +195,7 @@ export function payloadWithParts(entry: Content, parts: readonly TopicPart[]): U
   return start === 0 ? encoded : concatBytes([entry.payload.subarray(0, start), encoded]);
 }
 
-/** The size of what precedes the parts in an entry of type `transaction`. */
+/** The size of the head that precedes the parts in an entry of type `transaction`. */
 export function transactionHeadBytes(payload: Uint8Array): number {
   const bytes = payload.length < 4 ? 0 : getU32(payload, 0);
   if (bytes >= 4 && bytes <= payload.length) return bytes;
@@ -349,7 +349,7 @@ function textOf(bytes: Uint8Array, from: number, to: number): string {
 export interface Removal extends PartitionId {
   /** The first offset to keep. */
   readonly offset: number;
-  /** The size of all batches that were ever appended below it, approximately. */
+  /** The approximate total size of all batches ever appended below `offset`. */
   readonly removedBytes: number;
 }
 
@@ -360,9 +360,9 @@ const REMOVAL_BYTES = 32;
 const REMOVAL_KIND = { before: 0, erasure: 1, forgotten: 2 } as const;
 
 /**
- * For each one: topic id u64 · partition u32 · kind u32 · two numbers u64. Kind 0 removes the oldest
- * records: the first offset to keep · the removed bytes. Kind 1 erases records: the first offset · the
- * one after the last. Kind 2, from `SPARSE_LEVEL` on, forgets the erased range with these two offsets.
+ * Each item is encoded as: topic id u64 · partition u32 · kind u32 · two numbers u64. Kind 0 removes the oldest
+ * records: the first offset to keep · the removed bytes. Kind 1 erases records: the first offset · the one after the
+ * last. Kind 2, from `SPARSE_LEVEL` on, forgets the erased range with these two offsets.
  */
 export function encodeRemovals(
   removals: readonly Removal[],
@@ -387,7 +387,7 @@ export function encodeRemovals(
   return bytes;
 }
 
-/** Throws `UNSUPPORTED_FORMAT` for a malformed payload, or for a kind of a newer version. */
+/** Throws `UNSUPPORTED_FORMAT` for a malformed payload, or for a kind introduced by a newer version. */
 export function decodeRemovals(payload: Uint8Array): {
   readonly removals: readonly Removal[];
   readonly erasures: readonly Erasure[];

@@ -4,7 +4,7 @@
  *
  *     length of the head u32 (with this field) · kind u8 · flags u8 · epoch u16 · producer id u64 · body
  *
- * An entry states the results of the leader's decision, so that no rule is a part of the format.
+ * An entry states the results of the leader's decision, so that the decision logic is not part of the format.
  */
 import {
   batchBaseOffset,
@@ -25,26 +25,26 @@ export const NEW_PRODUCER_ID = 0;
 /** Assigns a producer to a transactional id that has no open transaction, and clears the id's last result. */
 export interface TransactionInit {
   readonly kind: "init";
-  /** The producer from now on. Its id may be `NEW_PRODUCER_ID`. */
+  /** The producer after this entry. Its id may be `NEW_PRODUCER_ID`. */
   readonly producer: ProducerIdentity;
   readonly transactionalId: string;
-  /** A subject, or "". */
+  /** The subject (client identity) that owns the transactional id, or "". */
   readonly owner: string;
   readonly timeoutMs: number;
   /** `previous` of the row from now on. */
   readonly previous?: ProducerIdentity | undefined;
-  /** The producer ids of idle rows that are deleted to make room. */
+  /** The producer ids of idle rows that are deleted to free capacity in the transaction table. */
   readonly dropped?: readonly number[] | undefined;
 }
 
-/** Opens the transaction unless it is open, and adds partitions to it, perhaps none. */
+/** Opens the transaction if it is not open yet, and adds zero or more partitions to it. */
 export interface TransactionAdd {
   readonly kind: "add";
   readonly producer: ProducerIdentity;
   readonly partitions: readonly PartitionId[];
 }
 
-/** Opens the transaction unless it is open, and adds offsets of a group, which the log does not read. */
+/** Opens the transaction if it is not open yet, and adds a consumer group's offsets, which are opaque to the log. */
 export interface TransactionOffsets {
   readonly kind: "offsets";
   readonly producer: ProducerIdentity;
@@ -56,13 +56,13 @@ export interface FirstOffset extends PartitionId {
   readonly firstOffset: number;
 }
 
-/** Ends the transaction, if one is open. The parts are its markers, and the offsets of a commit. */
+/** Ends the transaction, if one is open. The parts are its markers, and, for a commit, the consumer group offsets. */
 export interface TransactionEnd {
   readonly kind: "end";
   /** The producer whose transaction ends. */
   readonly producer: ProducerIdentity;
   readonly result: TransactionResult;
-  /** The producer from now on. Its id may be `NEW_PRODUCER_ID`. */
+  /** The producer after this entry. Its id may be `NEW_PRODUCER_ID`. */
   readonly next: ProducerIdentity;
   /** `previous` of the row from now on. */
   readonly previous?: ProducerIdentity | undefined;
@@ -78,7 +78,7 @@ const KINDS = ["init", "add", "offsets", "end"] as const;
 const FLAGS = { previous: 1, commit: 2 } as const;
 const KNOWN_FLAGS = { init: FLAGS.previous, add: 0, offsets: 0, end: 3 } as const;
 
-/** Only an `end` has parts. Their batches must have their offsets. */
+/** Only an `end` entry has parts. Their batches must already have offsets assigned. */
 export function encodeTransaction(
   change: TransactionChange,
   parts: readonly TopicPart[] = [],
@@ -141,7 +141,7 @@ export function decodeTransaction(payload: Uint8Array): TransactionChange {
     case "add":
       return { kind, producer, partitions: readRest(reader, () => readPartition(reader)) };
     case "offsets":
-      // A payload can be a `Buffer`, whose `slice` does not copy.
+      // Copy with the constructor, because the payload can be a `Buffer`, whose `slice` does not copy.
       return { kind, producer, offsets: new Uint8Array(reader.rest()) };
     case "end": {
       const result = (flags & FLAGS.commit) === 0 ? "abort" : "commit";
@@ -165,7 +165,7 @@ export interface AbortedRange extends PartitionId {
 const KIND_AT = 4;
 const FLAGS_AT = 5;
 
-/** What an entry of type `transaction` aborts, also after the records of its markers were removed. */
+/** The offset ranges that a `transaction` entry aborts. This works even after its marker batches were emptied. */
 export function abortedIn(entry: Pick<Entry, "type" | "payload">): AbortedRange[] {
   const { payload } = entry;
   const isEnd = KINDS[payload[KIND_AT] ?? 0] === "end";

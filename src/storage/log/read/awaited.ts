@@ -1,17 +1,21 @@
-/** The errors of reads that a replica must repeat when it has caught up. */
+/** Errors for reads that a lagging replica must retry once it has caught up. */
 import { ProglogError } from "#base";
 import { recordsLost } from "../disk/disk-errors.ts";
 
 export const AWAITS = "copy";
 
-/** The error for records that other replicas have compacted, before this one has their copy. */
+/**
+ * The error for records that other replicas have compacted, while this replica does not have the compacted copy yet.
+ */
 export function missingCopy(offset: number, end: number): ProglogError {
   const what =
     "were compacted or deleted, and this server lacks the later entries with the result: use a server that is further ahead";
   return recordsLost(offset, end, what, { awaits: AWAITS });
 }
 
-/** `OFFSET_OUT_OF_RANGE` for records that are deleted, unless later entries have a copy of them. */
+/**
+ * Marks an `OFFSET_OUT_OF_RANGE` error as provisional, because later entries may have a compacted copy of the records.
+ */
 export function perhapsCompacted({ code, message, details }: ProglogError): ProglogError {
   return new ProglogError(code, message, { details: { ...details, awaits: AWAITS } });
 }

@@ -31,8 +31,8 @@ const EMPTY_SEGMENTS_MAX = 8;
  * Finds the batches of a partition among those of all topics. The state before each segment shows
  * which segment has an offset, and the segment's index shows where.
  *
- * Neither is verified as a whole, so only consecutive batches count. If the first one is not found
- * this way, a slower search finds out why.
+ * Neither is verified as a whole, so batches are accepted only if their offsets are consecutive. If the first one is
+ * not found this way, a slower search finds out why.
  */
 export class BatchFinder {
   readonly #segments: SegmentList;
@@ -53,8 +53,8 @@ export class BatchFinder {
   }
 
   /**
-   * The offsets that a partition has in the segment of a time, so that a search fetches from no other one.
-   * Undefined if no segment is cold.
+   * A partition's offset range in the segment that covers `timestampMs`, so that a search by time downloads from no
+   * other segment. Returns undefined if no segment is cold.
    */
   offsetsAround(id: PartitionId, timestampMs: number): Promise<OffsetRange> | undefined {
     if (!this.#segments.hasCold) return undefined;
@@ -69,9 +69,8 @@ export class BatchFinder {
   }
 
   /**
-   * Whole batches from the one with `offset` on: about `maxBytes`, but at least one. Throws
-   * `DATA_LOSS` if the batch is damaged, and `OFFSET_OUT_OF_RANGE` if it was before the first
-   * segment.
+   * Reads whole batches, starting with the batch that contains `offset`: about `maxBytes`, but at least one. Throws
+   * `DATA_LOSS` if the batch is damaged, and `OFFSET_OUT_OF_RANGE` if it was before the first segment.
    */
   read(id: PartitionId, offset: number, options: TopicReadOptions): Promise<FoundBatch[]> {
     return retryAfterEdits(() => this.#read(id, offset, options));
@@ -81,7 +80,8 @@ export class BatchFinder {
     if (offset >= options.limitOffset) return [];
     const found = new FoundBatches(offset, options);
     if (found.shape !== undefined && this.#windows.takeCached(id, found)) return found.batches;
-    // The first batch usually follows the creation of its topic closely, and a search costs several reads.
+    // For offset 0, start at the segment in which the topic was created. The first batch is usually close by, and a
+    // search would cost several reads.
     const creation = offset === 0 ? this.#segments.forIndex(id.topicId) : undefined;
     const first = creation ?? (await this.segmentWith(id, offset, this.#starts));
     if (first !== undefined) await this.#readSegment(first, id, found);
@@ -89,9 +89,7 @@ export class BatchFinder {
     return found.batches.length > 0 ? found.batches : this.#search(id, offset, options);
   }
 
-  /**
-   * The result of `read` as a reader with this isolation gets it; at least the first batch.
-   */
+  /** Filters the result of `read` by isolation level. May return only a prefix, but always includes the first batch. */
   visible(
     id: PartitionId,
     found: readonly FoundBatch[],
@@ -106,7 +104,7 @@ export class BatchFinder {
     return retryAfterEdits(() => new TransactionFilter(id, deps).apply(found, isolation));
   }
 
-  /** Continues in later segments. While each has only a few batches, several are read at once. */
+  /** Continues a read in later segments. Segments with only a few of the partition's batches are read concurrently. */
   async #readAfter(first: Segment, id: PartitionId, found: FoundBatches): Promise<void> {
     const ahead = new SegmentsAhead(this.#segments, this.#aheadBudget, (segment) =>
       segment.reading(() => readSparse(segment, id, found)),
@@ -233,8 +231,8 @@ export class BatchFinder {
   }
 
   /**
-   * The segment with the record at `offset`: the last one before which the partition ended at or
-   * below it.
+   * Finds the segment that contains `offset`: the last segment at whose start the partition's next offset was at most
+   * `offset`.
    */
   async segmentWith(
     id: PartitionId,
@@ -247,7 +245,7 @@ export class BatchFinder {
     );
   }
 
-  /** Reads a batch that was not found where it should be. Uses only verified data. */
+  /** The slow path for a batch that was not found where expected. Uses only verified data. */
   async #search(id: PartitionId, offset: number, options: TimedReadOptions): Promise<FoundBatch[]> {
     this.#starts.clear();
     const { all } = this.#segments;
@@ -277,7 +275,7 @@ export class BatchFinder {
       )
         await segment.reading(() => scanWhole(segment, id, found));
       if (found.batches.length > 0) return found.batches;
-      // The first cause of the gap counts. Skips and lost packs in later segments do not explain earlier records.
+      // Report the first cause of the gap. Skips and lost packs in later segments do not explain earlier records.
       const isExplained = hasLost || sparse.length > 0 || (cold ?? removedTo) !== undefined;
       isDamaged ||= !isExplained && found.removedTo === undefined && lossesIn(segment).length > 0;
       if (found.hasSkips) sparse.push(segment);
@@ -296,7 +294,8 @@ export class BatchFinder {
       throw hasGivenUp ? givenUp(offset, end, { awaits: AWAITS }) : behindArchive();
     }
     if (sparse.length > 0 && sparse.every((each) => lossesIn(each).length === 0)) {
-      // Unless they were given up, the records are removed, by an entry that this replica has not committed yet.
+      // Unless the records were given up as lost, they were removed by an entry that this replica has not committed
+      // yet.
       const aborted = await Promise.all(sparse.map((each) => each.abortedRanges()));
       const isGivenUp = aborted.some((each) => each.givenUp.length > 0);
       throw isGivenUp ? givenUp(offset, end, { awaits: AWAITS }) : missingCopy(offset, end);
@@ -312,14 +311,14 @@ function damagedRecords(from: number, to: number): ProglogError {
 }
 
 /**
- * Whether a partition ended at or below `offset` before a segment. A topic that is missing there was
- * deleted later, but readers may not know it yet.
+ * Whether a partition ended at or below `offset` before a segment. If the partition has no row there, its topic had
+ * been deleted by then, although readers may not know that yet.
  */
 function endsBy(before: TopicRow | undefined, offset: number): boolean {
   return before !== undefined && before.nextOffset <= offset;
 }
 
-/** The position of the segment in which a topic was created; 0 if that was deleted. */
+/** The position of the segment in which a topic was created; 0 if that segment was deleted. */
 function creationAt(segments: readonly Segment[], { topicId }: PartitionId): number {
   return Math.max(
     0,
@@ -327,7 +326,9 @@ function creationAt(segments: readonly Segment[], { topicId }: PartitionId): num
   );
 }
 
-/** The last segment for which `holds` is true, if it is true for all since the topic's creation. */
+/**
+ * Binary search for the last segment that satisfies `holds`, starting at the segment in which the topic was created.
+ */
 async function lastThat(
   all: readonly Segment[],
   id: PartitionId,
@@ -345,7 +346,8 @@ async function lastThat(
 
 /**
  * The index at which a read of a cold segment ends; infinite unless the partition is interleaved with others. All such
- * partitions end their reads at the same entries, so they use the downloaded ones before those leave the memory.
+ * partitions end their reads at the same entries, so all their readers use the downloaded entries before these are
+ * evicted from the cache.
  */
 async function coldWindowEnd(
   cold: ColdReads,
@@ -374,7 +376,7 @@ function isKnownToBeDense(segment: Segment, id: PartitionId): boolean {
 }
 
 /**
- * The batches of a segment that has only a few, as far as `found` has room now. It makes one disk
+ * Reads a segment that has only a few batches of the partition, up to the remaining capacity of `found`. Makes one disk
  * call at a time, and leaves damage and missing indexes to `readSegment`.
  */
 async function readSparse(

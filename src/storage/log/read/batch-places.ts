@@ -1,7 +1,7 @@
 /**
- * Lets readers at different places share one pass over an unsorted segment. A window that is evicted before a lagging
- * reader arrives leaves the positions of that reader's batches, which need a tenth of their memory or less. The reader
- * then loads only those batches, which the pass has brought into the page cache.
+ * Lets readers at different positions share one pass over an unsorted segment. If a window is evicted before a lagging
+ * reader reaches it, the file positions (*places*) of that reader's batches are kept. They need at most a tenth as much
+ * memory as the batches. The reader then loads only those batches, which the pass has brought into the page cache.
  */
 import { BATCH_CRC_START, BATCH_MAGIC, crc32c, freeBuffer, heldEntries } from "#base";
 import { batchEndOffset, type Job } from "#base";
@@ -20,7 +20,7 @@ import { BATCH_FIELD, BATCH_FIELDS, type ScannedWindow } from "./window-scan.ts"
 /** An estimate of the heap that `Places` use besides their rows. */
 const PLACES_MEMORY_BYTES = 300;
 
-/** Consecutive plain batches of one partition. */
+/** The file positions of consecutive plain batches (see `isPlainBatch`) of one partition. */
 interface Places extends PartitionId {
   readonly segment: Segment;
   readonly generation: number;
@@ -56,13 +56,15 @@ export class BatchPlaces {
     for (const places of this.#byPartition.get(id) ?? []) this.#drop(places);
   }
 
-  /** Adds the next batches if their places are known. Undefined if they are not. */
+  /** Adds the next batches to `found` if their file positions are known. Returns undefined otherwise. */
   read(id: PartitionId, found: FoundBatches): Promise<void> | undefined {
     const chain = this.#chainFrom(id, found);
     return chain.length === 0 ? undefined : this.#read(chain, found);
   }
 
-  /** The places from the reader's offset on, in one segment. It drops those that the reader has passed. */
+  /**
+   * The consecutive known positions from the reader's offset, within one segment. Drops positions behind the reader.
+   */
   #chainFrom(id: PartitionId, { next }: FoundBatches): Places[] {
     const own = [...(this.#byPartition.get(id) ?? [])].sort((a, b) => a.from - b.from);
     const chain: Places[] = [];
@@ -95,8 +97,8 @@ export class BatchPlaces {
     if (loadedCount > 0 && segment.generation === generation)
       new BatchRun(run, scanned).addTo(found);
     freeBuffer(scanned.bytes.buffer);
-    // The batches have left the page cache, or are damaged. Fall back to a window, which is then cheaper. That path
-    // also leads to the error for damaged batches.
+    // If at most half of the batches were loaded, they have left the page cache or are damaged. Fall back to a window,
+    // which is then cheaper. That path also leads to the error for damaged batches.
     if (2 * loadedCount <= rowCount) for (const places of chain) this.#drop(places);
   }
 
@@ -117,7 +119,7 @@ function memoryOf({ rows }: Places): number {
   return rows.byteLength + PLACES_MEMORY_BYTES;
 }
 
-/** The rows of the batches that a read has room for; at least one. */
+/** The rows of the batches that fit into the read; at least one. */
 function wantedRows(chain: readonly Places[], { next, roomBytes }: FoundBatches): Float64Array {
   const wanted = new Float64Array(chain.reduce((sum, { rows }) => sum + rows.length, 0));
   let [end, bytes, offset] = [0, 0, next];

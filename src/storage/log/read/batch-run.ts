@@ -65,7 +65,9 @@ export class BatchRun implements PartitionId {
     return this.#window.batches.slice(start, start + this.#count * BATCH_FIELDS);
   }
 
-  /** Adds the batches that fit as one array, and so without an object for each. Returns their number. */
+  /**
+   * Adds the batches that fit as a single byte array, which avoids an object per batch. Returns the number of batches.
+   */
   #addJoined(found: FoundBatches, first: number): number {
     const { bytes } = this.#window;
     const position = this.#field(first, BATCH_FIELD.position);

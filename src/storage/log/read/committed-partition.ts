@@ -13,8 +13,8 @@ import type { FoundBatch, PartitionShape } from "./found-batches.ts";
 import { isUntracked } from "./transaction-filter.ts";
 
 /**
- * How often one read restarts because compaction has switched to a new copy. Only a replica that is catching up sees
- * this many switches.
+ * How many times a read may restart because compaction has switched to a new copy. Only a replica that is catching up
+ * sees this many switches.
  */
 const ROUTES_MAX = 8;
 
@@ -28,8 +28,8 @@ export interface PartitionReads {
 }
 
 /**
- * The committed records of a partition of a topic: those of its copy, then its own. A read returns
- * batches of one of the two. Throws `UNKNOWN_LOG` after its deletion.
+ * The committed records of a topic partition: first those in its compacted copy, then its own. One read never mixes the
+ * two. Throws `UNKNOWN_LOG` once the topic has been deleted.
  */
 export class CommittedPartition implements PartitionReads, PartitionId {
   readonly topicId: number;
@@ -133,7 +133,7 @@ export class CommittedPartition implements PartitionReads, PartitionId {
     return withoutErased(this, mustSplit ? batches.flatMap(splitBatches) : batches, erasures);
   }
 
-  /** The options with a limit that is not above the first record of an open transaction. */
+  /** Lowers `limitOffset` to the first offset of the oldest open transaction, unless the isolation is `uncommitted`. */
   #belowOpen(options: TimedReadOptions): TimedReadOptions {
     const { limitOffset, isolation } = options;
     if (isolation === "uncommitted") return options;
@@ -142,8 +142,8 @@ export class CommittedPartition implements PartitionReads, PartitionId {
   }
 
   /**
-   * The first offset of the first batch appended at or after a time. Batches are in the order of
-   * time, so a binary search over the offsets finds it. In a copy, it can be early by one batch.
+   * The first offset of the first batch appended at or after a time. Batches are ordered by append time, so a binary
+   * search over the offsets finds it. In a compacted copy, the result can be one batch too early.
    */
   async offsetAtTime(timestampMs: number): Promise<number | undefined> {
     const limitOffset = this.highWatermark;
@@ -172,8 +172,8 @@ export class CommittedPartition implements PartitionReads, PartitionId {
   }
 
   /**
-   * Reads from the copy or from the partition itself, and passes the batches to `take`. If a switch
-   * moves the offset meanwhile, it begins again, because the batches or their aborts may have left the disk.
+   * Reads from the copy or from the partition itself, and passes the batches to `take`. Restarts if compaction moves
+   * the offset to a new copy during the read, because the batches or their abort markers may no longer be on the disk.
    */
   async #routed<T>(
     offset: number,
@@ -203,7 +203,7 @@ export class CommittedPartition implements PartitionReads, PartitionId {
         if (!hasMoved()) return result;
       } catch (error) {
         if (!(error instanceof ProglogError)) throw error;
-        // A truncation replaces the state, and its records are missing without any damage.
+        // If the offset is now at or above the high watermark, the records were truncated, not damaged.
         if (error.code === "DATA_LOSS" && offset >= this.highWatermark) throw new SegmentChanged();
         if (!hasMoved() && state === this.#state) throw this.#markedIfBehind(error, offset);
       }
@@ -228,9 +228,10 @@ export class CommittedPartition implements PartitionReads, PartitionId {
   }
 
   /**
-   * A replica that catches up can lack records that its table still has, because the others have
-   * removed them since. If compaction has removed them, a reader must not skip them. The policy can have become
-   * `compact` in the entries that are missing too.
+   * Marks an `OFFSET_OUT_OF_RANGE` error that may be caused by replication lag. A replica that is catching up can lack
+   * records that its topic table still lists, because the other replicas have since removed them. If compaction removed
+   * them, a reader must not skip them. This applies to every topic, because the missing entries may also change its
+   * policy to `compact`.
    */
   #markedIfBehind(error: ProglogError, offset: number): ProglogError {
     if (error.code !== "OFFSET_OUT_OF_RANGE" || offset < this.lowestOffset) return error;

@@ -8,14 +8,17 @@ import type { EntryPlace } from "../sorted/chunk-format.ts";
 import type { TimedReadOptions } from "./reader.ts";
 import type { PlacedBatch } from "./transaction-filter.ts";
 
-/** The bytes that are read from an index row's position if the batch size is unknown. A larger batch does not fit. */
+/**
+ * The bytes that are read from an index row's position if the batch size is unknown. A larger batch needs a second
+ * read.
+ */
 export const ROW_READ_BYTES: number = 2 * baseLimits.indexIntervalBytes;
 
-/** What the topic table knows about a partition, for the choice between windows and the index. */
+/** Partition statistics from the topic table, used to choose between shared windows and the index. */
 export interface PartitionShape {
   /** The average size of its records. */
   readonly recordBytes: number;
-  /** The partitions of its topic. */
+  /** The number of partitions in the topic. */
   readonly partitionCount: number;
 }
 
@@ -24,16 +27,16 @@ export interface FoundBatch extends PlacedBatch {
   readonly baseOffset: number;
   /** When the batch was appended. In a copy, this is the time of its newest source batch. */
   readonly appendedAt: number;
-  /** Its size when it was appended. */
+  /** The batch's size when it was appended. */
   readonly formerBytes: number;
-  /** In a copy, the partition whose records it has. */
+  /** For a batch in a compacted copy, the partition that its records came from. */
   readonly origin?: PartitionId | undefined;
-  /** Whether `batch` may have several batches. The fields of the entry are then those of the first one. */
+  /** Whether `batch` may hold several concatenated batches. The entry fields then describe the first batch. */
   readonly isJoined?: true;
 }
 
 export interface TopicReadOptions extends TimedReadOptions {
-  /** Gets the sizes of reads from the disk, which include batches of other partitions. */
+  /** Called with the size of each disk read, which can include batches of other partitions. */
   readonly onRead?: ((bytes: number) => void) | undefined;
   /** Without a shape, the read uses no window. */
   readonly shape?: PartitionShape | undefined;
@@ -73,9 +76,9 @@ export class FoundBatches {
   removedTo: number | undefined;
   /** Whether some of the removed records were compacted, so that a copy has the surviving ones. */
   isCompacted = false;
-  /** Whether entries were passed over that the archive has lost. */
+  /** Whether the read has skipped entries that the archive has lost. */
   hasLost = false;
-  /** Whether the archive has returned a lost skip. */
+  /** Whether the archive returned a skip that stands for lost entries. */
   hasGivenUp = false;
   /** Whether a scan has seen a skip. */
   hasSkips = false;
@@ -106,7 +109,10 @@ export class FoundBatches {
     return this.#maxBytes - this.#bytes;
   }
 
-  /** The size of the last batch if that was large, or 0. A busy producer fills each batch to the same size. */
+  /**
+   * The size of the last batch if that was large, or 0. It predicts the size of the next batch, because a busy producer
+   * fills all batches to the same size.
+   */
   get largeBytes(): number {
     const last = this.batches.at(-1);
     const bytes = last?.isJoined === true ? 0 : (last?.batch.length ?? this.#lastBatchBytes);
@@ -125,12 +131,12 @@ export class FoundBatches {
     return this.next + (this.roomBytes * (this.next - first.from)) / this.#bytes;
   }
 
-  /** Whether there is room and time, and the next batch can continue those that were found. */
+  /** Whether the read should continue: it has capacity and time left, and has found no gap. */
   get wantsMore(): boolean {
     return !this.#isFull && !this.hasGap && !this.isLate;
   }
 
-  /** Whether no further read from the disk may begin. */
+  /** Whether the deadline has passed and a batch was found, so that no further disk read may start. */
   get isLate(): boolean {
     return this.batches.length > 0 && this.#isDue?.() === true;
   }
@@ -159,13 +165,16 @@ export class FoundBatches {
     this.batches.push(keeps === "copy" ? { ...batch, batch: Buffer.from(batch.batch) } : batch);
     this.#bytes += length;
     this.next = batch.to;
-    // Another large batch would be read and checked only to find that it does not fit.
+    // Stop if another batch of the same large size would not fit, to avoid reading and verifying it for nothing.
     const hasRoom = this.roomBytes >= Math.max(1, this.largeBytes);
     this.#isFull = this.next >= this.limitOffset || !hasRoom;
     return !this.#isFull;
   }
 
-  /** `take` for consecutive plain batches, if `joinsBatches` is set. They must fit into the room and the limit. */
+  /**
+   * `take` for consecutive plain batches, if `joinsBatches` is set. They must fit into the remaining capacity, and end
+   * at or below `limitOffset`.
+   */
   takeJoined(batch: Uint8Array, { from, to }: OffsetRange, first: EntryPlace): boolean {
     const { index, baseOffset, appendedAt } = first;
     const formerBytes = batch.length;
@@ -181,7 +190,10 @@ export class FoundBatches {
     });
   }
 
-  /** The offset up to which batches are fetched ahead. A read of one batch is usually a step of a search. */
+  /**
+   * The offset up to which batches are prefetched. A single-batch read is usually a search step, so it prefetches
+   * nothing.
+   */
   get aheadLimit(): number {
     return this.#maxBytes > 1 ? this.limitOffset : 0;
   }
@@ -190,7 +202,7 @@ export class FoundBatches {
     this.#isFull = true;
   }
 
-  /** Forgets what was missing, to look for it again. */
+  /** Clears the recorded gap, so that the missing batches can be searched for again. */
   retry(): void {
     this.hasGap = false;
     this.gapEnd = undefined;

@@ -12,7 +12,7 @@ import type { Segment } from "../segment/segment.ts";
 import { type FoundBatch, type FoundBatches, foundBatch, ROW_READ_BYTES } from "./found-batches.ts";
 import { clientFlow } from "./reader.ts";
 
-/** Rows of the index that are read and followed at once. */
+/** The maximum number of index rows that are read and followed in one step. */
 export const INDEX_ROWS_MAX = 128;
 /** Rows that are closer than this are read together. */
 const GAP_BYTES_MAX = 64 * 1024;
@@ -26,7 +26,10 @@ export const GROUPS_MAX = 8;
 /** A segment, or the `.kept` file of a cold one. */
 type BatchFile = Pick<Segment, "partRows" | "withFile" | "sizeBytes">;
 
-/** Adds the batches of a segment that its index leads to. `firstRows` are those from the next offset on, if known. */
+/**
+ * Adds a segment's batches to `found`, using its index. `firstRows` are the index rows from the next offset, if the
+ * caller has already read them.
+ */
 export async function readSegment(
   segment: BatchFile,
   id: PartitionId,
@@ -86,7 +89,7 @@ export function batchesIn(entry: Entry, id: PartitionId): FoundBatch[] {
     .map((part) => foundBatch(part, entry));
 }
 
-/** Rows that are read together. A batch of `bulkBytes` behind a row is not a part of the gap. */
+/** Groups nearby rows, so that each group needs one read. The `bulkBytes` after a row do not count toward a gap. */
 export function groupsOf(rows: readonly PartRow[], bulkBytes = 0): PartRow[][] {
   const groupBytesMax = bulkBytes > 0 ? BULK_GROUP_BYTES_MAX : GROUP_BYTES_MAX;
   const groups: PartRow[][] = [];
@@ -96,7 +99,7 @@ export function groupsOf(rows: readonly PartRow[], bulkBytes = 0): PartRow[][] {
     const gap = row.position - (group.at(-1)?.position ?? row.position);
     const isFar =
       gap - bulkBytes > GAP_BYTES_MAX || row.position - start + bulkBytes > groupBytesMax;
-    // One batch alone can exceed the size of a group.
+    // Never emit an empty group, which could happen because a single batch can exceed the group size.
     if (isFar && group.length > 0) {
       groups.push(group);
       group = [];
@@ -109,15 +112,15 @@ export function groupsOf(rows: readonly PartRow[], bulkBytes = 0): PartRow[][] {
 
 export interface GroupRead {
   readonly batches: readonly FoundBatch[];
-  /** Whether there are more batches behind a damaged frame. */
+  /** Whether the read stopped at a damaged frame, after which there may be more batches. */
   readonly isDamaged: boolean;
-  /** The read has ended before a large frame. */
+  /** Set if a speculative read stopped before a large frame. */
   readonly isPostponed?: true;
 }
 
 /**
- * The batches of a partition that belong to these rows, up to the first damaged frame. A read that `isAhead` may
- * not be needed, and many run at once, so it loads no large frame. If the last row has a batch of about
+ * The batches of a partition that belong to these rows, up to the first damaged frame. With `isAhead`, the read is
+ * speculative and one of many concurrent reads, so it loads no large frame. If the last row has a batch of about
  * `expectedBytes`, one disk call is enough.
  */
 export function readGroup(

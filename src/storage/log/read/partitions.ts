@@ -1,6 +1,6 @@
 /**
- * The partitions of a log, including that of `default`. Its records have entries of their own, and it
- * has no row in `TopicTable`. This file hides that from readers.
+ * Uniform access to all partitions of a log. The topic `default` has its own entry type and no row in `TopicTable`;
+ * this module hides that difference from readers.
  */
 import { DEFAULT_TOPIC, DEFAULT_TOPIC_ID, missingPartition } from "#base";
 import type { TopicPartition, TopicState } from "#base";
@@ -13,7 +13,7 @@ import type { ReadBatchesOptions } from "./reader.ts";
 import type { PartitionReads } from "./committed-partition.ts";
 
 interface KnownTopic extends TopicState {
-  /** The same objects as long as the topic exists. */
+  /** These objects keep their identity for as long as the topic exists. */
   readonly partitions: readonly PartitionId[];
 }
 
@@ -45,7 +45,7 @@ export function findPartition(table: TopicTable, of: TopicPartition): PartitionI
   throw missingPartition(of, topicNamed(table, of.topic), table.names);
 }
 
-/** The committed records of a partition. The offsets throw `UNKNOWN_LOG` after its deletion. */
+/** The committed records of a partition. The offset getters throw `UNKNOWN_LOG` once the topic has been deleted. */
 export interface PartitionRecords extends PartitionReads, PartitionId {
   /**
    * Whether the partition has a compacted copy, or its policy allows compaction. The batch at an offset can then
@@ -54,7 +54,10 @@ export interface PartitionRecords extends PartitionReads, PartitionId {
   readonly isCompacted: boolean;
   /** One past the highest committed offset. */
   readonly highWatermark: number;
-  /** Where the oldest open transaction begins, but at least the lowest offset; else the high watermark. */
+  /**
+   * The last stable offset: the start of the oldest open transaction, but at least `lowestOffset`. Without an open
+   * transaction, it is the high watermark.
+   */
   readonly stableOffset: number;
   /** The offset after the last record that is neither aborted nor in an open transaction. */
   readonly visibleEnd?: number;
@@ -64,7 +67,7 @@ export interface PartitionRecords extends PartitionReads, PartitionId {
   onCommit(listener: () => void): () => void;
 }
 
-/** What `Partitions` needs of a `Log`. */
+/** The subset of `Log` that `Partitions` uses. */
 interface Source {
   readonly entries: { readonly syncedOffset: number };
   readonly committedTopics: CommittedTopics;
@@ -76,7 +79,10 @@ export class Partitions {
   readonly default: DefaultRecords;
   readonly #log: Source;
 
-  /** `defaultEnd` is the high watermark of `default`. Without replicas, durable means committed. */
+  /**
+   * `defaultEnd` is the high watermark of `default`. It defaults to the synced offset, because without replicas every
+   * durable record is committed.
+   */
   constructor(log: Source, defaultEnd: () => number = () => log.entries.syncedOffset) {
     this.#log = log;
     this.default = new DefaultRecords(log.records, defaultEnd);
@@ -122,7 +128,7 @@ class DefaultRecords implements PartitionRecords {
     return this.#end();
   }
 
-  /** Transactions cannot write to `default`. */
+  /** Always the high watermark, because transactions cannot write to `default`. */
   get stableOffset(): number {
     return this.#end();
   }

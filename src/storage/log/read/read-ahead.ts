@@ -27,7 +27,7 @@ export class SegmentsAhead<T> {
     this.#read = read;
   }
 
-  /** Reads one more segment at a time from now on. Call this after a result was useful. */
+  /** Increases the read-ahead by one segment. Call this after a prefetched result was useful. */
   widen(): void {
     this.#width = Math.min(this.#width + 1, limits.segmentsAheadMax);
   }

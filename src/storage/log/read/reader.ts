@@ -32,9 +32,9 @@ export interface ReadBatchesOptions {
 
 export interface TimedReadOptions extends ReadBatchesOptions {
   /**
-   * Once it is true, a read of a topic ends as soon as it has a batch. `maxBytes` does not limit the time: between
-   * the records of a busy topic, each small batch takes a read from the disk. Reads of `default` need no such limit,
-   * because they load no further chunk once they have a batch.
+   * A deadline check. Once it returns true, a topic read stops as soon as it has a batch. `maxBytes` does not limit the
+   * time: each small batch that lies between the records of a busy topic needs its own disk read. Reads of `default`
+   * need no such limit, because they load no further chunk once they have a batch.
    */
   readonly isDue?: (() => boolean) | undefined;
   /**
@@ -47,7 +47,9 @@ export interface TimedReadOptions extends ReadBatchesOptions {
    * batches as it scans past them, so together they must fit into `windowCacheBytes`.
    */
   readonly companions?: readonly PartitionId[] | undefined;
-  /** For a reader that only passes the bytes on: one array may have several batches, if none of them needs a filter. */
+  /**
+   * Allows one array to hold several batches if none of them needs filtering. For readers that only forward the bytes.
+   */
   readonly joinsBatches?: boolean | undefined;
 }
 
@@ -57,14 +59,17 @@ export interface ReadEntriesOptions {
   readonly toIndex?: number;
 }
 
-/** Topics share the disk equally, however many readers each has. That works without authentication too. */
+/**
+ * The I/O flow of a client read. Flows are per topic, so topics share the disk equally regardless of their number of
+ * readers, even if clients are not authenticated.
+ */
 export function clientFlow({ topicId }: PartitionId, expectedBytes: number): IoFlow {
   return { kind: expectedBytes > limits.lookupBytesMax ? "client" : "lookup", name: `${topicId}` };
 }
 
 /** The parameters of a search through segments. */
 interface Search {
-  /** For cold segments: the first wanted offset or index, and the one up to which to fetch ahead. */
+  /** For cold segments: the first wanted offset or index, and the position at which prefetching stops. */
   readonly first: number;
   readonly limit?: number;
   /** The index row from which to start. */
@@ -113,7 +118,8 @@ export class Reader {
   async #batches(offset: number, maxBytes: number, limitOffset: number): Promise<Uint8Array[]> {
     const batches: Uint8Array[] = [];
     let bytes = 0;
-    // A follower can have an entry without its records before it knows that they are removed.
+    // A follower can receive an emptied batch before the entry that removes its records. This is the batch's end
+    // offset.
     let removedTo: number | undefined;
     let isBehindRemoved = false;
     const search: Search = {
@@ -146,8 +152,8 @@ export class Reader {
   }
 
   /**
-   * Entries from `fromIndex`, at least one if it exists. Their payloads are views. Fetches cold ones. A skip is
-   * returned whole, so it can begin before `fromIndex` and end after `toIndex`.
+   * Entries from `fromIndex`, at least one if it exists. Their payloads are views. Cold entries are downloaded. A skip
+   * is returned whole, so it can begin before `fromIndex` and end after `toIndex`.
    */
   entries(
     fromIndex: number,
@@ -208,8 +214,8 @@ export class Reader {
   }
 
   /**
-   * The base offset of the first batch appended at or after a time. Damaged records count unless a later
-   * entry is older than the time, so that a reader gets their error and does not skip them.
+   * The base offset of the first batch appended at or after a time. Damaged records count as a match unless a later
+   * entry is older than that time, so that a reader gets their error and does not skip them.
    */
   offsetAtTime(timestampMs: number, lowestOffset = 0): Promise<number | undefined> {
     return retryAfterEdits(() => this.#offsetAtTime(timestampMs, lowestOffset));
@@ -225,7 +231,7 @@ export class Reader {
       chunkBytes: 4096,
       hasSome: () => found !== undefined,
       from: async (segment) => {
-        // A segment is searched again if a wrong index has looked like damage.
+        // Discard damage found in this segment: it is being searched again, because a wrong index can look like damage.
         if ((lostFrom ?? -1) >= segment.start.offset) lostFrom = undefined;
         const { offsets, times } = await segment.indexes();
         const before = times.offsetBefore(timestampMs);
@@ -245,7 +251,7 @@ export class Reader {
     return lostFrom ?? found;
   }
 
-  /** A binary search, because the index by time can have few rows between the entries of topics. */
+  /** Uses a binary search, because the time index can be very sparse where entries of other topics dominate. */
   async #coldOffsetAtTime(
     segment: Segment,
     timestampMs: number,
@@ -269,7 +275,10 @@ export class Reader {
     return low < this.#segments.active.end.offset ? low : undefined;
   }
 
-  /** An edit can delete the segment between two attempts of a read, which must not skip its records then. */
+  /**
+   * Checks the offset on every attempt, because an edit can delete the segment between two attempts, and the read must
+   * not silently skip its records.
+   */
   #segmentWith(offset: number): Segment | undefined {
     refuseBelow(this.#segments.first.head.nextOffset, offset);
     return this.#segments.forOffset(offset);
@@ -327,7 +336,8 @@ export class Reader {
     const known = segment.damage.find(isLost);
     if (known !== undefined) throw dataLoss(segment, known);
     const row = await search.from(segment);
-    // A search that passes over damage must not pass over intact entries because of a wrong row.
+    // Even a search that ignores damage must check damage at its starting row: the row may be wrong, and intact entries
+    // would then be skipped.
     const isAtRow = (range: DamagedRange): boolean => range.position === row?.position;
     const lost = await this.#walk(segment, row, search, search.isLost ?? isAtRow);
     this.#segments.markIndexesUsed(segment);
@@ -338,7 +348,9 @@ export class Reader {
     if (confirmed !== undefined) throw dataLoss(segment, confirmed);
   }
 
-  /** Scans a segment from a row. Returns the damage for which `isLost` holds, if it found nothing. */
+  /**
+   * Scans a segment from an index row. If the search finds nothing, returns the first damage that satisfies `isLost`.
+   */
   async #walk(
     segment: Segment,
     row: IndexRow | undefined,
@@ -355,7 +367,7 @@ export class Reader {
       enough: search.hasSome,
       onEntry: (entry) => {
         if (gap || search.take(entry)) return true;
-        // The rest of the segment has only records of topics.
+        // Stop after the last record of `default`, because the rest of the segment belongs to other topics.
         const end = entry.baseOffset + entry.recordCount;
         return search.forEntries !== true && end >= segment.end.offset;
       },
@@ -423,7 +435,7 @@ export async function readTwice<T>(
   try {
     return await read();
   } catch (error) {
-    // Records that are removed and merged away during the read look like lost ones.
+    // Check the offset again, because records that were removed and merged away during the read look like lost records.
     if (hasCode(error, "DATA_LOSS")) refuseBelow(lowestOffset(), offset);
     if (error instanceof ProglogError) throw error;
     refuseBelow(lowestOffset(), offset);

@@ -13,8 +13,8 @@ import type { ScanPorts } from "./scan-jobs.ts";
 import { runScan, wholePartition } from "./window-scan.ts";
 
 /**
- * Adds the next batches. Returns false if it got less than half of those that it expected, because the disk is slow or
- * an entry is damaged. The caller then continues in another way, which also reports errors.
+ * Adds the next batches to `found`. Returns false if fewer than half of the expected batches were read, because the
+ * disk is slow or an entry is damaged. The caller then falls back to another read path, which reports any errors.
  */
 export async function scanRows(
   ports: ScanPorts,
@@ -27,7 +27,7 @@ export async function scanRows(
   const [first] = rows;
   if (first === undefined) return false;
   const bytesMax = Math.min(found.roomBytes, limits.windowBytes) + limits.windowBatchBytesMax;
-  // A plain copy, because it is sent to a thread.
+  // Copy the id into a plain object, because it is sent to a worker thread.
   const of = wholePartition(id);
   const range = {
     position: first.position,

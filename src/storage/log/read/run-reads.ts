@@ -14,17 +14,19 @@ import { type FoundBatches, foundBatch } from "./found-batches.ts";
 import { INDEX_ROWS_MAX, readRows } from "./indexed-reads.ts";
 import { clientFlow } from "./reader.ts";
 
-/** Index rows only let a read skip chunks. A partition with more rows than this is in most of them. */
+/**
+ * The number of index rows loaded to decide which chunks to skip. A partition with more rows appears in most chunks.
+ */
 const FIRST_ROWS_MAX = 16;
 
-/** Adjacent runs of a chunk, which one disk call gets. */
+/** Adjacent runs in a chunk, which are loaded with one disk read. */
 interface Load {
   readonly chunk: SortedChunk;
   readonly runs: readonly Run[];
   readonly sizeBytes: number;
 }
 
-/** What a read loads from some chunks that follow each other. */
+/** The loads that a read plans for a sequence of adjacent chunks. */
 interface Plan {
   readonly loads: Load[];
   /** The position after the last chunk that the plan has considered. */
@@ -55,15 +57,15 @@ export function takeRun(found: FoundBatches, run: Run, bytes: Uint8Array): boole
 }
 
 /**
- * One read of one segment. The index tells it which directories to load, and leads it through plain and damaged ranges.
- * If the directories are in memory, the read needs no index, and so only the disk calls for its runs.
+ * One read of one segment. The index shows which chunk directories to load, and locates batches in unsorted and damaged
+ * ranges. If the directories are in memory, the read needs no index, and accesses the disk only for its runs.
  */
 export class RunReads {
   readonly #segment: Segment;
   readonly #sorted: SortedFile;
   readonly #id: PartitionId;
   readonly #found: FoundBatches;
-  /** The partition's next index rows, from the first time that the read has needed them. */
+  /** The partition's next index rows, loaded on first use. */
   #rows: readonly PartRow[] | undefined;
 
   constructor(segment: Segment, sorted: SortedFile, id: PartitionId, found: FoundBatches) {
@@ -114,7 +116,7 @@ export class RunReads {
     }
   }
 
-  /** Reads some chunks that follow each other. Returns the position at which the read continues. */
+  /** Reads a sequence of adjacent chunks. Returns the position at which the read continues. */
   async #readChunks(first: number): Promise<number> {
     const found = this.#found;
     const load = async (file: DiskFile): Promise<[Plan, Buffer]> => {
@@ -126,7 +128,7 @@ export class RunReads {
     const damaged = this.#take(plan, loaded);
     if (damaged !== undefined) {
       this.#sorted.isFlawed = true;
-      // The entries show which batches of a damaged run are intact.
+      // Fall back to reading entry by entry, which shows which batches of the damaged run are intact.
       await this.#readEntries(damaged.position, endOf(damaged));
       return endOf(damaged);
     }
@@ -134,7 +136,10 @@ export class RunReads {
     return plan.endPosition;
   }
 
-  /** A read ends with a whole run if it can, because the next read would load and verify the rest again. */
+  /**
+   * Plans the loads. A read stops at a run boundary if possible, so that the next read need not load and verify the
+   * same run again.
+   */
   async #plan(file: DiskFile, first: number): Promise<Plan> {
     const { chunks } = this.#sorted.frames;
     const { next, limitOffset, batches, expectedBytes } = this.#found;
@@ -160,7 +165,7 @@ export class RunReads {
       const sizeBytes = runs.reduce((sum, run) => sum + run.sizeBytes, 0);
       const rest = wanted[runs.length];
       plan.isLast = rest !== undefined || roomBytes <= 0;
-      // A small part of a chunk's runs is left to the next read, which gets all of them with one disk call.
+      // If only a small part of a chunk's runs fits, leave them to the next read, which loads all with one disk call.
       const isSplit = rest !== undefined && rest.from < limitOffset;
       if (isSplit && !wasEmpty && sizeBytes < expectedBytes * limits.sortedPostponedFraction) break;
       if (runs.length > 0) plan.loads.push({ chunk, runs, sizeBytes });
@@ -168,7 +173,7 @@ export class RunReads {
     return plan;
   }
 
-  /** Undefined if the chunk's directory is needed, and is damaged. */
+  /** The partition's runs in a chunk. Returns undefined if the chunk's directory is needed but damaged. */
   async #findRuns(file: DiskFile, chunk: SortedChunk): Promise<Run[] | undefined> {
     const isNeeded = await this.#mayHaveBatches(chunk.position, endOf(chunk));
     return isNeeded ? this.#sorted.loadRunsOf(file, chunk, this.#id) : [];
@@ -186,13 +191,15 @@ export class RunReads {
       const count = await stored.read(into, chunk.position + (runs[0] as Run).position);
       if (count < sizeBytes) into.fill(0, count);
     });
-    // No read may outlast the call, because the caller then closes the file.
+    // Wait for all reads even if one fails, because the caller then closes the file.
     await Promise.allSettled(reads);
     await Promise.all(reads);
     return bytes;
   }
 
-  /** Returns the first chunk with damage that keeps the reader from its runs. */
+  /**
+   * Verifies the loaded runs and adds their batches. Returns the first chunk with a damaged run or directory, if any.
+   */
   #take(plan: Plan, loaded: Buffer): SortedChunk | undefined {
     let at = 0;
     for (const { chunk, runs } of plan.loads) {

@@ -13,7 +13,7 @@ export type ScanPorts = Pick<ResolvedLogOptions, "clock" | "jobs">;
 type Readable = Pick<DiskFile, "read">;
 
 export interface FileInput {
-  /** A descriptor only for a job in another thread. The caller keeps the file open. */
+  /** The file, or its descriptor if the job runs in another thread. The caller keeps the file open. */
   readonly file: Readable | number;
   /** Set only for a job that makes one disk call per row. Such a job has a tighter deadline. */
   readonly rows?: unknown;
@@ -32,7 +32,7 @@ export async function runOnFile<Input extends FileInput, Output>(
     try {
       return await jobs.run(job, { ...input, file: descriptor } as Input);
     } catch (error) {
-      // The thread has died.
+      // `UNAVAILABLE` means that the worker thread has died, so fall back to this thread.
       if (!hasCode(error, "UNAVAILABLE")) throw error;
     }
   }

@@ -3,7 +3,7 @@ import type { Segment } from "../segment/segment.ts";
 import type { RowHint } from "../segment/side-search.ts";
 import type { TopicRow } from "../topics/topic-table.ts";
 
-/** Enough for 1,024 partitions that are read at a time in 65,536 segments. About 2 MB. */
+/** The cache size: about 2 MB, and enough for 1,024 concurrently read partitions in a log of 65,536 segments. */
 const ROWS_MAX = 16_384;
 
 /**

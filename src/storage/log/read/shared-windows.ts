@@ -48,7 +48,7 @@ interface Window {
   readonly runs: PartitionMap<BatchRun>;
   /** The partitions for which a load has found nothing. */
   readonly missingPartitions: PartitionMap<true>;
-  /** Readers get copies, so these can be freed at any time. */
+  /** The window's memory. It can be freed at any time, because readers get copies. */
   readonly buffers: ArrayBufferLike[];
   /** Whether the window has a run for every partition, or cannot be loaded. */
   isComplete: boolean;
@@ -58,7 +58,7 @@ interface Window {
   usedInSweep: number;
 }
 
-/** Readers keep this after the window is dropped. */
+/** Tracks whether loading a window has paid off. Readers keep this object after the window is dropped. */
 interface Usage {
   /** The number of batches that readers must still take from the window before it is cheaper than the index. */
   batchesUntilBreakEven: number;
@@ -120,13 +120,13 @@ export class SharedWindows {
     return found.next > firstOffset;
   }
 
-  /** Adds the next batches if an evicted window has left their places. Undefined if none has. */
+  /** Adds the next batches if their file positions were kept from an evicted window. Returns undefined otherwise. */
   readPlaces(id: PartitionId, found: FoundBatches, segment: Segment): Promise<void> | undefined {
     if (found.shape === undefined) return undefined;
     return this.#places.read(id, found)?.then(() => this.expect(id, found, segment));
   }
 
-  /** Notes a reader that uses no window now, but will reach those that are loaded ahead of it. */
+  /** Registers a reader that uses no window now, so that windows loaded ahead of it cache its batches. */
   expect(id: PartitionId, found: FoundBatches, segment: Segment): void {
     if (found.shape !== undefined && !found.isProbe && found.companions === undefined)
       this.#noteDemand(id, found, segment);
@@ -148,7 +148,7 @@ export class SharedWindows {
     return demand.loads > 0 && this.#isAlone(demand, segment);
   }
 
-  /** Whether windows are cheaper than the index. `rows` are the partition's next ones in a local segment. */
+  /** Whether windows are cheaper than the index. `rows` are the partition's next index rows in a local segment. */
   isWorthLoading(id: PartitionId, found: FoundBatches, rows: readonly PartRow[]): boolean {
     const spacing = found.isProbe ? undefined : interleavingOf(rows, found.shape);
     if (spacing === undefined) return false;
@@ -160,12 +160,12 @@ export class SharedWindows {
     }
     const usage = this.#demands.get(id)?.usage;
     if (usage !== undefined) return usage.batchesUntilBreakEven <= 0;
-    // A first read cannot know of other readers yet, so it expects some.
+    // A first read cannot know about other readers yet, so assume that there will be some.
     const readers = Math.max(limits.windowReadersExpected, found.shape?.partitionCount ?? 0);
     return spacing <= readers * limits.windowBytesPerBatchMax;
   }
 
-  /** Loads the window with a position and the following ones, and adds their batches. */
+  /** Loads the window that contains `position` and the windows after it, and adds their batches to `found`. */
   async load(
     id: PartitionId,
     found: FoundBatches,
@@ -187,10 +187,10 @@ export class SharedWindows {
       Math.floor(position / limits.windowBytes),
     )) {
       const window = await this.#windowFor(id, segment, number, kept);
-      // The batches of an index row can reach into the next window.
+      // Continue if only the first window had nothing, because an index row's batches can lie in the next window.
       if (!this.takeCached(id, found) && count > 0) return;
       loadedBytes += window.memoryBytes;
-      // The other readers must find their batches before these are evicted.
+      // Limit how much one read loads, so that the batches of other readers are not evicted before they are read.
       if (!found.wantsMore || (loadedBytes >= limits.windowBytes && found.batches.length > 0))
         return;
       if (++count === limits.windowsPerReadMax) return;
@@ -209,7 +209,9 @@ export class SharedWindows {
     this.#dropUnusedBefore(Infinity);
   }
 
-  /** The segments and numbers of the windows from one on, up to a cold or sorted segment or the end of the log. */
+  /**
+   * Yields the segment and number of each window from the given one, up to a cold or sorted segment or the log's end.
+   */
   *#placesFrom(first: Segment, firstNumber: number): Generator<readonly [Segment, number], void> {
     let segment: Segment | undefined = first;
     for (let number = firstNumber; segment?.isCold === false && !segment.isSorted;) {
@@ -249,7 +251,7 @@ export class SharedWindows {
     return !this.#isClosed && segment.generation === generation;
   }
 
-  /** Resolves when the window has the partition's run, as far as that can be read. */
+  /** Returns a window after loading as much of the partition's run as is readable. */
   async #windowFor(
     id: PartitionId,
     segment: Segment,
@@ -258,7 +260,8 @@ export class SharedWindows {
   ): Promise<Window> {
     const known = this.#find(segment, number);
     const window = known ?? newWindow(segment, number);
-    // The loader reports its own error. A further load keeps the whole topic or all topics, so few can follow.
+    // Wait for loads by other readers, which report their own errors. The loop is short, because each further load
+    // caches a whole topic or all topics.
     while (window.loading !== undefined) await window.loading.catch(() => undefined);
     if (
       window.isComplete ||
@@ -300,7 +303,7 @@ export class SharedWindows {
     return undefined;
   }
 
-  /** The partitions that will probably be read soon, where this one is read. */
+  /** The partitions that will probably be read soon in the same range of the log as the partition `id`. */
   #partitionsToKeep(id: PartitionId, kept: PartitionsToKeep): WindowToScan["wanted"] {
     if (typeof kept !== "string")
       return { partitions: [id, ...kept].map(wholePartition), wholeTopicId: undefined };
@@ -327,7 +330,7 @@ export class SharedWindows {
       Math.min(segmentBytes, windowStart(offsets, n)?.position ?? Infinity);
     const position = startOf(number);
     const bytes = startOf(number + 1) - position;
-    // An oversized window ends with a large entry, which the index lets a reader skip.
+    // Do not load an oversized window. It ends with a large entry, which a read through the index can skip.
     if (bytes > limits.windowBytesMax || bytes === 0) {
       window.isComplete = true;
       return;
@@ -468,15 +471,16 @@ function newWindow(segment: Segment, number: number): Window {
   };
 }
 
-/** An estimate of the range of the log that has the rest of a read's partition. There are at least two rows. */
+/** Estimates how many bytes of the log the partition's unread records span. Requires at least two rows. */
 function bytesLeftIn(rows: readonly PartRow[], { next, limitOffset }: FoundBatches): number {
   const [first, last] = [rows[0] as PartRow, rows.at(-1) as PartRow];
   return ((limitOffset - next) * (last.position - first.position)) / (last.offset - first.offset);
 }
 
 /**
- * The average distance of a partition's index rows, in bytes. Undefined unless it has small batches between those of
- * other partitions: the index is the best way to large batches, and to a partition that fills the log by itself.
+ * The average distance between a partition's index rows, in bytes. Returns undefined unless the partition has small
+ * batches interleaved with those of other partitions. Large batches, and a partition that fills the log by itself, are
+ * best read through the index.
  */
 export function interleavingOf(
   rows: readonly PartRow[],

@@ -41,8 +41,8 @@ interface CachedPartition extends PartitionId {
 }
 
 /**
- * The most recent batches of all topics, kept in memory so that readers at the end of a partition
- * need no disk reads. Limited in bytes; the oldest are removed first. Copies are left out.
+ * The most recent batches of all topics, kept in memory so that readers at the end of a partition need no disk reads.
+ * Limited in bytes; the oldest are removed first. Batches of compacted copies are not cached.
  */
 export class TailCache {
   readonly #bytesMax: number;
@@ -107,7 +107,7 @@ export class TailCache {
     let next = offset;
     for (; at < cached.length; at++) {
       const { from, to, batch, transaction } = cached.at(at) as CachedBatch;
-      // Batches whose records are removed are not here.
+      // Stop at a gap, which occurs because emptied batches are not cached.
       if (from >= limitOffset || from > next) break;
       next = to;
       if (batches.length > 0 && bytes + batch.length > bytesMax) break;
@@ -117,14 +117,14 @@ export class TailCache {
     return batches;
   }
 
-  /** Removes entries from an index. */
+  /** Removes the batches of all entries at or after `fromIndex`. */
   cut(fromIndex: number): void {
     for (let last = this.#all.peekLast(); last !== undefined; last = this.#all.peekLast()) {
       if (last.index < fromIndex) return;
       this.#all.pop();
       const { batch, partition, transaction } = last;
       partition.batches.pop();
-      // Without its marker, a transaction is open again.
+      // If a transaction's marker is truncated, the transaction is open again.
       if (transaction !== undefined) partition.open?.set(batchProducerId(batch), transaction);
       this.#removed(last);
     }
@@ -141,7 +141,8 @@ export class TailCache {
     // An emptied batch has lost its records to a removal, so it must not be read. A follower can receive it before the
     // entry that removes them.
     if (isEmptiedBatch(cached.batch)) {
-      // `abort` would not find the batches of its transaction, which stay readable until the switch.
+      // Without the marker, `abort` could not find the transaction's cached batches, which stay readable until
+      // compaction switches to the copy. So clear the cache.
       if (isMarkerBatch(cached.batch)) this.clear();
       return;
     }

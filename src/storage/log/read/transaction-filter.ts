@@ -25,7 +25,7 @@ export interface PlacedBatch extends OffsetRange {
   readonly batch: Uint8Array;
 }
 
-/** A batch as a reader gets it. */
+/** Returns the batch, or a gap batch in its place if the isolation level hides it. */
 export function visibleBatch(
   batch: Uint8Array,
   isAborted: boolean,
@@ -60,17 +60,18 @@ export interface FilterDeps {
 }
 
 /**
- * Replaces aborted batches of one read from the disk. All its batches are below the stable offset, so
- * their transactions have ended, and a batch that no segment lists as aborted is committed.
+ * Replaces the aborted batches in the result of one disk read with gap batches. All batches are below the stable
+ * offset, so their transactions have ended, and a batch that no segment lists as aborted is committed.
  *
- * That does not hold before a lost entry. There, the marker decides, and without it the batch is lost.
+ * That does not hold for a batch that precedes a lost entry. Its transaction marker is looked up instead, and if the
+ * marker cannot be found, the batch counts as lost.
  */
 export class TransactionFilter {
   readonly #id: PartitionId;
   readonly #deps: FilterDeps;
-  /** By producer id, the last one first. */
+  /** The aborted ranges by producer id, in descending offset order. */
   readonly #aborted = new Map<number, OffsetRange[]>();
-  /** The markers that were searched, by producer id. */
+  /** The last transaction marker found for each producer id. */
   readonly #markers = new Map<number, { offset: number; result: TransactionResult }>();
   #lastLostIndex = 0;
   /** Whether a search for a marker has ended at entries that the archive has lost. */
@@ -81,7 +82,10 @@ export class TransactionFilter {
     this.#deps = deps;
   }
 
-  /** At least the first batch. Throws `DATA_LOSS` if damage hides the result of its transaction. */
+  /**
+   * Returns a filtered prefix of `found` with at least one batch. Throws `DATA_LOSS` if damage hides the outcome of the
+   * first batch's transaction.
+   */
   async apply(
     found: readonly PlacedBatch[],
     isolation: Isolation | undefined,
@@ -112,7 +116,8 @@ export class TransactionFilter {
     const { segments, committed } = this.#deps;
     for (const segment of await this.#segmentsWithEnds(batches)) {
       const ranges = await segment.reading(() => segment.abortedRanges());
-      // A skip may have dropped an abort whose records are removed, which this replica does not know yet.
+      // A merge may have dropped an abort because its records were removed. Fail until this replica has committed that
+      // removal.
       if (ranges.requiredCommitIndex > committed.index) throw missingCopy(first.from, first.to);
       segments.markIndexesUsed(segment);
       this.#lastLostIndex = Math.max(this.#lastLostIndex, ranges.lastLostIndex);
@@ -131,8 +136,8 @@ export class TransactionFilter {
   }
 
   /**
-   * The segments in which the transactions of batches can have ended, in order: that of each batch, and
-   * the following ones as long as a transaction from before the batch was open at their start.
+   * The segments in which the batches' transactions may have ended, in order: each batch's own segment, and each
+   * following segment at whose start a transaction from before the batch was still open.
    */
   async #segmentsWithEnds(batches: readonly PlacedBatch[]): Promise<Set<Segment>> {
     const { segments } = this.#deps;

@@ -5,8 +5,8 @@ import type { PrefixMarker } from "../format/side-file.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 
 /**
- * Where the log begins for readers. `control.logStart` is that of the last appended entry, which may
- * still be truncated. If readers used it, records could disappear and come back.
+ * Where the log begins for readers. `control.logStart` is the log start as of the last appended entry, which may still
+ * be truncated. If readers used it, records could disappear and come back.
  */
 export class VisibleStart {
   readonly #segments: SegmentList;
@@ -51,7 +51,7 @@ export class VisibleStart {
       this.#emptiedTo = entry.baseOffset + entry.recordCount;
   }
 
-  /** For the first committed log start after opening, which can be below that of the last entry. */
+  /** Sets the first committed log start after opening. It can be lower than the log start as of the last entry. */
   set(start: LogStart): void {
     this.#logStart = start;
   }
@@ -61,7 +61,7 @@ export class VisibleStart {
     if (start.offset >= this.#logStart.offset) this.#logStart = start;
   }
 
-  /** Takes a log start that a damaged entry had hidden, unless a later one was applied meanwhile. */
+  /** Applies a log start that was missed because its entry was damaged, unless a later one has been applied since. */
   raiseTo(start: LogStart): void {
     if (start.offset > this.#logStart.offset) this.#logStart = start;
   }
@@ -72,7 +72,7 @@ export class VisibleStart {
    */
   lowerTo(start: LogStart): void {
     const { offset, index } = this.#logStart;
-    // Without records in `default`, only the index moves.
+    // Compare the index too, because the offset never moves if `default` has no records.
     if (start.offset < offset || start.index < index) this.#logStart = start;
   }
 

@@ -47,10 +47,10 @@ export function wholePartition({ topicId, partition }: PartitionId): WantedParti
 }
 
 export interface WindowToScan extends FileInput {
-  /** The positions of two frames. */
+  /** The range to scan. Both positions are frame boundaries. */
   readonly position: number;
   readonly endPosition: number;
-  /** Undefined for all partitions. */
+  /** The partitions to extract, or undefined to extract all. */
   readonly wanted:
     | { readonly partitions: readonly WantedPartition[]; readonly wholeTopicId: number | undefined }
     | undefined;
@@ -64,16 +64,19 @@ export interface WindowToScan extends FileInput {
 
 /** Consecutive batches of one partition, from entries whose checksums were verified. */
 export interface ScannedRun extends PartitionId {
-  /** Its rows in `ScannedWindow.batches`. */
+  /** The run's rows in `ScannedWindow.batches`. */
   readonly firstRow: number;
   readonly rowCount: number;
   /** Whether `isPlainBatch` holds for all its batches. */
   readonly isPlain: boolean;
 }
 
-/** Columns, because an object for each batch would take longer to send than to read. */
+/**
+ * The result of a scan. It uses flat arrays, because sending an object per batch between threads would take longer than
+ * reading the batch.
+ */
 export interface ScannedWindow {
-  /** The batches of one run after the other, with their trailers. It is the only view of its buffer. */
+  /** All batches with their trailers, grouped by run. This is the only view of its buffer. */
   readonly bytes: Uint8Array;
   readonly runs: readonly ScannedRun[];
   /** A row for each batch: see `BATCH_FIELD`. */
@@ -94,9 +97,9 @@ export const BATCH_FIELD = {
 export const BATCH_FIELDS = 8;
 
 /**
- * Returns a run for each wanted partition. Only entries with a wanted batch are verified, so damage in another one can
- * hide a batch, which ends its run. The scan stops at the first damage that it sees, and reports none: a reader that
- * lacks its batch uses the slower search.
+ * Returns a run for each wanted partition. Only entries with a wanted batch are verified, so damage in any other entry
+ * can hide a batch, which ends its run. The scan stops at the first damage without reporting it, because a reader that
+ * misses its batch falls back to the slower search.
  */
 export const scanWindow: Job<WindowToScan, ScannedWindow> = {
   name: "log.scan-window",
@@ -128,7 +131,9 @@ export function runScan(
   return runOnFile(ports, scanWindow, file, range, isLarge);
 }
 
-/** The memory of a thread's last scan, for its next one. A scan takes it out, so overlapping scans never share it. */
+/**
+ * The buffers of this thread's last scan, kept for reuse. A scan removes them, so concurrent scans never share them.
+ */
 const spareMemory: ScanMemory[] = [];
 type ScanMemory = Record<"file" | "staged", Allocate>;
 
@@ -148,7 +153,7 @@ class WindowScan {
   readonly #input: WindowToScan;
   readonly #file: FileWindow;
   readonly #wanted = new PartitionMap<WantedPartition>();
-  /** False for a partition that is not wanted. */
+  /** The run of each partition seen so far, or false if the partition is not wanted. */
   readonly #runs = new PartitionMap<OpenRun | false>();
   /** Reused for each lookup. */
   readonly #id = { topicId: 0, partition: 0 };
@@ -272,7 +277,7 @@ class WindowScan {
 
   #stage(run: OpenRun, bytes: Buffer, at: number, end: number, entry: Entry): void {
     const length = end - at;
-    // The slower search explains why an emptied batch is missing.
+    // Leave out emptied batches. Their readers fall back to the slower search, which reports why they are missing.
     if (
       run.isClosed ||
       (length === BATCH_OVERHEAD_BYTES && isEmptiedBatch(bytes.subarray(at, end)))
@@ -333,7 +338,7 @@ class WindowScan {
   }
 }
 
-/** Undefined if the head of a transaction is damaged. */
+/** `partsStart` for an unverified frame. Returns undefined if a transaction entry's head is damaged. */
 function unverifiedPartsStart(bytes: Uint8Array, at: number, total: number): number | undefined {
   try {
     return partsStart(readFrame(bytes, at, total));

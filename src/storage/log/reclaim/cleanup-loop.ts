@@ -31,7 +31,7 @@ export class CleanupLoop {
     return this.#callers > 0;
   }
 
-  /** Plans a pass in the background, unless one is planned. */
+  /** Schedules a background pass, unless one is already scheduled. */
   start(afterMs: number = limits.reclaimPauseMs): void {
     this.#loop.start(afterMs);
   }
@@ -52,12 +52,12 @@ export class CleanupLoop {
     return this.#loop.close();
   }
 
-  /** Ends early if a caller waits, or if the signal is aborted. */
+  /** Sleeps for `ms`. Returns early if a caller of `run` is waiting, or if the signal is aborted. */
   async pause(ms: number, signal?: AbortSignal): Promise<void> {
     if (ms > 0 && !this.isHurried) await this.#loop.pause(ms, signal);
   }
 
-  /** Runs the part of a pass that concerns one segment. In the background, its failure does not stop the others. */
+  /** Runs the work on one segment. In a background pass, a failure is reported and does not stop the other segments. */
   async attempt(work: () => Promise<boolean>): Promise<boolean> {
     try {
       return await work();
@@ -88,7 +88,7 @@ export class CleanupLoop {
     const { options, appender } = this.#deps;
     if (error instanceof AssertionError) throw error;
     if (hasCode(error, "STORAGE_FAILED")) appender.fail("rewriting a segment failed", error);
-    // Otherwise the segment was changed or deleted meanwhile. The next pass looks at it again.
+    // `UNAVAILABLE` is not logged: the segment was changed or deleted concurrently, and the next pass checks it again.
     else if (!hasCode(error, "UNAVAILABLE"))
       options.observer.log("warn", "log.rewrite-failed", { reason: errorText(error) });
   }

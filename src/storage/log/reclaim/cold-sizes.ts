@@ -11,22 +11,25 @@ import type { RemovedSegment } from "./removed-segments.ts";
 type ColdSizesDeps = Pick<LogParts, "committed" | "segments" | "start">;
 
 /**
- * Checks from the indexes whether the merge of a cold segment frees as much as the states around it suggest.
+ * Checks from the indexes whether the merge of a cold segment frees as much as the topic tables before and after it
+ * suggest.
  *
- * The states count neither the frames of a sparse segment nor the bytes of `default`. After a start or a join, a
- * segment whose records are all live can therefore seem mostly removed, and would be downloaded each time. The
- * blocks with live records are an upper bound, and in the result of a merge they are the whole file.
+ * The tables count neither the frames of a sparse segment nor the bytes of `default`. After a restart or a join, a
+ * segment whose records are all live can therefore seem mostly removed, and would be downloaded each time. The blocks
+ * with live records give an upper bound on the merged size, and in an already merged segment they cover the whole file.
  */
 export class ColdSizes {
   readonly #deps: ColdSizesDeps;
-  /** Valid until more of the segment is removed. */
+  /** Cached measurements. Each is valid until more of the segment's records are removed. */
   readonly #measured = new WeakMap<Segment, { readonly key: string; readonly bytes: number }>();
 
   constructor(deps: ColdSizesDeps) {
     this.#deps = deps;
   }
 
-  /** The bytes that a merge is expected to keep at least; 0 if the states can be trusted. Reads no entry. */
+  /**
+   * The minimum size to expect after a merge, or 0 if the estimate from the topic tables is reliable. Reads no entries.
+   */
   async measure({ segment, bytes, keptBytes }: RemovedSegment): Promise<number> {
     const key = `${bytes} ${keptBytes}`;
     let known = this.#measured.get(segment);

@@ -13,8 +13,8 @@ export class CommittedLevel {
   }
 
   /**
-   * Whether the level is committed. An embedded log shows its readers entries that no server has committed, and can
-   * truncate them. A merge would make them final.
+   * Whether the level is committed. Also false while an embedded log exposes entries that no server has committed: they
+   * can still be truncated, and a merge would make them permanent.
    */
   get isReached(): boolean {
     const { appender, committed } = this.#deps;

@@ -24,7 +24,7 @@ import { isRemovedIn } from "../topics/removed.ts";
 /** Reads begin with one batch, and grow to this size while the erased records are close together. */
 const READ_BYTES_MAX = 256 * 1024;
 
-/** Both are sorted. `topics/forgetting.ts` explains the spans. */
+/** Pending erased ranges, and spans of forgotten ranges (see `topics/forgetting.ts`). Both lists are sorted. */
 export interface Pending {
   readonly ranges: readonly KnownErasure[];
   readonly spans: readonly KnownErasure[];
@@ -42,7 +42,7 @@ export interface FoundErased {
  * repair can bring them back, and nothing else shows whether a segment was rewritten after an erasure.
  * In a span of forgotten ranges, each batch that is still there counts as content.
  *
- * It passes over cold segments, whose packs the archive rewrites.
+ * Cold segments are skipped, because the archive rewrites their packs itself.
  */
 export class ErasedSegments {
   readonly #deps: LogParts;
@@ -55,7 +55,7 @@ export class ErasedSegments {
     this.#deps = deps;
   }
 
-  /** Call this after a repair. */
+  /** Marks all erasures as pending again. Call this after a repair, which can restore erased content. */
   lookAgain(): void {
     this.#clean = new WeakSet();
   }
@@ -80,7 +80,9 @@ export class ErasedSegments {
     return ranges.concat(spans).reduce((min, { index }) => Math.min(min, index), Infinity);
   }
 
-  /** Takes the time from the log, so that a restart does not reset the age. */
+  /**
+   * Records the time of the oldest pending erasure. It is read from the log, so that a restart does not reset the age.
+   */
   async #noteOldest(): Promise<void> {
     const { segments, reader } = this.#deps;
     const index = this.#oldestPendingIndex;
@@ -95,11 +97,11 @@ export class ErasedSegments {
     this.#oldest = { index, appendedAt: (entries?.[0] ?? end).appendedAt };
   }
 
-  /** Searches for these ranges of `pending`. Those without content are no longer pending afterwards. */
+  /** Searches the disk for the `pending` ranges. A range whose content is not found is no longer pending. */
   async find(pending: Pending, signal: AbortSignal): Promise<FoundErased> {
     const deps = this.#deps;
     const { segments, appender } = deps;
-    // After a repair during the search, its results go to a set that is no longer used.
+    // Capture the set: a concurrent repair replaces `#clean`, which discards the results of this search.
     const clean = this.#clean;
     // Skip unwritten erasures: a leader can commit entries before it has written them.
     const isSought = (each: KnownErasure): boolean =>
@@ -129,14 +131,14 @@ export class ErasedSegments {
   }
 }
 
-/** Whether a batch has content in these ranges, of which there is at least one. */
+/** Whether a batch still has record content in the given ranges, which must not be empty. */
 type HasContent = typeof hasErased;
 
 async function hasErased(batch: Uint8Array, ranges: readonly OffsetRange[]): Promise<boolean> {
   return (await eraseRecords(batch, ranges)) !== batch;
 }
 
-/** What one read has shown about the offsets of a partition up to `end`. */
+/** The result of one read, which has checked a partition's offsets up to `end`. */
 interface Looked {
   readonly end: number;
   readonly isClean: boolean;
@@ -144,8 +146,8 @@ interface Looked {
 }
 
 /**
- * One search for erased records in their own partitions. It looks at each batch once, with all its
- * ranges. After the first batch with content, it leaves the segment, because a rewrite erases them all.
+ * One search for erased records in their own partitions. It looks at each batch once, with all its ranges. After the
+ * first batch with content, it skips the rest of the segment, because one rewrite applies all erasures.
  */
 class ErasedOriginals {
   readonly found = new Set<Segment>();
@@ -181,7 +183,7 @@ class ErasedOriginals {
     }
   }
 
-  /** Looks at the batches from an offset of a range on, up to the first one with content. */
+  /** Checks the batches from the offset `from`, up to the first batch that still has content to erase. */
   async #look(erasure: KnownErasure, from: number, options: ReadBatchesOptions): Promise<Looked> {
     let end = from;
     let readBytes = 0;
@@ -189,10 +191,10 @@ class ErasedOriginals {
       for (const { batch, segment } of await this.#read(erasure, from, options)) {
         const offsets = offsetsOf(batch);
         const { to } = offsets;
-        // The tail cache can still return batches of an evicted segment.
+        // Ignore batches of an evicted segment, which the tail cache can still return.
         const ranges = segment?.isCold ? [] : this.#ranges.within(erasure, offsets);
         if (ranges.length > 0 && (await this.#hasContent(batch, ranges))) {
-          // The next call begins with this batch, so that the ranges before it count as clean.
+          // Leave this batch to the next call, so that the ranges before it are reported as clean.
           if (end > from) break;
           if (segment === undefined) return { end: to, isClean: false, readBytes: 0 };
           this.found.add(segment);
@@ -210,7 +212,7 @@ class ErasedOriginals {
     return { end: end > from ? end : erasure.to, isClean: true, readBytes };
   }
 
-  /** The batches from an offset on as they are on the disk. */
+  /** Reads batches from an offset as they are stored, without applying erasures. */
   async #read(
     id: PartitionId,
     from: number,
@@ -229,8 +231,8 @@ class ErasedOriginals {
   }
 
   /**
-   * The offset at which a partition ends in a segment; 0 if it is unknown. It needs no checksum: ranges
-   * that are passed over stay pending.
+   * The offset at which a partition ends in a segment; 0 if it is unknown. The value need not be verified, because
+   * skipped ranges stay pending.
    */
   async #endIn(segment: Segment, id: PartitionId): Promise<number> {
     if (id.topicId === DEFAULT_TOPIC_ID) return segment.end.offset;
@@ -271,7 +273,7 @@ class ErasedCopies {
     this.#withoutCopies = withoutCopies;
   }
 
-  /** The segments with content, oldest first. */
+  /** Returns the segments that still have content to erase, oldest first. */
   async search(signal: AbortSignal): Promise<Segment[]> {
     const { segments } = this.#deps;
     const all = this.#ranges.all.concat(this.#spans.all);
@@ -279,7 +281,7 @@ class ErasedCopies {
       this.#deletedIndex > 0
         ? 0
         : all.reduce((first, { topicId }) => Math.min(first, topicId), Infinity);
-    // A copy that begins after an erasure does not get its content.
+    // Stop at the last erasure, because a copy that begins after an erasure never contains the erased content.
     const endIndex = all.reduce((last, { index }) => Math.max(last, index), 0);
     const found: Segment[] = [];
     // Iterate by entry index, so that after a merge only the merged segments are searched again.
@@ -296,7 +298,7 @@ class ErasedCopies {
     return found;
   }
 
-  /** Deleted topics must have no batch before this entry. */
+  /** All batches of deleted topics before this entry index must be removed from the disk. */
   get #deletedIndex(): number {
     return this.#spans.lastIndexIn(DELETED_TOPICS);
   }
@@ -318,7 +320,7 @@ class ErasedCopies {
     return false;
   }
 
-  /** Whether a copy or a deleted topic has a batch in the segment that a span concerns. */
+  /** Whether a copy or a deleted topic has a batch in the segment that falls within a span of forgotten erasures. */
   async #hasForgotten(segment: Segment, topicId: number): Promise<boolean> {
     const { table } = this.#deps.committed;
     const id = { topicId, partition: 0 };
@@ -341,7 +343,7 @@ class ErasedCopies {
     return false;
   }
 
-  /** Reads only the first batch of a topic, and those with erased offsets. */
+  /** Whether a copy still has content to erase. Reads only its first batch, and the batches with erased offsets. */
   async #copyHasContent(segment: Segment, topicId: number): Promise<boolean> {
     const id = { topicId, partition: 0 };
     const rows = await segment.partRows(id, 0, Infinity);
@@ -352,7 +354,7 @@ class ErasedCopies {
         const range = { from: row.offset, to: rows[at + 1]?.offset ?? Infinity };
         if (this.#ranges.within(origin, range).length === 0) continue;
       }
-      // Damaged batches are looked at after their repair.
+      // Damaged batches are skipped here, and checked after their repair.
       for (const found of (await readGroup(segment, [row], id)).batches) {
         const { origin, batch } = found;
         if (isEmptiedBatch(batch)) continue;
@@ -365,7 +367,7 @@ class ErasedCopies {
   }
 }
 
-/** If a batch cannot be decoded, the rewrite fails too, and reports it. */
+/** An undecodable batch counts as having content, so that the rewrite runs, fails on it and reports the error. */
 async function mayHaveErased(batch: Uint8Array, ranges: readonly OffsetRange[]): Promise<boolean> {
   try {
     return ranges.length > 0 && (await hasErased(batch, ranges));

@@ -48,7 +48,7 @@ export class Merger {
   readonly #hasWork = { local: false, cold: false };
   #ready: readonly RemovedSegment[] = [];
   readonly #level: CommittedLevel;
-  /** The bytes of live batches that were expected in each segment that this process has merged. */
+  /** The estimated size of the live batches in each segment that this process has created by a merge. */
   readonly #mergedBytes = new WeakMap<Segment, number>();
 
   constructor(deps: MergerDeps) {
@@ -68,7 +68,7 @@ export class Merger {
     return this.#level.isReached;
   }
 
-  /** Whether a merge can take the segment once the level allows it. Otherwise only a rewrite frees its space. */
+  /** Whether the segment can be merged once the feature level allows it. Otherwise only a rewrite frees its space. */
   takes({ segment, isComplete }: RemovedSegment): boolean {
     const { segments, committed } = this.#deps;
     const isLastSealed = segment.end.index >= segments.active.firstIndex;
@@ -101,7 +101,7 @@ export class Merger {
     return this.#mergeAll(merges, loop);
   }
 
-  /** Makes the merges that need a download, among the segments that the last `pass` received. */
+  /** Runs the merges that need a download, among the segments that the last `pass` received. */
   async coldPass(loop: CleanupLoop): Promise<number> {
     const candidates: Candidate[] = [];
     const ready = this.#ready;
@@ -133,7 +133,9 @@ export class Merger {
     return this.#merge(candidates, { loop, rate, mayStart, isRepair: true });
   }
 
-  /** Without both states around a segment, all of it counts as live. */
+  /**
+   * Estimates a segment's live bytes. If the topic table before or after it is unavailable, all bytes count as live.
+   */
   async #estimate(segment: Segment): Promise<Input> {
     const { generation, sizeBytes } = segment;
     const next = this.#deps.segments.after(segment) as Segment;
@@ -157,7 +159,8 @@ export class Merger {
       ? 0
       : await this.#coldSizes.measure(found).catch(ifUnavailable(Infinity));
     const candidate = this.#candidateOf(found, bytesMin);
-    // Servers have different boundaries, so retention often stops inside a cold segment until its next step.
+    // Postpone a large download if the records expire soon. Segment boundaries differ between servers, so retention
+    // often stops inside a cold segment until its next step.
     const waits = expiresSoon && candidate.liveBytes >= limits.mergeSmallBytes && !loop.isHurried;
     if (waits && !this.#deps.owners.hasWaited(segment, "cold-expiry", limits.mergeColdWaitMs))
       return false;
@@ -183,11 +186,11 @@ export class Merger {
     for (const inputs of merges) {
       const downloads = inputs.some(({ found }) => needsDownload(found));
       if (loop.signal.aborted || (downloads && tiering().awaitsEvictions)) break;
-      // The later merges are larger. `Reclaim` reports the missing space.
+      // Stop if this merge does not fit, because the later ones are larger. `Reclaim` reports the lack of space.
       if (liveBytesOf(inputs) >= rewriter.roomBytes({ downloads })) break;
       const mayStart = (): boolean => inputs.every(({ found }) => this.#mayMerge(found, loop));
       const merge = (): Promise<boolean> => this.#merge(inputs, { loop, rate, mayStart });
-      // The fetcher reports a failure of the archive.
+      // Ignore an unavailable archive here, because the fetcher reports it.
       if (await loop.attempt(downloads ? () => merge().catch(ifUnavailable(false)) : merge))
         count += 1;
     }
@@ -196,7 +199,7 @@ export class Merger {
   }
 
   /**
-   * Whether another merge has the segment or a neighbour. A merge changes the head of the segment after it, so one of
+   * Whether another merge owns the segment or a neighbour. A merge changes the head of the segment after it, so one of
    * the two would fail after all its work.
    */
   #isBesideMerge({ firstIndex, end }: Segment): boolean {
@@ -217,7 +220,7 @@ export class Merger {
     );
   }
 
-  /** The conditions that apply to a repair too. */
+  /** The preconditions that regular merges and repair merges share. */
   #mayReplace(found: Input, loop: CleanupLoop): boolean {
     const { appender, committed, tiering, owners } = this.#deps;
     const { segment } = found;
@@ -259,7 +262,7 @@ export class Merger {
       freedBytes: sizeBytes - resultBytes,
       isWorthAlone: sizeBytes - resultBytes >= sizeBytes * fractionMin,
       isCold,
-      // No entry precedes the first segment of a log.
+      // The first segment of a log has no start time, because no entry precedes it.
       fromMs: start.appendedAt || end.appendedAt,
       toMs: end.appendedAt,
     };
@@ -276,8 +279,8 @@ export class Merger {
       job,
       async (owner, pace, sortedChunkBytes) => {
         const merge = new Merge(this.#deps, owner, job);
-        // The next pass merges around an input that is unreadable or lacks records. That can be permanent: a cluster
-        // that was recovered from a lagging server never gets their removal.
+        // Exclude an input that is unreadable or lacks records, so that the next pass merges around it. The problem can
+        // be permanent: a cluster that was recovered from a lagging server never receives the entry that removed them.
         const leaveOutInput = (): void =>
           this.#leaveOut(merge.reading ? [merge.reading] : [], limits.mergeRetryMs);
         try {
@@ -337,8 +340,9 @@ export class Merger {
   }
 
   /**
-   * The indexes of a cold segment can lack batches that were emptied by a removal which this replica has not got yet,
-   * and no scan can show that. So its failed proof counts only if it still fails after the time to catch up.
+   * The indexes of a cold segment can lack batches that were emptied by a removal which this replica has not received
+   * yet, and no scan can show that. So a failed proof is reported only if it persists after the replica has had time to
+   * catch up.
    */
   #mayBeBehind(cold: readonly Segment[]): boolean {
     const hasWaited = (segment: Segment): boolean =>

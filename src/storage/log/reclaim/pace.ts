@@ -4,7 +4,7 @@ import * as limits from "../limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 
-/** Shorter pauses are added up, because no timer is that short. */
+/** Shorter pauses accumulate until they reach this length, which is the resolution of timers. */
 const PAUSE_MS_MIN = 1;
 
 /** The sizes of the steps in which one segment is read. Each takes a few turns of the event loop. */

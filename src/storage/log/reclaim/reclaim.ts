@@ -33,18 +33,17 @@ interface SegmentSaving extends Saving {
 }
 
 /**
- * Frees the space of removed records, and rewrites segments with erased ones. All topics share the
- * segments, so a segment is deleted only when no topic has records in it. Until then, it is merged with
- * its neighbours (`sparse/`). If the feature level or its position does not allow that, it is rewritten without
- * its removed records if they are a large part of it. While the disk is filling up, a small part is enough
- * (`shortage.ts`).
+ * Frees the space of removed records, and rewrites segments with erased ones. All topics share the segments, so a
+ * segment is deleted only when no topic has records in it. Until then, it is merged with its neighbours (`sparse/`). If
+ * the feature level or the segment's position does not allow that, it is rewritten without its removed records if they
+ * are a large part of it. While the disk is filling up, a small part is enough (`shortage.ts`).
  *
- * Only committed removals count, and only sealed segments are rewritten. Each replica does this for
- * itself: entries keep everything that other replicas compare or compute.
+ * Only committed removals count, and only sealed segments are rewritten. Each replica does this independently, because
+ * rewritten entries keep everything that other replicas compare or compute.
  *
- * Both kinds of work can take hours, so each has its own loop. Otherwise a large erasure would let the
- * disk fill, and a busy topic would delay erasures. Merges that download have a third loop, because the archive
- * can hang. So do the repairs of `SelfRepair`, whose damage the search for removed records finds.
+ * Freeing space and erasing can both take hours, so each has its own loop. Otherwise a large erasure would let the disk
+ * fill, and a busy topic would delay erasures. Merges that download have a third loop, because the archive can hang.
+ * `SelfRepair` has a fourth, for the damage that the search for removed records finds.
  */
 export class Reclaim {
   /** Whether the committed topics are known. */
@@ -70,7 +69,7 @@ export class Reclaim {
   #searchedCount: number | undefined;
   /** Until this monotonic time, more removals are expected. */
   #busyUntilMs = -Infinity;
-  /** Each round of erasing moves this monotonic time `erasingPauseMs` into the future. */
+  /** The state of the erasure rate limiter: a monotonic time that each round advances by `erasingPauseMs`. */
   #erasingPaidAtMs = -Infinity;
 
   constructor(deps: ReclaimDeps, newRepairs: (merger: Merger) => LocalRepairs) {
@@ -144,7 +143,7 @@ export class Reclaim {
     return this.#erased.oldestPendingMs;
   }
 
-  /** Undefined if the disk is full, and the next search may find something to free. */
+  /** How much space can be reclaimed. Undefined if the disk is full and the last search is out of date. */
   get outlook(): ReclaimOutlook | undefined {
     const isFreeing = this.#outlook.bytes > 0 && this.#outlook.obstacle === undefined;
     const isOutdated = this.#deps.space.isFull && this.#searchedCount !== this.#removalCount;
@@ -156,14 +155,14 @@ export class Reclaim {
     return this.#deps.committed.removals + this.#deps.start.lowestOffset;
   }
 
-  /** Does all that can be done now, without pauses. */
+  /** Runs all reclaiming and sorting that is currently possible, without pauses. */
   async run(): Promise<void> {
     await this.#freeAll();
     await this.sorter.run();
   }
 
   async #freeAll(): Promise<void> {
-    // This includes the segments whose rewrite has failed before.
+    // Discard cached results, so that segments whose rewrite failed earlier are retried too.
     this.lookAgain();
     for (let rounds = 0; ; rounds++) {
       const { merges } = this.#merger;
@@ -182,7 +181,7 @@ export class Reclaim {
 
   async #repair(): Promise<number> {
     if (await this.#selfRepair.pass(this.#repairing)) this.lookAgain();
-    // The first pass may have asked for the feature level.
+    // If the repair is waiting for the feature level to be raised, try again soon.
     const awaitsLevel = this.#selfRepair.needsSparse && !this.allowsSparse;
     return awaitsLevel ? limits.reclaimBusyPauseMs : Infinity;
   }
@@ -202,7 +201,7 @@ export class Reclaim {
     const { appender, options, hold, space } = this.#deps;
     const { clock } = options;
     const loop = this.#freeing;
-    // Without appends, nothing else notices that space was freed.
+    // Refresh the free space here, because without appends nothing else would notice that space was freed.
     if (space.isShort) await space.refresh();
     if (space.isFull) await this.#endActive();
     if (appender.control.featureLevel < TOPICS_LEVEL) {
@@ -249,7 +248,9 @@ export class Reclaim {
     return Math.max(restMs, isBusy ? limits.reclaimBusyPauseMs : limits.reclaimPauseMs);
   }
 
-  /** Only sealed segments can be freed, and without appends the active one would never be sealed. */
+  /**
+   * Seals the active segment on a full disk. Only sealed segments can be reclaimed, and without appends it never rolls.
+   */
   async #endActive(): Promise<void> {
     const { segments, space, appended, appender, owners } = this.#deps;
     const { active } = segments;
@@ -306,7 +307,7 @@ export class Reclaim {
     this.#outlook = outlook;
   }
 
-  /** Whether a merge frees the segment, and not a rewrite. */
+  /** Whether the segment's space is reclaimed by a merge rather than a rewrite. */
   #isMerged(removed: RemovedSegment): boolean {
     return this.#merger.isAllowed && this.#merger.takes(removed);
   }
@@ -316,7 +317,7 @@ export class Reclaim {
     return this.#freeing.isHurried || this.#deps.owners.isDue(segment, "rewrite");
   }
 
-  /** Whether a segment is due for a rewrite, which reads all its entries and keeps a trace of each. */
+  /** Whether a segment is due for a rewrite, which reads all its entries and keeps at least a stub of each. */
   #isDue(removed: RemovedSegment): boolean {
     const { segment } = removed;
     if (!isWorthFreeing(removed) && !this.#urgent.has(segment)) return false;
@@ -340,7 +341,7 @@ export class Reclaim {
     const { index: end } = segment.end;
     if (segment.generation !== generation) return false;
     if (end <= appender.control.logStart.index || end > hold.firstHeld()) return false;
-    // The delay stays only if the rewrite throws.
+    // Set the retry backoff in advance. It is cleared below unless the rewrite throws.
     owners.delay(segment, "rewrite", limits.reclaimPauseMs);
     const job = { loop: this.#freeing, rate, bytes: keptBytesOf(removed) };
     const result = await this.#rewriter.rewrite(segment, job, false);
@@ -353,9 +354,9 @@ export class Reclaim {
   }
 
   /**
-   * One round through all pending erasures: it rewrites each segment with their content once. A round can
-   * end the active segment, and rewrite a large one for a single record. So after a burst of rounds,
-   * erasures are collected. Resolves with the pause until the next round.
+   * Runs one round over all pending erasures, rewriting each affected segment once. A round can seal the active segment
+   * and rewrite a large segment for a single record, so after a burst, rounds are rate-limited and erasures are
+   * batched. Resolves with the pause until the next round.
    */
   async #erase(): Promise<number> {
     const { options } = this.#deps;
@@ -373,7 +374,7 @@ export class Reclaim {
       if (await this.#eraseIn(tried)) hasWorked = true;
       // Search again, because only the current content of the files proves that an erasure is complete.
       found = await erased.find(pending, loop.signal);
-      // A merge that began before the erasure has copied its content into a segment that was not tried.
+      // Repeat only if a new segment turned up: a merge that began before the erasure can copy the content into one.
       if (found.segments.every((each) => tried.includes(each))) break;
     }
     const isFree = segments.length === 0 ? found.isComplete : !hasWorked;
@@ -410,7 +411,7 @@ export class Reclaim {
     return unavailableCount < found.length;
   }
 
-  /** A segment that was just sealed can have entries that are still being replicated. */
+  /** Waits briefly for a segment to be committed, because a newly sealed segment's entries may still be replicating. */
   async #untilCommitted(segment: Segment): Promise<boolean> {
     const isCommitted = (): boolean => segment.end.index <= this.#deps.committed.index + 1;
     for (let looks = 0; looks < limits.erasureCommitChecksMax && !isCommitted(); looks++)

@@ -15,12 +15,15 @@ export interface SegmentStates {
   readonly after: TopicRows;
 }
 
-/** Gets each partition with kept records between two states, and whether it also has removed ones there. */
+/**
+ * Called for each partition with live records between two topic tables. `hasRemoved` is true if it also has removed
+ * records there.
+ */
 type OnKept = (partition: Partition, hasRemoved: boolean) => void;
 
 /**
- * About how many bytes of a sealed segment belonged to removed and to other records when the segment ended,
- * without reading it: the states around it show how much each partition had.
+ * Estimates how much of a sealed segment's original size belongs to removed records and to live ones. The segment is
+ * not read: the topic tables before and after it show how much each partition appended.
  */
 export async function removedBytesIn(
   { segment, before, next, after }: SegmentStates,
@@ -30,7 +33,7 @@ export async function removedBytesIn(
   const { topicBytes: inTopics, defaultBytesHigh: inDefault } = sizesOf(segment, next.head);
   const fraction = fractionBelow(lowestOffset, segment.start.offset, next.start.offset);
   const { knownBytes, keptBytes } = await topicBytesBetween(before, after, topics, onKept);
-  // Topics that are missing from an incomplete table may exist.
+  // A topic that is missing from an incomplete table may still exist, so its bytes do not count as removed.
   const inHeads = after.transactions.headBytes - before.transactions.headBytes;
   const mayGo = topics.isIncomplete ? knownBytes : inTopics - inHeads;
   return {
@@ -46,11 +49,14 @@ export interface PartitionBytes {
   readonly bytes: number;
   /** The fraction of their offsets that are removed. */
   readonly removedFraction: number;
-  /** Their kept bytes by the partition's `removedBytes`, which can lack a part of one segment. */
+  /** The live bytes according to the partition's `removedBytes`, which can be too low by part of one segment. */
   readonly unremovedBytes: number;
 }
 
-/** The size of the batches between two states: of all present topics and copies, and those not removed. */
+/**
+ * The size of the batches appended between two topic tables: `knownBytes` for all existing topics and copies, and
+ * `keptBytes` for the part that is not removed.
+ */
 export function topicBytesBetween(
   before: TopicRows,
   after: TopicRows,

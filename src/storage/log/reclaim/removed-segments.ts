@@ -31,19 +31,19 @@ export interface RemovedSegment {
 /** The cached result of comparing the topic tables before and after a segment. */
 interface Look {
   readonly generation: number;
-  /** The removed fraction of its records of `default`. */
+  /** The fraction of the segment's `default` records that are removed. */
   readonly defaultFraction: number;
   readonly removedBytes: number;
   readonly keptBytes: number;
   readonly hasKept: boolean;
   readonly isComplete: boolean;
-  /** Whether a partition has both removed and kept records in it. */
+  /** Whether a partition has both removed and kept records in the segment. */
   readonly isDivided: boolean;
 }
 
 type RemovedSegmentsDeps = Pick<LogParts, "appender" | "committed" | "segments" | "start">;
 
-/** Where the kept records of a partition began when they were last seen. */
+/** A partition's head: where its live records began when it was last examined. */
 interface Front extends PartitionId, Pick<Partition, "ownLowestOffset" | "removedBytes"> {
   /** The first index of the first segment with such records. */
   index: number;
@@ -52,7 +52,7 @@ interface Front extends PartitionId, Pick<Partition, "ownLowestOffset" | "remove
 /**
  * Finds the segments with removed records. One retained record keeps all later segments in the log, so a search must
  * not read the state of every segment. Removals only cut the beginning of a partition. After a removal, only the
- * segments between the partition's previous front and its new front are examined again.
+ * segments between the partition's previous head (its oldest live record) and its new head are examined again.
  *
  * After startup, nothing is cached, and the log can have 100,000 cold segments. So one search reads at most
  * `retentionReadBytesMax` of their states, and leaves the rest to later searches.
@@ -61,9 +61,9 @@ export class RemovedSegments {
   readonly #deps: RemovedSegmentsDeps;
   #looks = new WeakMap<Segment, Look>();
   readonly #fronts = new Map<string, Front>();
-  /** The previous fronts of partitions whose new front has not been found yet. */
+  /** The previous heads of partitions whose new head has not been found yet. */
   readonly #moved = new Map<string, Front>();
-  /** The `removals` of the committed topics when the fronts were last compared. */
+  /** The `removals` of the committed topics when the partition heads were last compared. */
   #removals = -1;
   /** Whether the topic table was incomplete when `#looks` was filled; undefined if that cache must be discarded. */
   #wasIncomplete: boolean | undefined;
@@ -77,12 +77,15 @@ export class RemovedSegments {
     this.#deps = deps;
   }
 
-  /** Call this after a repair. */
+  /** Invalidates the cache. Call this after a repair, which can bring removed records back. */
   lookAgain(): void {
     this.#wasIncomplete = undefined;
   }
 
-  /** The committed segments that the log still needs, oldest first, unless their states are damaged. One search runs at a time. */
+  /**
+   * Returns the committed segments that the log still needs, oldest first, except those whose topic tables are damaged.
+   * Calls must not overlap.
+   */
   async find(signal: AbortSignal): Promise<RemovedSegment[]> {
     const { appender, segments, committed } = this.#deps;
     await this.#findMoved();
@@ -137,7 +140,7 @@ export class RemovedSegments {
         settle,
       });
     }
-    // Later segments have not been looked at yet.
+    // Any remaining heads are in later segments, which have no cached results to invalidate yet.
     this.#moved.clear();
     return found;
   }
@@ -203,7 +206,7 @@ export class RemovedSegments {
     this.#moved.delete(key);
   }
 
-  /** A partition without records from `next` on has no new front to be found. */
+  /** Stops looking for the new head of each partition that has no records in `next` or later segments. */
   async #forgetEnded(next: Segment, after: TopicRows): Promise<void> {
     const { table } = this.#deps.committed;
     let looks = 0;

@@ -19,7 +19,7 @@ export interface RewriteJob {
   readonly downloads?: boolean;
   /** Whether the job only speeds up reads. Such a job does not use the reserve, and stops if the disk is filling up. */
   readonly isOptional?: boolean;
-  /** Checked when the inputs have no other owner. */
+  /** A precondition that is checked once no other task owns the input segments. */
   readonly mayStart?: () => boolean;
 }
 
@@ -50,7 +50,7 @@ export class Rewriter {
       const setup = { ...this.#setupOf(owner, pace), sortedChunkBytes };
       const install = async (file: ProvenFile): Promise<boolean> =>
         (isErasing || file.sizeBytes < segment.sizeBytes) && this.#install(segment, file, owner);
-      // The archive still needs the removed records of a held segment.
+      // Do not drop the removed records of a held segment, because the archive still needs them.
       const attempts: Dropping[] = segment.end.index > hold.firstHeld() ? [] : ["all"];
       // An erasure must complete even if the proof fails, so each further attempt drops less.
       if (isErasing) attempts.push("forgotten", "none");
@@ -92,8 +92,8 @@ export class Rewriter {
   }
 
   /**
-   * Runs work that writes a new file as the owner of sealed segments, if the disk has room for it. The work gets the
-   * size of the chunks if it is to write the sorted form.
+   * Takes ownership of sealed segments and runs `work`, which writes their new file, if the disk has enough space.
+   * `work` receives a chunk size if it should write the sorted format.
    */
   async run<T>(
     inputs: readonly Segment[],
@@ -102,7 +102,7 @@ export class Rewriter {
     work: (owner: Owner, pace: Pace, sortedChunkBytes: number | undefined) => Promise<T>,
   ): Promise<T | "no-room" | "unavailable"> {
     const { segments, owners, space, options } = this.#deps;
-    // Without appends, nothing else notices that space was freed.
+    // Refresh the free space here, because without appends nothing else would notice that space was freed.
     if (job.bytes >= this.roomBytes(job)) await space.refresh();
     const mayStart = (): boolean =>
       !job.loop.signal.aborted && !inputs.includes(segments.active) && job.mayStart?.() !== false;
@@ -132,7 +132,7 @@ export class Rewriter {
     return result;
   }
 
-  /** A new file must be smaller than this. It may use the reserve if it replaces files on this disk. */
+  /** The disk space available for a new file. It includes the reserve unless the job downloads or is optional. */
   roomBytes(job: Pick<RewriteJob, "downloads" | "isOptional"> = {}): number {
     const { freeBytes, reserveBytes } = this.#deps.space;
     return freeBytes - this.#claimedBytes - (usesReserve(job) ? 0 : reserveBytes);
@@ -158,7 +158,7 @@ export class Rewriter {
 
   async #replace(segment: Segment, file: ProvenFile, owner: Owner): Promise<true> {
     const { options, appender, editor } = this.#deps;
-    // The removals are final only when they are durable.
+    // With relaxed fsync, make the removal entries durable before their records are dropped for good.
     if (!options.fsync) await appender.syncWritten();
     await editor.apply({ kind: "rewrite", expects: owner }, (swap) =>
       file.install(swap, () => segment.writeIndexes(appender.control.featureLevel)),

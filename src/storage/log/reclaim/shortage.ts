@@ -6,7 +6,7 @@ export type ReclaimObstacle =
   /** The new file does not fit beside the old one. */
   | "no-room"
   | "damaged"
-  /** The archive or a backup has not copied them yet. */
+  /** The archive or a backup has not copied the records yet. */
   | "held"
   /** The last attempt failed, or other work uses the segment. */
   | "postponed"
@@ -23,7 +23,7 @@ export interface Saving {
 
 /** What reclaiming can do about a full disk. */
 export interface ReclaimOutlook {
-  /** The removed records that can be freed or, with an obstacle, those that it blocks. */
+  /** The size of the removed records that can be freed or, if `obstacle` is set, that the obstacle blocks. */
   readonly bytes: number;
   /** Set only if nothing can be freed. */
   readonly obstacle?: ReclaimObstacle | undefined;
@@ -37,9 +37,9 @@ interface Space {
 }
 
 /**
- * The savings to make even if they are below `reclaimFractionMin`, cheapest first. The aim is that the free space
- * above the reserve is at least another reserve, and at least the size of the removed records that remain. The second
- * part scales with the disk, so that reclaiming begins long before appends are rejected.
+ * The savings to make even if they are below `reclaimFractionMin`, cheapest first. The aim is that the free space above
+ * the reserve is at least another reserve, and at least the size of the removed records that remain. The second
+ * condition scales with the disk, so that reclaiming begins long before appends are rejected.
  */
 export function urgentSavings<T extends Saving>(savings: readonly T[], space: Space): T[] {
   const { freeBytes, reserveBytes } = space;

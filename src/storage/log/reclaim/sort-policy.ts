@@ -11,10 +11,10 @@ import type { Segment } from "../segment/segment.ts";
 import type { TopicRow } from "../topics/topic-table.ts";
 import { CommittedLevel } from "./committed-level.ts";
 
-/** The rows of a partition that are enough to judge it. */
+/** The number of index rows sampled per partition to decide whether sorting pays off. */
 const ROWS_MAX = 1_024;
 
-/** What a partition has in a segment. */
+/** A partition's records in one segment: their first offset, count and size. */
 interface Share extends PartitionId {
   readonly from: number;
   readonly records: number;
@@ -24,7 +24,7 @@ interface Share extends PartitionId {
 export class SortPolicy {
   readonly #deps: LogParts;
   readonly #level: CommittedLevel;
-  /** The verdicts on sealed segments. */
+  /** Cached results of `isWorth` for sealed segments. */
   readonly #verdicts = new WeakMap<Segment, { readonly generation: number; isWorth: boolean }>();
   /** The segments whose verdict assumes that consumer groups will finish their records soon. */
   readonly #provisional = new WeakSet<Segment>();
@@ -43,7 +43,7 @@ export class SortPolicy {
     this.#level.look();
   }
 
-  /** Readers scan a smaller segment in one step anyway. */
+  /** Smaller segments are not sorted, because readers scan them in one step anyway. */
   get segmentBytesMin(): number {
     return this.#deps.options.sortedChunkBytes * limits.sortedSegmentFractionMin;
   }
@@ -64,7 +64,7 @@ export class SortPolicy {
     }
   }
 
-  /** What is known about `isWorth` without reading a file. */
+  /** A precheck for `isWorth` that reads no file. False means that the segment is known not to be worth sorting. */
   mayBeWorth(segment: Segment): boolean {
     if (segment.sizeBytes < this.segmentBytesMin || segment.needsFile) return false;
     if (this.#provisional.has(segment)) this.#expireVerdict(segment);
@@ -72,7 +72,7 @@ export class SortPolicy {
     return known?.generation !== segment.generation || known.isWorth;
   }
 
-  /** Reads the states around the segment and a part of its index, but no entry. */
+  /** Whether sorting the segment pays off. Reads the topic tables around it and part of its index, but no entries. */
   async isWorth(segment: Segment): Promise<boolean> {
     const { generation } = segment;
     if (!this.mayBeWorth(segment)) return false;
@@ -116,7 +116,7 @@ export class SortPolicy {
     return missingRows <= 0;
   }
 
-  /** The partitions that have grown in a segment. None if a state is damaged. */
+  /** The partitions that have grown in a segment. Empty if the topic table before or after it is damaged. */
   async #sharesOf(segment: Segment): Promise<Iterable<Share>> {
     const { segments, committed } = this.#deps;
     const next = segments.after(segment);

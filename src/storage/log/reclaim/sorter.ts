@@ -17,8 +17,8 @@ export interface SorterDeps extends LogParts {
 
 /**
  * Sorts sealed segments by partition (`sorted/chunk-format.ts`), the newest first, because those have the most readers.
- * A sort is a rewrite that drops no records. Each server sorts for itself, and the files show what is done, so a
- * restart repeats at most one segment.
+ * A sort is a rewrite that drops no records. Each server sorts independently, and the files themselves show which
+ * segments are sorted, so a restart repeats at most one segment.
  */
 export class Sorter {
   /** Called when `needsLevel` becomes true. */
@@ -27,7 +27,7 @@ export class Sorter {
   readonly #loop: CleanupLoop;
   #isStarted = false;
   #hasFoundWork = false;
-  /** The segments before this index were sealed before the start. */
+  /** The segments before this index were sealed before the log was opened. */
   readonly #startIndex: number;
   /** The first index of the active segment at the last pass, and its size at which the next pass is due. */
   #seenIndex = 0;
@@ -71,7 +71,7 @@ export class Sorter {
     this.#loop.start(limits.sortPauseMs);
   }
 
-  /** Plans a pass if a segment may need one. This reads no file. */
+  /** Schedules a pass if a segment may need one. This reads no file. */
   lookSoon(): void {
     if (this.#isStarted && !this.needsLevel && this.#candidates().length > 0)
       this.#loop.start(limits.sortPauseMs);
@@ -110,7 +110,10 @@ export class Sorter {
     return pauseMs;
   }
 
-  /** A new file would make the archive's writer discard the pack that it is building from the old one. */
+  /**
+   * Whether to postpone a sort until the segment is uploaded. Replacing the file would make the archive's writer
+   * discard the pack that it is building.
+   */
   #awaitsUpload(segment: Segment): boolean {
     const { hold, options } = this.#deps;
     if (this.#loop.isHurried || segment.end.index <= hold.firstHeld()) return false;
@@ -132,7 +135,7 @@ export class Sorter {
     }
   }
 
-  /** Oldest first. */
+  /** The segments that may need sorting, oldest first. */
   #candidates(): Segment[] {
     return this.#deps.segments.sealed.filter((segment) => this.#isCandidate(segment));
   }
@@ -161,7 +164,7 @@ export class Sorter {
     owners.delay(segment, "sort", limits.sortRetryMs);
     const sorted = await segment.sortedFile();
     if (!(sorted?.isFlawed ?? (await policy.isWorth(segment)))) return false;
-    // The rate grows with the segments that appends have filled, but not with those from before an upgrade.
+    // Only segments filled since startup count as backlog, so that old segments do not raise the rate after an upgrade.
     const backlogBytes = waiting
       .filter(({ firstIndex }) => firstIndex >= this.#startIndex)
       .reduce((sum, { sizeBytes }) => sum + sizeBytes, limits.sortBacklogBytesMin);

@@ -125,7 +125,7 @@ export async function settle(log: Log): Promise<void> {
 }
 
 export class MemoryArchive implements ColdSource {
-  /** With skips, they stand for sparse packs. */
+  /** The archived entries. Include skips to simulate sparse packs. */
   entries: readonly Entry[];
   first: PrefixMarker;
   isDown = false;
