@@ -22,14 +22,14 @@ export interface GroupAdminOptions {
   readonly kafka: GroupService;
   readonly consumers: ConsumerControl;
   readonly fence: RemovalFence;
-  /** By topic. */
+  /** The retention holds, keyed by topic name. */
   readonly holds: () => ReadonlyMap<string, RetentionHold>;
   readonly decodeAssignment: DecodeAssignment;
-  /** Whether this server checks permissions. If so, a command without `access` gets no content of records. */
+  /** Whether this server checks permissions. If so, a command without `access` gets no record contents. */
   readonly hasGate: boolean;
 }
 
-/** The part of a command's time that the searches of a reset may take. The rest is for the commit. */
+/** The fraction of a command's timeout that a reset may spend on timestamp searches. The rest is for the commit. */
 const SEARCH_TIME_FRACTION = 0.8;
 
 /** A candidate for a page of the list. */
@@ -41,20 +41,20 @@ interface Listed {
   readonly summary: GroupSummary | undefined;
 }
 
-/** The groups of both kinds, for one command. */
+/** Native consumer groups and Kafka groups, as seen by one command. */
 interface Sources {
   readonly all: readonly GroupSource[];
-  /** Why the groups of consumers are missing from `all`. */
+  /** The error that explains why native consumer groups are missing from `all`. */
   readonly damage: ProglogError | undefined;
   /** Whether this server has remained the leader since it read the groups. Otherwise, they are incomplete. */
   readonly areCurrent: () => boolean;
 }
 
 /**
- * Answers the commands of operators about the groups of consumers and of Kafka's clients, on the leader.
- * They reject with `UNKNOWN_GROUP`, with `GROUP_IN_USE` if a change needs a group without members, and with
- * `NOT_LEADER` if nothing was changed because another server leads. With `access`, they reject with
- * `PERMISSION_DENIED` for a group that the client may not use, and a list has only the others.
+ * Handles admin commands for native consumer groups and Kafka groups on the leader. A command rejects with
+ * `UNKNOWN_GROUP`, with `GROUP_IN_USE` if the change requires a group without members, and with `NOT_LEADER` if nothing
+ * was changed because another server is the leader. With `access`, a group that the client may not use causes
+ * `PERMISSION_DENIED`, and is omitted from lists.
  */
 export class GroupAdmin {
   readonly #options: GroupAdminOptions;
@@ -90,7 +90,7 @@ export class GroupAdmin {
         const summary = sorted ?? (await source.summary(name));
         if (summary !== undefined) groups.push(summary);
       }
-      // If groups were deleted meanwhile, there may be more behind the last one that was found.
+      // If groups were deleted meanwhile, there may be more groups after the last one that was found.
       const more = taken < found.length || (found.length > count && groups.length > 0);
       if (!areCurrent()) throw notCoordinating();
       return {
@@ -124,7 +124,7 @@ export class GroupAdmin {
     });
   }
 
-  /** Passes a command about one group to the source that has its name. */
+  /** Passes a single-group command to the source that holds the group. */
   async ask<Name extends GroupCommand>(
     command: Name,
     request: Asked<Name>,
@@ -148,9 +148,9 @@ export class GroupAdmin {
     work: (sources: Sources) => Promise<Answer>,
   ): Promise<Answer> {
     const { topics, kafka, consumers, fence, decodeAssignment, hasGate } = this.#options;
-    // A server that forwards the command times out, and offsets must not change after it has reported that.
+    // Searches must end before a forwarding server times out, so that offsets do not change after it reports a timeout.
     const searchEndMs = performance.now() + baseLimits.controlTimeoutMs * SEARCH_TIME_FRACTION;
-    // A former leader does not have the latest commits.
+    // Confirm leadership first, because a deposed leader may lack the latest commits.
     await topics.readBarrier();
     const { table, damage } = await consumersOf(consumers);
     const reading = access?.withPermission(OPERATIONS.consume);
@@ -170,7 +170,7 @@ export class GroupAdmin {
   }
 }
 
-/** The groups of consumers, or why they cannot be read. Kafka's groups do not depend on them. */
+/** Returns the native groups, or the reason why they are unreadable. Kafka groups remain usable either way. */
 async function consumersOf(
   consumers: ConsumerControl,
 ): Promise<{ table?: ConsumerTable; damage?: ProglogError }> {

@@ -19,8 +19,8 @@ import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
 type LaneKeys = ReadonlyMap<GroupLane, string | undefined>;
 
 /**
- * The groups of consumers. Each topic of a name is a group of its own, so a client sees and changes those
- * for whose topic it has the permission. Another client cannot hide them by using the same name.
+ * Native consumer groups. Each pair of group name and topic is a separate group, so a client can see and change the
+ * groups on the topics for which it has permission. Another client cannot hide them by using the same name.
  */
 export class ConsumerSource implements GroupSource {
   readonly kind = "consumer";
@@ -169,7 +169,8 @@ export class ConsumerSource implements GroupSource {
 
   async redrive(request: Asked<"redrive">): Promise<Answered<"redrive">> {
     const key = this.#keyOf(request);
-    // The client's workers get the records of that topic, which may be another client's.
+    // A redrive delivers the dead-letter topic's records to this client's workers, so check access: the topic may
+    // belong to another client.
     const deadTopic = this.#deadTopicOf(key);
     this.#command.access?.check(deadTopic);
     const records = await this.#command.fence.pinning(deadTopic, () => this.#table.redrive(key));
@@ -213,7 +214,7 @@ export class ConsumerSource implements GroupSource {
     return { topic, partition: partition ?? this.#partitionOfLane(key, topic, offset), offset };
   }
 
-  /** Throws unless only one partition can be meant. */
+  /** Infers the partition of the stuck key at `offset`. Throws unless exactly one partition matches. */
   #partitionOfLane(key: ConsumerKey, topic: string, offset: number): number {
     const count = this.#command.topics.named(topic)?.partitionCount ?? 1;
     if (count === 1) return 0;
@@ -236,7 +237,7 @@ export class ConsumerSource implements GroupSource {
     return deadTopic;
   }
 
-  /** The one group that a command means. Throws unless the client may use it. */
+  /** Resolves a command to a single group and topic. Throws unless the client may use that group. */
   #keyOf({ group, topic }: Asked<"redrive">): ConsumerKey {
     const permitted = this.#permittedTopics(group);
     if (!topic && permitted.length > 1) throw severalTopics(group, permitted);

@@ -37,7 +37,7 @@ function similarTo(
   return nearest(name, known.filter(isShown));
 }
 
-/** `hasPort`: the leader has a Kafka port, by which members can leave. */
+/** `hasPort` is true if the leader has a Kafka port, which members need in order to leave. */
 function groupInUse(name: string, hasPort: boolean): ProglogError {
   const hint = hasPort
     ? "stop its consumers first, and wait until their sessions have ended"
@@ -72,7 +72,7 @@ export function searchTooLong(topic: string, partition: number): ProglogError {
   return new ProglogError("DEADLINE_EXCEEDED", text, { notAppended: true, details: { reached } });
 }
 
-/** The error for a code of the coordinator; undefined if there is none. */
+/** Converts a coordinator error code to an error. Returns undefined on success. */
 export function errorOf(code: number, name: string, hasPort: boolean): ProglogError | undefined {
   switch (code) {
     case GROUP_ERROR.none:

@@ -1,10 +1,10 @@
-/** What the two kinds of groups have in common for the commands of operators. */
+/** The interface through which admin commands reach both native consumer groups and Kafka groups. */
 import type { ControlMethods, GroupKind, GroupSummary, TopicState } from "#base";
 import type { CallAccess, Topics } from "#server/service";
 import * as limits from "./limits.ts";
 import type { RemovalFence } from "./removal-fence.ts";
 
-/** The method that each command answers. */
+/** The control method that each command implements. */
 interface Methods {
   list: ControlMethods["ListGroups"];
   readers: ControlMethods["ListReaders"];
@@ -22,15 +22,15 @@ export type Answered<Name extends keyof Methods> = Methods[Name]["response"];
 /** The commands about one group. */
 export type GroupCommand = Exclude<keyof Methods, "list" | "readers">;
 
-/** What a source knows about the command that it answers. */
+/** The context of the command that a source is handling. */
 export interface CommandContext {
   readonly topics: Topics;
   readonly fence: RemovalFence;
-  /** Undefined if every client has all permissions, or a follower has admitted an operator. */
+  /** Undefined if every client has all permissions, or if a follower has already authorized the operator. */
   readonly access: CallAccess | undefined;
   /** Whether the client may see the records of a topic, which the permission for its groups does not imply. */
   readonly mayConsume: (topic: string) => boolean;
-  /** When a search by time gives up, by `performance.now()`. */
+  /** The deadline for timestamp searches, on the `performance.now()` clock. */
   readonly searchEndMs: number;
 }
 
@@ -44,14 +44,14 @@ export interface GroupSource extends GroupCommands {
   /** All group names, including those that the client may not see. */
   readonly names: Iterable<string>;
   has(name: string): boolean;
-  /** Whether a list for the client has the group. */
+  /** Whether the client may see the group in a list. */
   isListed(name: string): boolean;
   /** Undefined if the group is gone. */
   summary(name: string): Promise<GroupSummary | undefined>;
   readonly kind: GroupKind;
   /** The groups that read a topic. The client may see only those for which `isListed` is true. */
   readersOf(topic: TopicState): Iterable<string>;
-  /** The lag of a group in these topics, by their names. */
+  /** The group's lag in each of `topics`, keyed by topic name. */
   lagsOf(name: string, topics: readonly TopicState[]): Promise<ReadonlyMap<string, number>>;
 }
 
@@ -60,11 +60,11 @@ export const ELEMENT_BYTES = 32;
 
 /** A byte budget of half a response. Lists use it up in the order of the calls to `take`. */
 export class AnswerBudget {
-  /** The elements that did not fit. */
+  /** The number of elements that did not fit. */
   omitted = 0;
   #leftBytes = limits.groupAnswerBytesMax / 2;
 
-  /** The first elements whose texts fit. */
+  /** Returns the longest prefix of `elements` that fits in the remaining budget. */
   take<Element>(
     elements: readonly Element[],
     textsOf: (element: Element) => readonly (string | null)[],

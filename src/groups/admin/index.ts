@@ -1,8 +1,8 @@
 /**
  * # groups/admin: consumer groups as operators see them
  *
- * Answers the commands of operators about groups, and reports the gauges of groups. The groups of `consumers` and those of
- * Kafka's clients (`kafka`) are two sources behind one interface, `GroupSource`.
+ * Handles admin commands for groups, and reports group metrics. Native consumer groups (`consumers`) and Kafka groups
+ * (`kafka`) are two sources behind one interface, `GroupSource`.
  *
  * Invariants:
  *

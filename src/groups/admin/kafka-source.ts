@@ -16,12 +16,12 @@ import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
 const NO_GENERATION = -1;
 
 export interface KafkaSourceOptions {
-  /** Whether members can leave by a Kafka port of this server. */
+  /** Whether this server has a Kafka port, which members need in order to leave. */
   readonly hasPort: boolean;
   readonly decodeAssignment: DecodeAssignment;
 }
 
-/** The groups of Kafka's clients. A client needs the permission for all topics of a group. */
+/** Kafka consumer groups. A client needs permission for all of a group's topics. */
 export class KafkaSource implements GroupSource {
   readonly kind = "kafka";
   readonly #command: CommandContext;

@@ -12,7 +12,7 @@ import type { DecodeAssignment } from "./progress.ts";
 
 export interface GroupMetricsOptions {
   readonly topics: Topics;
-  /** The offsets of Kafka's clients; undefined while another server coordinates their groups. */
+  /** The Kafka group table, or undefined while another server is the coordinator. */
   readonly table: () => GroupTable | undefined;
   readonly consumers: Pick<ConsumerControl, "table">;
   readonly decodeAssignment: DecodeAssignment;
@@ -21,7 +21,7 @@ export interface GroupMetricsOptions {
   readonly observer: Observer;
 }
 
-/** Each gauge, with its value for a group of consumers. Kafka's groups have only the lag. */
+/** Computes each gauge for a native consumer group. Kafka groups report only their lag. */
 const GAUGES = {
   consumer_group_lag_records: ({ lagRecords }) => lagRecords,
   consumer_group_leased_records: ({ leasedRecords }) => leasedRecords,
@@ -59,7 +59,7 @@ export class GroupMetrics {
     this.#options = options;
   }
 
-  /** Updates the gauges. Calls at the same time share the work. */
+  /** Updates the gauges. Concurrent calls share the work. */
   update(): Promise<void> {
     this.#running ??= this.#update().finally(() => {
       this.#running = undefined;
@@ -130,7 +130,7 @@ async function addConsumers(table: ConsumerTable, largest: Largest): Promise<voi
   }
 }
 
-/** The largest value first. Equal ones have a fixed order, so that the choice does not change. */
+/** Sorts by descending value. Ties are broken by name, so that the same series are selected each time. */
 function byValue(a: Sample, b: Sample): number {
   return b.value - a.value || byText(a.group, b.group) || byText(a.topic, b.topic);
 }

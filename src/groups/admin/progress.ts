@@ -1,4 +1,4 @@
-/** The partitions of consumer groups: how far behind the group is, and which member has them. */
+/** Computes a Kafka group's lag in each partition, and the member that the partition is assigned to. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { GroupPartition as ShownPartition, TopicPartition } from "#base";
 import { CONSUMER, partitionsIn } from "#groups/kafka/core";
@@ -9,10 +9,12 @@ import * as coordinatorLimits from "../kafka/driver/limits.ts";
 /** The partitions in a member's assignment. For a malformed assignment, the partitions before the error. */
 export type DecodeAssignment = (assignment: Uint8Array) => Iterable<TopicPartition>;
 
-/** Without a position, the lag is the number of all records that can still be read. */
+/** Without a committed offset, the lag is the number of all records that can still be read. */
 type Progress = ShownPartition & { readonly lagRecords: number };
 
-/** The position in a committed offset. Clients commit negative ones to start again by their own rule. */
+/**
+ * Returns null for a missing or negative offset. Clients commit a negative offset to fall back on their reset policy.
+ */
 export function positionOf(stored: { readonly offset: number } | undefined): number | null {
   return stored === undefined || stored.offset < 0 ? null : stored.offset;
 }
@@ -32,7 +34,10 @@ export class ProgressReader {
     this.#decodeAssignment = decodeAssignment;
   }
 
-  /** Visits each existing partition in which the group has a position or a member, once. Default: of all topics. */
+  /**
+   * Visits, once each, the existing partitions in which the group has a committed offset or an assigned member. Without
+   * `topicIds`, it covers all topics.
+   */
   async forEach(
     groupId: string,
     visit: (progress: Progress) => void,
@@ -72,7 +77,7 @@ export class ProgressReader {
     }
   }
 
-  /** The lag of a group in each topic, by its name. */
+  /** The lag of a group in each topic, keyed by topic name. */
   async lags(groupId: string, topicIds?: ReadonlySet<number>): Promise<Map<string, number>> {
     const lags = new Map<string, number>();
     const add = ({ topic, lagRecords }: Progress): void =>
@@ -109,7 +114,7 @@ export class ProgressReader {
     return { topic, partition, committed, end, lagRecords, member, problem: null };
   }
 
-  /** From the list if possible: a reader for each of 100,000 partitions would stay in memory. */
+  /** Prefers the topic list, because opening a reader for each of 100,000 partitions would keep them all in memory. */
   #rangeOf(
     topic: string,
     partition: number,

@@ -1,4 +1,4 @@
-/** The groups that read some topics. The work depends on these topics, and not on how many others there are. */
+/** Lists the groups that read the given topics. The cost does not depend on the number of other topics. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Firsts } from "#base";
 import type { TopicReader, TopicReaders, TopicState } from "#base";
@@ -49,7 +49,7 @@ export async function listReaders(
   return { readers: await withLags(found), incomplete };
 }
 
-/** Asks once for each group, because a Kafka group has one assignment for all its topics. */
+/** Computes the lags once per group, because a Kafka group has one assignment for all its topics. */
 async function withLags(found: readonly Reader[]): Promise<TopicReader[]> {
   const topicsOf = new Map<string, TopicState[]>();
   for (const { group, topic } of found)

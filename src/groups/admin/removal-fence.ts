@@ -25,7 +25,7 @@ export class RemovalFence {
     }
   }
 
-  /** Call it in the turn that has checked the pins and proposed the removal. */
+  /** Registers an in-flight removal. Call it in the event loop turn that checked the pins and proposed the removal. */
   async removing(topics: ReadonlySet<string>, removal: Promise<void>): Promise<void> {
     this.#removal = { topics, ended: Promise.allSettled([removal]) };
     try {

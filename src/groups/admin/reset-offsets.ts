@@ -1,4 +1,4 @@
-/** The offsets that a reset gives to a group. */
+/** Computes the target offsets of a group reset. */
 import { ProglogError, Semaphore } from "#base";
 import type { GroupPosition } from "#base";
 import { findPartition, firstAtTime } from "#server/service";
@@ -6,7 +6,7 @@ import type { PartitionReader, Topics } from "#server/service";
 import { searchTooLong } from "./errors.ts";
 import type { CommandContext } from "./group-source.ts";
 
-/** The searches by time that share a pass over the log. */
+/** The maximum number of timestamp searches that share one pass over the log. */
 const CONCURRENT_SEARCHES_MAX = 256;
 
 export interface NewOffset {
@@ -51,7 +51,7 @@ export function partitionsOf(
   return Array.from({ length }, (_, partition) => find(partition));
 }
 
-/** The offset of a position, as for a consumer that begins there. */
+/** Resolves a position to the offset at which a new consumer would start. */
 async function offsetAt(
   log: PartitionReader,
   to: GroupPosition,
@@ -61,7 +61,7 @@ async function offsetAt(
   if (to === "start") return log.lowestOffset;
   if (to === "end") return log.stableOffset;
   if (to instanceof Date) {
-    // Records that are appended during the search must be read too.
+    // Capture the end first, so that the group does not skip records that are appended during the search.
     const end = log.stableOffset;
     const search = {
       subject: access?.caller.subject ?? "",

@@ -42,7 +42,7 @@ export class GroupRetentionGuard implements RetentionGuard {
         }
         const progressOf = lookupIn(workers, kafka.table);
         const rewound = rewoundTopicIds(kafka);
-        // A topic without groups keeps all records.
+        // Report no groups for a pinned or rewound topic, because a topic without groups keeps all its records.
         const settledOf: ProgressLookup = (topic, partition) =>
           fence.isPinned(topic.name) || rewound.has(topic.id) ? [] : progressOf(topic, partition);
         return fence.removing(topics, propose(settledOf));
@@ -50,13 +50,14 @@ export class GroupRetentionGuard implements RetentionGuard {
     );
   }
 
-  /** Kafka's groups count even if this leader has no Kafka port, because the next one may have it. */
+  /** Kafka's groups count even if this leader has no Kafka port, because the next leader may have one. */
   async #withGroups<T>(
     use: (workers: ConsumerTable, kafka: LoadedGroups) => Promise<T>,
   ): Promise<T> {
     const { consumers, kafka } = this.#options;
     if (consumers.damage !== undefined) throw consumers.damage;
-    // Loading can wait for the archive. Only without a Kafka port does `use` load anything here.
+    // Fail instead of waiting for the groups to load, because loading can block on the archive. `kafka.use` below loads
+    // groups only if this server has no Kafka port.
     const workers = consumers.table;
     const isLoading = kafka.running !== undefined && kafka.running.table === undefined;
     if (workers === undefined || isLoading) {
@@ -78,8 +79,8 @@ function lookupIn(
 }
 
 /**
- * A group counts in all partitions once it has committed in any, because its members may not have reached the others
- * yet.
+ * A group holds back retention in all partitions once it has committed in any, because its members may not have reached
+ * the others yet.
  */
 function addKafkaGroups(
   all: GroupProgress[],

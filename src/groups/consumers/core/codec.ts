@@ -1,6 +1,6 @@
 /**
- * The records of `CONSUMERS_TOPIC`. A record has new values, not commands, so that reading it needs no
- * decisions. Numbers are varints, and texts are those of `FieldWriter`.
+ * The records of `CONSUMERS_TOPIC`. A record holds new values, not commands, so replay makes no decisions. Numbers are
+ * varints, and strings are encoded by `FieldWriter`.
  *
  * ```text
  * record   version u8 · items
@@ -16,10 +16,10 @@
  * lease    serial · its from − from · its to − from · [worker · request id · lease ms · endless u8]
  * ```
  *
- * Lanes belong to the source before them. A lease without a worker has that of the lease before it.
+ * Lanes belong to the source before them. A lease without a worker inherits the previous lease's worker.
  *
- * Controls belong to the group before them. A group without them is not paused and has no choice, so a log
- * below `CONTROLS_LEVEL` never has this item, nor a run.
+ * Controls belong to the group before them. A group without them is not paused and has no choice, so a log below
+ * `CONTROLS_LEVEL` never has this item, nor a run.
  *
  * The retry policies of leases are in a header of the record, where 0.3.0 ignores them. For each lease with a worker,
  * they have attempts · least delay · longest delay; −1 is a value that was not stated, and −2 is no limit.
@@ -27,8 +27,8 @@
  * The outcomes are in another header, which 0.6.0 ignores. For each source, they have unknown below · dead below ·
  * generation · discarded ranges. A source without them was written by an older leader, so they need no feature level.
  *
- * An error can quote a record, and must be erased with it. So a lane has `ERROR_APART` in its place, and
- * a further record repeats the lane with the text. Without that record, only the text is missing.
+ * An error can quote a record, and must be erased with it. So a lane has `ERROR_APART` in its place, and a further
+ * record repeats the lane with the text. Without that record, only the text is missing.
  */
 import { FieldReader, FieldWriter, ProglogError } from "#base";
 import type { ConsumerOrder } from "#base";
@@ -122,7 +122,7 @@ export class StateWriter {
     this.#fields.varint(groupId);
   }
 
-  /** `isCleared`: the lanes of earlier records no longer exist. */
+  /** `isCleared` tells replay to drop the lanes that earlier records stored for this source. */
   source(groupId: number, source: SourceValue, isCleared: boolean): void {
     const fields = this.#fields;
     fields.u8(ITEM.source);
@@ -135,7 +135,7 @@ export class StateWriter {
     fields.u8(isCleared ? 1 : 0);
   }
 
-  /** Call it after each `source`, or never. */
+  /** Call this either after every call to `source`, or not at all. */
   outcomesOfSource({ unknownBelow, deadBelow, generation, discarded }: Outcomes): void {
     const fields = (this.#outcomes ??= new FieldWriter(SOURCE_BYTES_MAX));
     fields.varint(unknownBelow);
@@ -231,13 +231,13 @@ export interface ReplayOptions {
   readonly outcomes?: Uint8Array | null | undefined;
   /** The record only adds an error text to the preceding state record, so the outcomes are unchanged. */
   readonly isError?: boolean;
-  /** Is added to the times in the record. */
+  /** Added to every timestamp in the record. */
   readonly shiftMs?: number;
 }
 
 /**
- * Applies the record at `offset`. Throws `UNSUPPORTED_FORMAT` for a record that this version does not
- * understand: without it, finished records could be delivered again, or unfinished ones never.
+ * Applies the record at `offset`. Throws `UNSUPPORTED_FORMAT` for a record that this version does not understand:
+ * ignoring it could redeliver finished records or lose unfinished ones.
  */
 export function replay(
   groups: StoredGroups,
@@ -332,7 +332,8 @@ function replaySource(
   written: Outcomes | undefined,
   { isError = false }: ReplayOptions,
 ): StoredSource {
-  // If the group is unknown, its record was deleted after a rewrite, which has all its values again.
+  // If the group is unknown, its record was deleted after a rewrite, which stores all its values again later in the
+  // log.
   const sources = groups.get(fields.varint())?.sources;
   const value: SourceValue = {
     partition: fields.varint(),

@@ -23,7 +23,7 @@ import type { Lane, LaneLimits, Report } from "./state.ts";
 import { DEAD_LETTERS, shifted } from "./values.ts";
 import type { GroupValue, LaneValue, StoredGroup, StoredGroups } from "./values.ts";
 
-/** The present: a monotonic time, the time since 1970, and the offset of the next record of the state. */
+/** The current monotonic time, wall-clock time, and offset of the next state record. */
 export interface Moment {
   readonly nowMs: number;
   readonly wallMs: number;
@@ -34,21 +34,21 @@ export interface Moment {
 
 export interface StateRecord {
   readonly record: Uint8Array;
-  /** The retry policies of its leases, to be stored with it. */
+  /** The retry policies of the record's leases, to be stored with it. */
   readonly policies: Uint8Array | undefined;
   /** The outcomes of the record's sources, to be stored with it. */
   readonly outcomes?: Uint8Array | undefined;
 }
 
-/** A record of the state with the error of the record at `offset`. The state is valid without it. */
+/** A state record that holds the error text for the record at `offset`. The state remains valid without it. */
 export interface StoredError extends StateRecord {
   readonly source: Source;
   readonly offset: number;
 }
 
-/** What the driver must commit before it responds. */
+/** The state records that the driver must commit before it responds. */
 export interface StateEntry extends StateRecord {
-  /** They follow `record`. */
+  /** The error records, which are appended after `record`. */
   readonly errors: readonly StoredError[];
   readonly reports: ReadonlyMap<Group, Report>;
 }
@@ -61,11 +61,13 @@ export class Dispatcher {
   readonly context: Context;
   readonly groupQuota: Quota = new Quota(limits.consumerGroupsMax);
   readonly partitionQuota: Quota = new Quota(limits.consumerPartitionsMax);
-  /** By name and topic. */
+  /** Keyed by group name, then by topic. */
   readonly #groups = new Map<string, Map<string, Group>>();
   /** The groups that read each topic. */
   readonly #readers = new Map<string, Set<Group>>();
-  /** The errors that this leader has stored. They are not repeated, because erasing each copy takes a range. */
+  /**
+   * The errors that this leader has stored. Each is stored only once, because every copy needs its own erasure range.
+   */
   readonly #storedErrors = new WeakMap<Lane, { readonly from: number; readonly error: string }>();
   #lastId = 0;
   #skippedMs = 0;
@@ -78,7 +80,7 @@ export class Dispatcher {
     return this.#groups.keys();
   }
 
-  /** When `expire` has something to do; Infinity if never. */
+  /** The time at which `expire` next has work, or Infinity if no timer is set. */
   get nextAtMs(): number {
     return this.context.timers.firstAtMs;
   }
@@ -129,7 +131,7 @@ export class Dispatcher {
     }
   }
 
-  /** Waits and ages keep their lengths when the clock is set. */
+  /** Shifts the lanes' timestamps after a wall-clock step, so that backoffs and ages are unaffected. */
   #followClock(stepMs: number): void {
     for (const group of this.all()) {
       for (const lane of group.sources.flatMap(({ lanes }) => [...lanes.values()])) {
@@ -213,7 +215,7 @@ export class Dispatcher {
     assert(group.leaseCount === 0, "a group with leases is not reset");
     const movesLetters = cursors.has(group.dead) || group.dead.lanes.size > 0;
     for (const source of group.sources) {
-      // Lanes of one order mean nothing in another.
+      // Lane keys depend on the order, so an order change restarts each source at its lowest unfinished offset.
       const cursor = cursors.get(source) ?? (order === group.order ? undefined : lowestOf(source));
       if (cursor === undefined) continue;
       const moves = movesLetters || cursor !== source.cursor || source.lanes.size > 0;

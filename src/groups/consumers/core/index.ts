@@ -1,18 +1,17 @@
 /**
  * # groups/consumers/core: which worker gets which record
  *
- * The decisions of consumers, without clock, randomness, I/O or promises. `../driver` drives them.
+ * The state machine of consumer groups, without clock, randomness, I/O or promises. `../driver` drives it.
  *
- * A *group* reads *sources*: the partitions of its topic, and its dead letters after a redrive. The
- * *cursor* of a source gives each record to a *lane*: that of its key, or of its partition. A *lease*
- * gives the front of a lane to one worker for a time.
+ * A *group* reads *sources*: the partitions of its topic, and its dead letters after a redrive. The *cursor* of a
+ * source assigns each record to a *lane*, the queue of unfinished records for its key or partition. A *lease* gives the
+ * head of a lane to one worker for a time.
  *
  * Invariants:
  *
- * - A record is finished if it is below the cursor, and its key has no lane or it is below the lane's
- *   `from`. So finished records and idle keys have no state, and a lane has the same size for any
- *   number of records.
- * - A lane has at most one lease, and that begins at its first unfinished record.
+ * - A record is finished if it is below the cursor, and its key has no lane or it is below the lane's `from`. So
+ *   finished records and idle keys have no state, and a lane has the same size for any number of records.
+ * - A lane has at most one lease, which begins at its first unfinished record.
  * - A record is finished once: as done, as a dead letter, or as skipped if it no longer exists.
  * - The entries of `takeEntry`, read by `replay`, give a new leader the same lanes and leases.
  *

@@ -37,7 +37,7 @@ export function hasRoomForLane({ laneCount, context, owner }: Group): boolean {
 export function openLane(source: Source, key: number, offset: number): Lane {
   const { group } = source;
   const lane = new Lane(source, key, offset);
-  // The cursor may have gone back, so the lane can span offsets of earlier leases.
+  // The cursor may have moved back over offsets of earlier leases, so late results of those leases must be ignored.
   if (source === group.dead && group.choice !== undefined)
     lane.endedSerial = group.context.serial - 1;
   source.lanes.set(key, lane);
@@ -79,7 +79,7 @@ export function addRecord(lane: Lane, offset: number): void {
   if (lane.changedBytes === 0) source.group.context.changes.lane(lane);
 }
 
-/** Notes the offset of the lane's next record. Returns false if there is no room for it. */
+/** Caches the offset of the lane's next record. Returns false if a limit on cached offsets is reached. */
 export function remember(lane: Lane, offset: number): boolean {
   if (!lane.hasFront) {
     lane.from = offset;
@@ -102,7 +102,7 @@ export function keepOffset(lane: Lane, offset: number): void {
   lane.source.group.context.offsetsKept += 1;
 }
 
-/** Finishes the lane's records below `to`, which is above its front. Call `requeue` afterwards. */
+/** Finishes the lane's records below `to`, which must be above its head. Call `requeue` afterwards. */
 export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipped"): void {
   const { source, from } = lane;
   const { group } = source;
@@ -130,14 +130,14 @@ export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipp
   group.slow.delete(lane);
   if (!lane.isSuspect) lane.suspectTo = 0;
   context.changes.lane(lane);
-  // In the order `partition`, the count is an estimate, which can be 0.
+  // Do not rely on `countSkipped` for this mark: in the order `partition`, `count` is an estimate and can be 0.
   if (outcome === "skipped") markUnknown(source.outcomes, to);
   if (outcome === "dead") source.outcomes.deadBelow = Math.max(source.outcomes.deadBelow, to);
   if (outcome === "skipped") countSkipped(source, count, { from, to });
   else context.changes.reportOf(group)[outcome] += outcome === "dead" ? 1 : count;
 }
 
-/** Removes offsets of `later`, and returns their number. */
+/** Removes the offsets below `to` from `later`, and returns how many were removed. */
 function forgetBelow({ later, source }: Lane, to: number): number {
   let count = 0;
   for (; (later?.peek() ?? to) < to; count++) later?.shift();
@@ -146,8 +146,8 @@ function forgetBelow({ later, source }: Lane, to: number): number {
 }
 
 /**
- * In the order `partition`, a lane has all records from its front to the cursor. It does not store where
- * gaps are between them, so their number is an estimate that is exact at the lane's end.
+ * Counts the lane's records below `to`. In the order `partition`, a lane holds all records from its head to the cursor,
+ * but does not store where the gaps are. The count is therefore an estimate, unless `to` reaches the cursor.
  */
 function recordsBelow({ from, count, source }: Lane, to: number, least: number): number {
   if (to >= source.cursor) return count;
@@ -155,10 +155,10 @@ function recordsBelow({ from, count, source }: Lane, to: number, least: number):
   return Math.min(count - 1, Math.max(least, estimate));
 }
 
-/** Moves the front of a lane in the order `partition` past a hole. Call `requeue` afterwards. */
+/** Moves the head of a lane in the order `partition` past a hole. Call `requeue` afterwards. */
 export function passHole(lane: Lane, { to, isGap }: Hole): void {
   const { cursor, group } = lane.source;
-  // A front with failures was a real record, not a gap, and the next record must not inherit those failures.
+  // A head with failures was a real record, not a gap, and the next record must not inherit those failures.
   if (!isGap || to >= cursor || lane.failures + lane.expiredProbes > 0) {
     finish(lane, Math.min(to, cursor), "skipped");
     return;
@@ -187,7 +187,7 @@ export function isWaiting({ failures, expiries, notBeforeMs, isDoomed }: Lane): 
   return failures + expiries + notBeforeMs > 0 || isDoomed;
 }
 
-/** Whether the first record waits because its handler has asked for that. */
+/** Whether the first record is waiting because its handler postponed it. */
 export function isPostponed({
   failures,
   expiredProbes,
@@ -203,7 +203,7 @@ export function waitsForAttempt({ lease, list, notBeforeMs }: Lane): boolean {
   return lease === undefined && list === undefined && notBeforeMs > 0;
 }
 
-/** Ends the wait for the next attempt. Returns false if the lane has none. */
+/** Ends the wait for the next attempt. Returns false if the lane is not waiting. */
 export function retryNow(lane: Lane): boolean {
   const { wallMs, changes } = lane.source.group.context;
   if (!isOpen(lane) || lane.notBeforeMs <= wallMs) return false;
@@ -213,7 +213,7 @@ export function retryNow(lane: Lane): boolean {
   return true;
 }
 
-/** The skipped records are within the range. */
+/** Records that `count` records were skipped, all of them between `from` and `to`. */
 export function countSkipped(source: Source, count: number, { from, to }: GroupRange): void {
   if (count === 0) return;
   markUnknown(source.outcomes, to);

@@ -1,4 +1,4 @@
-/** The beginning and the end of a lease. */
+/** Starts, extends and ends leases. */
 import { unpark } from "./lanes.ts";
 import * as limits from "./limits.ts";
 import { List, unlink } from "./list.ts";

@@ -1,9 +1,9 @@
 const KiB = 1024;
 
-/** The total number of consumer groups, and of the partitions that they read. */
+/** The maximum total number of consumer groups, and of the partitions that they read. */
 export const consumerGroupsMax = 10_000;
 export const consumerPartitionsMax = 100_000;
-/** The lanes of all groups, and of one group. At the limit, the records of further keys wait. */
+/** The maximum number of lanes in total, and per group. At the limit, the records of further keys wait. */
 export const lanesMax = 200_000;
 export const groupLanesMax = 20_000;
 /** A group can always have this many lanes, even if other groups have filled the table. */
@@ -11,7 +11,7 @@ export const groupLanesMin = 16;
 /** The interval at which a group that has reached a lane limit checks for free capacity. */
 export const laneRoomCheckMs = 1_000;
 
-/** The record offsets kept in memory for one lane, and for all lanes. The scanner finds the rest in the log. */
+/** The maximum number of offsets cached per lane, and in total. The scanner finds the rest in the log. */
 export const laneOffsetsMax = 1_024;
 export const lanesOffsetsMax = 2_000_000;
 
@@ -21,7 +21,7 @@ export const lanesOffsetsMax = 2_000_000;
  */
 export const longErrorLanesMax = 2_000;
 export const shortErrorBytesMax = 256;
-/** The offset ranges of redriven or discarded dead letters, summed over all groups. */
+/** The maximum number of offset ranges of redriven or discarded dead letters, summed over all groups. */
 export const allLetterRangesMax = 200_000;
 
 /** A handler counts as slow once it has run for both this many lease durations and `slowHandlerMsMin`. */
@@ -56,11 +56,11 @@ export const rateBatchMs = 100;
 export const stateEntryBytes: number = 768 * KiB;
 /** The bytes of each entry that a rewrite of the state may use. */
 export const rewriteStepBytes: number = 128 * KiB;
-/** The work for one group in a turn of the event loop. Looking at one record is one step. */
+/** The work budget of one group per event loop turn. Looking at one record is one step. */
 export const groupStepsPerTurn = 8_192;
-/** The steps that one lease or result counts for. */
+/** The cost of one lease or result, in steps. */
 export const stepsPerLease = 4;
-/** Stored lanes that are restored in one turn. */
+/** The number of stored lanes restored per event loop turn. */
 export const restoredLanesPerTurn = 2_000;
 /** The overhead of each record in a response, and of each of its headers. */
 export const leasedRecordOverheadBytes = 48;
@@ -71,5 +71,8 @@ export const leasedHeaderOverheadBytes = 16;
  * about 4%.
  */
 export const delaySampleMax = 1_024;
-/** The ranges of discarded dead letters that a group remembers. Jobs in earlier ranges have an unknown outcome. */
+/**
+ * The number of ranges of discarded dead letters that a group remembers. Jobs in earlier ranges have an unknown
+ * outcome.
+ */
 export const discardedRangesMax = 64;

@@ -20,7 +20,7 @@ import type { Throttle } from "./throttle.ts";
 import { tokenOf } from "./token.ts";
 import type { GrantValue, RetryPolicy } from "./values.ts";
 
-/** The lanes that a cursor opens before the next partition is visited. */
+/** The number of lanes that a cursor opens before the next partition is visited. */
 const LANES_PER_VISIT = 32;
 
 /** A call that wants leases. */
@@ -28,7 +28,7 @@ export interface Poll extends GrantValue, RetryPolicy, Throttle {
   readonly runRecords: number;
 }
 
-/** A lease, for the offsets from `from` and below `to`. */
+/** A lease on the offsets in [`from`, `to`). */
 export interface Leased {
   readonly token: string;
   readonly source: Source;
@@ -51,16 +51,16 @@ type Front = Extract<Found, { kind: "record" }>;
  */
 export class Offer implements Budget {
   steps: number = limits.groupStepsPerTurn;
-  /** Further polls would get nothing in this turn. */
+  /** Whether further polls would get nothing in this turn. */
   isExhausted = false;
-  /** The group may have work that it could not give yet, because it reads or has used its steps for this turn. */
+  /** Whether the group may have more work, but is waiting for a read or has used up its steps for this turn. */
   isBusy = false;
   readonly #group: Group;
   readonly #recordsOf: (source: Source) => SourceRecords;
   /** The sources whose cursors may advance; the last one is next. */
   #sources: Source[] | undefined;
   #isPassReading = false;
-  /** The dead letters are not in `#sources` yet, because other records go first. */
+  /** True if the dead letters are not in `#sources` yet, because other records go first. */
   #defersLetters = false;
 
   constructor(group: Group, recordsOf: (source: Source) => SourceRecords) {
@@ -126,7 +126,7 @@ export class Offer implements Budget {
     const saved = this.steps - Math.min(records, baseLimits.runRecordsMax, this.steps >> 1);
     this.steps -= saved;
     while (this.steps > 0 && context.changes.hasRoom) if (!this.#advance()) break;
-    // A cursor that has paused for this smaller budget can continue.
+    // Restore the budget and the source list, so that a cursor paused by the smaller budget can continue.
     this.steps += saved;
     this.isBusy = isBusy;
     this.#sources = undefined;
@@ -140,8 +140,8 @@ export class Offer implements Budget {
   }
 
   /**
-   * Once a record is missing in memory, all lanes that can be leased are served in the order of the log, so
-   * that each batch is read once for them. Later lanes cannot join, so no lane waits for more than two passes.
+   * After a cache miss, starts a *pass*: all leasable lanes are served in log order, so that each batch is read only
+   * once. Later lanes cannot join, so no lane waits for more than two passes.
    */
   #beginPass(): void {
     const { pass, unread, ready } = this.#group;
@@ -164,7 +164,9 @@ export class Offer implements Budget {
     return undefined;
   }
 
-  /** One step, for the oldest and the newest lane alternately: a long search must not delay all others. */
+  /**
+   * Runs one scan step. Alternates between the oldest and newest starved lane, so a long scan cannot delay them all.
+   */
   #scan(): boolean {
     const group = this.#group;
     const { first, last } = group.starved;
@@ -181,7 +183,7 @@ export class Offer implements Budget {
     return false;
   }
 
-  /** The next lane of the pass, or else the first of `ready`, after looking for one. */
+  /** The next lane of the pass, or else the first ready lane. Advances the cursors and scans if none is ready. */
   #nextLane(): Lane | undefined {
     const next = this.#nextOfPass();
     if (next !== undefined) return next;
@@ -252,7 +254,7 @@ export class Offer implements Budget {
       if (!lane.isSuspect) group.unread.push(lane);
     } else if (found.kind === "gone") {
       skipFront(lane, records);
-      // The partition's cursor has waited for its lane.
+      // The cursor was blocked by the partition's only lane, and can advance now that the lane is empty.
       if (group.order === "partition" && lane.count === 0) this.#sources?.push(lane.source);
     } else if (found.kind === "unfit") {
       refuseFront(lane, found.reason, poll);
@@ -265,7 +267,7 @@ export class Offer implements Budget {
 
   /** Adds the next records of the key, as far as they are in memory. */
   #extendKeyRun(lane: Lane, run: LeasedRecord[], recordsMax: number, bytesMax: number): number {
-    // A record that has failed is likely to fail again, and the others would only be given back.
+    // Lease a failed record alone: it is likely to fail again, and the rest of the run would only be released.
     if (lane.later === undefined || lane.failures > 0) return 0;
     const records = this.#recordsOf(lane.source);
     let bytes = 0;
@@ -279,7 +281,9 @@ export class Offer implements Budget {
     return bytes;
   }
 
-  /** Adds the next records, also across gaps. It ends before a lost record, which must be counted. */
+  /**
+   * Adds the next records to the run, even across gaps. Stops before a lost record, which must be counted as skipped.
+   */
   #extendRun(lane: Lane, run: LeasedRecord[], recordsMax: number, bytesMax: number): number {
     const { source, from } = lane;
     const records = this.#recordsOf(source);
@@ -332,7 +336,7 @@ function attemptOf({ failures, expiries }: Lane): number {
   return 1 + failures + expiries;
 }
 
-/** The leases that an earlier call with this id still has; undefined if it has none. They are extended. */
+/** Extends and returns the leases still held by an earlier call with this request id, or returns undefined if none. */
 export function leasesOfRequest(group: Group, call: GrantValue): Leased[] | undefined {
   const grant = call.requestId === "" ? undefined : group.grants.get(requestKey(call));
   if (grant === undefined) return undefined;

@@ -1,13 +1,16 @@
 /**
  * A finished record has no state, so its outcome follows by exclusion: its handler has succeeded, unless it has a dead
- * letter or is below `unknownBelow`. Whatever passes a record in another way must therefore raise that offset.
+ * letter or is below `unknownBelow`. Any code that moves past a record in another way must therefore raise that offset.
  */
 import { hashNumbers } from "#base";
 import * as limits from "./limits.ts";
 import { unionOf } from "./ranges.ts";
 import type { Outcomes, Ranges } from "./values.ts";
 
-/** For a source that begins at `cursor`. Dead letters show the generation, so it must not reveal the epoch. */
+/**
+ * The initial outcomes of a source that starts at `cursor`. Dead letters expose the generation, so it must not reveal
+ * the epoch.
+ */
 export function outcomesFrom(cursor: number, epoch: number): Outcomes {
   return {
     unknownBelow: cursor,

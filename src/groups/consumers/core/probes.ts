@@ -1,7 +1,7 @@
 /**
  * A record whose leases keep expiring may be crashing its worker's process. To distinguish it from the records that
- * only shared that process, the process handles it alone, as a *probe*. Other records wait for that no longer than the
- * time of a lease, because a handler can run for any time.
+ * only shared that process, the process handles it alone, as a *probe*. Other records wait for the probe for at most
+ * one lease duration, because a handler can run indefinitely.
  */
 import { processOf } from "./leases.ts";
 import * as limits from "./limits.ts";
@@ -17,7 +17,7 @@ export function roleOf(
   const process = processOf(group, worker);
   const holder = holders.get(process);
   const waitUntil = (atMs: number): "waits" => {
-    // The end of a lease wakes only its own group.
+    // The end of a lease wakes only its own group, so check periodically if other groups share the process.
     const isShared =
       holder === undefined ||
       holder.leases !== group.holders.get(worker) ||
@@ -30,7 +30,7 @@ export function roleOf(
   if (group.probes.first === undefined) endDrain(group);
   else if (holder === undefined) return "probes";
   else if ((holder.probe?.source.group ?? group) === group) {
-    // The drained process may have stopped.
+    // Replace an overdue drain, because the process being drained may have stopped.
     if (group.drain === undefined || nowMs >= group.drain.untilMs + leaseMs) {
       endDrain(group);
       group.drain = { process, untilMs: nowMs + leaseMs };

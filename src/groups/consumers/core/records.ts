@@ -13,7 +13,7 @@ export interface KeyRange {
   readonly offsets: readonly number[];
   /** For each of `offsets`, the result of `hashBytes` for its key, or `NO_KEY`. */
   readonly keys: readonly number[];
-  /** How many offsets below this one have no record for the group: aborted or compacted ones. */
+  /** The number of gaps below `offset`: offsets whose records were aborted or compacted away. */
   gapsBelow(offset: number): number;
 }
 

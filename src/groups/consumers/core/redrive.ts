@@ -48,7 +48,7 @@ export function chooseLetters(
     throw rejected("a dead letter cannot be both redriven and discarded");
   }
   const first = redrive[0]?.from;
-  // Without lanes, the cursor can go back, because the letters that it has passed are gaps afterwards.
+  // If there are no lanes, the cursor can move back, because the dead letters that it has passed then become gaps.
   if (first !== undefined && first < dead.cursor && dead.lanes.size > 0)
     throw behindRedrive(group, first);
   let unfinishedFrom = dead.cursor;

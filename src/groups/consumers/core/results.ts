@@ -1,4 +1,4 @@
-/** What the result of a worker, or the lack of one, does to a lane. */
+/** Applies a worker's result, or a lease expiry, to a lane. */
 import { backoffMs, hashNumbers } from "#base";
 import type { WorkResult } from "#base";
 import { finish, requeue } from "./lanes.ts";
@@ -11,9 +11,9 @@ import type { Token } from "./token.ts";
 import type { RetryPolicy } from "./values.ts";
 
 export interface Verdict {
-  /** This result has finished the record at its offset. Its outputs belong into the same entry. */
+  /** Whether this result finished the record at its offset. If so, its outputs must go into the same entry. */
   readonly isFirstDone: boolean;
-  /** Why the worker does not have the lease, although it expects to. */
+  /** The reason to report if the worker no longer holds a lease that it expects to hold. */
   readonly refusal: "unknown" | "outside" | "ended" | "outputs" | undefined;
 }
 
@@ -28,7 +28,7 @@ const DEFAULT_POLICY: RetryPolicy = {
   delayMsMax: baseLimits.backoffMsMax,
 };
 
-/** With `outputsError`, a `done` cannot finish its record, and is a failure. */
+/** Applies a worker's result. If `outputsError` is set, a `done` counts as a failure and does not finish its record. */
 export function applyResult(
   group: Group,
   result: WorkResult,
@@ -97,7 +97,7 @@ function applyLate(
   hasBadOutputs: boolean,
 ): Verdict {
   const isDone = outcome === "done";
-  // After any other result, the worker would continue with the lease.
+  // Only the final `done` is accepted silently. After any other result, the worker would keep using the ended lease.
   const isLast = isDone && offset + 1 === token.to;
   if (lane === undefined || offset < lane.from) return isLast ? ACCEPTED : ENDED;
   // After a failure within a run, a later `done` must not finish the failed record.

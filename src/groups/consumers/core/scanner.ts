@@ -9,12 +9,12 @@ import type { KeyRange, SourceRecords } from "./records.ts";
 import type { Lane, Source } from "./state.ts";
 
 /**
- * Reads one range of records for a lane without a front, and serves all lanes that are behind within
- * it. Returns false if the records are not in memory.
+ * Scans one range of records for a lane whose head is unknown. All other lanes that are behind within that range catch
+ * up too. Returns false if the records are not in memory.
  */
 export function scanFor(lane: Lane, records: SourceRecords, budget: Budget): boolean {
   const { source } = lane;
-  // A lane can pass missing records long before `dropMissing` counts them.
+  // Mark the outcomes now, because a lane can pass missing records long before `dropMissing` counts them.
   if (lane.scanFrom < records.lowest) markUnknown(source.outcomes, records.lowest);
   lane.scanFrom = Math.max(lane.scanFrom, records.lowest);
   budget.steps -= 1;
@@ -35,7 +35,7 @@ function markMissing({ behind, cursor, outcomes }: Source, range: KeyRange, lowe
   const { from, to, offsets } = range;
   const gaps = range.gapsBelow(to) - range.gapsBelow(from);
   if (offsets.length + gaps === to - from) return;
-  // The records at the end of the range that have no hole between them are not affected.
+  // The contiguous records at the end of the range keep their known outcomes.
   let end = to;
   for (let at = offsets.length - 1; offsets[at] === end - 1; at--) end -= 1;
   markUnknown(outcomes, Math.min(end, cursor));
@@ -43,7 +43,7 @@ function markMissing({ behind, cursor, outcomes }: Source, range: KeyRange, lowe
 
 function scan(source: Source, { from, to, offsets, keys }: KeyRange, lowest: number): void {
   const end = Math.min(to, source.cursor);
-  // A lane before this range may have records that the scan has not passed.
+  // Skip lanes whose scan position is before this range, because they may have earlier records that are not found yet.
   const isServed = ({ scanFrom }: Lane): boolean => Math.max(scanFrom, lowest) >= from;
   const full = new Set<Lane>();
   for (let at = 0; at < offsets.length; at++) {

@@ -19,7 +19,7 @@ import type {
 export interface Grant extends GrantValue {
   /** See `processOf`. */
   readonly process: string;
-  /** The lanes that still have its leases. */
+  /** The lanes that are still leased under this grant. */
   readonly lanes: Set<Lane>;
 }
 
@@ -38,15 +38,15 @@ export interface Holder {
 /** What can happen to a record. */
 export type Outcome = "done" | "failed" | "released" | "expired" | "dead" | "skipped";
 
-/** What has happened in a group in one entry. */
+/** A group's outcome counts for one entry. */
 export interface Report extends Record<Outcome, number> {
   /** Why a record that cannot be delivered blocks its lane. */
   held: string | undefined;
 }
 
 /**
- * An open lane is in one state: leased or waiting for its next attempt, with a timer, or else in one
- * of the lists of its group.
+ * A queue of unfinished records. An open lane either has a timer, because it is leased or waiting for its next attempt,
+ * or is in one of its group's lists.
  */
 export class Lane implements LaneValue {
   readonly source: Source;
@@ -66,21 +66,21 @@ export class Lane implements LaneValue {
   isDoomed = false;
   lease: LaneLease | undefined = undefined;
 
-  /** The offsets of the next records after the front. Not used in the order `partition`. */
+  /** The offsets of the next records after the head. Not used in the order `partition`. */
   later: Deque<number> | undefined = undefined;
   /** The monotonic time since which a worker has had the first record. */
   runsSinceMs = 0;
   /**
-   * The latest result has postponed the first record. Not stored: the next leader knows only whether the record has
+   * Whether the latest result postponed the first record. Not stored: the next leader knows only whether the record has
    * ever failed.
    */
   wasPostponed = false;
-  /** While the lane is behind: it knows all its records below this offset. */
+  /** Where the scanner resumes while the lane is behind. The lane's offsets below this one are all known. */
   scanFrom = 0;
   list: List<Lane> | undefined = undefined;
   previous: Lane | undefined = undefined;
   next: Lane | undefined = undefined;
-  /** The size with which the next entry counts this lane; 0 if it is unchanged. */
+  /** The bytes reserved for this lane in the next entry, or 0 if the lane is unchanged. */
   changedBytes = 0;
 
   constructor(source: Source, key: number, from: number) {
@@ -129,8 +129,8 @@ export class Source implements SourceValue {
   /** The sum of the lanes' `count`. */
   pending = 0;
   /**
-   * Records below this offset go before the redriven letters of their keys. It is not stored: the next
-   * leader takes the end that it finds.
+   * Records below this offset go before the redriven letters of their keys. It is not stored: the next leader uses the
+   * partition's end offset at that time.
    */
   endAtRedrive: number | undefined = undefined;
 
@@ -159,9 +159,12 @@ export class Group implements GroupValue {
   laneCount = 0;
   leaseCount = 0;
   isDeleted = false;
-  /** A cursor has stopped at a record for which there was no lane left. */
+  /** Whether a cursor has stopped because a lane limit was reached. */
   lacksLane = false;
-  /** The outcomes of its partitions rely on those of `dead` being absent from the log, so all are stored together. */
+  /**
+   * Whether the partitions' outcomes were derived from the absence of stored outcomes for `dead`. If so, the next
+   * change must store all sources together.
+   */
   hasDerivedOutcomes = false;
   /** The first record of the latest skip, until the driver has looked at it. */
   lastSkip: { readonly source: Source; readonly offset: number } | undefined = undefined;
@@ -181,9 +184,9 @@ export class Group implements GroupValue {
   /** By key: lanes that wait, because a redrive has made a second lane for their key. */
   readonly parked: Map<number, List<Lane>> = new Map();
 
-  /** By `requestKey`. */
+  /** Keyed by `requestKey`. */
   readonly grants: Map<string, Grant> = new Map();
-  /** The number of leases of each worker that has some. */
+  /** The lease count of each worker that holds any leases. */
   readonly holders: Map<string, number> = new Map();
   /** The process that gets no further leases, so that it can take a probe. */
   drain: { readonly process: string; readonly untilMs: number } | undefined = undefined;
@@ -237,7 +240,7 @@ export interface SourceChange {
   lanes: Lane[];
 }
 
-/** What the next entry must store. Announce a change after making it, because its size counts. */
+/** The changes that the next entry must store. Register a change after making it, so that its new size is counted. */
 export class Changes {
   readonly deleted: number[] = [];
   readonly groups: Set<Group> = new Set();
@@ -245,7 +248,7 @@ export class Changes {
   readonly reports: Map<Group, Report> = new Map();
   /** An upper bound of the encoded size. */
   bytes = 0;
-  /** The outputs and dead letters in the same entry. */
+  /** The size of the outputs and dead letters in the same entry. */
   attachedBytes = 0;
 
   get hasRoom(): boolean {
@@ -312,10 +315,10 @@ export const LANE_LIMITS: LaneLimits = {
   rewriteStepBytes: limits.rewriteStepBytes,
 };
 
-/** What all groups share. */
+/** The state that all groups share. */
 export class Context {
   readonly limits: LaneLimits;
-  /** The monotonic time, for timers, and the time since 1970, for what is stored. */
+  /** The monotonic time, for timers, and the wall-clock time, for stored timestamps. */
   nowMs = 0;
   wallMs = 0;
   /** The number of the next entry, from 1. */
@@ -326,10 +329,10 @@ export class Context {
   readonly awake: Set<Group> = new Set();
   readonly lanes: Quota = new Quota(limits.lanesMax);
   readonly letterRanges: Quota = new Quota(limits.allLetterRangesMax);
-  /** Both by `processOf`. */
+  /** Both maps are keyed by `processOf`. */
   readonly holders: Map<string, Holder> = new Map();
   readonly draining: Map<string, Group> = new Map();
-  /** The offsets in `later` of all lanes. */
+  /** The total number of offsets in the `later` queues of all lanes. */
   offsetsKept = 0;
 
   constructor(laneLimits: LaneLimits = LANE_LIMITS) {

@@ -1,6 +1,6 @@
 /**
- * The rate and the concurrency of a whole group. Each poll states them, so nothing is stored: the next
- * leader counts the stored leases, and begins without credit.
+ * Group-wide rate and concurrency limits. Each poll carries the limits, so nothing is stored: the next leader counts
+ * the stored leases, and begins without credit.
  */
 import type { WorkRequest, WorkSettings } from "#base";
 import * as limits from "./limits.ts";
@@ -13,7 +13,7 @@ export type Throttle = Pick<WorkRequest, "maxLeases" | "maxRecords"> &
 export function leasesAllowed(group: Group, poll: Throttle): number {
   const { maxLeases, maxRecords, groupConcurrency = Infinity } = poll;
   if (maxRecords === undefined) return Math.min(maxLeases, groupConcurrency - group.leaseCount);
-  // A batch has one handler for all leases of its call.
+  // In batch mode, one handler processes all leases of a call, so count calls instead of leases.
   return group.grants.size < groupConcurrency ? maxLeases : 0;
 }
 

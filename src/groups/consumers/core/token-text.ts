@@ -1,6 +1,6 @@
 /**
- * Safe integers as digits of base 32, with dots between them. Each record needs this twice, and
- * `toString`, `split` and `parseInt` take several times as long.
+ * Encodes safe integers in base 32, separated by dots. This code runs twice per record, and `toString`, `split` and
+ * `parseInt` would take several times as long.
  */
 const DIGITS = "0123456789abcdefghijklmnopqrstuv";
 const RADIX = 32;

@@ -1,7 +1,7 @@
 /**
- * The token of a lease. It describes the lease, so that a result can count after the lease has expired.
- * Its last part is a hash with the group's epoch, which workers do not know. That rejects tokens that
- * were changed or belong to another group. It is no defence against a client that may lease the records.
+ * The token of a lease. It describes the lease, so that a result can count after the lease has expired. Its last part
+ * is a hash with the group's epoch, which workers do not know. That rejects tokens that were changed or belong to
+ * another group. It does not protect against a client that may lease the records.
  */
 import { hashNumbers } from "#base";
 import { readNumbers, writeNumbers } from "./token-text.ts";

@@ -1,7 +1,7 @@
-/** What is stored of a group. The rest of its state follows from these values and from the records. */
+/** The persistent state of a group. The rest of its state follows from these values and from the records. */
 import type { ConsumerOrder, GroupRange } from "#base";
 
-/** In place of a partition: the dead letters of the group, which it reads after a redrive. */
+/** A pseudo partition number for the group's dead letters, which the group reads after a redrive. */
 export const DEAD_LETTERS = -1;
 
 export interface GroupValue {
@@ -25,7 +25,7 @@ export type Ranges = readonly GroupRange[];
 
 /** Offsets of dead letters. */
 export interface Choice {
-  /** Redriven or discarded: no later redrive includes them. */
+  /** The offsets that were redriven or discarded. No later redrive includes them. */
   readonly settled: Ranges;
   /** The offsets of the latest redrive, which treats all other offsets as gaps. */
   readonly redriven: Ranges;
@@ -41,9 +41,9 @@ export interface RetryPolicy {
 /** A partition that a group reads. */
 export interface SourceValue {
   readonly partition: number;
-  /** Each record below is finished, or belongs to a lane. */
+  /** Every record below this offset is finished or belongs to a lane. */
   readonly cursor: number;
-  /** Records that were removed or erased before they were finished. */
+  /** The number of records that were removed or erased before they were finished. */
   readonly skipped: number;
   /** For dead letters: the id of their topic, and the end of the latest redrive. Otherwise 0. */
   readonly redriveTopicId: number;
@@ -62,12 +62,12 @@ export interface Outcomes {
   discarded: Ranges;
 }
 
-/** What the leases of one call have in common. */
+/** The values shared by all leases of one call. */
 export interface GrantValue {
   readonly worker: string;
   readonly requestId: string;
   readonly leaseMs: number;
-  /** The worker allows any number of attempts, so expiries make no dead letter. */
+  /** Whether the worker allows unlimited attempts, in which case lease expiries never cause a dead letter. */
   readonly isEndless: boolean;
   /** The retry settings that the call has specified, if any. */
   readonly policy?: Partial<RetryPolicy> | undefined;
@@ -87,15 +87,15 @@ export interface LaneValue {
   readonly key: number;
   /** The lane's records below this offset are finished. */
   readonly from: number;
-  /** Whether `from` is the offset of one of its records. If not, the scanner must find the first. */
+  /** Whether `from` is the offset of the lane's first record. If not, the scanner must find that record. */
   readonly hasFront: boolean;
   /** The number of the lane's unfinished records below the cursor. */
   readonly count: number;
   /** The lane's records from this offset on were never leased. */
   readonly leasedTo: number;
   /**
-   * In the order `key`: the offsets of its records between `from` and `leasedTo`, if there are any. A result
-   * can finish them before the scanner has run. This needs `CONTROLS_LEVEL`.
+   * In the order `key`: the offsets of the lane's records between `from` and `leasedTo`, if there are any. They are
+   * stored because a result can finish them before the scanner has run. This needs `CONTROLS_LEVEL`.
    */
   readonly leasedLater?: readonly number[] | undefined;
   /** The lane's records below this offset are leased as probes. */
@@ -108,10 +108,10 @@ export interface LaneValue {
   readonly failures: number;
   readonly expiries: number;
   readonly expiredProbes: number;
-  /** In ms since 1970. */
+  /** The earliest time of the next attempt, in ms since 1970. */
   readonly notBeforeMs: number;
   readonly error: string;
-  /** The record is to become a dead letter. */
+  /** Whether the record is waiting to be dead-lettered. */
   readonly isDoomed: boolean;
   readonly lease: LeaseValue | undefined;
 }
@@ -125,11 +125,11 @@ export interface StoredSource {
 
 export interface StoredGroup {
   value: GroupValue;
-  /** By partition. */
+  /** Keyed by partition. */
   readonly sources: Map<number, StoredSource>;
 }
 
-/** The groups by their ids, as the records of the state describe them. */
+/** The groups replayed from the state records, keyed by group id. */
 export type StoredGroups = Map<number, StoredGroup>;
 
 /** Adjusts a lane's timestamp after a clock step. 0 means unset, and stays 0. */

@@ -25,7 +25,7 @@ export interface ActiveGroup {
   heldPoll: { readonly worker: string; readonly untilMs: number } | undefined;
 }
 
-/** Connects the groups of the core with their topics, polls and workers. An idle group has nothing here. */
+/** Connects the groups of the core with their topics, polls and workers. An idle group has no state here. */
 export class ActiveGroups {
   readonly core: Dispatcher;
   readonly polls: Polls = new Polls();
@@ -37,7 +37,7 @@ export class ActiveGroups {
   /** Asks for a round. */
   readonly onChange: () => void;
   readonly #active = new Map<Group, ActiveGroup>();
-  /** The listed workers, by the owners of their groups. */
+  /** Counts the listed workers per group owner. */
   readonly #listed = new Quota(limits.workersListedMax);
   readonly #gone = new WeakMap<Group, GoneFronts>();
 
@@ -83,14 +83,15 @@ export class ActiveGroups {
     } else if (active.heldPoll?.worker === worker) active.heldPoll = undefined;
     const wasListed = workers.delete(worker);
     if (wasListed) this.#listed.add(group.owner, -1);
-    // A closing worker ends its poll by a call without results, and may then report its last ones.
+    // Do not list a worker that is closing. It ends its poll with a call without results, and may report its last
+    // results afterwards.
     if (maxLeases === 0 && (!wasListed || request.results.length === 0)) return;
     if (worker === "" || !this.#listed.admits(group.owner, 1)) return;
     workers.set(worker, usedAtMs);
     this.#listed.add(group.owner, 1);
   }
 
-  /** The polls that wait here, and one more if some wait on followers. */
+  /** The number of polls waiting on this server, plus one if any are waiting on followers. */
   pollCountOf(group: Group): number {
     const heldUntilMs = this.peek(group)?.heldPoll?.untilMs ?? -Infinity;
     return this.polls.of(group).size + (this.deps.clock.monotonic() < heldUntilMs ? 1 : 0);
@@ -116,7 +117,7 @@ export class ActiveGroups {
     if (!isDerivedName(topic)) return undefined;
     const parts = topic.split(".");
     const name = parts.at(-2) ?? "";
-    // Only a name of the maximum length can have a hash in place of its topic.
+    // The topic part is replaced by a hash only in names of the maximum length, so shorter names can be parsed.
     if (topic.length < topicNameCharsMax) return this.find(name, parts.slice(0, -2).join("."));
     return [...this.core.named(name)].find(
       (group) => deadTopicOf(group) === topic && this.hasTopic(group),
@@ -128,8 +129,8 @@ export class ActiveGroups {
   }
 
   /**
-   * Follows the deletion of the group's topics. The progress in a deleted topic means nothing to a new
-   * one, which has another id. Returns whether the group still exists. Call it within a round.
+   * Updates the group if its topic or dead-letter topic was deleted. Progress does not carry over to a recreated topic,
+   * which has a new id. Returns whether the group still exists. Call it within a round.
    */
   refresh(group: Group): boolean {
     if (group.isDeleted) return false;

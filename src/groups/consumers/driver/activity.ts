@@ -11,21 +11,21 @@ export interface GroupName {
 }
 
 export interface RunningHandler {
-  /** The same for a lease on every leader. */
+  /** Identifies the lease, and is stable across leader changes. */
   readonly id: string;
   readonly text: string;
 }
 
 export interface GroupActivity extends GroupName {
   readonly running: readonly RunningHandler[];
-  /** A worker with a free slot would get a record now, or at `throttledUntilMs`. */
+  /** Whether a worker with a free slot would get a record now, or at `throttledUntilMs`. */
   readonly hasRecords: boolean;
-  /** A worker would get a record if the group were not paused. */
+  /** Whether a worker would get a record if the group were not paused. */
   readonly hasPausedRecords: boolean;
   readonly hasPolls: boolean;
   /** When `ratePerSecond` allows the next record; undefined if it does now. */
   readonly throttledUntilMs: number | undefined;
-  /** The earliest end of a wait for the next attempt; Infinity if there is none. */
+  /** The time of the earliest pending retry, or Infinity if there is none. */
   readonly retryAtMs: number;
   /** Why records are not delivered, if the leader knows. */
   reasons(): string[];
@@ -33,7 +33,7 @@ export interface GroupActivity extends GroupName {
 
 /** All times are in ms since 1970. */
 export interface Activity {
-  /** A round is planned or running. Until its end, the groups may have changes that are not committed. */
+  /** Whether a round is scheduled or running. If so, the groups may have uncommitted changes. */
   readonly isBusy: boolean;
   /** No delayed record is due before this time. */
   readonly releaseAtMs: number;
@@ -61,7 +61,7 @@ export function activityOf(
   return { groups: Array.from(found, (group) => groupActivityOf(groups, group)), starting };
 }
 
-/** A worker between two polls counts. A worker that has exited stays listed for much longer, and must not count. */
+/** Counts a worker between two polls, but not one that has exited, even though it stays listed for much longer. */
 function hasWorkers(groups: ActiveGroups, group: Group): boolean {
   if (group.leaseCount > 0 || groups.pollCountOf(group) > 0) return true;
   const sinceMs = groups.deps.clock.monotonic() - limits.heldPollKnownMs;

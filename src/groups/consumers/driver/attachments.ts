@@ -31,19 +31,19 @@ import { checkRange, exceedsCall } from "./request.ts";
 export interface Attachment extends AppendTarget {
   readonly record: RecordInput;
   readonly index?: AttachmentIndex;
-  /** The record is an occurrence of the schedule with this key, which has to store its offset. */
+  /** Set if the record is an occurrence of a schedule: the key of that schedule, which must store the offset. */
   readonly scheduleKey?: Uint8Array;
 }
 
-/** Follows a partition that only rounds write to. */
+/** Tracks the records of a partition that is written only by rounds. */
 export interface AttachmentIndex {
   add(record: RecordInput): void;
-  /** Ends the records of an entry. */
+  /** Returns the record to append after an entry's other records in this partition. */
   lastRecord(): RecordInput;
 }
 
 export class Attachments {
-  /** Something has to wait for the change of a topic. */
+  /** Whether an attachment was deferred because its topic is being changed. */
   awaitsChange = false;
   readonly #changes: Changes;
   readonly #topics: Topics;
@@ -77,7 +77,7 @@ export class Attachments {
     }
     const { bytes, attachedBytes } = this.#changes;
     const ownBytes = entryBytesOf(attachments);
-    // Large attachments come on top of an ordinary entry, which is then full.
+    // Oversized attachments are exempt from the limit: they are added on top of a normal entry, which is then full.
     const countedBytes = ownBytes > limits.resultOutputsBytesMax ? 0 : ownBytes;
     return bytes + attachedBytes + countedBytes <= limits.attachedEntryBytesMax;
   }
@@ -104,7 +104,7 @@ export class Attachments {
     }
   }
 
-  /** Call it once. */
+  /** Builds the batches. Call this only once. */
   batches(nowMs: number): TargetedBatch[] {
     const batches: TargetedBatch[] = [];
     if (this.#batches.size === 0) return batches;
@@ -113,7 +113,7 @@ export class Attachments {
       const { to, records, index } = target;
       target.firstBatch = batches.length;
       if (index !== undefined) records.push(index.lastRecord());
-      // Unchecked, because with its origin a dead letter can exceed the limits of a record.
+      // Record limits are not checked here, because a dead letter's origin headers can push it over them.
       for (const record of records) {
         while (!builder.addChecked(record, nowMs)) batches.push({ to, batch: builder.finish() });
       }
@@ -171,7 +171,7 @@ export function placeOutput(topics: Topics, output: WorkOutput, keylessSerial: n
   return placeRecord(topics, output, keylessSerial);
 }
 
-/** Chooses the partition, without checks of the record. */
+/** Chooses the partition, without validating the record. */
 export function placeRecord(topics: Topics, output: WorkOutput, keylessSerial: number): Attachment {
   const { topic, record } = output;
   const count = topics.named(topic)?.partitionCount;

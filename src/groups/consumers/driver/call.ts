@@ -11,10 +11,10 @@ export interface Call {
   readonly caller: WorkCaller;
   readonly poll: Poll;
   readonly topicId: number;
-  /** Where the group begins, if this call may create it. */
+  /** The group's starting offsets, if this call may create the group. */
   readonly cursors: readonly number[] | undefined;
   readonly invalidOutputs?: InvalidOutputs | undefined;
-  /** Absent without delayed outputs. */
+  /** Absent if the call has no delayed outputs. */
   readonly outputTopics?: OutputTopics | undefined;
   readonly arrivedAtMs: number;
   /** The number of results applied so far. The results of a large call can span several entries. */

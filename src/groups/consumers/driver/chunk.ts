@@ -21,7 +21,7 @@ import * as limits from "./limits.ts";
 
 export const GONE: Found = { kind: "gone" };
 
-/** Lets a cursor read any one record. The chunk has its offset and time. */
+/** A dummy batch header that lets a cursor read a single record. The chunk stores the real offset and timestamp. */
 const ONE_RECORD: BatchHeader = {
   ...readBatchHeader(new Uint8Array(BATCH_OVERHEAD_BYTES)),
   recordCount: 1,
@@ -50,7 +50,7 @@ export class Chunk implements KeyRange {
   #bytes: Uint8Array = new Uint8Array(0);
   #pieces: Uint8Array[] = [];
   #length = 0;
-  /** By offset, the records that are too large. They are not in `#bytes`. */
+  /** The records that are too large to deliver, keyed by offset. They are not in `#bytes`. */
   #unfit: Map<number, Found> | undefined;
   #unfitBytes = 0;
   /** The end of each gap, and the number of offsets in all gaps up to there. */
@@ -109,7 +109,7 @@ export class Chunk implements KeyRange {
     return { kind: "record", record, bytes: answerBytes(cursor) };
   }
 
-  /** Takes records of a batch until this chunk is full. Returns whether it has reached their end. */
+  /** Takes records of a batch until this chunk is full. Returns whether it has reached the end of the batch. */
   fill(cursor: RecordCursor, term: number, log: Erased): boolean {
     const { bytes } = cursor;
     let copyFrom = bytes.length - cursor.unreadBytes;
@@ -173,8 +173,8 @@ function answerBytes({ contentBytes, headerCount }: RecordCursor): number {
 }
 
 /**
- * The chunks of consecutive batches that were read for `offset`. One of them includes it. Each step is
- * short. Throws `CORRUPT_BATCH`.
+ * Splits consecutive batches into chunks, one of which contains `offset`. The work between yields is short. Throws
+ * `CORRUPT_BATCH`.
  */
 export function* chunksOf(
   log: Erased,

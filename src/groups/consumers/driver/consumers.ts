@@ -54,11 +54,11 @@ interface Loaded {
   readonly table: OperatorTable;
 }
 
-/** The consumers of a cluster, while this server leads it. */
+/** Manages the cluster's consumer groups while this server is the leader. */
 export class Consumers implements ConsumerControl, WorkControl {
   readonly #deps: Dependencies;
   readonly #state: LeaderState<Loaded>;
-  /** Failures since the latest commit. They delay the next append, so that a full disk causes no loop. */
+  /** Failures since the latest commit. They delay the next append, so that a full disk does not cause a busy loop. */
   #failures = 0;
   #notBeforeMs = 0;
   #lastFailure = "";
@@ -144,7 +144,7 @@ export class Consumers implements ConsumerControl, WorkControl {
       });
     const known = leadership.groups.find(request.group, request.topic);
     if (leasesWithControls(request, known?.order) && !leadership.groups.hasControls) {
-      // The level is a setting of the state's topic, which the first group creates.
+      // Create the group first: the feature level is a setting of the state topic, which the first group creates.
       await this.work({ ...request, results: [], maxLeases: 0 }, caller);
       await table.raiseLevel();
       return submit(undefined);
@@ -197,7 +197,7 @@ export class Consumers implements ConsumerControl, WorkControl {
     return { id, atMs: found.position.atMs, ...content, ...schedule };
   }
 
-  /** Resolves with whether the record was pending. After a failure without `notAppended`, it may be cancelled. */
+  /** Resolves with whether the record was pending. After an error without `notAppended`, the outcome is unknown. */
   async tryCancel(topic: string, id: string, caller: WorkCaller): Promise<boolean> {
     return (await this.#delays(caller)).tryCancel(topic, id, caller);
   }
@@ -217,7 +217,7 @@ export class Consumers implements ConsumerControl, WorkControl {
     return topic?.listing.first(signal) ?? { count: 0, approximate: false, records: [] };
   }
 
-  /** Beyond what the leader has in memory, a page can need a scan of its own. */
+  /** A page beyond the positions that the leader holds in memory may need its own scan. */
   async pendingPage(
     name: string,
     request: ListPendingRequest,
@@ -230,8 +230,8 @@ export class Consumers implements ConsumerControl, WorkControl {
   }
 
   /**
-   * Writes the state to the end of the log, so that it needs no old segment. Resolves with whether that
-   * succeeded; with true also if there is no state.
+   * Rewrites the state at the end of the log, so that it no longer depends on old segments. Resolves with true if the
+   * rewrite succeeded or there is no state.
    */
   async rewrite(): Promise<boolean> {
     try {
@@ -243,8 +243,8 @@ export class Consumers implements ConsumerControl, WorkControl {
   }
 
   /**
-   * Frees the keys of erased records. Resolves when no entry that was decided before the call, and so no
-   * copy of such a record, is uncommitted.
+   * Unblocks the keys whose records were erased. Resolves once every entry built before this call is committed, so that
+   * no copy of an erased record is still in flight.
    */
   async settle(): Promise<void> {
     const { leadership } = this.#current ?? (await this.#state.loaded());
@@ -282,7 +282,7 @@ export class Consumers implements ConsumerControl, WorkControl {
     return leadership.delays;
   }
 
-  /** Undefined if the topic has never had a delay. */
+  /** Undefined if the topic has never had a delayed record. */
   async #listed(name: string, signal: AbortSignal | undefined): Promise<DelayedTopic | undefined> {
     const { topics } = this.#deps;
     const topic = topics.named(name);
@@ -353,7 +353,7 @@ export class Consumers implements ConsumerControl, WorkControl {
   }
 }
 
-/** Some errors of an entry would blame the call, or the group's topic, and so stop its worker. */
+/** Converts race errors to `UNAVAILABLE`. Otherwise a worker would blame its own call or its topic, and stop. */
 function forWorkers(error: ProglogError): ProglogError {
   const isRace = ["OFFSET_MISMATCH", "OFFSET_OUT_OF_RANGE", "UNKNOWN_LOG"].includes(error.code);
   if (!isRace) return error;

@@ -1,10 +1,10 @@
 import type { Clock, GroupCounters } from "#base";
 import type { Group, Report } from "#groups/consumers/core";
 
-/** What each group has completed and failed under this leader. Clients compute rates from it. */
+/** Counts each group's completed records and failed attempts under this leader, so that clients can compute rates. */
 export class Counters {
   readonly #clock: Clock;
-  /** Weak, so that the limit on groups also bounds it. */
+  /** A weak map, so that its size is bounded by the limit on groups. */
   readonly #ofGroups = new WeakMap<Group, GroupCounters>();
 
   constructor(clock: Clock) {
@@ -26,7 +26,7 @@ export class Counters {
       this.#ofGroups.set(group, {
         sinceMs,
         completedRecords: completedRecords + done,
-        // A handler that crashes its worker reports no failure.
+        // Expiries count as failures, because a handler that crashes its worker cannot report one.
         failedAttempts: failedAttempts + failed + expired,
       });
     }

@@ -14,7 +14,9 @@ import { deadLetterOf } from "./dead-letter.ts";
 import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 
-/** Returns the number of steps. If lanes remain, the group is woken again. */
+/**
+ * Adds the group's dead letters to the entry, and returns the steps used. If lanes remain, the group is woken again.
+ */
 export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Attachments): number {
   if (group.doomed.first === undefined) return 0;
   const topic = deadTopicOf(group);

@@ -1,4 +1,4 @@
-/** A dead letter is a copy of a record in the topic of its group, with its origin in headers. */
+/** A dead letter is a copy of a record in its group's dead-letter topic, with its origin in headers. */
 import { deadTopicOf, recordSize } from "#base";
 import type { LeasedRecord, RecordHeader, RecordInput } from "#base";
 import { DEAD_LETTERS } from "#groups/consumers/core";
@@ -15,7 +15,7 @@ const HEADER = {
   group: "proglog-group",
   attempts: "proglog-attempts",
   error: "proglog-error",
-  /** The numbers of a `LetterTrail`, with a colon. */
+  /** The two numbers of a `LetterTrail`, separated by a colon. */
   trail: "proglog-trail",
   /** Why the letter lacks the value and the headers of the record. */
   omitted: "proglog-omitted",
@@ -32,7 +32,7 @@ const TOO_LARGE = "the record and its origin are too large for one record";
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 
-/** The letter for the front of a lane. A record that fails after a redrive keeps its first origin. */
+/** Builds the dead letter for a lane's head. A record that fails again after a redrive keeps its first origin. */
 export function deadLetterOf(
   lane: Lane,
   found: Exclude<Found, { kind: "gone" }>,
@@ -79,11 +79,11 @@ function trailAfterRedrive(
 
 export interface LetterOrigin extends RecordPosition {
   readonly topic: string;
-  /** The letter lacks the content of the record. */
+  /** Whether the dead letter omits the record's content. */
   readonly isOmitted: boolean;
 }
 
-/** A record that is no letter has the topic "" and the numbers -1. */
+/** For a record that is not a dead letter, the topic is "" and the numbers are -1. */
 export function originOfLetter(headers: readonly RecordHeader[]): LetterOrigin {
   const numberIn = (name: string): number => {
     const text = textOf(headers, name);
@@ -104,13 +104,13 @@ export function originOfLetter(headers: readonly RecordHeader[]): LetterOrigin {
  */
 export type LetterTrail = Pick<Outcomes, "generation" | "deadBelow">;
 
-/** Undefined for a letter of release 0.6.0 or an earlier one. */
+/** Returns undefined for a dead letter written by release 0.6.0 or earlier. */
 export function trailOfLetter(headers: readonly RecordHeader[]): LetterTrail | undefined {
   const match = /^(\d{1,10}):(\d{1,16})$/.exec(textOf(headers, HEADER.trail));
   return match === null ? undefined : { generation: Number(match[1]), deadBelow: Number(match[2]) };
 }
 
-/** Clients can append letters too, so both values are limited. */
+/** Both values are bounded, because clients can append arbitrary records to a dead-letter topic. */
 export function failureOfLetter(headers: readonly RecordHeader[]): {
   readonly attempts: number;
   readonly error: string;
@@ -127,7 +127,7 @@ function textOf(headers: readonly RecordHeader[], name: string): string {
   return decoder.decode(value?.subarray(0, baseLimits.laneErrorBytesMax));
 }
 
-/** Whether a record has the headers of a letter of the group. */
+/** Whether a record's headers identify it as one of the group's dead letters. */
 export function isLetterOf(
   group: { readonly name: string; readonly topic: string },
   { headers }: Pick<LeasedRecord, "headers">,

@@ -1,4 +1,4 @@
-/** The topics for dead letters: which of them a group may use, and what happens to them after its deletion. */
+/** Decides which dead-letter topic a group may use, and what happens to the topic after the group is deleted. */
 import {
   deadTopicOf,
   DEFAULT_TOPIC,
@@ -121,7 +121,7 @@ export class DeadTopics {
       const hasLarge =
         recordLimitOf(topics.withId(group.topicId)?.settings) > baseLimits.recordBytesMax;
       const notes = {
-        // The server needs no setting for its letters, but a mirror or an import of them does.
+        // The server can write large dead letters without this setting, but mirroring or importing them requires it.
         ...(hasLarge && { "max.message.bytes": String(baseLimits.largeRecordBytesMax) }),
         ...notesOfCreation(group.owner, clock.now()),
         ...withPlannedExpiry({}, this.#planFor(group.topicId, {})),
@@ -131,7 +131,7 @@ export class DeadTopics {
           ? { kind: "create", name, settings: { ...settings, ...notes }, creator: group.owner }
           : { kind: "set", name, settings, topicId },
       ).catch((caught: unknown) => {
-        // A client has created or deleted it meanwhile.
+        // Retry if a client created or deleted the topic concurrently.
         if (!["TOPIC_EXISTS", "UNKNOWN_LOG"].includes(failureOf(caught).code)) throw caught;
       });
       await topics.readBarrier();
@@ -140,15 +140,15 @@ export class DeadTopics {
     }
   }
 
-  /** How long the topic is kept after the deletion of the group; undefined if that changes nothing. */
+  /** How long the dead-letter topic is kept after its group is deleted, or undefined if it would not expire. */
   keptMsOf(group: Group): number | undefined {
     const settings = this.#topicOf(group)?.settings ?? {};
     return mayExpire(settings) ? this.#planFor(group.topicId, settings)?.keptMs : undefined;
   }
 
   /**
-   * Starts the expiry after the deletion of the group. `sweep` does so if this fails or is not called, and
-   * undoes it if the group returns.
+   * Starts the dead-letter topic's expiry after its group is deleted. `sweep` starts it if this method fails or is not
+   * called, and cancels it if the group is recreated.
    */
   async leave(group: Group): Promise<void> {
     const topic = this.#topicOf(group);
@@ -232,7 +232,7 @@ export class DeadTopics {
       }
       const expiry = { atMs: Math.floor(clock.now()), keptMs, term: topics.servers().term };
       await this.#set(topic, { ...settingsOfExpiry(expiry), ...withoutPlan });
-      // Retention deletes only topics that had records.
+      // Delete a never-used topic now, because retention deletes only topics that have had records.
       if (topics.partition({ topic: name, partition: 0 })?.highWatermark === 0) {
         await changeTopic({ kind: "delete", name, ifEmptyId: id });
       }
@@ -243,7 +243,8 @@ export class DeadTopics {
   }
 
   /**
-   * Confirms an earlier leader's expiry for this term. This waits until it is due, so that elections cost no entries.
+   * Confirms an earlier leader's expiry for this term. Confirmation is deferred until the expiry is due, so that
+   * elections do not add log entries.
    */
   #confirmedExpiry({ settings }: TopicState): TopicSettings | undefined {
     const { topics, clock } = this.#deps;

@@ -32,7 +32,7 @@ export function recordOfError(error: StoredError): RecordInput {
   return { key: encoder.encode(`${topicId}/${partition}/${offset}`), ...recordOfState(error) };
 }
 
-/** Undefined for the key of any other record of the state. */
+/** Returns undefined if the key belongs to another kind of state record. */
 export function positionOfError(key: Uint8Array | null): RecordPosition | undefined {
   const [, topicId, partition, offset] = (key && POSITION.exec(decoder.decode(key))) ?? [];
   if (offset === undefined) return undefined;

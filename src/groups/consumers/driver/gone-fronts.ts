@@ -1,6 +1,6 @@
 /**
- * Frees the lanes whose first record was erased, deleted or compacted away. A lane that waits looks at its
- * record only at its next attempt, which can be hours away, and the later records of its key wait with it.
+ * Frees the lanes whose first record was erased, deleted or compacted away. Otherwise a waiting lane would check its
+ * record only at its next attempt, which can be hours away, and the later records of its key would wait too.
  */
 import { forgetError, isOpen, isWaiting, skipFront } from "#groups/consumers/core";
 import type { Lane, Source, SourceRecords } from "#groups/consumers/core";
@@ -20,14 +20,17 @@ export function logOf(topics: Topics, source: Source): PartitionReader | undefin
   return topic && findPartition(topics, { topic: topic.name, partition });
 }
 
-/** What can remove records of a source. */
+/** The values that change when records are removed from a source. */
 interface Removals {
   readonly erasures: number;
   readonly lowestOffset: number;
   readonly compactedTo: number;
 }
 
-/** For one group. Use it within a round, and only while the group's topics exist. */
+/**
+ * Tracks one group's lanes whose first record may be gone. Use it within a round, and only while the group's topics
+ * exist.
+ */
 export class GoneFronts {
   readonly #topics: Topics;
   readonly #seen = new Map<Source, Removals>();
@@ -54,7 +57,7 @@ export class GoneFronts {
       for (const lane of source.lanes.values()) {
         const { from, hasFront, lease } = lane;
         if (!hasFront) continue;
-        // In a run, any of its records can fail next.
+        // Always check a lane with a leased run, because any of the run's records could be the next to fail.
         const isRun = lease !== undefined && lease.to > from + 1;
         if (isRun || from < Math.max(lowestOffset, unsureTo) || log.isErased(from))
           this.#suspects.set(lane, lease?.to ?? from + 1);
@@ -81,7 +84,7 @@ export class GoneFronts {
       if (isErased) forgetError(lane);
       if (lane.lease !== undefined) continue;
       steps += consumerLimits.stepsPerLease;
-      // The next poll looks at a lane that is ready.
+      // Only waiting lanes need this check, because the next poll checks a ready lane anyway.
       if (isWaiting(lane)) {
         const records = recordsOf(source);
         const kind = isErased ? "gone" : records.recordAt(from, "front")?.kind;

@@ -37,7 +37,7 @@ export class GroupRecords implements RecordsOwner {
     return this.#group.owner;
   }
 
-  /** Smaller for many partitions, so that the cache has room for the cursors of all. */
+  /** Shrinks as the partition count grows, so that the cache can hold a read for every partition's cursor. */
   get readBytes(): number {
     const bytes = Math.floor(memoryPlan().cursorReadBytes / this.#group.partitions.length);
     return Math.min(bytes, limits.chunkBytesMax);
@@ -97,14 +97,14 @@ export class GroupRecords implements RecordsOwner {
     for (let offset = from, at = 0; offset < to; at++) {
       const found = await this.fetch(source, offset);
       if (found.kind === "record") records.push(found.record);
-      // A result for a later record would finish this one.
+      // Stop at an undeliverable record, because a result for a later record would finish it too.
       else if (found.kind !== "gone") break;
       const hole =
         found.kind === "gone" && later === undefined
           ? holeAt(this.of(source), offset, "front")
           : undefined;
       offset = later === undefined ? (hole?.to ?? offset + 1) : (later[at] ?? to);
-      // Gaps in the run of a partition were never records.
+      // Gaps in a partition's run never held records, so they do not count as lost.
       const isGap = source.group.order === "partition" && hole?.isGap === true;
       if (found.kind === "gone" && !isGap) lostBelow = Math.min(offset, to);
     }
@@ -148,7 +148,7 @@ export class GroupRecords implements RecordsOwner {
     return new PartitionRecords(log, this);
   }
 
-  /** A letter without content is never delivered as it is, because it looks like a tombstone. */
+  /** Restores omitted content from the original record, because an empty dead letter would look like a tombstone. */
   #letterAt(letters: PartitionRecords, offset: number, purpose: Purpose): Found | undefined {
     const letter = letters.recordAt(offset, purpose);
     if (letter?.kind !== "record") return letter;

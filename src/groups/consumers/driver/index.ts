@@ -1,17 +1,18 @@
 /**
  * # groups/consumers/driver: leases for workers, on the leader
  *
- * `../core` decides which worker gets which record. This folder drives it: it reads the records, adds
- * the clock, and stores the state in the internal topic `__proglog_consumers`. It also answers the
- * commands of operators, and releases delayed records (`delays/`).
+ * `../core` decides which worker gets which record. This folder drives it: it reads the records, adds the clock, and
+ * stores the state in the internal topic `__proglog_consumers`. It also handles admin commands, and releases delayed
+ * records (`delays/`).
  *
  * Invariants:
  *
  * - A result or a lease is committed before its response. Outputs and dead letters are in the entry that finishes their
  *   record.
- * - Each append states its offset, so a former leader cannot overwrite the state of the next one. After
- *   any failed append, the state is read again.
- * - An extension has no entry. Its response follows a read barrier, and a new leader restarts every lease timer.
+ * - Each append carries its expected offset, so a deposed leader cannot overwrite its successor's state. After any
+ *   failed append, the state is read again.
+ * - A lease extension writes no entry. Its response follows a read barrier, and a new leader restarts every lease
+ *   timer.
  * - Time, randomness, turns of the event loop and decompression come from the options.
  *
  * Begin with `leadership.ts` and `round.ts`. Permissions and forwarding are not in this folder.

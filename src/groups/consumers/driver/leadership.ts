@@ -39,8 +39,8 @@ interface Command {
 }
 
 /**
- * The groups from the time when this server has read them until it stops leading, or an append fails.
- * It works in rounds, with one entry in flight. Calls that arrive meanwhile share the next one.
+ * Runs the groups from the time this server has loaded them until it loses leadership or an append fails. Work proceeds
+ * in rounds, with one entry in flight. Calls that arrive meanwhile share the next entry.
  */
 export class Leadership {
   readonly groups: ActiveGroups;
@@ -87,7 +87,7 @@ export class Leadership {
     this.#requestRound();
   }
 
-  /** Runs a change within a round, and resolves when that is committed. It counts for the owner of its group. */
+  /** Runs a change within a round, and resolves once it is committed. Commands are queued fairly per group `owner`. */
   command<T>(run: () => T, owner = ""): Promise<T> {
     return new Promise((resolve, reject) => {
       if (this.#ended !== undefined) throw this.#ended;
@@ -131,7 +131,7 @@ export class Leadership {
     this.#requestRound();
   }
 
-  /** Rejects the calls of workers and the commands that are not answered. Their changes may be committed or not. */
+  /** Rejects all outstanding worker calls and commands. Their changes may or may not have been committed. */
   close(error: ProglogError): void {
     if (this.#ended !== undefined) return;
     this.#ended = error;
@@ -178,7 +178,7 @@ export class Leadership {
     const atMs = Math.max(hasWork ? 0 : dueAtMs, notBeforeMs);
     const waitMs = atMs - deps.clock.monotonic();
     if (waitMs <= 0) this.#requestRound();
-    // A timer that is too early only causes an empty round.
+    // Keep an earlier timer, because firing too early only causes an empty round.
     else if (atMs < (this.#timer?.atMs ?? Infinity)) {
       this.#timer?.cancel();
       const cancel = deps.clock.after(Math.ceil(waitMs), () => {
@@ -221,16 +221,17 @@ export class Leadership {
       for (const each of settles) each();
     };
     const mustFence = !this.#isFenced && log.exists && (round.hasCalls || command !== undefined);
-    // The entry is committed after the change of the topic, so the next round sees that.
+    // Force an entry if a topic change is pending: it commits after the change, so the next round sees the result.
     const { awaitsChange } = round.attachments;
-    // Without the fence, a late entry could add a pending record that this leader never releases.
+    // Without a fencing entry, a previous leader's late entry could add a pending record that this leader never
+    // releases.
     const hasDelays =
       changes.attachedBytes > 0 ||
       this.delays.hasAnswers ||
       (!this.#isFenced && !this.delays.topics.isEmpty);
     if (changes.bytes > 0 || hasDelays || mustFence || awaitsChange || this.#rewriter.isRunning) {
       const { errors, reports, ...record } = core.takeEntry();
-      // A handler can fail after the erasure of its record.
+      // Drop the errors of erased records, because a handler can fail after its record was erased.
       const kept = errors.filter(({ source, offset }) => !isErasedIn(deps.topics, source, offset));
       const batches = round.attachments.batches(wallMs);
       const appended = await log.append(record, kept.map(recordOfError), batches);
@@ -330,7 +331,7 @@ export class Leadership {
     };
   }
 
-  /** The result for a later record finishes the lost ones too, possibly at the next leader. */
+  /** Commits unknown outcomes for lost records, because a later record's result would finish them, on any leader. */
   async #storeUnknown(source: Source, below: number): Promise<void> {
     if (below === 0) return;
     await this.command(() => {

@@ -3,21 +3,21 @@ import { largeBatchBytesMax } from "../../../base/limits.ts";
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** Calls that wait for a lease, and calls that wait for the next entry. */
+/** The maximum number of calls waiting for a lease, and of calls waiting for the next entry. */
 export const pollsMax = 20_000;
 export const queuedCallsMax = 50_000;
 /** A poll with `waitMs` 0 still waits up to this long for reads in progress, so that it does not miss records. */
 export const pollGraceMs = 500;
 /** If a commit takes at most this long, its time counts against the new leases, which saves resetting their timers. */
 export const promptAnswerMsMax = 100;
-/** A poll on a follower keeps its group in use for this time. A follower asks again each second. */
+/** A poll on a follower keeps its group in use for this time. A follower repeats the poll every second. */
 export const heldPollKnownMs = 2_000;
-/** The work in one turn of the event loop for calls, and then for groups; see `groupStepsPerTurn`. */
+/** The step budget per event loop turn, first for calls and then for groups. See `groupStepsPerTurn`. */
 export const roundStepsMax = 20_000;
-/** The steps, or the bytes of an entry, after which the calls or groups of the next subject are served. */
+/** The round-robin quantum: after this many steps or entry bytes, the next subject's calls or groups are served. */
 export const quantumSteps = 512;
 export const quantumEntryBytes: number = 16 * KiB;
-/** The steps that a call, or a visit of a group, counts for. */
+/** The cost of one call, or of one visit to a group, in steps. */
 export const stepsPerCall = 16;
 /** The interval at which a server with active groups looks for deleted and grown topics. */
 export const consumerSweepMs = 1_000;
@@ -32,28 +32,30 @@ export const deadTopicAttemptsMax = 3;
 /** A dead-letter topic is kept for at least this long after its group is deleted. */
 export const deadTopicKeptMsMin: number = 14 * 24 * 3_600_000;
 
-/** The size of one result's outputs in an entry, including framing. The rest of the entry is for the state. */
+/** The maximum size of one result's outputs in an entry, including framing. The rest of the entry is for the state. */
 export const resultOutputsBytesMax: number = 1728 * KiB;
 /**
- * The size of a dead letter, including its origin and error. The second limit applies while large records are not
- * accepted.
+ * The maximum size of a dead letter, including its origin and error. The second limit applies while large records are
+ * not accepted.
  */
 export const deadLetterBytesMax: number = largeBatchBytesMax - 1 * KiB;
 export const smallDeadLetterBytesMax: number = resultOutputsBytesMax;
-/** The size of an entry with outputs or dead letters. It leaves space for the state change that they belong to. */
+/**
+ * The maximum size of an entry with outputs or dead letters. It leaves space for the state change that they belong to.
+ */
 export const attachedEntryBytesMax: number = 1984 * KiB;
 /** An upper bound for the header of a batch plus its framing in an entry. */
 export const attachedBatchBytes = 96;
 
-/** The growth of the state's topic, beyond the size of the state, after which it is rewritten. */
+/** The state is rewritten once its topic has grown by this much more than the size of the state. */
 export const stateRewriteEveryBytes: number = 4 * MiB;
-/** About the stored size of a group, of one of its partitions, or of a lane. */
+/** The approximate stored size of a group, of one of its partitions, or of a lane. */
 export const storedValueBytes = 64;
 /** The pause after a failed append or load. It doubles up to the second value. */
 export const reloadPauseMsMin = 50;
 export const reloadPauseMsMax = 2_000;
 
-/** The records in memory for all groups take at most this fraction of the meter, which a small heap reduces. */
+/** The record cache uses at most this fraction of the memory meter's budget, which is lower with a small heap. */
 export const recordCacheMeterFraction: number = 1 / 4;
 /** Unused records are evicted from the cache after one to two times this interval. */
 export const recordCacheIdleMs = 5_000;
@@ -65,16 +67,16 @@ export const chunkRecordsMax = 4_096;
 export const chunkRecordBytes = 48;
 /** The size of a read that fetches the first record of a lane. */
 export const frontReadBytes: number = 32 * KiB;
-/** Concurrent reads for all groups. */
+/** The maximum number of concurrent reads across all groups. */
 export const consumerReadsMax = 4;
 /** The bytes from the log's cache that are parsed within one round. The rest is parsed in a later turn. */
 export const roundParseBytes: number = 512 * KiB;
-/** The attempts to read one record for a retried call. Other reads can evict the record before it is used. */
+/** The maximum attempts to read one record for a retried call. Other reads can evict the record before it is used. */
 export const fetchAttemptsMax = 100;
 /** The largest key that is kept when a record is too large to deliver or to copy into a dead letter. */
 export const unfitKeyBytesMax: number = 64 * KiB;
 
-/** Topics that have had delays or `dedupeId`. */
+/** The maximum number of topics that have ever used delays or `dedupeId`. */
 export const delayedTopicsMax = 4_096;
 /**
  * All topics share `positionsMax` in-memory positions of pending records, plus `positionsMin` per topic. `markersMax`
@@ -95,7 +97,7 @@ export const fetchGrowth = 64;
 /** The size of one read of pending records. Records within `delayReadGapBytes` of each other share a read. */
 export const delayReadBytes: number = 1 * MiB;
 export const delayReadGapBytes: number = 64 * KiB;
-/** The work and the bytes for delays in one round. A record is one step. */
+/** The step and byte budgets for delayed records in one round. A record costs one step. */
 export const delayRoundSteps = 2_000;
 export const stepsPerCron = 100;
 export const delayEntryBytes: number = 256 * KiB;
@@ -104,38 +106,38 @@ export const lastRecordBytes = 80;
 /** The pause after pending records could not be read, and after a schedule could not be evaluated. */
 export const delayRetryMs = 1_000;
 export const cronRetryMs: number = 10 * 60_000;
-/** A pending record that is read to be written again counts for at least this size. */
+/** The minimum memory charged for a pending record that is read in order to be rewritten. */
 export const copiedPendingBytesMin: number = 8 * KiB;
 /** A listing's window, which holds the positions for its next pages, is evicted after this idle time. */
 export const listWindowIdleMs = 60_000;
-/** The listing windows that one topic can have at the same time. */
+/** The maximum number of listing windows per topic. */
 export const listWindowsMax = 8;
-/** The schedules that a review reads at a time. */
+/** The number of schedules that the leader reads at a time when it checks them for repairs. */
 export const reviewedSchedulesMax = 256;
-/** If the clock was ahead by more than this, an occurrence that has come early is repeated at its time. */
+/** If the clock was ahead by more than this, an occurrence that ran early is repeated at its correct time. */
 export const smallClockStepMsMax: number = 3 * 3_600_000;
-/** The pending records in a list. */
+/** The default number of pending records in a listing. */
 export const delayedListedMax = 100;
 
 /** The length of the key or value prefix that a list or a description shows. */
 export const previewBytesMax = 256;
-/** The reads for the keys in one description of a group, and how long it waits for all of them. */
+/** The maximum number of key reads for one group description, and the total time to wait for them. */
 export const laneKeyReadsMax = 100;
 export const laneKeysWaitMsMax = 1_000;
-/** The key reads in progress for all descriptions, including descriptions that have timed out. */
+/** The maximum number of concurrent key reads across all group descriptions, including those that timed out. */
 export const laneKeyOpenReadsMax = 64;
-/** The tombstones in one entry when a test server is cleared. */
+/** The maximum number of tombstones in one entry when a test server is cleared. */
 export const clearedPerEntryMax = 500;
 
 /** Responses to workers mention deleted unfinished records for this time, which is longer than any poll. */
 export const deletionNoticeMs = 35_000;
 
-/** The jobs in all calls that ask or wait for their state. */
+/** The maximum number of jobs across all calls that query or wait for job states. */
 export const watchedJobsMax = 100_000;
 /** Waiting jobs are checked after commits, at most this many per millisecond on average. */
 export const jobChecksPerMs = 100;
-/** The passes over the jobs of one lookup. Another pass follows whenever a pass needs a read. */
+/** The maximum number of passes over the jobs of one lookup. Another pass follows whenever a pass needs a read. */
 export const jobLookupPassesMax = 100;
-/** The dead letters in the index of one group, and in those of all groups. Each takes 16 bytes. */
+/** The maximum number of indexed dead letters per group, and in total. Each takes 16 bytes. */
 export const indexedLettersMax = 500_000;
 export const allIndexedLettersMax = 1_000_000;

@@ -20,13 +20,13 @@ export type OwnTopicChange =
       /** The subject whose quota a new topic counts against. */
       readonly creator?: string;
       readonly partitions?: number;
-      /** False for the topic that a client asks for. */
+      /** False if the topic is created at a client's request. */
       readonly isOfServer?: boolean;
     }
   | { readonly kind: "delete"; readonly name: string; readonly ifEmptyId: number }
   | { readonly kind: "delete"; readonly name: string; readonly topicId: number };
 
-/** The progress of Kafka's clients, for schedules with `overlap`. */
+/** The progress of Kafka groups, for schedules with `overlap`. */
 export interface KafkaGroups {
   /** Resolves when `behind` has its data, or when that data is unavailable for now. */
   loaded(): Promise<void>;
@@ -38,27 +38,27 @@ export interface KafkaGroups {
 }
 
 export interface ConsumersOptions {
-  /** The term is that of `topics.servers()`. */
+  /** Also supplies the Raft term, through `topics.servers()`. */
   readonly topics: Topics;
   /** Deletes the records of `CONSUMERS_TOPIC` below an offset. */
   readonly deleteBefore: (offset: number) => Promise<unknown>;
-  /** For the topics of dead letters and of the state. Resolves when the change is committed. */
+  /** Changes a dead-letter topic or an internal topic. Resolves when the change is committed. */
   readonly changeTopic: (change: OwnTopicChange) => Promise<void>;
   /** Whether the ACL lets a subject produce to a topic. */
   readonly mayProduce: (subject: string, topic: string) => boolean;
-  /** Calls back when another server may lead. Returns a function that unsubscribes. */
+  /** Calls back when the leader may have changed. Returns a function that unsubscribes. */
   readonly onLeaderChange: (listener: () => void) => () => void;
-  /** Asked before the first group with a name is created. Meanwhile, `topicsOf` has the name. */
+  /** Called before the first group with this name is created. During the call, `topicsOf` already reports the name. */
   readonly isKafkaGroup: (name: string) => Promise<boolean>;
   /** Suspends retention for a topic while a group is created. Default: it only calls `change`. */
   readonly pinning?: (<T>(topic: string, change: () => Promise<T>) => Promise<T>) | undefined;
-  /** Default: there are none. */
+  /** Default: no Kafka groups. */
   readonly kafkaGroups?: KafkaGroups | undefined;
   readonly clock: Clock;
   readonly observer: Observer;
   /** Called after a round, unless another round follows immediately. */
   readonly onRest?: (() => void) | undefined;
-  /** For a test server: a client schedules a record with `at`. */
+  /** For a test server: called when a client schedules a record with `at`. */
   readonly onScheduledAt?: ((topic: string, atMs: number) => void) | undefined;
   /** Default: `systemRandom`. */
   readonly random?: Random | undefined;

@@ -9,7 +9,7 @@ export type InvalidOutputs = ReadonlyMap<WorkResult, ProglogError>;
 
 type OutputsByTopic = Map<string, { results: WorkResult[]; records: RecordInput[] }>;
 
-/** The results that have an invalid output; undefined if no output is for a topic that validates. */
+/** The results that have an invalid output; undefined if no output goes to a topic with schema validation. */
 export function checkOutputs(
   topics: Topics,
   results: readonly WorkResult[],

@@ -10,7 +10,7 @@ import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 import type { RecordCache } from "./record-cache.ts";
 
-/** What the partitions of one group share. */
+/** The resources shared by all partitions of one group. */
 export interface RecordsOwner {
   readonly cache: RecordCache;
   readonly clock: Clock;
@@ -18,7 +18,7 @@ export interface RecordsOwner {
   readonly subject: string;
   /** The size of a sequential read, by a cursor or the scanner. */
   readonly readBytes: number;
-  /** A lookup that had to wait should be repeated, now or after a time. */
+  /** Signals that a lookup which had to wait should be retried after `afterMs`. */
   onRead(afterMs: number): void;
   /** Called only once if the same failure recurs. */
   onUnreadable(log: PartitionReader, offset: number, error: ProglogError): void;
@@ -73,7 +73,7 @@ export class PartitionRecords implements SourceRecords {
     try {
       chunk = cache.find(this.log, offset, bytes);
     } catch (caught) {
-      // `#read` gets the same error, and reports it.
+      // Ignore the error here, because `#read` gets the same error and reports it.
       failureOf(caught);
     }
     if (chunk === undefined && purpose !== "peek" && !this.#reads.has(purpose)) {
@@ -89,7 +89,7 @@ export class PartitionRecords implements SourceRecords {
     return this.keysAt(offset, purpose)?.recordAt(offset);
   }
 
-  /** Resolves when the present read for the front of a lane has ended. */
+  /** Resolves when the current read of a lane's head has completed. */
   async settled(): Promise<void> {
     await this.#reads.get("front");
   }
@@ -107,7 +107,7 @@ export class PartitionRecords implements SourceRecords {
       this.#failures.delete(purpose);
     } catch (caught) {
       const error = failureOf(caught);
-      // The next lookup sees that the records were removed.
+      // These two codes need no report, because the next lookup sees that the records were removed.
       if (error.code !== "OFFSET_OUT_OF_RANGE" && error.code !== "UNKNOWN_LOG") {
         const isKnown = this.#failures.get(purpose)?.error.message === error.message;
         if (!isKnown) this.#owner.onUnreadable(this.log, offset, error);

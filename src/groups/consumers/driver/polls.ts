@@ -7,7 +7,7 @@ import * as limits from "./limits.ts";
 
 interface Waiting {
   readonly group: Group;
-  /** Set when the call stays beyond its first round. It then counts for its subject. */
+  /** Set when the call stays beyond its first round. It then counts against its subject's quota. */
   onAbort: (() => void) | undefined;
 }
 
@@ -63,7 +63,7 @@ export class Polls {
     this.#waiting.set(call, { group, onAbort: undefined });
   }
 
-  /** Lets a call wait until a time, or rejects it. */
+  /** Keeps a call waiting until `untilMs`, or rejects it if it is over the quota or aborted. */
   keep(call: Call, untilMs: number, observer: Observer): void {
     const waiting = this.#waiting.get(call);
     if (waiting === undefined) return;
@@ -80,7 +80,7 @@ export class Polls {
     else signal?.addEventListener("abort", waiting.onAbort);
   }
 
-  /** A call whose wait has ended. It is not removed. */
+  /** Returns a call whose deadline has passed. The caller must still `remove` it. */
   takeDue(nowMs: number): Call | undefined {
     return this.#deadlines.takeDue(nowMs);
   }

@@ -35,7 +35,7 @@ export function workerProgressOf(groups: ActiveGroups, group: Group): WorkerProg
   waits.push(...groups.waits.ofDeletion(group, topics));
   const why = waits.length > 0 && { waits };
   // A worker may exit at a lag of 0. Before an open transaction, the count can be too low, so the lag is at least 1
-  // until the cursors have got there.
+  // until the cursors have reached the transaction.
   const isUnsure = ({ partition, stableOffset, highWatermark }: PartitionReader): boolean =>
     stableOffset < highWatermark && (group.partitions[partition]?.cursor ?? 0) < stableOffset;
   const lagRecords = lagOf(topics, group) || Number(logs.some(isUnsure));
@@ -67,7 +67,7 @@ export function progressIn(
   return all;
 }
 
-/** The unfinished records, with those of a redrive. */
+/** The number of unfinished records, including redriven dead letters. */
 function lagOf(topics: Topics, group: Group): number {
   let lag = 0;
   for (const [partition, log] of partitionsOf(topics, group).entries()) {
@@ -207,7 +207,7 @@ function settledIn(letters: PartitionReader | undefined, group: Group): Ranges {
   return letters?.topicId === group.dead.redriveTopicId ? settledOf(group) : [];
 }
 
-/** Without erased letters, which a redrive skips. */
+/** Excludes erased dead letters, because a redrive skips them. */
 export function countLetters(topics: Topics, letters: PartitionReader, ranges: Ranges): number {
   let count = 0;
   for (const { from, to } of ranges) {
@@ -217,7 +217,7 @@ export function countLetters(topics: Topics, letters: PartitionReader, ranges: R
   return count;
 }
 
-/** The time of day by the clock of the latest round, to which the times of lanes refer. */
+/** The current wall-clock time, extrapolated from the latest round so that it is consistent with lane timestamps. */
 function wallMsOf({ context }: Group, nowMs: number): number {
   return context.wallMs + nowMs - context.nowMs;
 }
@@ -230,7 +230,7 @@ function workersOf(groups: ActiveGroups, group: Group): string[] {
   return [...workers];
 }
 
-/** A run can have gaps. */
+/** Counts a lane's leased records. This can be less than `to - from`, because a run can have gaps. */
 function leasedIn(lane: Lane, to: number): number {
   const { from, source } = lane;
   const count = source.group.order === "key" ? 1 + (lane.laterBelow(to)?.length ?? 0) : lane.count;

@@ -63,7 +63,7 @@ export class RecordCache {
     this.#parseBytes = limits.roundParseBytes;
   }
 
-  /** The chunk with an offset, if this cache or the log has it in memory. */
+  /** The chunk containing `offset`, if this cache or the log has it in memory. */
   find(log: PartitionReader, offset: number, readBytes: number): Chunk | undefined {
     const known = this.peek(log, offset);
     if (known !== undefined || this.#parseBytes <= 0) return known;
@@ -77,8 +77,8 @@ export class RecordCache {
   }
 
   /**
-   * Reads the chunk with an offset, in the subject's queue. Rejects like `read` of the log and `inflateBatch`. `group`
-   * is any object that is the same for all partitions of a group.
+   * Reads the chunk containing `offset`, in the subject's queue. Rejects like `read` of the log and `inflateBatch`.
+   * `group` is any object that is the same for all partitions of a group.
    */
   async load(
     log: PartitionReader,
@@ -97,11 +97,13 @@ export class RecordCache {
     if ((await withFetches(() => own.reads.run(small), subject)) === "done") return;
     const large = (): Promise<void> =>
       this.#largeLock.run(() => this.#loadLarge(log, offset, subject), subject);
-    // A cold batch stays in memory only briefly, so it is fetched when it is the next one of its group.
+    // A batch fetched from the archive stays in memory only briefly, so fetch it only when it is next in its group.
     await own.largeLock.run(() => withFetches(large, subject));
   }
 
-  /** Returns "large" for a large batch, which then waits without a slot or its bytes, so it blocks no small batch. */
+  /**
+   * Returns "large" for a large batch. It then waits without holding a slot or memory, so small batches can proceed.
+   */
   async #loadSmall(
     log: PartitionReader,
     offset: number,
@@ -129,7 +131,7 @@ export class RecordCache {
     const { erasures } = log;
     const [batch] = await readFrom(log, offset, 1);
     const chunks = await meter.during(bytes, async () => {
-      // Compaction or an erasure may have replaced the batch meanwhile.
+      // Check the compression again, because compaction or an erasure may have replaced the batch.
       const inflated = isCompressed(batch)
         ? await inflate(batch, baseLimits.readableBatchBytesMax, subject)
         : undefined;
@@ -177,7 +179,7 @@ export class RecordCache {
     offset: number,
   ): Promise<Chunk[]> {
     const chunks: Chunk[] = [];
-    // The log reads from its memory without a turn of the event loop.
+    // Yield explicitly, because a read served from the log's cache does not yield to the event loop.
     await nextTurn(this.#deps);
     for (const chunk of chunksOf(log, batches, offset)) {
       chunks.push(chunk);
@@ -186,7 +188,7 @@ export class RecordCache {
     return chunks;
   }
 
-  /** The chunk with an offset, if this cache has it. */
+  /** The chunk containing `offset`, if this cache has it. */
   peek(log: PartitionReader, offset: number): Chunk | undefined {
     const shelf = this.#shelfOf(log);
     const chunk = shelf?.chunks[firstBeyond(shelf.chunks, offset)];
@@ -276,7 +278,7 @@ async function readFrom(
   offset: number,
   readBytes: number,
 ): Promise<[Uint8Array, ...Uint8Array[]]> {
-  // A damaged batch must not keep the ones before it from being read.
+  // On failure, retry with a single batch, so that a damaged batch does not block the batches before it.
   const [first, ...rest] = await log.read(offset, readBytes).catch((error: unknown) => {
     if (error instanceof ColdRead) throw error;
     return log.read(offset, 1);

@@ -20,7 +20,7 @@ export class Reporter {
     ];
   }
 
-  /** For an entry that is committed. It causes at most one event of a kind for each group. */
+  /** Reports a committed entry. Logs at most one event of each kind per group. */
   committed(reports: ReadonlyMap<Group, Report>): void {
     const observer = this.#observer;
     for (const [of, report] of reports) {
@@ -53,7 +53,7 @@ export class Reporter {
     }
   }
 
-  /** This server no longer has the tables. */
+  /** Clears the usage gauges, because this server no longer holds the tables. */
   close(): void {
     for (const [usage] of this.#tables) usage.report(undefined);
   }

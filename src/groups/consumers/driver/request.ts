@@ -1,4 +1,4 @@
-/** The checks of a worker's call that need no state. */
+/** Stateless validation of a worker's call. */
 import {
   checkTopicName,
   CONSUMER_ORDERS,
@@ -13,7 +13,7 @@ import type { Plain } from "#api/methods";
 import type { Poll } from "#groups/consumers/core";
 import * as baseLimits from "../../../base/limits.ts";
 
-/** Without dots, because they separate the parts in the name of the dead letters' topic. */
+/** Dots are not allowed, because they separate the parts of a dead-letter topic's name. */
 const GROUP_NAME = /^[A-Za-z0-9_-]+$/;
 const OUTCOMES: readonly string[] = ["done", "fail", "reject", "release", "extend"];
 const ANY = Number.MAX_SAFE_INTEGER;
@@ -45,7 +45,7 @@ export function checkWorkRequest(request: WorkRequest): void {
   checkOutputsTotal(results);
 }
 
-/** The call with all its settings, and with the defaults of those that have one. */
+/** Converts a request to a poll, filling in the default settings. */
 export function pollOf(request: WorkRequest): Poll {
   const { worker, requestId, maxLeases, runRecords, maxRecords, settings } = request;
   const { attempts = baseLimits.attemptsDefault, leaseMs = baseLimits.leaseMsDefault } = settings;
@@ -71,7 +71,7 @@ export function pollOf(request: WorkRequest): Poll {
   });
 }
 
-/** Whether outputs are more than one call may have. */
+/** Whether the outputs exceed the limits of one call. */
 export function exceedsCall(outputs: readonly WorkOutput[]): boolean {
   return (
     outputs.length > baseLimits.workOutputsMax || bytesOf(outputs) > baseLimits.workOutputsBytesMax
@@ -89,7 +89,7 @@ export function checkRange(name: string, value: number, min: number, max: number
   throw rejected(`${name} must be a whole number ${range}, not ${value}`);
 }
 
-/** Checks the numbers for which the shape of the message has a range. */
+/** Checks the numeric fields for which the message's schema defines a range. */
 function checkRanges(message: string, values: object): void {
   for (const field of fieldsOf(message)) {
     const rule = field.max === undefined ? undefined : unmetRuleOf(field, values as Plain);
@@ -136,7 +136,7 @@ function checkResult(result: WorkResult): void {
   }
 }
 
-/** A result that is above the limit by itself fails its record, unless its topics allow more. */
+/** Ignores a result that exceeds the limit by itself: it fails only its own record, unless its topics allow more. */
 function checkOutputsTotal(results: readonly WorkResult[]): void {
   let count = 0;
   let bytes = 0;

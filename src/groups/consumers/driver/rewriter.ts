@@ -6,7 +6,7 @@ import type { StateLog } from "./state-log.ts";
 
 interface Rewrite {
   readonly steps: Generator<void, void>;
-  /** The offset of the record with its first step. */
+  /** The offset of the state record that holds the rewrite's first step. */
   from: number | undefined;
   isWritten: boolean;
   readonly isDeleted: Deferred<boolean>;
@@ -32,7 +32,7 @@ export class StateRewriter {
     return this.#running !== undefined;
   }
 
-  /** Resolves with whether the older records were deleted. Otherwise the next rewrite deletes them. */
+  /** Resolves with whether the older records were deleted. If not, the next rewrite deletes them. */
   start(): Promise<boolean> {
     this.#running ??= {
       steps: this.#core.rewrite(),

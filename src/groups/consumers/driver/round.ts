@@ -21,19 +21,19 @@ import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 
 /**
- * What waits for a round. Subjects are served round robin in both queues, and continue in the next round where they
- * stopped.
+ * The calls and groups that are waiting for a round. Subjects are served round robin in both queues, and continue in
+ * the next round where they stopped.
  */
 export class Backlog {
   readonly calls: RoundRobinQueue<Call> = new RoundRobinQueue();
   /** The number of queued calls for each group, by `keyOf`. */
   readonly #counts = new UsageBySubject();
-  /** The groups that were awake at the start of a round, and the same as a set. */
+  /** The groups that were awake at the start of a round, as a queue and as a set. */
   readonly groups: RoundRobinQueue<Group> = new RoundRobinQueue();
   readonly queued: Set<Group> = new Set();
-  /** Calls have filled the last entry, so that no group was served. */
+  /** Set if calls filled the last entry before any group was served, so that groups go first in the next round. */
   areGroupsFirst = false;
-  /** Delays and consumers come first alternately, so that large records of one cannot keep the other out. */
+  /** Delays and consumers take turns going first, so that neither can starve the other with large records. */
   areDelaysFirst = false;
 
   push(call: Call): void {
@@ -56,8 +56,8 @@ function keyOf(topic: string, group: string): string {
 }
 
 /**
- * The decisions for one entry, in one turn of the event loop: results first, then expiries, dead letters
- * and leases. What does not fit into the entry or the turn waits for the next round.
+ * The decisions for one entry, in one turn of the event loop: results first, then expiries, dead letters and leases.
+ * Work that does not fit into the entry or the turn waits for the next round.
  */
 export class ConsumerRound {
   readonly attachments: Attachments;
@@ -102,7 +102,7 @@ export class ConsumerRound {
   #admitCalls(backlog: Backlog): void {
     const { calls } = backlog;
     this.#steps = limits.roundStepsMax;
-    // A call that must wait holds up only the later ones of its subject.
+    // A call that must wait blocks only later calls from the same subject.
     const held = new Set<string>();
     while (held.size < calls.subjectCount && this.#hasRoom()) {
       const call = calls.peek() as Call;
@@ -123,7 +123,7 @@ export class ConsumerRound {
   #serveGroups(backlog: Backlog): void {
     const { calls, groups, queued } = backlog;
     const { core } = this.#groups;
-    // A call that waits may extend a lease of its group.
+    // Defer the expiry of a lease if a queued call for its group may have arrived in time to extend it.
     let untilMs = this.#nowMs;
     for (const { arrivedAtMs } of calls.firsts()) untilMs = Math.min(untilMs, arrivedAtMs);
     core.expire(this.#nowMs, (group, dueAtMs) => dueAtMs > untilMs && backlog.hasCallsFor(group));
@@ -315,7 +315,7 @@ export class ConsumerRound {
   }
 }
 
-/** The last results of a worker do not bring back a group that was deleted. */
+/** Whether a call may create its group. A worker's final results must not recreate a deleted group. */
 export function createsGroup({ maxLeases, results }: Call["request"]): boolean {
   return maxLeases > 0 || results.length === 0;
 }

@@ -27,7 +27,7 @@ export async function cursorsOf(
       `from has ${from.length} offsets, but the topic "${topic}" has ${length} partitions: state one offset for each`,
     );
   }
-  // Records that are missing before the lowest offset are counted as skipped.
+  // An offset below the log start is accepted, and the missing records are counted as skipped.
   return logs.map((log, partition) => {
     const offset = from[partition] as number;
     if (offset > log.highWatermark) throw inPartition(offsetOutOfRange(offset, log), partition);

@@ -16,12 +16,12 @@ import type { Dependencies } from "./options.ts";
 
 const POLICIES_HEADER = "policies";
 const OUTCOMES_HEADER = "outcomes";
-/** Outputs were checked at the arrival of their call, and dead letters are kept whatever they contain. */
+/** Skips validation: outputs were checked when their call arrived, and dead letters are kept whatever they contain. */
 const CHECKED = { isChecked: true, isOfServer: true };
 const DAMAGE: readonly string[] = ["DATA_LOSS", "CORRUPT_BATCH", "UNSUPPORTED_FORMAT"];
 
 /**
- * The state of all groups, as records of a topic. Only the leader writes to it, and states the offset of
+ * The state of all groups, as records of a topic. Only the leader writes to it, and specifies the expected offset of
  * each record. If another server has written since, the append is rejected.
  */
 export class StateLog {
@@ -30,11 +30,11 @@ export class StateLog {
   exists = false;
   /** The offset of the next record. */
   next = 0;
-  /** The records since the end of the latest rewrite, or all that were read. */
+  /** The bytes appended since the last rewrite. Until the first rewrite, the loaded bytes count too. */
   readonly growth: StateGrowth;
   /**
-   * While the state is read: the time of the latest record, and the sum of all steps back between records.
-   * Such a step comes from a wrong clock, and must not prolong the waits that began before it.
+   * Used during loading: the latest record's timestamp, and the sum of all backward clock steps between records. Such a
+   * step comes from a wrong clock, and must not prolong the waits that began before it.
    */
   #latestMs = 0;
   #setBackMs = 0;
@@ -66,14 +66,17 @@ export class StateLog {
     }
   }
 
-  /** Commits a record and its errors together with other batches, whose results it returns. After a failure, load the state again. */
+  /**
+   * Commits a state record and its error records together with `attached`, and returns the results for `attached`.
+   * After a failure, the state must be reloaded.
+   */
   async append(
     record: StateRecord,
     errors: readonly RecordInput[],
     attached: readonly TargetedBatch[],
   ): Promise<readonly AppendedBatch[]> {
     const { topics, clock } = this.#deps;
-    // If the topic was deleted, a new one must not continue with a part of the state.
+    // Never recreate a deleted topic here, because it would then hold only part of the state.
     const to = { topic: CONSUMERS_TOPIC, partition: 0, create: !this.exists };
     const batch = encodeBatch([recordOfState(record), ...errors], {
       nowMs: Math.floor(clock.now()),
@@ -97,7 +100,7 @@ export class StateLog {
     const turn = (): Promise<void> => nextTurn(this.#deps);
     this.next = await scanTopic(log, signal, turn, (batch, from) => {
       for (const { offset, value, headers, timestampMs } of decodeBatch(batch)) {
-        // After a restore to an earlier time, the state can have errors that are erased.
+        // After a point-in-time restore, the state can contain error records that were erased.
         const isErasedError = value === null && offset > batchBaseOffset(batch);
         if (offset < from || isErasedError) continue;
         replay(stored, value ?? new Uint8Array(0), offset, {
@@ -126,7 +129,7 @@ export function recordOfState({ record: value, policies, outcomes }: StateRecord
   return { value, headers };
 }
 
-/** Whether reading the state again does not help, until it is repaired or deleted. */
+/** Whether the error is permanent: reloading cannot help until the state is repaired or deleted. */
 export function isDamage(error: unknown): error is ProglogError {
   return error instanceof ProglogError && DAMAGE.includes(error.code);
 }

@@ -42,7 +42,7 @@ export class OperatorTable implements ConsumerTable {
   readonly #leadership: Leadership;
   readonly #groups: ActiveGroups;
   readonly #keys: LaneKeys;
-  /** By name, the groups that calls are about to create. */
+  /** The groups that calls are about to create, keyed by name. */
   readonly #reserved = new Map<string, Set<ConsumerKey>>();
 
   constructor(leadership: Leadership) {
@@ -55,7 +55,7 @@ export class OperatorTable implements ConsumerTable {
     return [...this.#groups.core.names].filter((name) => this.isStored(name));
   }
 
-  /** Whether a group has the name, and not only a reservation. */
+  /** Whether a group with this name exists. A reservation does not count. */
   isStored(name: string): boolean {
     return this.#storedTopicsOf(name).length > 0;
   }
@@ -158,7 +158,7 @@ export class OperatorTable implements ConsumerTable {
 
   async change(request: ConsumerChange): Promise<ChangeGroupResponse> {
     const { topic, paused, retry, retryAll = false } = request;
-    // A request with a wrong name must not raise the level.
+    // Look up the group first, because a request with a wrong name must not raise the feature level.
     const named = this.#find(request);
     if (retry !== undefined) laneAt(named, retry);
     await this.raiseLevel();
@@ -184,7 +184,7 @@ export class OperatorTable implements ConsumerTable {
   async raiseLevel(): Promise<void> {
     const { changeTopic } = this.#groups.deps;
     if (this.#groups.hasControls) return;
-    // The entry of the first group creates the topic.
+    // Wait for a round, because the state topic does not exist until the first group's entry is committed.
     await this.#leadership.command(() => undefined);
     await changeTopic({ kind: "set", name: CONSUMERS_TOPIC, settings: CONTROLS_SETTINGS });
   }

@@ -1,4 +1,4 @@
-/** Why records of a group are not delivered. The messages quote nothing of a record, so erasure need not find them. */
+/** Explains why a group's records are not delivered. The messages never quote records, so erasure can ignore them. */
 import type { GroupWait } from "#base";
 import { DEAD_LETTERS, hasRoomForLane, isRedriveDue } from "#groups/consumers/core";
 import type { Group, Source } from "#groups/consumers/core";
@@ -16,7 +16,7 @@ export class Waits {
     { readonly wait: GroupWait; readonly untilMs: number }
   >();
 
-  /** Without the waits that are part of normal work. `nowMs` is monotonic. */
+  /** The waits to report to workers, excluding those that occur in normal operation. `nowMs` is monotonic. */
   forWorkers(group: Group, logs: readonly PartitionReader[], nowMs: number): GroupWait[] {
     const stopped = logs.filter(
       (log) => this.#stoppedMs(group, log, nowMs) >= limits.transactionWaitMsMin,
@@ -24,7 +24,10 @@ export class Waits {
     return waitsOf(group, stopped[0], nowMs);
   }
 
-  /** Call it for each response to a worker. Erasure and compaction are meant to remove records, so they do not count. */
+  /**
+   * Reports that unfinished records were recently deleted. Call it for each response to a worker. Erasure and
+   * compaction remove records intentionally, so they are not reported.
+   */
   ofDeletion(group: Group, topics: Topics): GroupWait[] {
     const { lastSkip, name, context } = group;
     group.lastSkip = undefined;
@@ -49,7 +52,7 @@ export class Waits {
     return waits;
   }
 
-  /** Negative if no transaction stops the cursor. */
+  /** How long an open transaction has blocked the cursor, or -1 if none blocks it. */
   #stoppedMs(group: Group, log: PartitionReader, nowMs: number): number {
     const { partition, stableOffset: offset, highWatermark } = log;
     const source = group.partitions[partition];

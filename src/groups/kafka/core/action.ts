@@ -1,9 +1,9 @@
 import type { RequestId } from "./event.ts";
 import type { TopicPartitions } from "./modern/partitions.ts";
 
-/*
- * The replies have the fields of Kafka's responses, in their names and in what older versions allow.
- * The driver adds names of topics.
+/**
+ * Replies use the field names of Kafka's responses, and only values that older protocol versions allow. The driver adds
+ * topic names.
  */
 
 export interface JoinReply {
@@ -89,7 +89,7 @@ export type GroupReply =
   | DeleteOffsetsReply
   | DeleteReply;
 
-/** Answers a request. */
+/** Responds to a request. */
 export interface ReplyAction {
   readonly kind: "reply";
   readonly request: RequestId;

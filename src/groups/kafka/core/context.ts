@@ -16,7 +16,7 @@ export type GroupState = "empty" | "preparing" | "completing" | "stable";
 
 /** What a group needs from its server. */
 export interface GroupHost {
-  /** The wait for further members before the first rebalance of an empty group; 0: none. */
+  /** The wait for further members before the first rebalance of an empty group. 0 disables it. */
   readonly initialDelayMs: number;
   /** The session timeouts that members may ask for. */
   readonly sessionMs: { readonly min: number; readonly max: number };
@@ -56,7 +56,7 @@ export interface Replacement {
   readonly request: RequestId;
 }
 
-/** What an appended entry is for. */
+/** The purpose of an appended entry. */
 export type Purpose =
   | { readonly kind: "assignment"; readonly assignments: ReadonlyMap<string, Uint8Array> }
   | { readonly kind: "replacements"; readonly replacements: readonly Replacement[] }
@@ -80,7 +80,7 @@ export class GroupContext {
   generation = 0;
   protocolType = "";
   protocol = "";
-  /** The id of the member that assigns. */
+  /** The member id of the group leader, which computes the assignments. */
   leader = "";
   readonly members: GroupMembers = new GroupMembers();
   readonly pending: Map<string, PendingMember> = new Map();
@@ -89,7 +89,7 @@ export class GroupContext {
   readonly deadlines: Deadlines<
     Member | PendingMember | ModernMember | typeof PHASE | typeof RESUME
   > = new Deadlines();
-  /** The first rebalance of an empty group waits again if members were added, up to `leftMs`. */
+  /** Set during an empty group's initial rebalance delay, which new members extend by up to `leftMs` in total. */
   initial: { leftMs: number; isAwaited: boolean } | undefined;
   /** The token of the entry with the assignments of this generation, until it is committed. */
   assigning: number | undefined;
@@ -100,15 +100,15 @@ export class GroupContext {
     byToken: new Map(),
     bytes: 0,
   };
-  /** The topics of offsets that enlarge the table, until all are committed. */
+  /** The topic ids of in-flight offsets that enlarge the table. Cleared once no reservation remains. */
   comingTopicIds: readonly number[] = [];
-  /** Offsets that wait for the entry before them. */
+  /** Offset changes that are queued behind the offsets entry in flight. */
   readonly waiting: {
     changes: Map<string, OffsetChange>;
     requests: WaitingOffsets[];
     bytes: number;
   } = { changes: new Map(), requests: [], bytes: 0 };
-  /** Replacements that wait for the entry before them. */
+  /** Static member replacements that are queued behind the replacements entry in flight. */
   replacements: Replacement[] = [];
   /** The token of the last entry that says that the group is empty, until it is committed. */
   emptying: number | undefined;
@@ -120,7 +120,7 @@ export class GroupContext {
     this.host = host;
   }
 
-  /** With either protocol. */
+  /** Whether the group has members, under either protocol. */
   get hasMembers(): boolean {
     return (this.modern ?? this).members.size > 0;
   }
@@ -190,7 +190,7 @@ export class GroupContext {
     if (!member.isNew) this.deadlines.delete(member);
   }
 
-  /** Takes the parked request to answer it. */
+  /** Removes and returns the member's parked request, so that the caller can respond to it. */
   release(member: Member): Parked | undefined {
     const { parked } = member;
     if (parked !== undefined) this.members.update(member, () => (member.parked = undefined));

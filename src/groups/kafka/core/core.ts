@@ -33,7 +33,7 @@ export class GroupCore {
   /** The time of the last `wakeAt`, until it has passed. */
   #wakeAtMs = Infinity;
 
-  /** `modern`: the stored members, if they are decoded already. */
+  /** `modern` holds the stored members, if the caller has already decoded them. */
   constructor(groupId: string, host: GroupHost, modern?: ModernGroup) {
     this.#group = new GroupContext(groupId, host);
     this.#group.owner = host.table.owner(groupId);
@@ -56,7 +56,7 @@ export class GroupCore {
     return useOf(this.#group);
   }
 
-  /** The bytes by which its entries in flight enlarge the table. */
+  /** The bytes by which the group's in-flight entries enlarge the table. */
   get reservedBytes(): number {
     return this.#group.reserved.bytes;
   }
@@ -93,7 +93,7 @@ export class GroupCore {
     return this.modern && describeModern(this.#group, this.modern);
   }
 
-  /** `subject`: the client of a request, if clients have identities. */
+  /** `subject` identifies the requesting client, if clients are authenticated. */
   handle(event: GroupEvent, nowMs: number, subject = ""): GroupAction[] {
     const group = this.#group;
     group.nowMs = nowMs;
@@ -105,7 +105,7 @@ export class GroupCore {
     // Only requests store the owner, so that a rejected append is not retried in a tight loop.
     if ("request" in event) storeOwner(group);
     const nextAtMs = group.deadlines.firstAtMs;
-    // A later deadline is announced when the earlier one has passed: not after each heartbeat.
+    // Request a wake-up only for an earlier deadline, so that heartbeats do not keep resetting the timer.
     if (nextAtMs < this.#wakeAtMs) {
       this.#wakeAtMs = nextAtMs;
       group.actions.push({ kind: "wakeAt", atMs: nextAtMs });
@@ -180,7 +180,7 @@ export class GroupCore {
       group.reply(event.request, refusalOf(event, GROUP_ERROR.coordinatorLoading));
       return;
     }
-    // Offsets that were committed before are deleted too.
+    // Flush queued offset commits first, so that the deletion removes them too.
     flushOffsets(group);
     group.append(encodeDeletedEntry(group.id), { kind: "deletion", request: event.request });
   }
@@ -220,7 +220,7 @@ export class GroupCore {
     const errorCode = isCommitted ? GROUP_ERROR.none : GROUP_ERROR.notCoordinator;
     group.reply(request, { kind: "delete", errorCode });
     if (!isCommitted) return;
-    // An earlier state does not matter any more, whether it was stored or not.
+    // The deletion supersedes an earlier "emptied" entry, whether or not that entry was stored.
     if (group.emptying !== undefined && group.emptying < token) group.emptying = undefined;
     if (this.isIdle) group.isKnown = false;
   }

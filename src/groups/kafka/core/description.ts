@@ -19,7 +19,9 @@ export interface GroupDescription {
   readonly groupId: string;
   readonly groupState: string;
   readonly protocolType: string;
-  /** The members of a modern group have no bytes here: see `ModernDescription`. */
+  /**
+   * Set for a modern (KIP-848) group. Its members' metadata and assignments are empty here: see `ModernDescription`.
+   */
   readonly isModern?: true;
   /** The chosen protocol; empty unless the group is stable. */
   readonly protocolData: string;
@@ -28,9 +30,9 @@ export interface GroupDescription {
     readonly groupInstanceId: string | null;
     readonly clientId: string;
     readonly clientHost: string;
-    /** Its subscription; empty unless the group is stable. */
+    /** The member's subscription; empty unless the group is stable. */
     readonly memberMetadata: Uint8Array;
-    /** Its last assignment. */
+    /** The member's last assignment. */
     readonly memberAssignment: Uint8Array;
   }[];
 }

@@ -21,14 +21,14 @@ import { CONSUMER } from "./subscription.ts";
  *                (`modern/member-codec.ts`), or no bytes to remove it. Needs `MODERN_GROUPS_LEVEL`.
  *
  * The owner of a group is stored like an offset of the topic `OWNER_TOPIC_ID`, with its name as the
- * metadata. A coordinator of 0.2.0 takes that for a deleted topic, so it can read entries and tables.
+ * metadata. A 0.2.0 coordinator treats that as a deleted topic, so it can read entries and tables.
  * A negative offset is stored in the same way: see `NEGATIVE_TOPIC_IDS`.
  */
 export const OWNER_TOPIC_ID: number = Number.MAX_SAFE_INTEGER;
 /**
- * Clients commit −1 and −2 for the end and the start of a partition. Such an offset is stored without its
- * sign, and with this number added to its topic id. In an entry, it follows a removal of the partition's
- * offset, so that a coordinator of 0.2.0 finds none.
+ * Clients commit −1 and −2 for the end and the start of a partition. Such an offset is stored without its sign, and
+ * with this number added to its topic id. In an entry, it follows a removal of the partition's offset, so that a 0.2.0
+ * coordinator sees no committed offset.
  */
 export const NEGATIVE_TOPIC_IDS: number = 2 ** 52;
 const VERSION = 1;
@@ -155,7 +155,7 @@ export function decodeEntry(payload: Uint8Array): GroupEntry {
     case KIND.offsets: {
       const stored = list(reader, readChange).map(withSign);
       reader.end();
-      // The removal before a negative offset is only for 0.2.0.
+      // Drop the removal that precedes each negative offset, because only 0.2.0 needs it.
       const changes = stored.filter((_, at) => (stored[at + 1]?.offset ?? 0) >= 0);
       return { kind: "offsets", groupId, changes };
     }
@@ -197,7 +197,7 @@ export function decodeGroup(bytes: Uint8Array): StoredGroup {
   return group;
 }
 
-/** Decodes a group of a table. `changes` are the members that follow a modern one. */
+/** Decodes a group from an encoded table. For a modern group, `changes` holds the members stored after it. */
 export function splitGroup(bytes: Uint8Array): {
   readonly group: Uint8Array;
   readonly hasMembers: boolean;
@@ -214,7 +214,7 @@ export function splitGroup(bytes: Uint8Array): {
 
 function readMemberChange(reader: FieldReader): MemberChange {
   const [id, member] = [reader.text(), reader.bytes()];
-  // A malformed member must not reach the table, where it would fail each new leader.
+  // A malformed member must not reach the table, where it would make every new leader fail.
   if (member.length > 0) decodeMember(member);
   return [id, member];
 }

@@ -17,7 +17,7 @@ export interface JoinEvent extends Sender {
   readonly request: RequestId;
   /** The version of the request: some responses depend on it. */
   readonly version: number;
-  /** A new UUID. The core makes a member id of it if the client has none. */
+  /** A new UUID. The core derives a member id from it if the client has none. */
   readonly uuid: string;
   readonly clientId: string;
   readonly clientHost: string;
@@ -28,7 +28,7 @@ export interface JoinEvent extends Sender {
   readonly protocols: readonly GroupProtocol[];
 }
 
-/** SyncGroup. Asks for the assignment; the leader of the group brings all of them. */
+/** SyncGroup. Asks for the assignment; the group leader's request carries all assignments. */
 export interface SyncEvent extends Sender {
   readonly kind: "sync";
   readonly request: RequestId;
@@ -55,7 +55,7 @@ export interface ConsumerHeartbeatEvent extends Sender {
   readonly memberEpoch: number;
   readonly clientId: string;
   readonly clientHost: string;
-  /** Higher for a connection that this server has accepted later. */
+  /** The connection's sequence number, which is higher for connections that this server accepted later. */
   readonly connection?: number;
   readonly rackId: string | null;
   readonly rebalanceTimeoutMs: number;
@@ -98,7 +98,7 @@ export interface CommitEvent extends Sender {
   /** The member epoch in a modern group. Negative for clients that are not members. */
   readonly generationId: number;
   readonly offsets: readonly CommittedPartition[];
-  /** The offsets are only checked. The reply has their entry, which the commit of a transaction appends. */
+  /** If true, the offsets are only validated. The reply carries their entry, which the transaction's commit appends. */
   readonly isTransactional?: boolean;
 }
 
@@ -135,5 +135,5 @@ export type GroupEvent =
   | { readonly kind: "appended"; readonly token: number; readonly isCommitted: boolean }
   /** The first event, if the group is in the table: the state that is replicated. */
   | { readonly kind: "elected"; readonly group: StoredGroup }
-  /** The last event: this server does not lead any more. */
+  /** The last event: this server is no longer the leader. */
   | { readonly kind: "deposed" };

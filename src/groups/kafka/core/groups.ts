@@ -22,7 +22,7 @@ export interface GroupsOptions {
   readonly topicNamed?: GroupHost["topicNamed"];
 }
 
-/** Requests of members need the name of a group. Offsets can be stored without one. */
+/** Membership requests, which require a non-empty group id. Offsets can be stored under an empty id. */
 const OF_MEMBERS: ReadonlySet<GroupRequest["kind"]> = new Set([
   "join",
   "sync",
@@ -89,7 +89,7 @@ export class Groups {
     return this.#host?.quota.held.total ?? 0;
   }
 
-  /** Undefined if this server does not lead. Looks at all subjects. */
+  /** Undefined if this server is not the leader. Iterates over all subjects. */
   get usage(): GroupsUsage | undefined {
     return this.#host?.quota.usage;
   }
@@ -99,15 +99,15 @@ export class Groups {
     return typeof this.#standing === "string" ? undefined : this.#standing;
   }
 
-  /** This server was elected, but has not applied all entries of earlier leaders. Clients retry their requests. */
+  /** Call this once elected, before applying all entries from earlier leaders. Clients retry their requests. */
   load(): void {
     assert(this.#standing === "follower", "a leader is deposed before it is elected again");
     this.#standing = "loading";
   }
 
   /**
-   * This server leads, and the table has everything that was committed before. The table is read from
-   * now on, and must have each entry before `appended` reports it.
+   * Call this when this server is the leader and the table holds everything committed earlier. From then on, each entry
+   * must be applied to the table before `appended` reports it.
    */
   elected(table: GroupTable, nowMs: number, decoded?: ReadonlyMap<string, ModernGroup>): void {
     assert(typeof this.#standing === "string", "a leader is deposed before it is elected again");
@@ -132,7 +132,7 @@ export class Groups {
     }
   }
 
-  /** Another server leads. All requests that wait are answered. */
+  /** Call this when another server becomes the leader. All waiting requests are rejected. */
   deposed(nowMs: number): GroupsAction[] {
     this.#standing = "follower";
     const cores = [...this.#cores.values()];
@@ -166,7 +166,7 @@ export class Groups {
     return this.#handle(core, { kind: "appended", token, isCommitted }, nowMs);
   }
 
-  /** Handles the deadlines that have passed. If that is much work, some remain for the next call. */
+  /** Handles the deadlines that have passed. If there are too many, some are left for the next call. */
   tick(nowMs: number): GroupsAction[] {
     const actions: GroupsAction[] = [];
     for (let steps = 0; steps < limits.groupStepsPerTick;) {
@@ -232,7 +232,7 @@ export class Groups {
     }
   }
 
-  /** Groups without a coordinator have no members. */
+  /** Lists a stored group that has no `GroupCore`. Such a group never has members. */
   #listed(groupId: string): ListedGroup | undefined {
     const protocolType = this.#host?.table.protocolType(groupId);
     if (protocolType === undefined) return undefined;
@@ -240,7 +240,7 @@ export class Groups {
     return { groupId, protocolType, groupState: "Empty", ...(isModern && { isModern }) };
   }
 
-  /** The error for all requests to this server, or for the id of the group. */
+  /** The error code if this server cannot coordinate yet, or if the group id is invalid. */
   #refusalOf(groupId: string, { kind }: GroupRequest): number | undefined {
     if (this.#standing === "follower") return GROUP_ERROR.notCoordinator;
     if (this.#standing === "loading") {
@@ -272,7 +272,7 @@ export class Groups {
     return core;
   }
 
-  /** Passes an event to a group, and keeps its deadline and its entries. */
+  /** Passes an event to a group, and tracks its deadline and in-flight entries. */
   #handle(core: GroupCore, event: GroupEvent, nowMs: number, subject = ""): GroupsAction[] {
     const { owner, bytes, reservedBytes } = core;
     const actions: GroupsAction[] = [];

@@ -15,11 +15,11 @@
  * - `GroupCore` is the coordinator of one group, with the events of `event.ts` and the actions of
  *   `action.ts`. `join`, `rebalance`, `sync`, `departure` and `offsets` are its rules; they share a
  *   `GroupContext`.
- * - `modern/` has the rules of modern groups, on the same context. `heartbeat` is their entry, `targets`
+ * - `modern/` has the rules of modern groups, on the same context. `heartbeat` is their entry point, `targets`
  *   decides where the partitions should be, `reconcile` moves them there, and `journal` orders the changes.
  * - `owner` says which subject a group belongs to, and `quota` how much the groups of a subject may grow.
  * - `Groups` owns the cores of a server. Drivers use only this class.
- * - `GroupTable` is what is stored of the groups: the result of the last rebalance, and committed
+ * - `GroupTable` is the groups' stored state: the result of the last rebalance, and committed
  *   offsets. The driver stores its entries, and a new leader reads them (`src/groups/kafka/driver/group-log.ts`).
  *
  * ## What the driver does
@@ -39,17 +39,17 @@
  * 6. Keep one timer for `nextAtMs`, which can change with every call, and call `tick` then. After a
  *    pause of the process, handle the requests that have arrived before `tick`, because they
  *    renew sessions. A deadline can be later than a timer allows (`limits.timerMsMax`).
- * 7. Call `deposed` as soon as another server leads. It answers all requests that wait. The next
+ * 7. Call `deposed` as soon as another server leads. It rejects all waiting requests. The next
  *    election begins with step 1.
  *
- * The driver answers some requests itself. OffsetFetch reads the table, but only after a confirmation
- * that this server still leads: a former leader does not have the latest commits. DescribeGroups and
+ * The driver handles some requests itself. OffsetFetch reads the table, but only after a confirmation
+ * that this server still leads: a deposed leader may not have the latest commits. DescribeGroups and
  * ListGroups use `describe` and `list`.
  *
  * ## Invariants
  *
  * - Each request gets exactly one reply.
- * - Assignments, commits and the new id of a static member are committed before they are answered. So a leader change
+ * - Assignments, commits and the new id of a static member are committed before the response is sent. So a leader change
  *   causes no rebalance, and loses no acknowledged commit.
  * - Offsets that were accepted before an assignment are before it in the log. The new owner of a
  *   partition finds them.
@@ -62,8 +62,8 @@
  * If the leader changes before that, the new process is rejected with FENCED_INSTANCE_ID (82), and must be started
  * again.
  *
- * Not handled here: permissions (`useOf` has the facts for them), ids of topics, and the expiry of offsets, which are kept until they
- * are deleted.
+ * Not handled here: permissions (`useOf` has the facts for them), ids of topics, and the expiry of offsets, which are
+ * kept until they are deleted.
  */
 export type * from "./action.ts";
 export type { GroupDescription, ModernDescription } from "./description.ts";

@@ -12,7 +12,7 @@ import { storeGroup } from "./storing.ts";
 
 /** The first version whose clients join a second time with the id that they got (KIP-394). */
 const ID_REQUIRED_SINCE = 4;
-/** How much of the client id, which can have 32,767 characters, begins a member id. The UUID makes it unique. */
+/** The maximum client id prefix in a member id. Client ids can have 32,767 characters; the UUID ensures uniqueness. */
 const ID_PREFIX_CHARS_MAX = 200;
 
 /** JoinGroup. */
@@ -34,7 +34,7 @@ function refusalOfJoin(group: GroupContext, event: JoinEvent): number | undefine
   if (sessionTimeoutMs < sessionMs.min || sessionTimeoutMs > sessionMs.max) {
     return GROUP_ERROR.invalidSessionTimeout;
   }
-  // Only a group without members changes its protocol.
+  // A group can switch between the classic and modern protocols only while it has no members.
   if (group.modern !== undefined && group.hasMembers) return GROUP_ERROR.inconsistentProtocol;
   if (group.hasJournal) return GROUP_ERROR.coordinatorLoading;
   if (memberId !== "" && !group.isKnown) return GROUP_ERROR.unknownMember;
@@ -122,7 +122,7 @@ function add(group: GroupContext, id: string, event: JoinEvent): void {
 function joinAgain(group: GroupContext, member: Member, event: JoinEvent): void {
   const { state, leader } = group;
   const isSame = equalProtocols(member.protocols, event.protocols);
-  // The leader of a stable group has seen a change of the topics, and wants to assign again.
+  // If a stable group's leader rejoins, it has seen a topic change and wants to reassign, so it triggers a rebalance.
   const isPresent = state === "completing" || (state === "stable" && leader !== member.id);
   if (isPresent && isSame) {
     group.reply(event.request, joined(group, member));
@@ -165,7 +165,7 @@ function replace(group: GroupContext, former: Member, id: string, event: JoinEve
 function storeReplacements(group: GroupContext): void {
   if (group.isAppending("replacements")) return;
   const replacements = group.replacements.splice(0);
-  // A rebalance that has begun meanwhile answers them.
+  // If a rebalance has started meanwhile, it will respond to these members.
   if (replacements.length === 0 || group.state !== "stable") return;
   if (storeGroup(group, { kind: "replacements", replacements }) === undefined) rebalance(group);
 }

@@ -1,14 +1,14 @@
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** Members of one consumer group, including pending members, which have an id but have not joined yet. */
+/** The maximum members per group, including pending members, which have an id but have not joined yet. */
 export const groupMembersMax = 2_000;
-/** One entry about a group: all members with their subscriptions and assignments, or offsets. */
+/** The maximum size of a group entry, which holds offsets, or all members with their subscriptions and assignments. */
 export const groupEntryBytesMax: number = 1 * MiB - 4 * KiB;
-/** The table of groups, which a new leader reads before it coordinates. All subjects share it. */
+/** The maximum size of the group table, which a new leader loads before it coordinates. All subjects share it. */
 export const groupTableBytesMax: number = 12 * MiB;
 /**
- * The share of a subject, as a fraction of the capacity that is still free. A subject alone gets 3 MiB for offsets, 4
+ * The share of a subject, as a fraction of the capacity that is still free. A single subject gets 3 MiB for offsets, 4
  * MiB with members, and 6 MiB with their assignments.
  */
 export const groupSharesOfFree: Readonly<Record<"offsets" | "members" | "assignments", number>> = {
@@ -21,7 +21,7 @@ export const groupSharesOfFree: Readonly<Record<"offsets" | "members" | "assignm
  * may use as much as remains free, so a single subject gets half.
  */
 export const groupsHeldBytesMax: number = 128 * MiB;
-/** Groups without members and offsets are forgotten after this time, as in Kafka, or beyond this size. */
+/** Groups with no members or offsets expire after this time, as in Kafka, or once their total exceeds this size. */
 export const groupUnusedMs: number = 10 * 60 * 1000;
 export const groupsUnusedBytesMax: number = 512 * KiB;
 /** The session timeout that a member may ask for by default; Kafka's range. */
@@ -31,9 +31,9 @@ export const groupSessionMsMax: number = 30 * 60 * 1000;
 export const groupNewMemberMs: number = 5 * 60 * 1000;
 /** The wait for further members before the first rebalance of an empty group; Kafka's default. */
 export const groupInitialDelayMs = 3_000;
-/** Names of groups, static members and protocols. Kafka's strings have at most 32,767 bytes. */
+/** The maximum length of a group id, instance id or protocol name. Kafka strings have at most 32,767 bytes. */
 export const groupNameCharsMax = 8_000;
-/** The metadata string that a client stores with an offset; Kafka's default. */
+/** The maximum size of the metadata that a client stores with an offset; Kafka's default. */
 export const groupOffsetTextBytesMax = 4_096;
 
 /** The session timeout in modern groups, whose members cannot choose it; Kafka's default. */
@@ -41,19 +41,21 @@ export const groupModernSessionMs = 45_000;
 /** The heartbeat interval in modern groups, and the shortest interval for a member that waits for partitions. */
 export const groupHeartbeatMs = 3_000;
 export const groupHeartbeatMsMin = 100;
-/** The size of one stored member. Its entry also holds the group id, the member id and the previous member id. */
+/**
+ * The maximum size of one stored member. Its entry also holds the group id, the member id and the previous member id.
+ */
 export const groupMemberBytesMax: number = groupEntryBytesMax - 72 * KiB;
-/** The size of member changes that wait to be appended. Beyond this, members must retry their heartbeats. */
+/** The maximum size of member changes that wait to be appended. Beyond this, members must retry their heartbeats. */
 export const groupJournalBytesMax: number = 2 * MiB;
 /** The pause before changes that the log has rejected are appended again. */
 export const groupAppendPauseMs = 1_000;
 /** A group looks for new topics and partitions at most this often. */
 export const groupLookUpEveryMs = 1_000;
-/** The units of an assignor's work in one step, and the modern groups that get a step in one tick. */
+/** The units of assignor work per step, and the number of modern (KIP-848) groups that get a step per tick. */
 export const groupPiecesPerStep = 4_000;
 export const groupStepsPerTick = 8;
-/** The stored members that a new leader decodes in one step. */
+/** The bytes of stored members that a new leader decodes in one step. */
 export const groupRestoreStepBytes: number = 256 * KiB;
 
-/** With a rebalance timeout of 0, a group would begin rebalances without a pause. */
+/** The minimum rebalance timeout. With a timeout of 0, a group would rebalance in a busy loop. */
 export const rebalanceTimeoutMsMin = 1_000;

@@ -21,12 +21,12 @@ export interface Member extends StoredMember {
   parked: Parked | undefined;
 }
 
-/** The memory of a member apart from its texts and bytes. */
+/** The fixed memory overhead of a member, excluding its strings and metadata. */
 const MEMBER_BYTES = 256;
 
 /**
- * The members in the order of joining, with the counts that decide a rebalance, so that a request of
- * one member does not look at all others.
+ * The members in join order. Running counts drive the rebalance, so that handling one member's request does not require
+ * iterating over all members.
  */
 export class GroupMembers {
   readonly #byId = new Map<string, Member>();
@@ -46,7 +46,7 @@ export class GroupMembers {
     return this.#bytes;
   }
 
-  /** Members with a parked JoinGroup. */
+  /** The number of members with a parked JoinGroup. */
   get joining(): number {
     return this.#joining;
   }
@@ -100,7 +100,7 @@ export class GroupMembers {
     return protocols.some(({ name }) => this.#isShared(name));
   }
 
-  /** The protocol with the most votes: each member votes for its first one that all support. */
+  /** The protocol with the most votes: each member votes for its first protocol that all members support. */
   vote(): string {
     const votes = new Map<string, number>();
     let winner = "";

@@ -49,7 +49,7 @@ export function commit(group: GroupContext, event: CommitEvent): void {
  * exceed a share.
  */
 function entryOf({ id, owner }: GroupContext, changes: readonly OffsetChange[]): Uint8Array {
-  // The commit can create the group, also one that has been deleted or forgotten meanwhile.
+  // Include the owner, because the commit can create the group, or recreate one that was deleted or expired meanwhile.
   const all = owner === "" ? changes : [ownerChange(owner), ...changes];
   return encodeOffsetsEntry(id, all);
 }
@@ -90,7 +90,7 @@ export function endOffsets(
   if (!group.isAppending("offsets")) flushOffsets(group);
 }
 
-/** Gives the error to all partitions that had none. */
+/** Responds with `errorCode` for every partition that has no error yet. */
 export function refuse(group: GroupContext, waiting: WaitingOffsets, errorCode: number): void {
   const errorCodes = waiting.errorCodes.map((code) => (code === 0 ? errorCode : code));
   group.reply(waiting.request, offsetsReply(waiting.kind, errorCodes));
@@ -113,10 +113,11 @@ function refusalOfCommit(group: GroupContext, event: CommitEvent): number | unde
   if (typeof sender === "number") return sender;
   if (!isMember && !isTransactional) return GROUP_ERROR.unknownMember;
   if (event.generationId !== group.generation) return GROUP_ERROR.illegalGeneration;
-  // Java's producer does not recover from `rebalanceInProgress`.
+  // Accept a transactional commit during a rebalance, because the Java producer cannot recover from
+  // `rebalanceInProgress`.
   if (isTransactional) return undefined;
   group.renew(sender);
-  // While members join again, they commit before they give their partitions up.
+  // Commits are accepted in `preparing`, because rejoining members commit before they give up their partitions.
   return group.state === "completing" ? GROUP_ERROR.rebalanceInProgress : undefined;
 }
 
@@ -170,13 +171,13 @@ function sizeOf(changes: readonly OffsetChange[]): number {
   let bytes = 0;
   for (const { offset, metadata } of changes) {
     bytes += CHANGE_BYTES + textFieldBytes(metadata ?? "");
-    // A negative offset follows a removal.
+    // A negative offset is stored with an extra removal before it (see `NEGATIVE_TOPIC_IDS`).
     if (offset < 0) bytes += CHANGE_BYTES + textFieldBytes("");
   }
   return bytes;
 }
 
-/** The topics of the present protocol; undefined if a subscription cannot be read, and could mean any. */
+/** The topics subscribed to under the current protocol. Undefined if a subscription is unreadable. */
 function subscribedIn(group: GroupContext): ReadonlySet<string> | undefined {
   const subscribed = new Set(group.modern?.subscribers.topics);
   for (const member of group.members) {

@@ -1,4 +1,4 @@
-/** The subject that a group belongs to, and what decides about the permission to use the group. */
+/** Tracks which subject owns a group, and the facts that permission checks for the group rely on. */
 import type { GroupContext } from "./context.ts";
 import { encodeOwnerEntry } from "./entry-codec.ts";
 import type { GroupRequest } from "./event.ts";
@@ -7,11 +7,11 @@ import { CONSUMER } from "./subscription.ts";
 
 /** Each list keeps its array identity until its content changes. */
 export interface GroupUse {
-  /** The subject of its first member or commit; empty if it is not known. */
+  /** The subject of the group's first member or commit; empty if it is not known. */
   readonly owner: string;
-  /** The topics that its members subscribe to. */
+  /** The topics that the group's members subscribe to. */
   readonly subscribed: readonly string[];
-  /** The topics of its offsets, also of those that are not committed yet. Some may be deleted. */
+  /** The topics in which the group has offsets, including uncommitted ones. Some topics may have been deleted. */
   readonly topicIds: readonly (readonly number[])[];
   /**
    * Whether the group is reserved for its owner even if it has no topics. A stopped consumer group is not: its next
@@ -51,8 +51,8 @@ export function claim(group: GroupContext, request: GroupRequest): void {
 }
 
 /**
- * Appends the owner if the table does not have it. The entry goes before the others of this event, so
- * that they count for the owner from the start.
+ * Appends the owner if the table does not have it. The entry goes before this event's other entries, so that they count
+ * against the owner's quota from the start.
  */
 export function storeOwner(group: GroupContext): void {
   const { id, owner, appends, actions, host } = group;

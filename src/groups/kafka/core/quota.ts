@@ -11,7 +11,7 @@ export type OnRefused = (
   subject: string,
 ) => void;
 
-/** The owner of a group, and the subject of the present request. */
+/** The owner of a group, and the subject of the current request. */
 interface Asking {
   readonly owner: string;
   readonly subject: string;
@@ -25,15 +25,15 @@ export interface GroupsUsage {
   readonly membersRatio: number;
 }
 
-/** The part of a subject's share that other subjects can fill, by requests about its groups. */
+/** The fraction of an owner's share that other subjects' requests to its groups can fill. */
 const OF_OTHERS = 1 / 2;
 
 /**
- * Decides whether a group may grow. A group counts for its owner, and a subject's share is a fixed part of the capacity
- * that is still free (`shareRatio`).
+ * Decides whether a group may grow. A group counts against its owner, and a subject's share is a fixed fraction of the
+ * capacity that is still free (`shareRatio`).
  *
- * The part is smallest for offsets, so that groups can still get members when no further offsets fit,
- * and largest for assignments, so that admitted members can complete their rebalance.
+ * The fraction is smallest for offsets, so that groups can still get members when no further offsets fit, and largest
+ * for assignments, so that admitted members can complete their rebalance.
  */
 export class GroupQuota {
   readonly #table: GroupTable;
@@ -89,7 +89,7 @@ export class GroupQuota {
         Math.max(this.#storedRatio(owner, growth, bytes), this.#heldRatio(owner, bytes)) <= ratioMax
       );
     }
-    // The commit that fills a share is accepted whole.
+    // Check the offsets share before adding `bytes`, so that the commit that fills it is accepted in full.
     const isFull = growth === "offsets" && this.#storedRatio(owner, growth, 0) >= ratioMax;
     return !isFull && this.#storedRatio(owner, "assignments", bytes) <= ratioMax;
   }

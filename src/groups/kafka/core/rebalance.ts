@@ -25,7 +25,7 @@ function prepare(group: GroupContext): void {
   completeIfJoined(group);
 }
 
-/** Ends the wait for assignments. The members that wait for theirs get this error. */
+/** Ends the wait for assignments. Members with a parked SyncGroup get `errorCode`. */
 export function dropAssignments(group: GroupContext, errorCode: number): void {
   group.assigning = undefined;
   for (const member of group.members) {
@@ -43,15 +43,15 @@ export function completeIfJoined(group: GroupContext): void {
   if (state === "preparing" && !isAwaited) complete(group);
 }
 
-/** The deadline of the present phase has passed. */
+/** Handles the expiry of the current rebalance phase. */
 export function endPhase(group: GroupContext): void {
   if (group.state !== "preparing") removeUnsynced(group);
   else if (!waitsLonger(group)) complete(group);
 }
 
 /**
- * Members of a new group start one after the other. As long as more arrive, the first rebalance
- * waits, so that there is not one for each of them.
+ * Members of a new group start one after another. The first rebalance is delayed while more keep arriving, so that each
+ * of them does not trigger its own rebalance.
  */
 function waitsLonger(group: GroupContext): boolean {
   const { initial } = group;
@@ -115,7 +115,7 @@ function removeUnsynced(group: GroupContext): void {
   if (late.length > 0) rebalance(group);
 }
 
-/** Removes a member. The caller starts the next rebalance, which may be one for several removals. */
+/** Removes a member. The caller starts the next rebalance, which may cover several removals. */
 export function removeMember(group: GroupContext, member: Member): void {
   refuseParked(group, member, GROUP_ERROR.unknownMember);
   group.members.remove(member);

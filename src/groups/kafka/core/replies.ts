@@ -23,7 +23,7 @@ export function joinError(errorCode: number, version: number, memberId: string):
   };
 }
 
-/** The present generation, as its leader or a follower sees it. */
+/** The successful JoinGroup response for the current generation. Only the group leader gets the member list. */
 export function joined(group: GroupContext, member: Member): JoinReply {
   return {
     kind: "join",
@@ -55,7 +55,7 @@ export function rejoined(
     : { ...reply, leader: formerId, members: [] };
 }
 
-/** Answers the parked request of a member with an error. */
+/** Responds to a member's parked request with an error. */
 export function refuseParked(group: GroupContext, member: Member, errorCode: number): void {
   const parked = group.release(member);
   if (parked === undefined) return;
@@ -99,7 +99,7 @@ export function consumerError(
   };
 }
 
-/** The reply to any request with one error for everything in it. */
+/** Builds a reply that fails the whole request with `errorCode`. */
 export function refusalOf(event: GroupRequest, errorCode: number): GroupReply {
   switch (event.kind) {
     case "join":
@@ -120,7 +120,7 @@ export function refusalOf(event: GroupRequest, errorCode: number): GroupReply {
   }
 }
 
-/** The replies to several requests for offsets that shared an entry. */
+/** Builds the reply to OffsetCommit or OffsetDelete from per-partition error codes. */
 export function offsetsReply(
   kind: "commit" | "deleteOffsets",
   errorCodes: readonly number[],

@@ -1,4 +1,4 @@
-/** What is replicated about a group. */
+/** The replicated state of a group. */
 
 /** An assignment strategy that a member supports, with its subscription as opaque bytes. */
 export interface GroupProtocol {
@@ -26,11 +26,11 @@ export interface StoredGroup {
   readonly protocolType: string;
   /** The strategy that the members chose; empty without members. */
   readonly protocol: string;
-  /** The id of the member that assigns; empty without members. */
+  /** The member id of the group leader; empty without members. */
   readonly leader: string;
   /** In the order of joining. */
   readonly members: readonly StoredMember[];
-  /** Only a modern group has this, in place of `members`: see `decodeMember`. By the id of the member. */
+  /** A modern (KIP-848) group's encoded members, keyed by member id, used instead of `members`. See `decodeMember`. */
   readonly modern?: ReadonlyMap<string, Uint8Array>;
 }
 
@@ -52,7 +52,7 @@ export interface GroupPartition {
 }
 
 export interface StoredOffset {
-  /** The offset of the next record to process. A negative one is no position, but is kept for the client. */
+  /** The offset of the next record to process. A negative value is not a position, but is kept for the client. */
   readonly offset: number;
   /** −1 if the client did not send it. */
   readonly leaderEpoch: number;

@@ -5,8 +5,8 @@ import { flushOffsets } from "./offsets.ts";
 import { NO_BYTES } from "./stored.ts";
 
 /**
- * Appends the result of a rebalance, with these assignments or the present ones. Returns the token,
- * or undefined if the entry is too large, for any group or for the share of this one's owner.
+ * Appends the result of a rebalance, with the given assignments or else the current ones. Returns the token, or
+ * undefined if the entry exceeds the size limit or the owner's quota.
  */
 export function storeGroup(
   group: GroupContext,
@@ -28,7 +28,7 @@ export function storeGroup(
   if (!fits && members.length > 0) return undefined;
   // The departure of the last member must be stored. Only the protocol type can be long then, so it is dropped.
   if (!fits) payload = encodeGroupEntry(group.id, { ...stored, protocolType: "" });
-  // The new owner of a partition must find the offsets that were accepted before.
+  // Flush offsets first, so that a partition's new owner sees all commits accepted before the reassignment.
   flushOffsets(group);
   if (fits) group.reserve(growth);
   return group.append(payload, purpose);

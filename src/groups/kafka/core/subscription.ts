@@ -8,9 +8,8 @@ export const CONSUMER = "consumer";
 const decoder = new TextDecoder();
 
 /**
- * The topics in a subscription of Kafka's consumers; undefined for bytes of another form, and for
- * more than `countMax` topics. It begins
- * with: version i16 · topics i32, then for each a name as length i16 and UTF-8, all big-endian.
+ * The topics in a Kafka consumer subscription. Returns undefined if it is malformed or has more than `countMax` topics.
+ * A subscription begins with: version i16 · topics i32, then each name as length i16 and UTF-8, all big-endian.
  */
 export function topicsIn(
   subscription: Uint8Array,
@@ -31,8 +30,8 @@ export function topicsIn(
 }
 
 /**
- * The topics that a member asks for with any of its protocols, without names that no topic can have.
- * Decoding takes time, so subscriptions count only while all together have no more topics than can exist.
+ * The topics that a member subscribes to under any of its protocols, excluding invalid names. To bound the decoding
+ * time, subscriptions are read only while their total stays within the number of topics that can exist.
  */
 export function topicsOf(protocols: readonly GroupProtocol[]): Set<string> {
   const topics = new Set<string>();
@@ -60,7 +59,7 @@ export class Subscribers {
     return (this.#topics ??= [...this.#counts.keys()]);
   }
 
-  /** The approximate memory. */
+  /** The approximate memory usage. */
   get bytes(): number {
     return this.#bytes;
   }

@@ -47,7 +47,7 @@ export function endAssignment(
   assignments: ReadonlyMap<string, Uint8Array>,
   isCommitted: boolean,
 ): void {
-  // Another rebalance has begun meanwhile, and has answered the members.
+  // Ignore the outcome if another rebalance has started meanwhile, because it has already responded to the members.
   if (group.assigning !== token) return;
   if (!isCommitted) {
     dropAssignments(group, GROUP_ERROR.notCoordinator);
@@ -64,22 +64,22 @@ export function endAssignment(
     if (parked !== undefined) group.reply(parked.request, synced(group, member));
     group.renew(member);
   }
-  // Otherwise the deadline stays, for the members that have not asked for their assignment yet.
+  // Keep the deadline while any member has yet to send SyncGroup.
   if (isComplete) group.deadlines.delete(PHASE);
 }
 
 function assign(group: GroupContext, event: SyncEvent): void {
-  // The group leader retries its request if the first response is late.
+  // The assignments are already being stored: the group leader retries its request if the response is late.
   if (group.assigning !== undefined) return;
   const assignments = new Map(event.assignments.map((each) => [each.memberId, each.assignment]));
   group.assigning = storeGroup(group, { kind: "assignment", assignments }, assignments);
   if (group.assigning !== undefined) return;
-  // Smaller assignments are the only remedy, so the clients must not try again.
+  // The assignments are too large. Retrying cannot help, so return an error that clients do not retry.
   dropAssignments(group, GROUP_ERROR.unknown);
   rebalance(group);
 }
 
-/** The member that sent a request about the present generation, or the error. */
+/** The member that sent a request about the current generation, or the error. */
 function senderOf(group: GroupContext, event: HeartbeatEvent | SyncEvent): Member | number {
   const member = group.senderOf(event);
   if (typeof member === "number") return member;

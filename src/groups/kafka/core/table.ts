@@ -28,18 +28,20 @@ interface Row {
   readonly id: string;
   /** The subject whose quota the group counts against; empty if unknown. */
   owner: string;
-  /** Its size in `encode()`, without the owner. */
+  /** The row's size in `encode()`, without the owner. */
   bytes: number;
   hasMembers: boolean;
-  /** As in its entry: most replicas never read it. Undefined for a group that has only offsets. */
+  /**
+   * The group, still encoded as in its entry, because most replicas never read it. Undefined if it has only offsets.
+   */
   group: Uint8Array | undefined;
   /** The members of a modern group. */
   modern: Map<string, Uint8Array> | undefined;
   /** By topic id, so that the offsets of a deleted topic are found immediately. */
   readonly offsets: Map<number, OffsetsByPartition>;
-  /** The keys of `offsets`, until they change. */
+  /** The cached keys of `offsets`, cleared when they change. */
   topicIds: readonly number[] | undefined;
-  /** The row in `encode()`, until it changes. Encoding a full table at once would take too long. */
+  /** The cached encoding of the row, because encoding a full table in one turn would take too long. */
   encoded: Uint8Array | undefined;
 }
 
@@ -57,11 +59,11 @@ const STEP_BYTES = 256 * 1024;
 const NO_TOPICS: readonly number[] = [];
 
 /**
- * The replicated state of all groups: the result of the last rebalance, and committed offsets. The
- * coordinator has one. It follows from the entries, and from the topics that were deleted.
+ * The replicated state of all groups: the result of the last rebalance, and committed offsets. The coordinator derives
+ * it from the entries, and from the topics that were deleted.
  *
- * A group without members and offsets is unused. It belongs to no share, and is forgotten after a time,
- * or earlier if there are many.
+ * A group without members or offsets is unused. It counts against no quota, and is forgotten after a time, or earlier
+ * if there are many.
  */
 export class GroupTable {
   #rows = new Map<string, Row>();
@@ -112,7 +114,7 @@ export class GroupTable {
     return row.modern === undefined ? group : { ...group, modern: row.modern };
   }
 
-  /** `modern` of `group`, without the cost of reading a classic group. */
+  /** Equivalent to `group(groupId)?.modern`, without the cost of decoding a classic group. */
   modern(groupId: string): StoredGroup["modern"] {
     return this.#rows.get(groupId)?.modern;
   }
@@ -129,7 +131,7 @@ export class GroupTable {
     return this.#rows.get(groupId)?.owner ?? "";
   }
 
-  /** The bytes of a group in the share of its owner. */
+  /** The bytes that a group counts against its owner's quota. */
   bytesOf(groupId: string): number {
     const row = this.#rows.get(groupId);
     return row === undefined || isUnused(row) ? 0 : row.bytes;
@@ -151,7 +153,7 @@ export class GroupTable {
     return this.#rows.get(groupId)?.offsets.get(topicId)?.get(partition);
   }
 
-  /** All committed offsets of a group; those of one topic follow each other. */
+  /** All committed offsets of a group, grouped by topic. */
   *offsets(groupId: string): Generator<PartitionOffset, void> {
     for (const [topicId, partitions] of this.#rows.get(groupId)?.offsets ?? []) {
       for (const [partition, offset] of partitions) yield { topicId, partition, ...offset };
@@ -245,12 +247,12 @@ export class GroupTable {
    * history is: groups and offsets are sorted. The empty table has no bytes.
    *
    *     table     version u32 (1) · groups u32, then for each: id text · group bytes, as in its
-   *               entry, or no bytes · offsets u32, then these
+   *               entry, or no bytes · offsets u32, then each offset
    *     offset    topic id u64 · partition u32 · leader epoch i32 · offset u64 · committed at u64 ·
    *               metadata text
    *
-   * The bytes of a modern group are those of an empty classic one, then members u32, then these as in
-   * their entries.
+   * The bytes of a modern group are those of an empty classic group, then members u32, then each member as in
+   * its entry.
    *
    * Negative offsets follow the others, and the owner is the last offset: see `NEGATIVE_TOPIC_IDS` and
    * `OWNER_TOPIC_ID`.
@@ -370,7 +372,7 @@ export class GroupTable {
     this.#rows.delete(row.id);
   }
 
-  /** Every change of a row is made in here, so that the sums stay right. */
+  /** All row changes go through this method, so that the byte totals stay correct. */
   #change(row: Row, change: (row: Row) => void): void {
     this.#count(row, -1);
     change(row);
@@ -390,7 +392,7 @@ export class GroupTable {
     else this.#unused.delete(row);
   }
 
-  /** Removes the unused groups that are too old at this time of the entries' clock, or too many. */
+  /** Removes unused groups that have expired or exceed the size limit. `nowMs` is on the same clock as `appendedAt`. */
   forgetUnused(nowMs: number): void {
     for (const [row, sinceMs] of this.#unused) {
       const isOld = nowMs - sinceMs >= limits.groupUnusedMs;
@@ -412,7 +414,7 @@ export class GroupTable {
       this.#topics.set(topicId, (this.#topics.get(topicId) ?? new Set<string>()).add(row.id));
     }
     const known = partitions.get(partition);
-    // A known offset keeps its position, so that a listing in several turns does not return it twice.
+    // An existing partition keeps its place in the map, so a listing that spans turns does not return it twice.
     partitions.set(partition, stored);
     row.bytes +=
       offsetBytes(stored.metadata) - (known === undefined ? 0 : offsetBytes(known.metadata));
@@ -539,7 +541,7 @@ function sorted<T>(byNumber: ReadonlyMap<number, T>): (readonly [number, T])[] {
   return [...byNumber].sort(([a], [b]) => a - b);
 }
 
-/** By UTF-16 units, which does not depend on a locale. */
+/** Compares by UTF-16 code units, so that the order does not depend on the locale. */
 export function byText(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }

@@ -20,7 +20,7 @@ export interface GroupOffsets {
   all(): Iterable<GroupPartition>;
 }
 
-/** The names of consumers as Kafka's clients see them: groups without members, which they cannot change. */
+/** Presents native consumer groups to Kafka clients as read-only groups without members. */
 export class ConsumerNames {
   readonly #options: ConsumerNamesOptions;
   /** The names whose rejection was logged since `#loggedSinceMs`. */
@@ -33,7 +33,7 @@ export class ConsumerNames {
   }
 
   /**
-   * Whether the groups of consumers are loaded; until then, every name looks unused. Damaged state counts as empty:
+   * Whether the native consumer groups are loaded; until then, every name looks unused. Damaged state counts as empty:
    * letting both kinds of clients use a name does less harm than rejecting all new groups.
    */
   get isLoaded(): boolean {
@@ -58,7 +58,7 @@ export class ConsumerNames {
     return GROUP_ERROR.invalidGroupId;
   }
 
-  /** Undefined if consumers do not have the name. */
+  /** Undefined if no native consumer group has this name. */
   claimsOf(name: string): GroupClaims | undefined {
     // A copy, because permission decisions are cached by the identity of the list.
     const topics = [...this.#topicsOf(name)];

@@ -52,7 +52,7 @@ import { TransactionCoordinator } from "./transaction-coordinator.ts";
 export interface CoordinatorOptions {
   readonly topics: Topics;
   readonly transactions: Transactions;
-  /** The groups of consumers share one namespace with Kafka groups. */
+  /** Native consumer groups share one namespace with Kafka groups. */
   readonly consumers: ConsumerControl;
   /** Calls back when another server may lead. Returns a function that unsubscribes. */
   readonly onLeaderChange: (listener: () => void) => () => void;
@@ -81,9 +81,8 @@ type Unnumbered<Request> = Request extends unknown ? Omit<Request, "request"> : 
 type ReplyTo<Kind> = Extract<GroupReply, { readonly kind: Kind }>;
 
 /**
- * Coordinates the consumer groups while this server leads the cluster: connects `Groups`, which
- * decides, with the topic that stores the groups, and with the clock. The groups of consumers appear
- * among them, without members, and cannot be changed here.
+ * Coordinates Kafka groups while this server is the leader. It connects the `Groups` state machine to the topic that
+ * stores the groups, and to the clock. Native consumer groups are listed too, without members, and are read-only here.
  */
 export class Coordinator {
   readonly transactions: TransactionCoordinator;
@@ -158,7 +157,10 @@ export class Coordinator {
     return [...this.#appending.values(), ...this.transactions.pendingEntries()];
   }
 
-  /** Calls back whenever this server has become the leader. The one listener is Kafka's server, which needs this object. */
+  /**
+   * Sets the callback for when this server becomes the leader. The only listener is the Kafka server, which itself
+   * depends on this object.
+   */
   onElected(listener: () => void): void {
     this.#onElected = listener;
   }
@@ -196,7 +198,8 @@ export class Coordinator {
     const isRevoked =
       reply?.kind === "join" && (reply as JoinReply).members.length > 0 && isDenied();
     if (reply !== undefined && !isRevoked) return reply;
-    // After `groupDenied`, Java's consumer sends no further heartbeat, even if it gets the permission.
+    // Prefer `topicDenied`: after `groupDenied`, the Java consumer stops heartbeating even if it is granted access
+    // later.
     const lacksTopic =
       request.kind === "consumerHeartbeat" &&
       [this.#claimsOf(groupId), own].some((claims) => access.lacksTopicOf(claims));
@@ -226,7 +229,7 @@ export class Coordinator {
     return this.handle<"consumerHeartbeat">(groupId, { ...event, ...added }, client);
   }
 
-  /** An older coordinator would ignore modern members, and give their partitions to classic ones. */
+  /** Raises the feature level, as an older coordinator would ignore modern members and give their partitions away. */
   async #raiseLevel(): Promise<void> {
     const { topics, allowModernGroups } = this.#options;
     if (allowsModernGroups(topics.named(GROUPS_TOPIC)?.settings ?? {})) return;
@@ -269,29 +272,29 @@ export class Coordinator {
     return reply;
   }
 
-  /** Resolves when the commits that the group has got so far are answered; undefined if they are. */
+  /** Resolves once all of the group's commits so far have a response. Undefined if none is outstanding. */
   commitsOf(groupId: string): Promise<unknown> | undefined {
     return this.#lastCommits.get(groupId);
   }
 
-  /** Whether Kafka's clients have the name. Only valid while there is a `table`. */
+  /** Whether a Kafka group has this name. Only valid while there is a `table`. */
   has(groupId: string): boolean {
     this.#forgetUnused();
     return this.#groups.has(groupId);
   }
 
-  /** Whether a response about one group, or about all groups, must wait for the stored groups of consumers. */
+  /** Whether a response about one group, or about all groups, must wait for the native consumer groups to load. */
   #isUndecided(groupId?: string): boolean {
     if (this.#consumers.isLoaded || this.table === undefined) return false;
     return groupId === undefined || !this.has(groupId);
   }
 
-  /** Waits until `list` has the groups of consumers too, for a limited time. */
+  /** Waits until `list` includes the native consumer groups, for a limited time. */
   async prepareList(): Promise<void> {
     if (this.#isUndecided()) await this.#consumers.load();
   }
 
-  /** Whether this server can answer about a group now; by default, about all. */
+  /** Whether this server can serve requests for the group now or, without `groupId`, for all groups. */
   knows(groupId?: string): boolean {
     return this.table !== undefined && !this.#isUndecided(groupId);
   }
@@ -327,14 +330,14 @@ export class Coordinator {
     return access.allowsToSee(isFree ? { ...claims, owner: access.caller.subject } : claims);
   }
 
-  /** Whether a list for this client has the group. */
+  /** Whether the client may see the group in a list. */
   isListedFor(groupId: string, access: CallAccess | undefined): boolean {
     return (
       access === undefined || access.allowsAllGroups || access.allowsToSee(this.#claimsOf(groupId))
     );
   }
 
-  /** What decides about the permission for a group; undefined if there is no such group here. */
+  /** The facts that determine who may use a group, or undefined if there is no such group here. */
   #claimsOf(groupId: string): GroupClaims | undefined {
     this.#forgetUnused();
     const use = this.#groups.useOf(groupId);
@@ -391,7 +394,7 @@ export class Coordinator {
     for (const group of this.#consumers.list()) if (!this.#groups.has(group.groupId)) yield group;
   }
 
-  /** The names that Kafka's clients have. */
+  /** The names of all Kafka groups. */
   *names(): Generator<string, void> {
     this.#forgetUnused();
     for (const { groupId } of this.#groups.list()) yield groupId;
@@ -476,7 +479,7 @@ export class Coordinator {
     }
   }
 
-  /** The outcome of `append` counts even if the groups cannot be read afterwards. */
+  /** Returns the outcome of `append` even if the groups cannot be read afterwards. */
   async #letAppend<Result>(append: () => Promise<Result>): Promise<Result> {
     let outcome: Promise<Result> | undefined;
     const settle = async (): Promise<void> => {
@@ -533,7 +536,7 @@ export class Coordinator {
     const waitMs = Math.min(Math.max(0, atMs - this.#nowMs), baseLimits.timerMsMax);
     this.#cancelTimer = this.#options.clock.after(waitMs, () => {
       this.#cancelTimer = undefined;
-      // After a pause of the process, requests that have arrived meanwhile renew sessions first.
+      // Defer the tick, so that requests that arrived during a process pause can renew their sessions first.
       setImmediate(() => {
         if (this.#log !== undefined) this.#carryOut(this.#groups.tick(this.#nowMs));
       });
@@ -549,7 +552,7 @@ function subscriptionIn(request: GroupRequest, access: CallAccess): Iterable<str
   return isConsumer && access.allowsSomething ? topicsOf(request.protocols) : undefined;
 }
 
-/** Whether the groups in memory are still the stored ones. After a wrong offset, another server may coordinate. */
+/** Whether memory still matches the log after a failed append. An offset mismatch may mean a new coordinator. */
 function isUnchangedBy(failure: unknown): boolean {
   const { code, notAppended } = ProglogError.from(failure);
   return notAppended && code !== "OFFSET_MISMATCH";

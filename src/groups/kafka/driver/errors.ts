@@ -1,7 +1,7 @@
 import { ProglogError } from "#base";
 import { GROUP_ERROR } from "#groups/kafka/core";
 
-/** This server cannot answer, and nothing was changed. */
+/** The error for a request that this server cannot coordinate. Nothing was changed. */
 export function notCoordinating(): ProglogError {
   const text = "this server does not lead the cluster, or has not read the consumer groups: retry";
   return new ProglogError("NOT_LEADER", text, { notAppended: true });

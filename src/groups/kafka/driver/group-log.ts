@@ -34,23 +34,23 @@ interface PlacedEntry extends AppliedEntry {
   readonly offset: number;
 }
 
-/** What earlier coordinators have left. */
+/** The state written by earlier coordinators. */
 interface Stored {
   readonly entries: readonly PlacedEntry[];
-  /** The encoded table, if there is one. It has all entries before `entries`. */
+  /** The encoded table, if there is one. It includes all entries before `entries`. */
   readonly table: Uint8Array | undefined;
   readonly next: number;
 }
 
 /**
  * The replicated state of consumer groups, as records of a topic. Each record is an entry of the `GroupTable`, without
- * a key. When many of them have accumulated, the whole table follows in records whose key is `from/part/parts`: it has
- * all entries below the offset `from`. The records below are then deleted, so that the next coordinator has little to
- * read.
+ * a key. When many of them have accumulated, the whole table follows in records whose key is `from/part/parts`: that
+ * snapshot includes all entries below the offset `from`. The records below are then deleted, so that the next
+ * coordinator has little to read.
  *
- * The coordinator states the offset of each record. If another server has written since, the append is
- * rejected: this server is not the coordinator any more. The only other records are the offsets that
- * transactions commit; see `letAppend`.
+ * The coordinator specifies the expected offset of each record. If another server has written since, the append is
+ * rejected: this server is not the coordinator any more. The only other records are the offsets that transactions
+ * commit; see `letAppend`.
  */
 export class GroupLog {
   readonly #options: GroupLogOptions;
@@ -111,17 +111,17 @@ export class GroupLog {
     });
   }
 
-  /** A transaction cannot create the topic. Rejects like `append`. */
+  /** Creates the topic if it is missing, because a transaction cannot. Rejects like `append`. */
   async createTopic(): Promise<void> {
     if (this.#options.topics.partition(TO) === undefined) await this.append(encodeEmptyEntry());
   }
 
   /**
-   * Calls `append`, which may commit a transaction with offsets and must not reject. Then applies all
-   * records that transactions have added. After a rejection, open the log again.
+   * Calls `append`, which may commit a transaction with offsets and must not reject. Then applies all records that
+   * transactions have added. After a rejection, open the log again.
    *
-   * Own appends wait meanwhile, because their offset is not known. Reserving offsets for the transaction
-   * would make the appends of other groups fail whenever its producer is fenced.
+   * The coordinator's own appends wait meanwhile, because their offset is not known. Reserving offsets for the
+   * transaction would make the appends of other groups fail whenever its producer is fenced.
    */
   letAppend(append: () => Promise<void>): Promise<void> {
     return this.#phases.run("transactions", async () => {
@@ -130,7 +130,7 @@ export class GroupLog {
     });
   }
 
-  /** Several calls can run at the same time. */
+  /** Applies the records that transactions have appended. Safe to call concurrently. */
   async #catchUp(): Promise<void> {
     const { topics } = this.#options;
     const partition = topics.partition(TO);
@@ -155,8 +155,8 @@ export class GroupLog {
   }
 
   /**
-   * Appends the whole table and deletes the entries that it has. Resolves with whether they were deleted;
-   * otherwise, the next table deletes them. Rejects like `append`.
+   * Appends a snapshot of the table, and deletes the entries that it covers. Resolves with whether they were deleted.
+   * If not, the next snapshot deletes them. Rejects like `append`.
    */
   writeTable(): Promise<boolean> {
     this.#writingTable ??= this.#writeTable().finally(() => (this.#writingTable = undefined));
@@ -166,12 +166,12 @@ export class GroupLog {
   async #writeTable(): Promise<boolean> {
     this.#growth.reset();
     this.forgetDeletedTopics();
-    // Encoding a full table in one turn takes longer than an election timeout.
+    // Encode in steps, because encoding a full table in one turn takes longer than an election timeout.
     for (const step of this.table.prepareEncoding()) await nextTurn(step);
-    // From the next turn on, each entry is either in flight or applied.
+    // Wait one turn, after which every entry is either in flight or applied.
     await nextTurn();
     this.#over.throwIfAborted();
-    // `#applied` is before the previous table if no entry has followed that.
+    // Prefer `#next`, because `#applied` is still below the previous snapshot if no entry has followed that snapshot.
     const from = this.#inFlight === 0 ? this.#next : this.#applied;
     const encoded = this.table.encode();
     const count = Math.ceil(encoded.length / groupLimits.groupEntryBytesMax);
@@ -188,7 +188,7 @@ export class GroupLog {
     );
   }
 
-  /** Offsets of a deleted topic mean nothing to a new one, which has another id. */
+  /** Drops the offsets of deleted topics. They never apply to a recreated topic, which has a new id. */
   forgetDeletedTopics(): void {
     const isDeleted = (id: number): boolean => this.#options.topics.withId(id) === undefined;
     const deleted = new Set([...this.table.topicIds].filter(isDeleted));

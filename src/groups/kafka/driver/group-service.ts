@@ -52,12 +52,12 @@ export class GroupService {
   }
 
   /**
-   * Whether Kafka's clients have the name. Consumers reserve it in their table before they ask, so the two
-   * cannot both take it. Rejects with `NOT_LEADER`.
+   * Whether a Kafka group has this name. Native consumers reserve the name in their own table before calling this, so
+   * the two kinds of group cannot both take it. Rejects with `NOT_LEADER`.
    */
   isKafkaGroup(name: string): Promise<boolean> {
     return this.use(async ({ coordinator, table }) => {
-      // The commit of a transaction can create a group.
+      // Pending offsets count too, because committing their transaction can create the group.
       const pending = await coordinator.transactions.pendingIn(new Set([name]));
       if (coordinator.table !== table) throw notCoordinating();
       return pending.size > 0 || coordinator.has(name);
@@ -69,7 +69,10 @@ export class GroupService {
     if (this.#running !== undefined) await loaded(this.#running).catch(failureOf);
   }
 
-  /** A group that has committed a lower offset in the partition. Without a Kafka port, no group can advance, so none counts. */
+  /**
+   * Names a group whose committed offset in the partition is below `offset`. Without a Kafka port, groups cannot
+   * advance, so they are all ignored.
+   */
   behind(
     of: { readonly topicId: number; readonly partition: number },
     offset: number,

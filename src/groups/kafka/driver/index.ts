@@ -1,17 +1,20 @@
 /**
- * # groups/kafka/driver: the groups of Kafka's clients on the leader
+ * # groups/kafka/driver: Kafka consumer groups on the leader
  *
- * `../core` decides about members, rebalances and offsets. This folder drives it, as `replica` drives `raft`: it adds the
- * clock and the permissions, and stores the groups in the internal topic `__proglog_groups`. It also passes on the
- * requests of transactional producers, because they commit offsets. The commands of operators are in `groups/admin`.
+ * `../core` is the state machine for members, rebalances and offsets. This folder drives it, as `replica` drives
+ * `raft`: it adds the clock and the permissions, and stores the groups in the internal topic `__proglog_groups`. It
+ * also passes on the requests of transactional producers, because they commit offsets. Admin commands are in
+ * `groups/admin`.
  *
  * Invariants:
  *
- * - Only the leader coordinates. A new leader reads the stored groups before it answers.
- * - Each append states its offset, so a former leader cannot overwrite the groups of the next one.
+ * - Only the leader coordinates. A new leader reads the stored groups before it responds.
+ * - Each append carries its expected offset, so a deposed leader cannot overwrite its successor's groups.
  * - An offset of a transaction is either pending or in the table for a reader that asks for stable offsets.
- * - A name belongs either to Kafka's clients or to consumers. No group gets a new name until both kinds are read.
- * - Session timers run only after `GroupService.start`. Members cannot send heartbeats to a server without a port for them.
+ * - A name belongs either to a Kafka group or to a native consumer group. No new name can be taken until both kinds are
+ *   loaded.
+ * - Session timers run only after `GroupService.start`. Members cannot send heartbeats to a server without a port for
+ *   them.
  *
  * This folder knows no wire protocol: `protocols/kafka` decodes the requests and the assignments.
  */

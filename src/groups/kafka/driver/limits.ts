@@ -1,19 +1,19 @@
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** Groups, partitions or stored entries that are processed in one turn of the event loop. */
+/** The number of groups, partitions or stored entries that are processed in one turn of the event loop. */
 export const groupElementsPerTurn = 1_000;
 /** Quota usage is recomputed when the size of the groups has changed by this much. */
 export const groupUsageStepBytes: number = 16 * KiB;
-/** Entries about groups, after which the whole table is stored, beyond twice its size. */
+/** The table is rewritten once the entries since the last rewrite exceed its own size by this many bytes. */
 export const groupTableEveryBytes: number = 1 * MiB;
 /** The pause before a coordinator reads the groups again after a failed append. */
 export const groupReloadPauseMs = 100;
-/** The wait for the stored groups of consumers, before a Kafka client gets an error that it retries. */
+/** How long a Kafka request waits for the native consumer groups to load before it fails with a retryable error. */
 export const consumersLoadWaitMs = 5_000;
 /** The interval before a rejected group name is logged again, and how many names are logged per interval. */
 export const groupRefusalLogEveryMs = 60_000;
 export const groupRefusalsLoggedMax = 100;
-/** The patterns whose matches are cached, and the topic names in all cached results. */
+/** The maximum number of cached patterns, and of topic names across all cached results. */
 export const groupPatternsKeptMax = 1_000;
 export const groupMatchesKeptMax = 500_000;

@@ -12,7 +12,7 @@ interface Results {
   nameCount: number;
 }
 
-/** The topics that match the patterns of members. Each heartbeat asks, so results are kept until the topics change. */
+/** Matches subscription patterns to topics. Every heartbeat needs the result, so it is cached until topics change. */
 export class PatternMatches {
   readonly #topics: Topics;
   #results: Results | undefined;
@@ -23,7 +23,7 @@ export class PatternMatches {
     this.#topics = topics;
   }
 
-  /** Only topics that Metadata lists, and that the client may consume. Rejects like `compileNamePattern`. */
+  /** Matches only topics that Metadata lists and the client may consume. Rejects like `compileNamePattern`. */
   async of(pattern: string, subject: string, access: CallAccess | undefined): Promise<string[]> {
     const matches = await this.#matches(pattern, subject);
     const ofDefault = this.#topics.partition({ topic: DEFAULT_TOPIC, partition: 0 });
@@ -64,7 +64,7 @@ function isFull({ byKey, nameCount }: Results): boolean {
 }
 
 async function search(text: string, results: Results): Promise<readonly string[]> {
-  // Otherwise, all waiting patterns would be compiled in one turn.
+  // Yield first, or all queued patterns would be compiled in one event loop turn.
   await nextTurn();
   const pattern = await compileNamePattern(text);
   const matches = await pattern.filter(namesOf(results.topics), (name) => name);

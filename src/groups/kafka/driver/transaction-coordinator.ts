@@ -27,22 +27,22 @@ interface Claim {
 }
 
 /**
- * Passes the requests of transactional producers to the log, one of each transactional id at a time, and
- * connects their offsets with the groups.
+ * Passes the requests of transactional producers to the log, one at a time per transactional id, and connects their
+ * offsets with the groups.
  *
- * An offset is pending from the moment at which its group accepts it until its transaction has ended. A
- * member that gets the partition meanwhile must wait, or it would process the same records again. Pending
- * offsets claim their group like committed ones, because the commit checks no permission.
+ * An offset is pending from the moment at which its group accepts it until its transaction has ended. A member that
+ * gets the partition meanwhile must wait, or it would process the same records again. Pending offsets claim their group
+ * like committed ones, because the commit checks no permission.
  */
 export class TransactionCoordinator {
   readonly #transactions: Transactions;
   readonly #groups: TransactionGroups;
   /** Resolves after the last request of each id that has any in progress. */
   readonly #lastRequests = new Map<string, Promise<unknown>>();
-  /** Entries on their way: from their group to the log, or from their commit to the table. */
+  /** Entries in transit: accepted by their group but not yet in the log, or committing but not yet in the table. */
   readonly #inTransit = new Set<Uint8Array>();
   readonly #claims = new WeakMap<Uint8Array, Claim>();
-  /** Kept for one turn of the event loop, because a list asks about each group. */
+  /** Cached for one event loop turn, because listing the groups looks up every group. */
   #topicIdsByGroup: Map<string, Set<readonly number[]>> | undefined;
 
   constructor(transactions: Transactions, groups: TransactionGroups) {
@@ -90,7 +90,7 @@ export class TransactionCoordinator {
     if (this.#topicIdsByGroup !== undefined) this.#index(entry, this.#topicIdsByGroup);
   }
 
-  /** The topics of a group's pending offsets, in lists that stay the same objects. */
+  /** The topics of a group's pending offsets. Each array keeps its identity across calls. */
   pendingTopicIds(groupId: string): (readonly number[])[] {
     if (this.#topicIdsByGroup === undefined) {
       if (!this.#transactions.hasIds) return [];
@@ -101,7 +101,7 @@ export class TransactionCoordinator {
     return [...(this.#topicIdsByGroup.get(groupId) ?? [])];
   }
 
-  /** After a commit, the table of the groups has the offsets. */
+  /** Ends a transaction. When a commit resolves, its offsets are in the group table. */
   end(request: EndTransaction, call: TransactionCall): Promise<ProducerIdentity> {
     const { transactionalId, producer, commit } = request;
     const end = this.#inThisTerm(() => this.#transactions.end(request, call));
@@ -161,7 +161,9 @@ export class TransactionCoordinator {
         : Promise.reject(notCoordinating());
   }
 
-  /** A connection has one request in progress, so the connections limit the queues. */
+  /**
+   * Serializes requests per transactional id. The queues are bounded, as each connection has one request in progress.
+   */
   #exclusively<Result>(
     { transactionalId }: { readonly transactionalId: string },
     request: () => Promise<Result>,

@@ -8,7 +8,7 @@ export interface Due {
 
 /** A stored record without its content. */
 export interface Position extends Due {
-  /** `KEY_BYTES` of a hash. */
+  /** The first `KEY_BYTES` bytes of a hash. */
   readonly key: Uint8Array;
   /** 0 for a tombstone. */
   readonly sizeBytes: number;
@@ -20,7 +20,7 @@ export function isBefore(a: Due, b: Due): boolean {
   return a.atMs < b.atMs || (a.atMs === b.atMs && a.offset < b.offset);
 }
 
-/** A row has two doubles, the time and the offset, and then these words of 32 bits. */
+/** A row holds two doubles (time and offset), followed by 32-bit words at these indexes. */
 const KEY = 4;
 const SIZE = 8;
 const BUCKET = 9;
@@ -29,8 +29,8 @@ const DOUBLES = WORDS / 2;
 const ROWS_MIN = 8;
 
 /**
- * Positions in a binary heap, with a hash table by key (linear probing). Typed arrays hold one in 48 bytes,
- * and give the garbage collector no work. Row 0 is the earliest; any change renumbers the rows.
+ * Positions in a binary heap, with a hash table by key (linear probing). Typed arrays hold a position in 48 bytes, and
+ * give the garbage collector no work. Row 0 is the earliest; any change renumbers the rows.
  */
 export class Positions {
   size = 0;
@@ -38,7 +38,7 @@ export class Positions {
   #doubles = new Float64Array(this.#words.buffer);
   /** Each bucket holds a row number plus one, or 0 if it is empty. */
   #buckets = new Uint32Array(2 * ROWS_MIN);
-  /** Clients choose the ids, and must not be able to choose the buckets. */
+  /** Seeds the hash function, so that clients cannot choose ids that collide in one bucket. */
   readonly #multiplier: number;
 
   constructor(seed: number) {
@@ -123,7 +123,7 @@ export class Positions {
     return kept().map((row) => this.at(row));
   }
 
-  /** Removes the rows that fail the test, which may call `at` and `dueAt` for its row. */
+  /** Keeps only the rows for which `stays` returns true. `stays` may call `at` and `dueAt` for its row. */
   retain(stays: (row: number) => boolean): void {
     // The parent of a removed row can move into its position, and is then tested there.
     for (let row = this.size - 1; row >= 0; row--) {
@@ -131,7 +131,7 @@ export class Positions {
     }
   }
 
-  /** Takes a row out of the heap. It stays in the arrays, directly behind the last one. */
+  /** Takes a row out of the heap. It stays in the arrays, directly after the heap's last row. */
   #moveBehind(row: number): void {
     this.#swap(row, --this.size);
     if (row === this.size) return;

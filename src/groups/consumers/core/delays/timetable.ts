@@ -10,19 +10,19 @@ const KEPT_FRACTION = 7 / 8;
 const PIVOT_SAMPLES = 64;
 
 /**
- * The earliest pending records of a partition in which the last record of each key counts.
+ * The earliest pending records of a partition in which each record supersedes earlier records with its key.
  *
- * Before the *horizon*, it has exactly the pending records. A *scan* of the whole partition moves the horizon:
- * it collects the positions from there up to the *limit*, which falls when memory is short. Those are not
- * trusted before the scan ends, because a later record may replace them.
+ * Before the *horizon*, the timetable holds exactly the pending records. A *scan* of the whole partition moves the
+ * horizon: it collects the positions from there up to the *limit*, which is lowered when memory is short. The collected
+ * positions are not trusted until the scan ends, because a later record may replace them.
  */
 export class Timetable {
   readonly #positions: Positions;
   #horizon: Due;
   #limit: Due;
-  /** The size after the horizon has last moved. */
+  /** The number of positions when the horizon last moved. */
   #fullSize = 0;
-  /** Of the pending records beyond the limit, the hashes that are below `#sampledFraction` of their range. */
+  /** A sample of the pending records beyond the limit: their key hashes, scaled to [0, 1), below `#sampledFraction`. */
   readonly #sample = new Set<number>();
   #sampledFraction = 1;
   #countBeforeScan: number | undefined;
@@ -50,7 +50,7 @@ export class Timetable {
     return this.horizonMs === Infinity;
   }
 
-  /** The number of all pending records; an estimate unless it is complete. */
+  /** The number of all pending records; an estimate unless `isComplete` is true. */
   get count(): number {
     return this.#countBeforeScan ?? this.size + this.#sample.size / this.#sampledFraction;
   }
@@ -65,7 +65,10 @@ export class Timetable {
     return this.first ?? this.#horizon;
   }
 
-  /** A scan begins while half of the positions are left, or `sizeMin`, so that releases need not wait for it. */
+  /**
+   * A scan starts when fewer than half of the positions, or fewer than `sizeMin`, remain. Starting early keeps releases
+   * from having to wait for it.
+   */
   needsScan(sizeMin: number): boolean {
     const isUnfinished = this.#countBeforeScan !== undefined;
     return isUnfinished || (!this.isComplete && this.size < Math.max(sizeMin, this.#fullSize / 2));
@@ -162,7 +165,7 @@ export class Timetable {
     });
   }
 
-  /** Adaptive sampling: unlike a counter, it stays correct even if a cancelled id was not pending. */
+  /** Counts by adaptive sampling. Unlike a counter, the sample stays correct even if a cancelled id was not pending. */
   #count({ key }: Position): void {
     const hash = fractionOf(key);
     if (hash >= this.#sampledFraction || this.#sample.add(hash).size <= limits.delaySampleMax)

@@ -25,9 +25,9 @@ export const POLL: Poll = {
 };
 
 export class ArrayRecords implements SourceRecords {
-  /** By offset; undefined for an erased record. */
+  /** The key hash at each offset, or undefined for an erased record. */
   keys: (number | undefined)[] = [];
-  /** Those of the offsets without a key that never had a record. */
+  /** The offsets that never had a record, as opposed to erased ones. */
   readonly gaps: Set<number> = new Set<number>();
   lowest = 0;
   rangeRecords = 100;

@@ -21,9 +21,9 @@ interface Held {
   readonly lease: Offered;
   readonly partition: number;
   readonly key: number;
-  /** The record that the worker is at. */
+  /** The offset that the worker is processing. */
   next: number;
-  /** 0 after the worker has given it back. */
+  /** 0 once the worker has returned the lease. */
   validUntilMs: number;
 }
 
@@ -62,7 +62,7 @@ export class Model {
       for (const held of this.#lease()) this.#report(held, "done", held.lease.to - 1);
       this.#commit();
     }
-    // Gaps count as skipped if retention removes them.
+    // Skip this check if there are gaps, because gaps count as skipped records when retention removes them.
     if (!this.#hasGaps) assert.equal(this.#finishedCount, total, "each record is finished once");
     for (const [partition, records] of partitions.entries()) {
       const lost = this.#unhandled(partition, records.end);
@@ -95,7 +95,7 @@ export class Model {
     if (this.#hasGaps && kind < 3) this.#compact(records);
   }
 
-  /** Also removes records that lanes have. */
+  /** Simulates compaction, which can even remove records that are queued in lanes. */
   #compact(records: ArrayRecords): void {
     for (let offset = below(this.#random, records.end + 1); offset < records.end; offset += 3) {
       records.keys[offset] = undefined;
@@ -133,7 +133,7 @@ export class Model {
     });
   }
 
-  /** Mostly for a valid lease, but also late, and repeated. */
+  /** Reports a random result: usually for a valid lease, but sometimes late or repeated. */
   #reportAny(): void {
     const random = this.#random;
     const valid = this.#held.filter(({ validUntilMs }) => validUntilMs > this.#fixture.nowMs);
@@ -184,7 +184,7 @@ export class Model {
   #rewrite(): void {
     const fixture = this.#fixture;
     const from = fixture.log.length;
-    // Changes before the group is reached refer to records that are then deleted.
+    // Entries written before the rewrite reaches the group refer to state records that the rewrite then deletes.
     this.#lease();
     Array.from(fixture.core.rewrite());
     this.#commit();
@@ -219,7 +219,7 @@ function pendingOf({ lanes }: Source): number {
   return [...lanes.values()].reduce((sum, { count }) => sum + count, 0);
 }
 
-/** Without `from` and `hasFront`, because what the scanner finds is not stored at once. */
+/** Omits `from` and `hasFront`, because the scanner's updates to them are not stored immediately. */
 function textsOf(lanes: Iterable<LaneValue>): string[] {
   return Array.from(lanes, (lane) => {
     const { key, count, leasedTo, suspectTo, endedSerial, sinceMs, lease } = lane;

@@ -12,7 +12,7 @@ import { PendingLog } from "./pending-log.ts";
 import { decodePending } from "./stored.ts";
 import type { Pending } from "./stored.ts";
 
-/** What the topics of one leader share. */
+/** The resources shared by all delayed topics on the leader. */
 export interface DelayHost {
   readonly deps: Dependencies;
   readonly reads: Semaphore;
@@ -22,7 +22,7 @@ export interface DelayHost {
   /** The topic with the most markers. */
   readonly largestByMarkers: DelayedTopic | undefined;
   countPositions(change: number): void;
-  /** The topic has work for a round. */
+  /** Signals that the topic has work for the next round. */
   wake(topic: DelayedTopic): void;
   /** Applies `repairOf` to a schedule. */
   repair(topic: DelayedTopic, key: Uint8Array): Promise<unknown>;
@@ -36,14 +36,14 @@ export interface Fetched {
   readonly pending: Pending | undefined;
 }
 
-/** The pending records and the markers of one topic. It scans and reads between the rounds. */
+/** The pending records and the deduplication markers of one topic. It scans and reads between rounds. */
 export class DelayedTopic {
   readonly source: Pick<TopicState, "id" | "name">;
   readonly owner: string;
   readonly records: PendingLog;
   readonly markers: PendingLog;
   readonly listing: Listing;
-  /** In the order of their release. Call `advance` when it is empty. */
+  /** The due records, in release order. Call `advance` when the queue is empty. */
   fetched: Deque<Fetched> = new Deque();
   readonly host: DelayHost;
   readonly #closing = new AbortController();
@@ -53,7 +53,7 @@ export class DelayedTopic {
   #fetchCountMax: number = limits.fetchedRecordsFirst;
   #cancelTimer: (() => void) | undefined;
   #failure: { readonly message: string; readonly retryAtMs: number } | undefined;
-  /** The clock of a previous leader may have been ahead, so each leader begins with a review. */
+  /** The clock of a previous leader may have been ahead, so each leader first reviews all schedules. */
   #needsReview = true;
   #latestMs = 0;
 
@@ -98,7 +98,7 @@ export class DelayedTopic {
     if (isFetching || first === undefined || !this.#isCommitted(first.offset)) return;
     const waitMs = Math.ceil(first.atMs - deps.clock.now());
     if (waitMs <= 0) this.#start("fetch", () => this.#fetch());
-    // Each sweep calls this again, so the timer follows a clock that jumps.
+    // Longer waits need no timer, because each sweep calls this method again. That also corrects for clock jumps.
     else if (waitMs <= 2 * limits.consumerSweepMs)
       this.#cancelTimer = deps.clock.after(waitMs, () => this.advance());
   }
@@ -135,7 +135,7 @@ export class DelayedTopic {
       });
   }
 
-  /** Nothing is skipped: the unreadable records may include a cancellation. Other topics continue. */
+  /** Stalls only this topic until a retry. Unreadable records are never skipped, as they may include a cancellation. */
   #failed({ code, message: reason }: ProglogError): void {
     if (!this.exists) return;
     const message = `the delayed records of "${this.source.name}", in ${this.records.reader.topic}, cannot be read: ${reason}`;

@@ -61,7 +61,7 @@ export class DelayedTopics implements DelayHost {
     return largest;
   }
 
-  /** No pending record is due before this time. It is in the past while that is unknown. */
+  /** No pending record is due before this time. The value is in the past while the due time is unknown. */
   get nextAtMs(): number {
     let atMs = Infinity;
     for (const id of this.#sourceIds) {
@@ -72,7 +72,7 @@ export class DelayedTopics implements DelayHost {
     return atMs;
   }
 
-  /** Undefined if the topic is missing, or has never had a delay. */
+  /** Undefined if the topic is missing, or has never had a delayed record. */
   find(name: string): DelayedTopic | undefined {
     const source = this.deps.topics.named(name);
     return source && this.#follow(source.id);
@@ -96,7 +96,7 @@ export class DelayedTopics implements DelayHost {
     return topic;
   }
 
-  /** Raises the log to `OVERLAP_LEVEL`, so that no server leads which would ignore `overlap`. */
+  /** Raises the log to `OVERLAP_LEVEL`, so that a server that would ignore `overlap` cannot become the leader. */
   async allowOverlap({ source }: DelayedTopic): Promise<void> {
     const stored = this.#storedFor(source.id);
     if (stored === undefined || allowsOverlap(stored.settings)) return;
@@ -138,7 +138,7 @@ export class DelayedTopics implements DelayHost {
       count += topic.records.table.count;
       overdueMs = Math.max(overdueMs, nowMs - topic.records.table.floor.atMs);
     }
-    // An alert needs the counter before its first increase.
+    // Initialize the counter, so that an alert can detect its first increase.
     observer.count("delay_failures_total", 0);
     observer.gauge("delayed_records", count);
     observer.gauge("delay_overdue_seconds", overdueMs / 1000);

@@ -1,6 +1,7 @@
 /**
  * Delayed records, schedules and deduplication on the leader. They are written in the rounds of consumers, so a
- * handler's delayed outputs share the entry of its result, and the state's offset excludes former leaders.
+ * handler's delayed outputs share the entry of its result, and the expected offset of the state record fences deposed
+ * leaders.
  *
  *     plans.ts            what a change or a release writes
  *     delayed-topic.ts    when to scan and to read
@@ -221,7 +222,7 @@ export class Delays implements PlanContext {
     return planChanges(this, topic, [changeOfOutput(output, delay)]).attachments;
   }
 
-  /** Adds calls and releases to the entry of a round, and leaves most of it to the consumers. */
+  /** Adds calls and releases to the entry of a round, and leaves most of the entry's capacity to the consumers. */
   run(entry: Attachments): void {
     const endBytes = entry.bytes + limits.delayEntryBytes;
     this.keylessSerial += 1;
@@ -272,14 +273,14 @@ export class Delays implements PlanContext {
     await checkScheduled(deps.topics, request, subject);
     if (this.topics.find(request.topic) === undefined) {
       await this.topics.checks.run(() => checkTimes(deps, changes), subject);
-      // A cancellation is then answered without an entry, so this server must know all topics.
+      // If the topic has no delays, a cancellation succeeds without an entry, so the topic list must be up to date.
       await deps.topics.readBarrier();
     }
     const topic = await this.topics.open(request, caller);
     if (topic === undefined) return topic;
     const { records, markers } = topic;
     if (changes.some(({ overlap }) => overlap !== undefined)) {
-      // A rejected call must not raise the feature level.
+      // Validate first, because a rejected call must not raise the feature level.
       await this.topics.checks.run(() => checkTimes(deps, changes), subject);
       await this.topics.allowOverlap(topic);
     }
@@ -293,7 +294,7 @@ export class Delays implements PlanContext {
     return topic;
   }
 
-  /** Counts a call in the share of its subject. */
+  /** Counts a call against its subject's quota while it runs. */
   async #counted<T>(subject: string, call: () => Promise<T>): Promise<T> {
     this.#callQuota.add(subject, 1);
     try {
@@ -305,7 +306,7 @@ export class Delays implements PlanContext {
     }
   }
 
-  /** For the steps before a decision, whose failure means that nothing was changed. */
+  /** Runs steps that precede the write, so a failure is reported as having changed nothing. */
   async #before<T>(subject: string, steps: () => Promise<T>): Promise<T> {
     try {
       return await steps();
@@ -324,7 +325,7 @@ export class Delays implements PlanContext {
     });
   }
 
-  /** Undefined if the topic has never had a delay. That is answered without an entry, so it needs a barrier. */
+  /** Undefined if the topic has never had a delayed record. That response has no entry, so it needs a read barrier. */
   async #existing(name: string): Promise<DelayedTopic | undefined> {
     const { topics } = this.deps;
     if (this.topics.find(name) === undefined) await topics.readBarrier();
@@ -332,7 +333,7 @@ export class Delays implements PlanContext {
     return this.topics.find(name);
   }
 
-  /** Changes the pending record with the key, as it is in the round. Resolves with whether there was one. */
+  /** Changes the key's pending record, using its state at the time of the round. Resolves with whether it existed. */
   async #amend(
     topic: DelayedTopic,
     key: Uint8Array,
@@ -370,7 +371,7 @@ export class Delays implements PlanContext {
     }
   }
 
-  /** The watch of a schedule begins before the attachments that replace it, and so needs no read. */
+  /** Starts watching a schedule before adding the attachments that replace it, so that the watch needs no read. */
   #add(entry: Attachments, topic: DelayedTopic, attachments: readonly Attachment[]): void {
     const [attachment] = attachments;
     if (attachment?.scheduleKey !== undefined) {
@@ -380,7 +381,7 @@ export class Delays implements PlanContext {
     entry.add(attachments);
   }
 
-  /** If this fails, the review of the next leader stores a range instead. */
+  /** Stores an occurrence's offset in its schedule. If this fails, the next leader's review stores a range instead. */
   #storeOffset({ topic, attachment, watch }: Occurrence, offset: number | undefined): void {
     const plan = (): Plan => {
       const { found } = watch;
@@ -407,7 +408,7 @@ export class Delays implements PlanContext {
       plan = call.plan();
     } catch (caught) {
       call.reject(this.#refusal(caught, call.subject));
-      // For a day such as 30 February, the library has searched 400 years.
+      // Charge a whole round: to reject a date such as 30 February, the cron library searches 400 years.
       return hasCron === true ? limits.delayRoundSteps : steps;
     }
     if (!entry.fit(plan.attachments)) return undefined;
@@ -416,7 +417,7 @@ export class Delays implements PlanContext {
     return steps;
   }
 
-  /** One quantum of a topic. Returns like `#decide`. */
+  /** Releases up to one quantum of a topic's due records. The return value is as for `#decide`. */
   #release(topic: DelayedTopic, entry: Attachments, endBytes: number): number | undefined {
     if (!topic.exists) return 1;
     const { fetched, markers } = topic;

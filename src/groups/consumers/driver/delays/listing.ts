@@ -38,7 +38,7 @@ export class Listing {
     this.#log = log;
   }
 
-  /** Only from memory, so it never needs a scan of its own. */
+  /** Lists only the positions that are in memory, so it never needs its own scan. */
   async first(signal: AbortSignal | undefined): Promise<DelayedRecords> {
     const log = this.#log;
     await this.#prepare(signal);
@@ -77,7 +77,7 @@ export class Listing {
       const table = this.#tableAt(from, onlySchedules);
       return take(from, table ?? (await this.#log.windows.open(from, onlySchedules)));
     };
-    // Each step moves `from`, because a table that shrinks keeps its earliest positions.
+    // The loop always advances `from`, because even a table that shrinks keeps its earliest positions.
     for (let from = start; positions.length <= limit && isBefore(from, NEVER);) {
       const table = this.#tableAt(from, onlySchedules);
       if (table !== undefined) from = take(from, table);

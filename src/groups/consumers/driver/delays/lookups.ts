@@ -7,11 +7,11 @@ import { decodePending, pendingOf } from "./stored.ts";
 import type { Pending } from "./stored.ts";
 
 export interface Written extends Position {
-  /** Only if this leader has just written it. */
+  /** Present only if this leader has just written the record. */
   readonly record?: RecordInput;
 }
 
-/** What lookups need of a `PendingLog`. */
+/** The part of `PendingLog` that lookups use. */
 interface Log {
   readonly reader: PartitionReader;
   readonly table: Timetable;
@@ -36,7 +36,7 @@ const WITHOUT_CONTENT: RecordInput = { value: null };
  */
 export class Watch {
   readonly key: Uint8Array;
-  /** Undefined if the partition has no record of the key. It can be a tombstone. */
+  /** The key's last record, possibly a tombstone. Undefined if the partition has no record with the key. */
   last: Written | undefined;
   /** Whether `last` is really the key's last record, and not only the last that a scan has seen so far. */
   isKnown = false;
@@ -57,7 +57,9 @@ export class Watch {
     return pending && { ...pending, position };
   }
 
-  /** Also shows whether compaction has removed the record together with a tombstone that the scan then missed. */
+  /**
+   * Reads the record. This also detects that compaction has removed it, along with a tombstone that the scan missed.
+   */
   async read(part: "terms" | "whole"): Promise<void> {
     const { last } = this;
     if (last === undefined || last.sizeBytes === 0 || last.record !== undefined) return;
@@ -66,7 +68,7 @@ export class Watch {
   }
 }
 
-/** The watches of one partition. Those that need a scan share the next one. */
+/** The watches of one partition. Watches that need a scan all share the next scan. */
 export class Lookups {
   readonly #log: Log;
   readonly #byHash = new Map<number, Set<Watch>>();
@@ -90,7 +92,7 @@ export class Lookups {
     if (watches?.size === 0) this.#byHash.delete(hashOf(watch.key));
   }
 
-  /** Makes `last` known. If only a schedule is sought, another record may be missed. */
+  /** Determines `watch.last`. If `sought` is "schedule", a record that is not a schedule may be missed. */
   async locate(watch: Watch, sought: "any" | "schedule", signal?: AbortSignal): Promise<void> {
     const log = this.#log;
     const { key } = watch;
@@ -117,10 +119,10 @@ export class Lookups {
     }
   }
 
-  /** A scan that begins after the call. */
+  /** Waits for a scan that starts after this call. */
   #scan(): Promise<void> {
     const scan = async (): Promise<void> => {
-      // Until here, further lookups join this scan.
+      // Wait one turn, so that further lookups can join this scan.
       await this.#log.nextTurn();
       this.#nextScan = undefined;
       await this.#log.scan(

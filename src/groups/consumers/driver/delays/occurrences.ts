@@ -10,13 +10,13 @@ import type { Dependencies } from "../options.ts";
 import { occurrenceAfter } from "./cron.ts";
 import type { Previous, Terms } from "./stored.ts";
 
-/** What these rules need of a `DelayedTopic`. */
+/** The part of `DelayedTopic` that these rules use. */
 interface Topic {
   readonly host: { readonly deps: Dependencies };
   readonly source: { readonly id: number; readonly name: string };
 }
 
-/** For an occurrence in the entry of this round. Other appends may come first, so its offset is not known yet. */
+/** Describes an occurrence in this round's entry. Its offset is not known yet, because other appends may come first. */
 export function previousOf(topic: Topic, { partition, record }: Attachment): Previous {
   const { key } = record;
   const keyHash = key ? hashBytes(key, 0, key.length) : NO_KEY;
@@ -56,7 +56,7 @@ export function mayNeedRepair(
   return cron !== undefined && (fromMs > nowMs || isUnbounded(previous));
 }
 
-/** The time and the terms that a schedule should have; undefined if it has them. */
+/** Returns a schedule's corrected time and terms, or undefined if it needs no repair. */
 export function repairOf(
   topic: Topic,
   atMs: number,
@@ -71,8 +71,8 @@ export function repairOf(
 }
 
 /**
- * The next occurrence, if a clock that was ahead has chosen a later one. After a small step, a single occurrence
- * in between has only come early, and is not repeated. Release 0.4.0 has not stored `fromMs`.
+ * Returns the correct next occurrence if a later one was chosen while the clock was ahead. After a small clock step, a
+ * single occurrence in between counts as having run early, and is not repeated. Release 0.4.0 did not store `fromMs`.
  */
 function timeAfterSetBack(atMs: number, terms: Terms, nowMs: number): number | undefined {
   const { cron, timeZone, fromMs } = terms;

@@ -27,7 +27,7 @@ export interface PendingLogOptions {
   readonly reads: Semaphore;
   readonly owner: string;
   readonly signal: AbortSignal;
-  /** Gets each change of the number of positions in memory. */
+  /** Called whenever the number of positions in memory changes. */
   readonly onResize: (change: number) => void;
 }
 
@@ -35,7 +35,7 @@ type Extent = Pick<Position, "offset" | "sizeBytes">;
 
 type Visit = (position: Written, isSchedule: boolean) => void;
 
-/** A partition of pending records or of markers, and the leader's timetable of it. */
+/** A partition of pending records or deduplication markers, with the leader's timetable for it. */
 export class PendingLog implements AttachmentIndex {
   readonly reader: PartitionReader;
   table: Timetable = new Timetable(NEVER, 0);
@@ -45,7 +45,7 @@ export class PendingLog implements AttachmentIndex {
   readonly lookups: Lookups = new Lookups(this);
   /** Written records that a scan may not be able to read yet. */
   uncommitted: Required<Written>[] = [];
-  /** Whether the table knows the floor, so that records can be written. */
+  /** Whether the floor (the lower bound of all pending records) has been loaded, so that records can be written. */
   isOpen = false;
   hasScanned = false;
   readonly #options: PendingLogOptions;
@@ -137,8 +137,8 @@ export class PendingLog implements AttachmentIndex {
   }
 
   /**
-   * Committed records by their offsets, without those that are erased or compacted away. They are read in the
-   * order of the log, so the more are due at once, the more of them share a read.
+   * Reads committed records by offset, omitting erased and compacted ones. They are read in log order, so records that
+   * are due together can share a read.
    */
   async read<T>(
     extents: readonly Extent[],
@@ -168,8 +168,8 @@ export class PendingLog implements AttachmentIndex {
   }
 
   /**
-   * Visits all records in the order of their offsets, including the uncommitted ones, while they are needed. The
-   * position is valid only during the visit. If compaction removes a tombstone meanwhile, its record is gone
+   * Visits all records in the order of their offsets, including the uncommitted ones, as long as `isNeeded` returns
+   * true. The position is valid only during the visit. If compaction removes a tombstone meanwhile, its record is gone
    * too, so a read of that position finds nothing.
    */
   async scan(visit: Visit, isNeeded: () => boolean = () => true): Promise<void> {
@@ -228,7 +228,7 @@ export class PendingLog implements AttachmentIndex {
   }
 }
 
-/** Allocates nothing for a record: frequent collections would move the read buffers to the old generation. */
+/** Avoids per-record allocations, because frequent GCs would promote the read buffers to the old generation. */
 function scanBatch(batch: Uint8Array, visit: Visit): void {
   const cursor = new RecordCursor();
   const position = { atMs: 0, offset: 0, key: new Uint8Array(KEY_BYTES), sizeBytes: 0 };

@@ -138,7 +138,7 @@ function planChange(
   }
   const id = change.id ?? context.newId();
   const key = keyOf(id);
-  // Programs send their schedules at each start, which must not skip what an outage has left overdue.
+  // Applications resend their schedules at startup. Doing so must not skip an occurrence that an outage left overdue.
   const former = cron === undefined ? undefined : records.table.get(key);
   const nextMs = timeOf(change, nowMs);
   if (change.atMs !== undefined) context.deps.onScheduledAt(source.name, nextMs);
@@ -156,8 +156,8 @@ function planChange(
 }
 
 /**
- * Empty if the record was replaced or cancelled during its read. The topic's rules are not applied again:
- * like a record in the topic, an acknowledged one stays valid when they change.
+ * Returns no attachments if the record was replaced or cancelled during its read. The topic's rules are not applied
+ * again: like any acknowledged record, a delayed record stays valid when the rules change.
  */
 export function planRelease(
   context: PlanContext,
@@ -168,7 +168,7 @@ export function planRelease(
   const { key, offset } = position;
   if (records.table.get(key)?.offset !== offset) return [];
   const nowMs = Math.floor(context.deps.clock.now());
-  // The clock was set back.
+  // The clock was set back, so the record is no longer due.
   if (position.atMs > nowMs) return [];
   if (pending === undefined || records.reader.isErased(offset)) return [records.tombstone(key)];
   return releaseOf(context, topic, key, pending, nowMs);
@@ -210,7 +210,7 @@ function releaseOf(
   return again(nextMs, { previous, problem });
 }
 
-/** For `reschedule`. Throws the reason to reject the time. */
+/** Plans a `reschedule` call. Throws the reason to reject the time. */
 export function planMove(
   context: PlanContext,
   topic: DelayedTopic,
@@ -224,7 +224,7 @@ export function planMove(
   return replacement(topic, position.key, timeOf(time, Math.ceil(nowMs)), { terms: moved, record });
 }
 
-/** Stores the offset that the last occurrence has got, unless there is a later one. */
+/** Stores the offset at which an occurrence was appended, unless the schedule has a later occurrence by now. */
 export function planOffset(
   topic: DelayedTopic,
   { position, record, terms }: Found,
@@ -238,7 +238,7 @@ export function planOffset(
 
 export function planRepair({ deps }: PlanContext, topic: DelayedTopic, found: Found): Attachment[] {
   const { position, record, terms } = found;
-  // The current entry has a new version of the schedule, whose occurrence may be uncommitted.
+  // Skip the repair if the current entry has a new version of the schedule, because its occurrence may be uncommitted.
   if (position.offset >= topic.records.reader.highWatermark) return [];
   const repair = repairOf(topic, position.atMs, terms, Math.ceil(deps.clock.now()));
   if (repair === undefined) return [];

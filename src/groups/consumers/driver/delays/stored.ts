@@ -5,7 +5,7 @@ import type { RecordCursor, RecordInput } from "#base";
 import { KEY_BYTES } from "#groups/consumers/core";
 import type { Due } from "#groups/consumers/core";
 
-/** What is stored beside the key, the value and the headers of a pending record. */
+/** The metadata stored alongside the key, the value and the headers of a pending record. */
 export interface Terms {
   readonly id: string;
   readonly partition?: number | undefined;
@@ -24,7 +24,7 @@ export interface Terms {
 export interface Previous {
   readonly partition: number;
   readonly from: number;
-  /** Absent until the entry after that of the occurrence. */
+  /** Absent until an entry after the occurrence's own has stored it. */
   readonly to?: number;
   /** The hash of the occurrence's key, which selects its lane in each group. */
   readonly keyHash: number;
@@ -39,7 +39,7 @@ type StoredTerms = readonly [Terms, timestampMs: number, isNull: boolean];
 
 const FLOOR_KEY = Uint8Array.of(0);
 const decoder = new TextDecoder();
-/** In a string of JSON, each quotation mark has a backslash before it, so no id can contain these bytes. */
+/** Quotation marks inside JSON strings are escaped, so these bytes cannot occur in an encoded id. */
 const CRON_MEMBER = Buffer.from(',"cron":');
 const headerReader = new VarintReader(FLOOR_KEY, 0, 0);
 
@@ -59,7 +59,7 @@ export function encodePending(key: Uint8Array, atMs: number, pending: Pending): 
   return { key, value: record.value ?? new Uint8Array(0), headers, timestampMs: atMs };
 }
 
-/** The result has copies, because a view would keep the whole buffer of a read in memory. */
+/** Copies the bytes, because a view would keep the whole buffer of a read in memory. */
 export function decodePending(cursor: RecordCursor): Pending {
   const copy = (bytes: Uint8Array | null): Uint8Array | null => bytes && Buffer.from(bytes);
   const headers = cursor.headers().map(({ key, value }) => ({ key, value: copy(value) }));
@@ -79,7 +79,7 @@ export function isSchedule({ headers }: RecordInput): boolean {
   return terms ? hasCron(terms, 0, terms.length) : false;
 }
 
-/** A scan asks this for every record, so it neither parses nor allocates. */
+/** A scan calls this for every record, so it neither parses nor allocates. */
 export function isScheduleAt(cursor: RecordCursor): boolean {
   if (cursor.headerCount === 0) return false;
   headerReader.bytes = cursor.bytes;
@@ -103,12 +103,12 @@ function hasCron(bytes: Uint8Array, start: number, end: number): boolean {
   return false;
 }
 
-/** The key that a pending record will have; null also for the other kinds of records. */
+/** The key that a pending record will have when released. Also null for other kinds of records. */
 export function keyOfPending(cursor: RecordCursor): Uint8Array | null {
   return cursor.headers()[1]?.value ?? null;
 }
 
-/** The marker of a `dedupeId` has what the response to a duplicate needs. */
+/** The marker of a `dedupeId` holds the values needed to respond to a duplicate. */
 export type Marker = readonly [atMs: number, generatedId: string];
 
 export function encodeMarker(key: Uint8Array, endMs: number, marker: Marker): RecordInput {

@@ -11,7 +11,7 @@ interface Window {
   readonly table: Timetable;
   readonly from: Due;
   readonly onlySchedules: boolean;
-  /** Where its latest reader continues. */
+  /** The position at which the window's latest reader will continue. */
   next: Due;
   usedAtMs: number;
 }
@@ -19,7 +19,7 @@ interface Window {
 export class Windows {
   readonly #deps: Dependencies;
   readonly #scan: Scan;
-  /** The least recently used one is first. */
+  /** The windows, least recently used first. */
   #all: Window[] = [];
 
   constructor(deps: Dependencies, scan: Scan) {
@@ -54,11 +54,11 @@ export class Windows {
     this.#all = [...this.#all.filter((each) => each !== window), window];
   }
 
-  /** Fills a new window by a scan. One call at a time. */
+  /** Fills a new window by scanning. Calls must not overlap. */
   async open(from: Due, onlySchedules: boolean): Promise<Timetable> {
     const table = new Timetable(from, this.#deps.random.u32());
     const window: Window = { table, from, onlySchedules, next: from, usedAtMs: Infinity };
-    // Windows share the memory, so those that their readers have passed would make the new one smaller.
+    // Drop the windows that their readers have moved past, because windows share memory and the new one needs it.
     const needed = this.#all.filter((each) => each.table.isComplete || covers(each, each.next));
     this.#all = [...needed, window].slice(-limits.listWindowsMax);
     try {
@@ -73,7 +73,7 @@ export class Windows {
     }
   }
 
-  /** Returns whether it has dropped any. */
+  /** Returns whether any window was dropped. */
   dropIdle(): boolean {
     const { length } = this.#all;
     if (length === 0) return false;

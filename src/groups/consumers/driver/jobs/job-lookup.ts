@@ -1,8 +1,8 @@
 /**
  * Derives the state of jobs from the committed state of their group.
  *
- * A `JobView` is synchronous, so it sees one moment. If it lacks a record or a part of the letter index, it returns a
- * read. The caller runs that, which adds to what the `Job` knows, and looks again.
+ * A `JobView` is synchronous, so it sees a consistent snapshot. If it lacks a record or a part of the dead-letter
+ * index, it returns a `Read`. The caller runs the read to load the missing data, and then repeats the lookup.
  */
 import type { JobReport } from "#base";
 import { abortError } from "#base";
@@ -38,21 +38,21 @@ interface Tracked {
     | { readonly keyHash: number; readonly attempts: number; readonly error: string }
     | undefined;
   /**
-   * The end of the dead-letter queue when the record was first seen finished. Its letter is below, if it has one. So
-   * a lookup need not catch up with a queue that keeps growing.
+   * The end of the dead-letter queue when the record was first seen finished. Its dead letter, if any, is below this
+   * offset, so a lookup need not catch up with a queue that keeps growing.
    */
   lettersEnd?: number | undefined;
 }
 
 export interface Job extends Tracked {
-  /** What the fields that depend on the group were found for: its epoch, and the id of its dead-letter queue. */
+  /** The group epoch and dead-letter topic id for which the group-dependent fields were computed. */
   basis?: string;
   isPassed?: boolean;
   letter?: Tracked | undefined;
 }
 
 export interface Finding extends Omit<JobReport, "partition" | "offset"> {
-  /** Only for a job that has not ended: a cheap test of whether another look is worthwhile. */
+  /** Present only for an unfinished job: a cheap test of whether the lookup is worth repeating. */
   readonly mayHaveEnded?: () => boolean;
 }
 
@@ -92,7 +92,7 @@ export class JobView {
     }
     const unfinished = this.#unlessPassed(source, job);
     if (unfinished !== undefined) return unfinished;
-    // Compaction may have removed the record since an earlier look read it.
+    // Drop the cached content, because compaction may have removed the record since an earlier lookup read it.
     if (!job.isPassed && log.isCompacted === true) job.content = undefined;
     job.isPassed = true;
     if (offset >= source.outcomes.deadBelow) return this.#withoutLetter(source, job);
@@ -116,7 +116,7 @@ export class JobView {
     return { state: "waiting", mayHaveEnded };
   }
 
-  /** Undefined if the source has passed the record, with whichever outcome. */
+  /** Undefined if the source has passed the record, whatever the outcome. */
   #unlessPassed(source: Source, record: Tracked): Finding | Read | undefined {
     const { log, offset, content } = record;
     const { group, lanes } = source;
@@ -171,12 +171,12 @@ export class JobView {
       (isInRedrive ? this.#unlessPassed(dead, letter) : undefined) ??
       this.#unlessIndexed(index, letter);
     if (open !== undefined) return open;
-    // If the job has failed again, a missing letter may have been its next one.
+    // The job may have failed again, and its newer dead letter may be among the missing ones.
     const mayHaveDied = offset < index.completeFrom && offset < dead.outcomes.deadBelow;
     return mayHaveDied ? UNKNOWN : this.#withoutLetter(dead, letter);
   }
 
-  /** Undefined if the index has the letter of a finished record, provided that there is one. */
+  /** Returns a read that catches the index up, or undefined if it already covers any dead letter of this record. */
   #unlessIndexed(index: LetterIndex, record: Tracked): Read | undefined {
     const end = (record.lettersEnd ??= index.log.highWatermark);
     if (index.end >= end) return undefined;
@@ -214,7 +214,7 @@ export class JobView {
 function ofFront(lane: Lane, isLeased: boolean): Finding {
   const attempts = lane.failures + lane.expiries;
   if (isLeased) return { state: "active", attempts: attempts + 1 };
-  // Its dead letter is about to be written.
+  // The job stays active until its dead letter is written, which is imminent.
   if (lane.isDoomed) return { state: "active", attempts };
   const state = attempts === 0 || isPostponed(lane) ? "waiting" : "retrying";
   return { state, attempts, nextAttemptAtMs: lane.notBeforeMs };

@@ -16,7 +16,7 @@ interface Wait {
   readonly end: (error?: ProglogError) => void;
 }
 
-/** Reports the state of jobs, and waits for their end. Results include all that was committed before the call. */
+/** Reports job states, and waits for jobs to finish. Results reflect everything committed before the call. */
 export class Jobs {
   readonly #groups: ActiveGroups;
   readonly #whenCommitted: WhenCommitted;
@@ -60,7 +60,7 @@ export class Jobs {
     });
   }
 
-  /** Plans a check of the waiting jobs. The more there are, the more commits share one. */
+  /** Schedules a check of the watched jobs. The delay grows with their number, so that more commits share a check. */
   committed(): void {
     if (this.#waits.size === 0) return;
     const pauseMs = Math.floor(this.#watched.total / limits.jobChecksPerMs);

@@ -2,9 +2,9 @@
  * Finds a group's dead letters by their origin. The index is only in memory: a leader reads each letter once, when a
  * lookup first needs it.
  *
- * A missing letter must not make its job look successful, whatever has removed it. So each letter states the
+ * A missing letter must not make its job look successful, regardless of what removed it. So each letter states the
  * `deadBelow` of its partition, which is above the origins of all earlier letters. After a hole in the queue, the next
- * letter of each partition thus tells below which offset outcomes are unknown.
+ * letter of each partition thus gives the offset below which outcomes are unknown.
  */
 import { firstIndexWhere, ProglogError } from "#base";
 import type { RecordHeader } from "#base";
@@ -43,13 +43,13 @@ export class LetterIndex {
     this.epoch = group.epoch;
   }
 
-  /** The offset of a record's latest letter. For a record below its partition's `deadBelow`. */
+  /** The offset of a record's latest dead letter. The record must be below its partition's `deadBelow`. */
   find(partition: number, offset: number): number | "none" | "unknown" {
     const known = this.#partitions.get(partition);
     if (known === undefined) return "unknown";
     const at = positionIn(known.origins, offset);
     if (known.origins[at] === offset) return known.letters[at] as number;
-    // A letter above all known origins is missing too, as after a restore that has lost the end of the queue.
+    // Above all known origins, a dead letter may also be missing, for example if a restore lost the end of the queue.
     const mayBeMissing = known.last < this.completeFrom || at === known.origins.length;
     return mayBeMissing || offset < known.unknownBelow ? "unknown" : "none";
   }
@@ -93,7 +93,7 @@ export class LetterIndex {
       last: -1,
     };
     this.#partitions.set(partition, known);
-    // This includes the first letter, because the whole queue may have been deleted before it.
+    // The first dead letter also counts as following a hole, because the whole queue may have been deleted before it.
     if (known.last < this.completeFrom) {
       known.unknownBelow = Math.max(known.unknownBelow, trail.deadBelow);
     }
@@ -119,7 +119,7 @@ function positionIn(origins: readonly number[], offset: number): number {
   return firstIndexWhere(origins.length, (at) => (origins[at] as number) >= offset);
 }
 
-/** The indexes of all groups. Those that were used longest ago make room. */
+/** The dead-letter indexes of all groups, with LRU eviction. */
 export class LetterIndexes {
   readonly #byGroup = new Map<Group, LetterIndex>();
 
@@ -132,7 +132,7 @@ export class LetterIndexes {
     return index;
   }
 
-  /** Call it when an index has grown. Throws `UNAVAILABLE` if that one had to make room, which ends its reads. */
+  /** Call this when an index has grown. Throws `UNAVAILABLE` if `grown` itself was evicted, which stops its reads. */
   trim(grown: LetterIndex): void {
     let size = 0;
     let isKept = false;

@@ -4,7 +4,7 @@ import type { Chunk } from "../chunk.ts";
 import * as limits from "../limits.ts";
 import type { RecordCache } from "../record-cache.ts";
 
-/** The chunk with an offset below the stable one; undefined if that record has been deleted. */
+/** Reads the chunk containing `offset`, which must be below the stable offset. Undefined if the record was deleted. */
 export async function readChunk(
   cache: RecordCache,
   log: PartitionReader,

@@ -30,7 +30,7 @@ export class Rig {
   readonly clock: FakeClock = new FakeClock();
   readonly meter: Meter = new Meter();
   readonly events: string[] = [];
-  /** The sum of their `record_count`. The logger would hide a field with the name `records`. */
+  /** The sum of the events' `record_count`. The logger would hide a field with the name `records`. */
   loggedRecords = 0;
   /** `consumer_records_total` by outcome. */
   readonly counts: Record<string, number> = {};
@@ -85,7 +85,7 @@ export class Rig {
     return this.replica.appends.changeTopic({ kind: "delete", name });
   }
 
-  /** One batch. A text is the key and the value of a record. */
+  /** Appends one batch. A string is used as both the key and the value of a record. */
   async produce(records: readonly (string | RecordInput)[], partition = 0): Promise<void> {
     const inputs = records.map((each) =>
       typeof each === "string" ? { key: bytes(each), value: bytes(each) } : each,
@@ -113,12 +113,12 @@ export class Rig {
     return lease ?? assert.fail("there is a lease");
   }
 
-  /** Resolves with the codes of the refusals. */
+  /** Reports results, and resolves with the error codes of the rejected ones. */
   async report(...results: WorkResult[]): Promise<string[]> {
     return (await this.work({ results })).refused.map(({ error }) => error.code);
   }
 
-  /** Advances the clock, and waits until what is due is committed. */
+  /** Advances the clock, and waits until the due work is committed. */
   async pass(ms: number): Promise<void> {
     this.clock.advance(ms);
     await this.work({ worker: "" });
@@ -160,7 +160,7 @@ export function requestOf(fields: Partial<WorkRequest>): WorkRequest {
   return { ...KEY, worker: "w", requestId: "", ...nothing, ...fields };
 }
 
-/** For the last record of the lease, unless `fields` has an offset. */
+/** A result for the last record of the lease, unless `fields` has an offset. */
 export function resultOf(
   { lease, records }: Lease,
   outcome: WorkOutcome = "done",

@@ -1,6 +1,6 @@
 /**
- * The assignors compute which member should have which partitions. They yield after each small piece of
- * work. Given its own result, an assignor returns it again: this is why targets need not be stored.
+ * The assignors compute which member should have which partitions. They yield after each small unit of work. Given its
+ * own result, an assignor returns it again: this is why targets need not be stored.
  */
 import { Deadlines } from "#base";
 import { keyOf, type PartitionKey, partitionOf } from "./partitions.ts";
@@ -72,7 +72,7 @@ function* uniform(assignments: readonly MemberKeys[], topics: readonly Subscribe
   // Partitions with few subscribers go first, so that the others can even out the result.
   const ordered = [...pools.values()].sort((a, b) => a.held.size - b.held.size);
   for (const pool of ordered) yield* distribute(pool);
-  // Each move lowers the sum of the squared sizes of the assignments, so this ends.
+  // Each move lowers the sum of the squared sizes of the assignments, so the loop terminates.
   for (let moves = 1; moves > 0;) {
     moves = 0;
     for (const pool of ordered) moves += yield* balance(pool);
@@ -99,7 +99,10 @@ function* distribute(pool: Pool): Steps {
   }
 }
 
-/** A prime. Taking neighbours instead would give a new member whole topics, whose loads can differ widely. */
+/**
+ * A prime stride for choosing partitions to move. Moving adjacent partitions would give a new member whole topics,
+ * whose loads can differ widely.
+ */
 const STRIDE = 7_919;
 
 /** Moves partitions from the largest assignment to the smallest, and returns their number. */

@@ -1,4 +1,4 @@
-/** Which requests of a member are accepted, by its id and its epoch. */
+/** Decides from the member id and epoch whether a request is accepted or fenced. */
 import { GROUP_ERROR } from "../error-codes.ts";
 import type { CommitEvent, Sender } from "../event.ts";
 import type { ModernGroup, ModernMember } from "./group.ts";
@@ -18,7 +18,7 @@ export function senderIn(
   return member.id === memberId ? member : GROUP_ERROR.fencedInstance;
 }
 
-/** Whether this can be the last epoch that the member has received. */
+/** Whether `epoch` could be the last epoch that the member has received. */
 export function isRecent(member: ModernMember, epoch: number): boolean {
   return epoch >= member.previousEpoch && epoch <= member.epoch;
 }

@@ -4,22 +4,22 @@ import { Journal } from "./journal.ts";
 import { decodeMember, type MemberSettings, type MemberState } from "./member-codec.ts";
 import { type PartitionKey, partitionOf } from "./partitions.ts";
 
-/** Epochs with a meaning of their own. A static member is `away` until its next process joins. */
+/** Special epoch values. A static member is `away` until its next process joins. */
 export const EPOCH = { join: 0, leave: -1, away: -2 } as const;
 
 export interface ModernMember extends MemberState {
   readonly kind: "modern";
-  /** The next process of a static member continues with this object. */
+  /** Mutable, because a restarted static member reuses this object under a new id. */
   id: string;
   /** The partitions that the assignor has chosen for the member. */
   target: ReadonlySet<PartitionKey>;
-  /** The member has reported exactly the assigned partitions, so responses need not repeat them. */
+  /** Whether the member has reported exactly the assigned partitions, so responses need not repeat them. */
   isAcknowledged: boolean;
   /** The member is removed unless it has confirmed `revoking` by this time. */
   revokeByMs: number;
-  /** The connection of its last heartbeat, and of the last one that `mayBeDelayed`. */
+  /** The connections of the member's last accepted heartbeat, and of the last heartbeat that `mayBeDelayed` flagged. */
   readonly connections: { last: number; doubted: number };
-  /** The number of its last change in the journal, and its size there. */
+  /** The sequence number of the member's last journal change, and the member's encoded size. */
   lastChange: number;
   storedBytes: number;
 }
@@ -29,7 +29,7 @@ export interface AssignableTopic {
   readonly partitionCount: number;
 }
 
-/** The approximate memory for a member without its texts, a name in its lists, and a partition. */
+/** The approximate memory per member (excluding strings), per subscribed topic name, and per partition. */
 const MEMBER_BYTES = 1_024;
 const NAME_BYTES = 32;
 export const PARTITION_BYTES = 128;
@@ -42,14 +42,14 @@ export class ModernGroup {
   /** The partitions in `assigned` or `revoking` of any member. */
   readonly taken: Set<PartitionKey> = new Set();
   readonly journal: Journal = new Journal();
-  /** Members or subscriptions have changed since the last computation of the targets began. */
+  /** Whether members or subscriptions have changed since the last computation of the targets began. */
   isOutdated = true;
   computation: Generator<void, void> | undefined;
-  /** The topics of that computation, their partitions, and when they were last looked up. */
+  /** The topics used by the last target computation, their total partition count, and when they were looked up. */
   topics: ReadonlyMap<string, AssignableTopic> = new Map();
   partitionCount = 0;
   lookedUpAtMs: number = -Infinity;
-  /** The targets would exceed the owner's memory quota. */
+  /** Whether the targets would exceed the owner's memory quota. */
   isTooLarge = false;
   #membersBytes = 0;
 
@@ -63,7 +63,7 @@ export class ModernGroup {
     this.partitionCount = this.taken.size;
   }
 
-  /** The approximate memory. */
+  /** The approximate memory usage. */
   get bytes(): number {
     const partitionBytes = PARTITION_BYTES * Math.max(this.partitionCount, this.taken.size);
     return this.#membersBytes + this.subscribers.bytes + this.journal.bytes + partitionBytes;
@@ -91,7 +91,7 @@ export class ModernGroup {
     this.#count(member, -1);
   }
 
-  /** Other members can get these partitions of a member from now on. */
+  /** Releases a member's partitions, so that they can be assigned to other members. */
   release(partitions: Map<PartitionKey, number>): void {
     for (const key of partitions.keys()) this.taken.delete(key);
     partitions.clear();
@@ -128,7 +128,7 @@ export function subscribedBy({ names, matched }: MemberSettings): readonly strin
   return matched.length === 0 ? names : names.concat(matched);
 }
 
-/** The partitions of a stored member, with those that it still has to revoke. */
+/** The partitions of a stored member, including those that it still has to revoke. */
 export function partitionsIn(member: Uint8Array): GroupPartition[] {
   return heldBy(decodeMember(member)).map(partitionOf);
 }

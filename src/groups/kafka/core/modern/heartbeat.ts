@@ -117,7 +117,7 @@ function advance(
   if (modern.computation === undefined) updateTargets(group, modern);
   const { owned } = report;
   const { assigned } = member;
-  // The client has yet to take some partitions. If it loses them now, it must not go on to take them.
+  // The client has not yet acquired some assigned partitions. Resend the assignment in case they are revoked now.
   const isTaking = owned !== undefined && !isSubset(assigned.keys(), owned);
   const { hasChanged, isFull } = reconcile(group, modern, member, report);
   if (isUpdated || hasChanged) storeMember(group, modern, member, formerId);
@@ -157,7 +157,7 @@ function update(
   const growth = storedBytes - member.storedBytes + idGrowth + rowGrowth;
   if (!admitsGrowth(group, member, "members", growth)) return false;
   group.reserve(Math.max(0, growth));
-  // The entry of this member replaces whatever the table has of a classic group.
+  // Clear `emptying`, because this member's entry replaces any classic group state in the table.
   Object.assign(group, { modern, isKnown: true, protocolType: CONSUMER, emptying: undefined });
   if (isNew || !isSameSubscription(member.settings, settings)) outdateTargets(group, modern);
   if (!isNew) modern.remove(member);

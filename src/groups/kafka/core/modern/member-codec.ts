@@ -14,7 +14,7 @@ import { keyOf, type PartitionKey, partitionOf } from "./partitions.ts";
 
 export const STORED_PARTITION_BYTES = 16;
 
-/** What a member has said about itself. */
+/** The settings that a member has sent in its heartbeats. */
 export interface MemberSettings {
   readonly instanceId: string | null;
   readonly rackId: string | null;
@@ -34,9 +34,9 @@ export interface MemberState {
   epoch: number;
   /** The member still uses this epoch if the responses since then were lost. */
   previousEpoch: number;
-  /** Each with the epoch in which the member got it. */
+  /** The assigned partitions, each with the epoch in which it was assigned. */
   readonly assigned: Map<PartitionKey, number>;
-  /** No longer assigned, but the member has not confirmed that yet. */
+  /** Partitions that are no longer assigned, but whose revocation the member has not confirmed yet. */
   readonly revoking: Map<PartitionKey, number>;
 }
 

@@ -29,7 +29,7 @@ export function keysOf(topics: readonly TopicPartitions[]): Set<PartitionKey> {
   return keys;
 }
 
-/** In ascending order. */
+/** Groups partition keys by topic, in ascending order. */
 export function byTopic(keys: Iterable<PartitionKey>): TopicPartitions[] {
   const topics: { topicId: number; partitions: number[] }[] = [];
   for (const key of Float64Array.from(keys).sort()) {

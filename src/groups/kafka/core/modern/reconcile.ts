@@ -4,7 +4,7 @@ import { STORED_PARTITION_BYTES } from "./member-codec.ts";
 import type { PartitionKey } from "./partitions.ts";
 import { admitsGrowth } from "./storing.ts";
 
-/** What a heartbeat says about the member. */
+/** The member's state as reported in a heartbeat. */
 export interface Report {
   readonly epoch: number;
   /** Undefined if the heartbeat does not list its partitions. */

@@ -1,4 +1,4 @@
-/** How long members of a modern group stay, and how they are removed. */
+/** Session timeouts and member removal in modern (KIP-848) groups. */
 import type { GroupContext } from "../context.ts";
 import { encodeMemberChanges } from "../entry-codec.ts";
 import { GROUP_ERROR } from "../error-codes.ts";
@@ -8,7 +8,7 @@ import { senderIn } from "./fencing.ts";
 import type { ModernGroup, ModernMember } from "./group.ts";
 import { outdateTargets } from "./targets.ts";
 
-/** Heartbeats do not extend the time for a revocation. */
+/** Renews the session, but never beyond the deadline of a pending revocation. */
 export function renewSession(group: GroupContext, member: ModernMember): void {
   const { nowMs, host, deadlines } = group;
   member.revokeByMs =
@@ -27,7 +27,7 @@ export function endSession(group: GroupContext, modern: ModernGroup, member: Mod
   outdateTargets(group, modern);
 }
 
-/** Administrators remove members with LeaveGroup, static ones also by their name alone. Returns the error code. */
+/** Handles an admin's LeaveGroup, which may identify a static member by instance id alone. Returns the error code. */
 export function dismiss(group: GroupContext, modern: ModernGroup, sender: Sender): number {
   const { memberId, instanceId } = sender;
   const named =

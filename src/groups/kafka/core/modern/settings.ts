@@ -50,7 +50,7 @@ function problemOf(event: Heartbeat): string | undefined {
   return isSubscribed ? undefined : "a member must join with topics or a pattern";
 }
 
-/** The same object if nothing has changed. */
+/** Applies a heartbeat's fields to the settings. Returns `known` itself if nothing has changed. */
 export function settingsAfter(known: MemberSettings, event: Heartbeat): MemberSettings {
   const kept = event.memberEpoch === EPOCH.join ? NO_SETTINGS : known;
   const { clientId, clientHost, rebalanceTimeoutMs } = event;

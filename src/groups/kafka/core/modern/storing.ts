@@ -40,7 +40,7 @@ export function admitsGrowth(
   );
 }
 
-/** Answers when the change with this number is committed. */
+/** Responds once the change with this number is committed. */
 export function replyAfter(
   group: GroupContext,
   change: number,
@@ -52,7 +52,7 @@ export function replyAfter(
 
 export function flushMembers(group: GroupContext, { journal }: ModernGroup): void {
   if (journal.bytes === 0 || group.isAppending("members")) return;
-  // The new owner of a partition must find the offsets that were accepted before.
+  // Flush offsets first, so that a partition's new owner sees all commits accepted before the reassignment.
   flushOffsets(group);
   const changes = journal.oldest(limits.groupEntryBytesMax - textFieldBytes(group.id));
   const payload = encodeMembersEntry(group.id, group.generation, changes);

@@ -12,15 +12,15 @@ import { ASSIGNORS } from "./assignors.ts";
 import { type AssignableTopic, type ModernGroup, PARTITION_BYTES, subscribedBy } from "./group.ts";
 import type { PartitionKey } from "./partitions.ts";
 
-/** Members or subscriptions have changed. */
+/** Call this when members or subscriptions have changed. */
 export function outdateTargets(group: GroupContext, modern: ModernGroup): void {
   group.generation += 1;
   modern.isOutdated = true;
 }
 
 /**
- * Does one step of the computation, which is all of it for most groups. Members learn of changes only
- * by their heartbeats, so these also cause the lookup of the topics, and no event is needed for that.
+ * Runs one step of the target computation, which completes it for most groups. Members learn of changes only through
+ * heartbeats, so heartbeats also trigger the topic lookup, and no topic change event is needed.
  */
 export function updateTargets(group: GroupContext, modern: ModernGroup): void {
   const isDue = modern.isOutdated || group.nowMs - modern.lookedUpAtMs >= limits.groupLookUpEveryMs;

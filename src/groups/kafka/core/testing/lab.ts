@@ -14,7 +14,7 @@ type Unnumbered<R extends GroupRequest = GroupRequest> = R extends GroupRequest
   ? Omit<R, "request">
   : never;
 
-/** The form of a subscription of Kafka's consumers. */
+/** Encodes a Kafka consumer subscription. */
 export function subscription(...topics: string[]): Uint8Array {
   const names = topics.flatMap((name) => [0, name.length, ...Buffer.from(name)]);
   return Uint8Array.from([0, 0, 0, 0, 0, topics.length, ...names]);
@@ -24,9 +24,7 @@ export function protocols(...names: string[]): GroupProtocol[] {
   return names.map((name) => ({ name, metadata: subscription("orders") }));
 }
 
-/**
- * A server that leads alone, with a log that commits each entry at once, or when `commit` is called.
- */
+/** A single leader whose log commits each entry immediately or, with `isSlow`, when `decide` is called. */
 export class Lab {
   groups: Groups;
   readonly table = new GroupTable();
@@ -34,7 +32,7 @@ export class Lab {
   nowMs = 0;
   /** The client of the next requests. */
   subject = "";
-  /** Entries wait for `commit`. */
+  /** If true, entries stay uncommitted until `decide` is called. */
   isSlow = false;
   readonly entries: { readonly token: number; readonly payload: Uint8Array }[] = [];
   readonly replies = new Map<number, GroupReply>();
@@ -148,7 +146,7 @@ export class Lab {
     }
   }
 
-  /** Lets time pass, with each deadline at its time. */
+  /** Advances the clock, and fires each deadline at its scheduled time. */
   pass(ms: number): void {
     const untilMs = this.nowMs + ms;
     while (this.groups.nextAtMs <= untilMs) {
