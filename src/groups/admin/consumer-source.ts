@@ -127,7 +127,7 @@ export class ConsumerSource implements GroupSource {
       if (partition !== undefined || order !== undefined) {
         throw unsuitable(
           group,
-          "can only be deleted for a whole topic: give no partition and no order",
+          "can only be deleted for a whole topic: omit the partition and the order",
         );
       }
       await this.#table.delete(key);
@@ -136,7 +136,7 @@ export class ConsumerSource implements GroupSource {
     if (to === undefined && partition !== undefined) {
       throw unsuitable(
         group,
-        "has one order for all partitions: give no partition, or a position too",
+        "has one order for all partitions: omit the partition, or also specify a position",
       );
     }
     const { topics } = this.#command;

@@ -40,13 +40,13 @@ function similarTo(
 /** `hasPort` is true if the leader has a Kafka port, which members need in order to leave. */
 function groupInUse(name: string, hasPort: boolean): ProglogError {
   const hint = hasPort
-    ? "stop its consumers first, and wait until their sessions have ended"
-    : "this server has no Kafka port, so they cannot leave: transfer the leadership to one that has";
+    ? "stop its consumers first, and wait until their sessions have expired"
+    : "this server has no Kafka port, so they cannot leave: transfer the leadership to a server that has one";
   return groupError("GROUP_IN_USE", name, `has members: ${hint}`);
 }
 
 export function withoutOffsets(name: string, topic: string): ProglogError {
-  const problem = "has no committed offsets there: see proglog group describe";
+  const problem = `has no committed offsets in the selected partitions of ${quoted(topic)}: see proglog group describe`;
   return groupError("INVALID_ARGUMENT", name, problem, { topic });
 }
 
@@ -68,7 +68,7 @@ export function notReading(name: string, topic: string, topics: readonly string[
 
 export function searchTooLong(topic: string, partition: number): ProglogError {
   const reached = `partition ${partition} of ${topic}`;
-  const text = `the search by time has reached only ${reached}, and no offset was changed: try again, or reset one partition at a time`;
+  const text = `the timestamp search timed out at ${reached}, and no offset was changed: try again, or reset one partition at a time`;
   return new ProglogError("DEADLINE_EXCEEDED", text, { notAppended: true, details: { reached } });
 }
 
@@ -92,13 +92,13 @@ export function errorOf(code: number, name: string, hasPort: boolean): ProglogEr
     case GROUP_ERROR.invalidCommitSize:
       return new ProglogError(
         "RESOURCE_EXHAUSTED",
-        "there is no room for more committed offsets: delete consumer groups that are not needed",
+        "the quota for committed offsets is exhausted: delete consumer groups that are no longer needed",
         { notAppended: true },
       );
     default:
       return new ProglogError(
         "UNAVAILABLE",
-        `the leader has changed or cannot append (Kafka's error ${code}), so the outcome is unknown: look at the group, and repeat the command if it had no effect`,
+        `the leader has changed or cannot append (Kafka error ${code}), so the outcome is unknown: check the group, and retry the command if it had no effect`,
       );
   }
 }

@@ -124,7 +124,7 @@ export class KafkaSource implements GroupSource {
     await this.#permitted(group);
     if (order !== undefined || to === undefined) throw onlyConsumers(group, "order");
     if (!topic)
-      throw unsuitable(group, "belongs to Kafka's clients, so name its topic with --topic");
+      throw unsuitable(group, "is a Kafka group, so name its topic with --topic");
     if (to === "none") return this.#deleteOffsets(group, topic, partition);
     return this.#command.fence.pinning(topic, () => this.#commit(group, topic, partition, to));
   }
@@ -192,7 +192,7 @@ export class KafkaSource implements GroupSource {
 
   async change({ group }: Asked<"change">): Promise<never> {
     await this.#permitted(group);
-    throw onlyConsumers(group, "pauses, retries and dead letters");
+    throw onlyConsumers(group, "pauses, retries or dead letters");
   }
 
   skip(request: Asked<"skip">): Promise<never> {
@@ -223,6 +223,6 @@ export class KafkaSource implements GroupSource {
 function onlyConsumers(group: string, what: string): Error {
   return unsuitable(
     group,
-    `belongs to Kafka's clients, so it has no ${what}: reset its offsets instead`,
+    `is a Kafka group, so it has no ${what}: reset its offsets instead`,
   );
 }

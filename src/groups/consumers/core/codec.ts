@@ -251,7 +251,7 @@ export function replay(
   const policies = options.policies ? readerOf(options.policies) : undefined;
   const outcomes = options.outcomes ? readerOf(options.outcomes) : undefined;
   const version = fields.u8();
-  if (version !== VERSION) throw fields.malformed(`has the version ${version}`);
+  if (version !== VERSION) throw fields.malformed(`has unsupported version ${version}`);
   let group: StoredGroup | undefined;
   let source: StoredSource | undefined;
   let grant: GrantValue | undefined;
@@ -278,7 +278,7 @@ export function replay(
     } else if (item === ITEM.closed && source !== undefined) {
       source.lanes.delete(fields.varint());
     } else {
-      throw fields.malformed(`has an unexpected item of the kind ${item}`);
+      throw fields.malformed(`has an unexpected item of kind ${item}`);
     }
   }
 }

@@ -440,7 +440,7 @@ function restoreLane(source: Source, value: LaneValue, shiftMs: number): void {
 function noRoom({ name }: Pick<GroupValue, "name">, what: "groups" | "partitions"): ProglogError {
   return limitError(
     `consumer_${what}`,
-    `there is no room for the group "${name}": the consumers of its client have their share of ${what}. Delete groups that are not used with proglog group delete, and the topics of dead letters that deleted groups have left`,
+    `the group "${name}" would exceed its owner's share of ${what}: remove unused groups with proglog group delete, and delete the dead-letter topics that deleted groups have left behind`,
     { details: { retryable: "false" } },
   );
 }

@@ -86,7 +86,7 @@ function checkRoom(group: Group, choice: Choice): void {
   if (isShort && hasShare) return;
   throw limitError(
     "consumer_letters",
-    `the group "${name}" has no room for further ranges of chosen dead letters: redrive or discard the letters between them`,
+    `the group "${name}" has too many separate ranges of redriven or discarded dead letters: redrive or discard the dead letters between them`,
     { details: { retryable: "false" } },
   );
 }

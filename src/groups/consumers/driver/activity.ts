@@ -81,7 +81,7 @@ function groupActivityOf(groups: ActiveGroups, group: Group): GroupActivity {
       const record = `offset ${lane.from} of partition ${Math.max(0, source.partition)} of "${topicOf(source)}"`;
       running.push({
         id: `${group.id} ${source.partition} ${lease.from} ${lease.serial}`,
-        text: `a handler of the group "${group.name}" runs with ${record}`,
+        text: `a handler of the group "${group.name}" is processing ${record}`,
       });
     }
   }

@@ -163,7 +163,7 @@ export function placeOutputs(
 export function placeOutput(topics: Topics, output: WorkOutput, keylessSerial: number): Attachment {
   const { topic, record } = output;
   if (topic === DEFAULT_TOPIC || topic === "") {
-    throw rejected(`the topic "${DEFAULT_TOPIC}" cannot take outputs: use another topic`);
+    throw rejected(`the topic "${DEFAULT_TOPIC}" does not accept outputs: use another topic`);
   }
   if (isInternalName(topic)) throw rejected(`the topic "${topic}" is internal`);
   checkTopicName(topic);
@@ -209,6 +209,6 @@ function keyOf({ topic, partition, index }: Attachment): unknown {
 function tooLarge(count: number, bytesMax: number): ProglogError {
   return new ProglogError(
     "BATCH_TOO_LARGE",
-    `the ${count} outputs of one record do not fit into an entry: at most ${baseLimits.workOutputsMax} with ${bytesMax} bytes are allowed, and fewer with many headers or partitions`,
+    `the ${count} outputs of one record do not fit into an entry: at most ${baseLimits.workOutputsMax} outputs and ${bytesMax} bytes are allowed, and fewer with many headers or partitions`,
   );
 }

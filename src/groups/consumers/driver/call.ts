@@ -35,7 +35,7 @@ export interface Answer {
 
 const REASONS = {
   unknown:
-    "the group has not given this lease: it is changed, or from another group, or from before a reset",
+    "the group does not recognize this lease: the token was modified, belongs to another group, or predates a reset",
   outside: "the lease does not include this offset",
   ended: "the lease has ended, and another worker may have the record",
 } as const;

@@ -358,7 +358,7 @@ function forWorkers(error: ProglogError): ProglogError {
   const isRace = ["OFFSET_MISMATCH", "OFFSET_OUT_OF_RANGE", "UNKNOWN_LOG"].includes(error.code);
   if (!isRace) return error;
   // The workers of all groups get this error, so it must not name any group's topic.
-  const text = "the server reads the state of consumers again: repeat the call";
+  const text = "the server is reloading the state of its consumer groups: try again";
   return new ProglogError("UNAVAILABLE", text, { cause: error });
 }
 
@@ -369,7 +369,7 @@ function hasDelayedOutputs({ outputs }: WorkResult): boolean {
 function takenByKafka(group: string): ProglogError {
   return new ProglogError(
     "GROUP_IN_USE",
-    `"${group}" is a group of Kafka's clients, and consumers cannot share it: choose another name, or delete it with proglog group delete`,
+    `"${group}" is a Kafka group, so proglog consumers cannot use it: choose another name, or delete it with proglog group delete`,
     { details: { group } },
   );
 }

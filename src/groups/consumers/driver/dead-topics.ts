@@ -286,7 +286,7 @@ function notOwn(group: Owned): ProglogError {
   const { name, owner } = group;
   return new ProglogError(
     "PERMISSION_DENIED",
-    `the group "${name}" cannot write dead letters: the topic "${deadTopicOf(group)}" was not made for them, and needs the permission to produce for ${owner || "the owner of the group"}. Choose another name for the group, or grant that permission`,
+    `the group "${name}" cannot write dead letters: the topic "${deadTopicOf(group)}" was not created as its dead-letter topic, so ${owner || "the owner of the group"} needs permission to produce to it. Choose another name for the group, or grant that permission`,
     { details: { group: name } },
   );
 }

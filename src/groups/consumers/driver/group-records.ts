@@ -82,7 +82,7 @@ export class GroupRecords implements RecordsOwner {
       const all = [this.#letters, ...this.#partitions.values()];
       await Promise.all(all.map(async (records) => records?.settled()));
     }
-    throw new ProglogError("UNAVAILABLE", "the server has no memory for records: try again");
+    throw new ProglogError("UNAVAILABLE", "the server does not have enough memory to read the records: try again");
   }
 
   /** The remaining records of an earlier lease. Any of its records that no longer exist are below `lostBelow`. */

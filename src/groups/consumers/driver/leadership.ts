@@ -80,7 +80,7 @@ export class Leadership {
     if (this.#ended !== undefined) throw this.#ended;
     const { subject } = call.caller;
     if (!this.#backlog.calls.hasRoomFor(subject, limits.queuedCallsMax)) {
-      const full = limitError("consumer_calls", "too many calls of workers wait: try again");
+      const full = limitError("consumer_calls", "too many worker calls are queued: try again");
       throw reported(this.#options.deps.observer, full, subject);
     }
     this.#backlog.push(call);
@@ -365,5 +365,5 @@ function leaseOf({ token, source, attempt }: Leased, records: readonly LeasedRec
 }
 
 export function notLeader(): ProglogError {
-  return new ProglogError("NOT_LEADER", "this server does not lead, so it has no consumers");
+  return new ProglogError("NOT_LEADER", "this server is not the leader, so it cannot serve consumers");
 }

@@ -28,7 +28,7 @@ export function checkWorkRequest(request: WorkRequest): void {
   if (isInternalName(topic)) throw rejected(`consumers cannot read "${topic}", which is internal`);
   if (!GROUP_NAME.test(group) || group.length > baseLimits.consumerNameCharsMax) {
     throw rejected(
-      `${quoted(group)} cannot be the group of a consumer: a name has 1 to ${baseLimits.consumerNameCharsMax} of the characters A-Z, a-z, 0-9, "_" and "-"`,
+      `${quoted(group)} is not a valid consumer group name: use 1 to ${baseLimits.consumerNameCharsMax} of the characters A-Z, a-z, 0-9, "_" and "-"`,
     );
   }
   checkLength("worker", request.worker);
@@ -85,7 +85,7 @@ export function checkOrder(order: string | undefined): void {
 
 export function checkRange(name: string, value: number, min: number, max: number): void {
   if (Number.isSafeInteger(value) && value >= min && value <= max) return;
-  const range = max === ANY ? `from ${min}` : `from ${min} to ${max}`;
+  const range = max === ANY ? `of at least ${min}` : `from ${min} to ${max}`;
   throw rejected(`${name} must be a whole number ${range}, not ${value}`);
 }
 
@@ -128,7 +128,7 @@ function checkResult(result: WorkResult): void {
   checkLength("the lease of a result", lease);
   checkRange("the offset of a result", offset, 0, ANY);
   if (!OUTCOMES.includes(outcome)) {
-    throw rejected(`an outcome is one of ${OUTCOMES.join(", ")}, not ${quoted(outcome)}`);
+    throw rejected(`the outcome must be one of ${OUTCOMES.join(", ")}, not ${quoted(outcome)}`);
   }
   checkRanges("WorkResult", result);
   if (outcome !== "done" && outputs !== undefined && outputs.length > 0) {
@@ -147,7 +147,7 @@ function checkOutputsTotal(results: readonly WorkResult[]): void {
   }
   if (count <= baseLimits.workOutputsMax && bytes <= baseLimits.workOutputsBytesMax) return;
   throw rejected(
-    `a call has ${count} outputs with ${bytes} bytes; at most ${baseLimits.workOutputsMax} with ${baseLimits.workOutputsBytesMax} bytes are allowed: send the results in several calls`,
+    `a call has ${count} outputs with ${bytes} bytes; at most ${baseLimits.workOutputsMax} outputs and ${baseLimits.workOutputsBytesMax} bytes are allowed: send the results in several calls`,
   );
 }
 

@@ -143,10 +143,10 @@ function damaged(cause: ProglogError): ProglogError {
       ? "If a newer version has written it, upgrade this server"
       : "cold" in cause.details
         ? "Servers that joined before that loss still have the state: make one of them the leader with proglog cluster transfer-leader"
-        : "Other servers of the cluster repair it if they have a copy";
+        : "It is repaired automatically if another server has a copy";
   return new ProglogError(
     cause.code,
-    `the state of all consumers, in the topic ${CONSUMERS_TOPIC}, cannot be read: ${cause.message}. ${remedy}. Otherwise restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force, after which all consumers begin as new groups, and the dead letters of those that do not return can expire. Before that, remove the limits of topics with retention.unfinished=keep, which forget their groups too`,
+    `the state of all consumers, in the topic ${CONSUMERS_TOPIC}, cannot be read: ${cause.message}. ${remedy}. Otherwise restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force, after which all consumers start as new groups, and the dead letters of groups that are not recreated can expire. Before deleting it, remove the retention limits of topics with retention.unfinished=keep, because the deleted groups will no longer hold back retention`,
     { cause, details: { topic: CONSUMERS_TOPIC } },
   );
 }

@@ -134,7 +134,7 @@ export class OperatorTable implements ConsumerTable {
       const cause = failureOf(caught);
       throw new ProglogError(
         "UNAVAILABLE",
-        `the group "${key.group}" was deleted, but the topic "${deadTopicOf(deleted)}" may not have got its retention (${cause.message}): delete it when it is no longer needed`,
+        `the group "${key.group}" was deleted, but the retention of the topic "${deadTopicOf(deleted)}" may not have been set (${cause.message}): delete the topic when it is no longer needed`,
         { cause, details: { retryable: "false" } },
       );
     });
@@ -242,7 +242,7 @@ export class OperatorTable implements ConsumerTable {
   #find({ group: name, topic }: ConsumerKey): Group {
     const group = this.#groups.find(name, topic);
     if (group !== undefined) return group;
-    const message = `there is no group "${name}" of consumers for the topic "${topic}"`;
+    const message = `there is no consumer group "${name}" for the topic "${topic}"`;
     throw new ProglogError("UNKNOWN_GROUP", message, { details: { group: name, topic } });
   }
 
@@ -270,6 +270,6 @@ function laneAt(group: Group, { topic, partition, offset }: LanePosition): Lane 
     if (lane.hasFront && lane.from === offset) return lane;
   }
   throw rejected(
-    `offset ${offset} in partition ${partition} of "${topic}" is not a record that the group "${group.name}" is handling or waiting for: proglog group describe shows those`,
+    `offset ${offset} in partition ${partition} of "${topic}" is not a record that the group "${group.name}" is handling or waiting for: proglog group describe lists those records`,
   );
 }

@@ -46,7 +46,7 @@ export class Waits {
     const waits = waitsOf(group, stopped, nowMs);
     const { dead, parked, name } = group;
     if (parked.size > 0 || (dead.cursor < dead.redriveTo && !isRedriveDue(group))) {
-      const message = `redriven dead letters of the group "${name}" wait for records that were appended before the redrive: if one of those is stuck, retry or skip it`;
+      const message = `redriven dead letters of the group "${name}" are waiting for records that were appended before the redrive: if one of those records is stuck, retry or skip it`;
       waits.push({ reason: "redrive-behind", message });
     }
     return waits;
@@ -78,7 +78,7 @@ export function unreadableWaitOf(group: Group, records: GroupRecords | undefined
       error.retryable || isLetters
         ? ""
         : ". To continue without these records, stop the workers and use proglog group reset";
-    const message = `the group "${group.name}" waits until it can read ${where}: ${error.message}${remedy}`;
+    const message = `the group "${group.name}" is blocked until it can read ${where}: ${error.message}${remedy}`;
     return [{ reason: "unreadable", message }];
   }
   return [];
@@ -88,7 +88,7 @@ function waitsOf(group: Group, stopped: PartitionReader | undefined, nowMs: numb
   const { name, laneCount } = group;
   const waits: GroupWait[] = [];
   if (group.isPaused) {
-    const message = `the group "${name}" is paused: continue it with proglog group resume`;
+    const message = `the group "${name}" is paused: resume it with proglog group resume`;
     waits.push({ reason: "paused", message });
   }
   if (group.lacksLane && !hasRoomForLane(group)) {
@@ -96,7 +96,7 @@ function waitsOf(group: Group, stopped: PartitionReader | undefined, nowMs: numb
       laneCount < group.context.limits.groupLanesMax
         ? "its share of the server's limit"
         : "its limit";
-    const message = `the group "${name}" has reached ${limit} with ${laneCount} keys that are running, postponed or failing, so later records wait: repair the handler, postpone fewer records, or end their waits with proglog group retry`;
+    const message = `the group "${name}" has reached ${limit} with ${laneCount} keys that are running, postponed or failing, so later records wait: fix the handler, postpone fewer records, or retry them now with proglog group retry`;
     waits.push({ reason: "keys-full", message });
   }
   const [slow] = group.slow;
@@ -107,11 +107,11 @@ function waitsOf(group: Group, stopped: PartitionReader | undefined, nowMs: numb
         ? `the dead letter at offset ${slow.from}`
         : `offset ${slow.from} of partition ${partition}`;
     const others = group.slow.size > 1 ? ` (${group.slow.size} handlers are slow)` : "";
-    const message = `a handler of the group "${name}" has run for ${Math.floor((nowMs - slow.runsSinceMs) / 1_000)} s with ${record}${others}: if it hangs, give it a time limit, or use proglog group skip`;
+    const message = `a handler of the group "${name}" has run for ${Math.floor((nowMs - slow.runsSinceMs) / 1_000)} s on ${record}${others}: if it hangs, give it a time limit, or use proglog group skip`;
     waits.push({ reason: "slow-handler", message });
   }
   if (stopped !== undefined) {
-    const message = `the group "${name}" waits for an open transaction at offset ${stopped.stableOffset} of partition ${stopped.partition}: proglog transaction list shows it`;
+    const message = `the group "${name}" is waiting for an open transaction at offset ${stopped.stableOffset} of partition ${stopped.partition}: proglog transaction list shows it`;
     waits.push({ reason: "open-transaction", message });
   }
   return waits;

@@ -109,7 +109,7 @@ export class ConsumerNames {
       group,
       subject: subject || undefined,
       reason:
-        "consumers use this name, so Kafka's clients can only read the group: give them another group id, or change the group with proglog group",
+        "proglog consumers use this name, so the group is read-only for Kafka clients: use another group id, or change the group with proglog group",
     });
   }
 }

@@ -519,8 +519,8 @@ export class Coordinator {
     if (this.#log === undefined || this.#hasWarnedOfFullTable) return;
     this.#hasWarnedOfFullTable = true;
     const reason =
-      "the offsets of a client's consumer groups have reached its share, and those of further partitions are rejected: " +
-      "delete groups that are not used any more with proglog group delete";
+      "a client has used up its quota for committed offsets, so commits for additional partitions are rejected: " +
+      "delete unused groups with proglog group delete";
     this.#options.observer.log("warn", "kafka.groups-full", {
       reason,
       subject: subject || undefined,

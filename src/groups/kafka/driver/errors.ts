@@ -3,7 +3,7 @@ import { GROUP_ERROR } from "#groups/kafka/core";
 
 /** The error for a request that this server cannot coordinate. Nothing was changed. */
 export function notCoordinating(): ProglogError {
-  const text = "this server does not lead the cluster, or has not read the consumer groups: retry";
+  const text = "this server is not the leader, or has not loaded the consumer groups yet: retry";
   return new ProglogError("NOT_LEADER", text, { notAppended: true });
 }
 

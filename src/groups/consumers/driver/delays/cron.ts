@@ -20,7 +20,7 @@ export function occurrenceAfter(nowMs: number, cron: string, timeZone = "UTC"): 
     rejected(`cron ${JSON.stringify(cron)} is invalid: ${reason}`);
   const [forbidden] = FORBIDDEN.exec(cron) ?? [];
   if (forbidden !== undefined)
-    throw refusal(`its five fields cannot have ${JSON.stringify(forbidden)}`);
+    throw refusal(`its five fields cannot contain ${JSON.stringify(forbidden)}`);
   try {
     // Named zones need `Intl`, which is slow.
     const zone = timeZone === "UTC" ? { utcOffset: 0 } : { timezone: timeZone };
@@ -32,7 +32,7 @@ export function occurrenceAfter(nowMs: number, cron: string, timeZone = "UTC"): 
     checkZone(timeZone);
     throw refusal(ProglogError.from(caught).message.replace("CronPattern: ", ""));
   }
-  throw refusal("it has no further occurrence");
+  throw refusal("it has no future occurrence");
 }
 
 function checkZone(timeZone: string): void {

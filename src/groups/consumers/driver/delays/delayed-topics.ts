@@ -191,7 +191,7 @@ export class DelayedTopics implements DelayHost {
     const topic = this.#follow(source.id);
     if (topic !== undefined) return topic;
     if (this.deps.topics.withId(source.id) === undefined) throw topicDeleted(source.name);
-    const message = `delays of "${source.name}" are stored in "${name}", but a user's topic has that name: delete it`;
+    const message = `the delayed records of "${source.name}" must be stored in "${name}", but a user topic has that name: delete that topic`;
     throw new ProglogError("TOPIC_EXISTS", message);
   }
 

@@ -299,7 +299,7 @@ export class Delays implements PlanContext {
     this.#callQuota.add(subject, 1);
     try {
       if (this.#callQuota.admits(subject, 0)) return await call();
-      const full = limitError("consumer_calls", "too many calls with delays wait: try again");
+      const full = limitError("consumer_calls", "too many calls for delayed records are queued: try again");
       throw this.#refusal(full, subject);
     } finally {
       this.#callQuota.add(subject, -1);

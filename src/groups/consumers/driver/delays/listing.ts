@@ -21,7 +21,7 @@ export interface PageQuery {
 /** Throws `INVALID_ARGUMENT`. */
 export function queryOf({ after, limit, schedules = false }: ListPendingRequest): PageQuery {
   const [, atMs, offset] = /^(\d{1,16})-(\d{1,16})$/.exec(after || "0-0") ?? [];
-  if (atMs === undefined) throw rejected('"after" must be the "next" of an earlier page');
+  if (atMs === undefined) throw rejected('"after" must be the "next" value of an earlier page');
   return {
     from: { atMs: Number(atMs), offset: Number(offset) },
     limit: Math.min(limit || limits.delayedListedMax, baseLimits.pendingPageRecordsMax),

@@ -76,7 +76,7 @@ export function planChanges(
   }
   const bytes = entryBytesOf(attachments);
   if (bytes <= limits.resultOutputsBytesMax) return { attachments, results };
-  const message = `the changes need ${bytes} bytes, and an entry has ${limits.resultOutputsBytesMax}: use several calls`;
+  const message = `the changes need ${bytes} bytes, but one call may write at most ${limits.resultOutputsBytesMax}: use several calls`;
   throw new ProglogError("BATCH_TOO_LARGE", message);
 }
 
@@ -91,7 +91,7 @@ function tooManyMarkers(topic: DelayedTopic, subject: string | undefined): Progl
   const cause = isVisible
     ? `The topic "${name}" has the most (${largest.markers.table.size})`
     : "Another topic has the most (see table.nearly-full in the leader's log)";
-  const message = `there is no room for a new dedupeId: the limit for all topics is ${markerQuota.max}, and a named client gets only a share. ${cause}: shorten its dedupeMs, and try again later`;
+  const message = `a new dedupeId cannot be stored: the limit for all topics is ${markerQuota.max}, and a named client gets only a share. ${cause}: shorten its dedupeMs, and try again later`;
   return limitError("dedupe_ids", message);
 }
 
@@ -100,7 +100,7 @@ function timeOf(change: ScheduleChange, nowMs: number): number {
   if (cron !== undefined) return occurrenceAfter(nowMs, cron, timeZone);
   // A current time given in seconds reads as a day in 1970, and so would be due immediately.
   if (change.atMs !== undefined && atMs > nowMs / 2_000 && atMs < nowMs / 500) {
-    throw rejected(`at is ${atMs}, which is a time in seconds: give milliseconds since 1970`);
+    throw rejected(`at is ${atMs}, which looks like a time in seconds: use milliseconds since 1970`);
   }
   if (atMs <= nowMs + baseLimits.recordDelayMsMax) return atMs;
   throw rejected(`at is ${new Date(atMs).toISOString()}, which is more than 366 days from now`);

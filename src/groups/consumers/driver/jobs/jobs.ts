@@ -106,7 +106,7 @@ export class Jobs {
   #jobAt(topic: string, { partition, offset }: JobPosition): Job {
     const { topics } = this.#groups.deps;
     if (partition === undefined && (topics.named(topic)?.partitionCount ?? 1) > 1) {
-      throw rejected(`the topic "${topic}" has several partitions: give the partition of the job`);
+      throw rejected(`the topic "${topic}" has several partitions: specify the partition of the job`);
     }
     return { log: findPartition(topics, { topic, partition: partition ?? 0 }), offset };
   }
@@ -168,6 +168,6 @@ function reportOf({ log, offset }: Job, finding: Finding): JobReport {
 function tooManyJobs(): ProglogError {
   return limitError(
     "job_waits",
-    `this client waits for too many jobs; the server has room for ${limits.watchedJobsMax} of all clients`,
+    `this client is waiting for too many jobs (all clients share a limit of ${limits.watchedJobsMax}): wait for fewer jobs at a time`,
   );
 }

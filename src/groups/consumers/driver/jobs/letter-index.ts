@@ -142,6 +142,6 @@ export class LetterIndexes {
       else isKept ||= index === grown;
     }
     if (!isKept)
-      throw new ProglogError("UNAVAILABLE", "the index of dead letters was dropped: try again");
+      throw new ProglogError("UNAVAILABLE", "the dead-letter index was evicted from memory: try again");
   }
 }

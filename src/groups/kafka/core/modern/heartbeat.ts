@@ -19,7 +19,7 @@ import { isAssigning, outdateTargets, updateTargets } from "./targets.ts";
 
 const FULL = consumerError(
   GROUP_ERROR.groupFull,
-  "the group is too large, or the groups of its owner have reached their share: use fewer members or partitions, or delete unused groups",
+  "the group is too large, or its owner's quota for groups is exhausted: use fewer members or partitions, or delete unused groups",
 );
 const CLASSIC = consumerError(
   GROUP_ERROR.groupNotFound,
@@ -27,7 +27,7 @@ const CLASSIC = consumerError(
 );
 const UNRELEASED = consumerError(
   GROUP_ERROR.unreleasedInstance,
-  "another member has this group.instance.id: close it, or wait until its session has ended",
+  "another member has this group.instance.id: close it, or wait until its session has expired",
 );
 
 export function consumerHeartbeat(group: GroupContext, event: Heartbeat): void {

@@ -38,10 +38,10 @@ function problemOf(event: Heartbeat): string | undefined {
   const { partitionsMax } = baseLimits;
   for (const id of [memberId, instanceId, rackId]) {
     if (id === null || (id !== "" && id.length <= groupNameCharsMax)) continue;
-    return `the ids of a member, its instance and its rack must have 1 to ${groupNameCharsMax} characters`;
+    return `the member id, instance id and rack id must each have 1 to ${groupNameCharsMax} characters`;
   }
-  if ((names?.length ?? 0) > partitionsMax) return `a member can name ${partitionsMax} topics`;
-  if (memberEpoch < EPOCH.away) return `${memberEpoch} is no member epoch`;
+  if ((names?.length ?? 0) > partitionsMax) return `a member can subscribe to at most ${partitionsMax} topics`;
+  if (memberEpoch < EPOCH.away) return `${memberEpoch} is not a valid member epoch`;
   if (memberEpoch === EPOCH.away && instanceId === null) return "epoch -2 needs an instance id";
   if (memberEpoch !== EPOCH.join) return undefined;
   if (event.rebalanceTimeoutMs < 0) return "a member must join with a rebalance timeout";
