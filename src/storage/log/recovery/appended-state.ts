@@ -21,9 +21,9 @@ export interface AppendedStateDeps {
 }
 
 /**
- * The side state after the last appended entry: whether it is complete, and how it is computed again.
- * Entries cannot be undone one by one, so after a truncation or a repair it is computed from the `.side`
- * file of the active segment and the entries in that segment.
+ * Tracks whether the side state after the last appended entry is complete, and recomputes it. Entries cannot be undone
+ * one by one, so after a truncation or a repair it is computed from the `.side` file of the active segment and the
+ * entries in that segment.
  */
 export class AppendedState {
   readonly topics: TopicTable;
@@ -46,9 +46,9 @@ export class AppendedState {
   }
 
   /**
-   * Whether the state lacks entries that other replicas have. It must not be stored then. A new segment
-   * would get it as its `.side` file, and each later replay would begin there, after the lacking entries.
-   * A closing state would let the next start skip the scan that finds the damage.
+   * Whether the state lacks entries that other replicas have. Such a state must not be stored. A new segment would get
+   * it as its `.side` file, and each later replay would begin there, after the missing entries. A closing state would
+   * let the next start skip the scan that finds the damage.
    */
   get awaitsRepair(): boolean {
     return this.wholeTopics === undefined && this.isShared;
@@ -75,7 +75,7 @@ export class AppendedState {
     }
     topicRetention.forgetFirstNeededIndex();
     const last = active.end.index - 1;
-    // In a log without replicas, everything counts as committed, and can be truncated.
+    // A log without replicas treats every entry as committed, so a truncation can remove committed entries.
     if (committed.index > last) {
       committed.restore(this.topics.encode(), last);
     } else {

@@ -18,8 +18,8 @@ export interface CommittedStateDeps {
 }
 
 /**
- * Reads from the segments what readers may see: the topics and the log start after the last committed
- * entry. Neither is stored. Each commit updates them, so they are read only at a start and after a repair.
+ * Reads the state that is visible to readers from the segments: the topics and the log start after the last committed
+ * entry. Neither is stored. Each commit updates them, so they are read only at startup and after a repair.
  */
 export class CommittedState {
   readonly #deps: CommittedStateDeps;

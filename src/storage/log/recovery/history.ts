@@ -15,8 +15,8 @@ import { TopicTable } from "../topics/topic-table.ts";
 import { skipLostTopics } from "./lost-topics.ts";
 
 /**
- * The side and control state at the end of a segment, computed from its `.side` file and entries.
- * Undefined if the `.side` file is damaged, or the segment is sparse. Lost entries are noted in the segment.
+ * The side and control state at the end of a segment, computed from its `.side` file and entries. Returns undefined if
+ * the `.side` file is damaged, or the segment is sparse. Lost entries are noted in the segment.
  */
 export async function replay(segment: Segment, state: SideState): Promise<Control | undefined> {
   const side = await segment.readSide();
@@ -79,7 +79,7 @@ export async function topicsBefore(
   let side = await (all[first] as Segment).readSide();
   while (side === undefined && all[first - 1]?.isCold === false)
     side = await (all[--first] as Segment).readSide();
-  // The state before the first entry of all is empty, so it needs no file.
+  // The state before entry 1 is empty, so its `.side` file is not needed.
   if (side === undefined && all[first]?.firstIndex !== 1) return undefined;
   if (side !== undefined && isPlaceholder(side) && side.firstIndex <= upToIndex) return undefined;
   const table = new TopicTable();
@@ -103,7 +103,8 @@ export async function topicsBefore(
     table.lost([]);
   };
   for (const segment of all.slice(first)) {
-    // A skip is met only if the state after its segment is damaged. The rest of that segment then counts as lost.
+    // The scan reaches a skip only if the state after its segment is damaged. The rest of that segment then counts as
+    // lost.
     const untilSkip = (entry: Entry, position: number): boolean => {
       if (isSkip(entry)) {
         const { end, sizeBytes: endPosition } = segment;
@@ -118,9 +119,9 @@ export async function topicsBefore(
 }
 
 /**
- * The commit index that the sealed segments prove, if it is above `known`. Only committed entries are skipped, and a
- * start must not go back into them. The `.side` file after a sparse segment says so. It can be damaged, so the
- * few segments above the commit index are also searched for a skip.
+ * The commit index that the sealed segments prove, if it is above `known`. Only committed entries are skipped, and
+ * recovery must never replay them. The `.side` file after a sparse segment stores the commit index, but that file can
+ * be damaged, so the few segments above the commit index are also searched for a skip.
  */
 export async function provenCommitIndex(
   sealed: readonly Segment[],

@@ -39,9 +39,9 @@ export interface LogTruncationDeps extends LogParts {
 }
 
 /**
- * `log.truncation`: removes the newest entries, replaces them by a piece, or replaces all entries. Each changes several
- * files, so it first stores its intent. After a crash, the next start completes it (`truncation-steps.ts`,
- * `sparse/install.ts`).
+ * `log.truncation`: removes the newest entries, replaces them with a sparse snapshot, or replaces all entries. Each
+ * operation changes several files, so it first stores its intent. After a crash, the next start completes it
+ * (`truncation-steps.ts`, `sparse/install.ts`).
  */
 export class LogTruncation {
   readonly #deps: LogTruncationDeps;
@@ -51,8 +51,8 @@ export class LogTruncation {
   }
 
   /**
-   * Whether entries are being truncated, including after a write to a full disk. The appended topics and the state
-   * above the log are incomplete then.
+   * Whether entries are being truncated, including after a write to a full disk. During a truncation, the appended
+   * topics and the state of the layers above the log are incomplete.
    */
   get isRunning(): boolean {
     return this.#deps.appender.isTruncating;
@@ -76,7 +76,7 @@ export class LogTruncation {
   async giveUpFrom(fromIndex: number): Promise<void> {
     await this.#edit("truncation", async (swap) => {
       const segment = this.#deps.segments.forIndex(fromIndex);
-      // The state is computed from the rest of the segment, so that must be intact.
+      // The state is recomputed from the remaining entries of the segment, so truncate at its first damaged entry.
       const [first] = segment === undefined ? [] : lossesIn(segment);
       if (first !== undefined) await this.#cut(swap, first.fromIndex);
     });
@@ -99,19 +99,19 @@ export class LogTruncation {
   }
 
   /**
-   * Begins a piece that continues the entries before `fromIndex`, which must be written. It changes nothing yet.
-   * One piece is written at a time.
+   * Begins a sparse snapshot that follows the entries before `fromIndex`, which must already be written. The log's
+   * entries do not change yet. Only one sparse snapshot is written at a time.
    */
   async beginPiece(fromIndex: number): Promise<Piece> {
     const { appender, appended } = this.#deps;
-    // The piece then need not copy the active segment.
+    // Seal the active segment, so that the sparse snapshot does not have to copy it.
     if (fromIndex === appender.lastIndex + 1 && !appended.awaitsRepair) await appender.endSegment();
     return Piece.begin(this.#deps, fromIndex);
   }
 
   /**
-   * Replaces the end of the log by a finished piece, which is committed then. The log continues after it. After
-   * `UNAVAILABLE` or `RESOURCE_EXHAUSTED`, the log is unchanged.
+   * Replaces the end of the log with a finished sparse snapshot, and commits its entries. The log continues after the
+   * snapshot. After `UNAVAILABLE` or `RESOURCE_EXHAUSTED`, the log is unchanged.
    */
   async installPiece(piece: Piece): Promise<void> {
     const { segments, appender, reclaim } = this.#deps;
@@ -121,7 +121,7 @@ export class LogTruncation {
       if (!segments.has(replaced) || replaced.isCold) throw new SegmentChanged();
       await this.#replaceEnd(swap, piece.checked);
     });
-    // The source may still have had records that are removed or erased.
+    // The source may have sent records that are already removed or erased, so check for reclaimable space again.
     reclaim.lookAgain();
   }
 
@@ -131,14 +131,17 @@ export class LogTruncation {
    */
   async saveDeletions(): Promise<PrefixMarker> {
     const { options, segments, appender } = this.#deps;
-    // The file must not outlive the entries that it describes.
+    // Sync the entries first, so that the file cannot survive a crash that loses the entries it describes.
     if (!options.fsync) await appender.syncWritten();
     const side = closingSide(options, segments.active, appender);
     await writeBeforeCut(options.disk, options.directory, this.#deletionsPath, encodeSide(side));
     return side;
   }
 
-  /** The state before a truncation whose deletions were not repeated yet. No other file has it, so damage is an error. */
+  /**
+   * The state saved before a truncation, if its deletions have not been reapplied yet. There is no other copy of this
+   * state, so a damaged file is an error.
+   */
   async formerState(): Promise<PrefixMarker | undefined> {
     const bytes = await readWhole(this.#deps.options.disk, this.#deletionsPath);
     const side = bytes && decodeSide(bytes);
@@ -147,7 +150,7 @@ export class LogTruncation {
     throw damagedFile(this.#deletionsPath, `is damaged, and deleted records may return: ${advice}`);
   }
 
-  /** Call this when the deletions are repeated and synced, and before anything else is appended. */
+  /** Call this after the deletions are reapplied and synced, and before anything else is appended. */
   async forgetDeletions(): Promise<void> {
     const { disk, directory, fsync } = this.#deps.options;
     if (!fsync) await this.#deps.appender.syncWritten();
@@ -186,13 +189,13 @@ export class LogTruncation {
     const finding = segment.sortedFile();
     if ((finding instanceof Promise ? await finding : finding) !== undefined)
       await unsort(options, segment, { indexes, keptBytes: position }, swap);
-    // The mark says that all entries before it are durable.
+    // Sync first, because the synced mark promises that all entries before it are durable.
     if (!options.fsync) await appender.syncWritten();
     const steps = async (): Promise<void> => {
       // Recovery treats a mark above the end of the log as damage, so the mark is lowered before a file changes.
       const mark = syncedMarkAt(before, segment.firstIndex, position);
       await durably(stateFile.lowerMark({ ...mark, cutting: true }));
-      // Newest first, each durably. Otherwise a power failure could leave a gap.
+      // Delete the segments newest first, each one durably, so that a power failure cannot leave a gap.
       for (const later of inputs.slice(1).reverse()) {
         await later.removeEntries();
         await later.removeOtherFiles();
@@ -200,7 +203,7 @@ export class LogTruncation {
       await truncateFile(disk, segment.path("log"), position);
       await segment.removeIndexes();
       await durably(disk.syncDirectory(directory));
-      // Before the next append: at a start, everything after an unfinished truncation is deleted.
+      // Clear the flag before the next append, because recovery deletes everything after an unfinished truncation.
       await durably(stateFile.lowerMark({ ...mark, cutting: false }));
     };
     const publish = (): Promise<void> => {
@@ -239,7 +242,7 @@ export class LogTruncation {
       });
     };
     await swap({ inputs: segments.from(replaced), outputs: [sparse, active], steps, publish });
-    // After a crash before this, a start finds the configuration in the `.side` file.
+    // If the server crashes before this write, recovery finds the configuration in the `.side` file.
     const { configuration, configurationIndex } = sideAfter;
     if (configuration.voters.length > 0 && configurationIndex >= stateFile.hard.configurationIndex)
       await durably(stateFile.saveHard({ ...stateFile.hard, configuration, configurationIndex }));

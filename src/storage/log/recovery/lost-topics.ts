@@ -16,8 +16,8 @@ import * as limits from "../limits.ts";
 import type { Segment } from "../segment/segment.ts";
 
 /**
- * Raises the next offsets of topics behind damaged entries, so that no offset is used a second time
- * and readers learn that records are missing. For `default`, the fences say it.
+ * Advances the next offsets of topics past damaged entries, so that no offset is used a second time and readers learn
+ * that records are missing. For `default`, the fences record the next offset.
  *
  * The damaged frames usually still show which partitions they were for. If not, all partitions skip
  * as many offsets as the entries could have had.
@@ -36,7 +36,7 @@ export async function skipLostTopics(
 
 const TYPES: ReadonlySet<number> = new Set(Object.values(ENTRY_TYPE));
 
-/** Undefined if the range cannot be read as frames of the lost entries. */
+/** The end offsets of the batches in a damaged range; undefined if it cannot be parsed as the lost entries' frames. */
 async function endsIn(segment: Segment, range: DamagedRange): Promise<LostEnd[] | undefined> {
   const length = range.endPosition - range.position;
   if (length > limits.lostBytesSearchedMax) return undefined;

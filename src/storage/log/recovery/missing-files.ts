@@ -43,8 +43,8 @@ export async function replaceSealedFiles(
  * After a crash, the synced mark can be a second behind, so nothing shows how many entries the file had. A replica with
  * peers then starts as damaged. A sole voter does not start, because it would reuse offsets without any report.
  *
- * After a clean stop, the closing `.side` file has the exact state, including deletions and erasures. A sole voter keeps
- * it by filling the file up with zeros, which it also does for a truncated one.
+ * After a clean stop, the closing `.side` file has the exact state, including deletions and erasures. A sole voter
+ * preserves that state by padding the missing or truncated `.log` file with zeros.
  */
 export async function replaceActiveFile(
   options: ResolvedLogOptions,
@@ -79,8 +79,8 @@ export async function replaceActiveFile(
 }
 
 /**
- * Moves the mark back to the previous segment if the active one was empty, and is missing or has no readable head.
- * Up to 0.5.0, a start could delete such a segment after an erasure.
+ * Moves the mark back to the previous segment if the active one was empty, and is missing or has no readable head. Up
+ * to 0.5.0, recovery could delete such a segment after an erasure.
  */
 export async function forgetEmptyActive(
   options: ResolvedLogOptions,
@@ -90,7 +90,7 @@ export async function forgetEmptyActive(
   const { mark } = state;
   if (mark === undefined || mark.segment !== mark.index + 1) return;
   const active = found.findLast(({ firstIndex }) => firstIndex >= mark.segment);
-  // After a crash the mark can be behind, so only that of a clean stop proves that a missing file was empty.
+  // After a crash the mark can be stale, so only the mark of a clean shutdown proves that a missing file was empty.
   const isLost =
     active === undefined
       ? mark.clean

@@ -199,7 +199,7 @@ async function openUnclean(
   indexes.noteDamage(result.damage);
   await skipLostTopics(segment, result.damage, options.state);
   if (result.unreadableTail !== undefined) await loseTail(result.unreadableTail);
-  // The positions of fences in a sorted file are those in its restored frames.
+  // Do not repair fences in a sorted file: their positions refer to the restored frames, not to the stored bytes.
   await settle(file, segment.isSorted ? { ...result, damage: [] } : result, side.salt);
   segment.useIndexes(indexes);
   segment.shrink(result.endPosition, result.cursor);
@@ -264,8 +264,8 @@ async function activeSide(
 }
 
 /**
- * Computes the state before a segment from the previous segment. If that segment lacks entries too, the state would
- * permanently differ from that of other replicas.
+ * Computes the state before a segment from the previous segment. Throws if that segment has lost entries too and the
+ * log is replicated, because the state would permanently differ from that of other replicas.
  */
 async function sideFromSegmentBefore(
   options: ResolvedLogOptions,

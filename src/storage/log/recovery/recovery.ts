@@ -144,7 +144,7 @@ async function recoverFrom(
     scanned: active.clean ? undefined : active.segment.firstIndex,
   });
   if (!active.clean) {
-    // The names found here may not be durable yet, but new entries will depend on them.
+    // The directory entries may not be durable yet, but new entries will depend on them.
     await durably(disk.syncDirectory(directory));
     // Writes the mark even if it is unchanged: a killed process may have left it only in the page
     // cache, while the mark on disk still requests a truncation that would delete new entries.
@@ -152,7 +152,8 @@ async function recoverFrom(
     await durably(kept.lowerMark(syncedMarkAt(end, firstIndex, sizeBytes)));
   }
   const sealed = await sealedSegments(options, chain);
-  // Other damage in sealed segments waits for a read or the scrub, but a lost file must be reported immediately.
+  // Other damage in sealed segments is found later, by a read or the scrub, but a lost file must be reported
+  // immediately.
   for (const [at, segment] of sealed.entries())
     if (chain[at]?.fileBytes === 0 && !segment.isCold)
       segment.noteDamage((await segment.scan({})).damage);
@@ -175,9 +176,8 @@ async function recoverFrom(
 }
 
 /**
- * An unreadable end may contain acknowledged entries. In a cluster it may be truncated, because the
- * other replicas have them, after this replica is durably marked as damaged. A sole voter keeps it
- * and refuses to start.
+ * An unreadable tail may contain acknowledged entries. In a cluster it may be truncated, because the other replicas
+ * have them, after this replica is durably marked as damaged. A sole voter keeps the tail and fails to start.
  */
 async function loseTail(stateFile: StateFile | undefined, { error }: Hole): Promise<void> {
   if (stateFile === undefined || stateFile.hard.configuration.voters.length < 2) throw error;
@@ -249,15 +249,18 @@ async function findChain(
   return chain.reverse();
 }
 
-/** A first segment that was fetched back can begin later than the cold one that the next segment names. */
+/**
+ * Whether a segment is the predecessor of `next`. If the log's first segment was fetched back from the archive, it can
+ * begin later than the cold segment that `next` links to.
+ */
 function precedes({ firstIndex, previousFirstIndex }: SideHead, next: SideHead): boolean {
   const named = next.previousFirstIndex;
   return firstIndex === named || (previousFirstIndex === 0 && named > 0 && firstIndex > named);
 }
 
 /**
- * Whether the first segment names a previous one that no log start has deleted. If entries of the
- * active segment are lost, the log start may be among them.
+ * Whether the first segment links to a missing predecessor that is not below the log start. Returns false if the active
+ * segment has lost entries, because one of them may have advanced the log start.
  */
 function isFrontMissing({ head, guessed }: ChainLink, { control, damage }: Active): boolean {
   if (guessed || head.previousFirstIndex === 0 || damage.length > 0) return false;
@@ -292,7 +295,8 @@ async function dropUnbornSegment(
 ): Promise<boolean> {
   const last = found[found.length - 1];
   if (last === undefined || last.fileBytes > 0) return false;
-  // A roll ends by moving the mark. An erasure or a repair can enlarge the previous segment after that.
+  // Moving the mark is the last step of a roll, so this roll has completed. The size check below would be wrong,
+  // because an erasure or a repair can enlarge the previous segment afterwards.
   if (mark !== undefined && mark.index > 0 && mark.segment >= last.firstIndex) return false;
   const before = found[found.length - 2];
   if (before?.cold !== undefined || last.head?.followsSparse === true) return false;

@@ -1,4 +1,4 @@
-/** The steps of `LogTruncation` on the files, and how a start completes them after a crash. */
+/** The file operations of `LogTruncation`, and their completion by recovery after a crash. */
 import { join } from "node:path";
 import { assert, NO_MEMBERS } from "#base";
 import { WRITE_FLOW } from "#threads";
@@ -75,7 +75,7 @@ export async function truncateFile(disk: Disk, path: string, sizeBytes: number):
 }
 
 /**
- * Replaces a sorted file by its restored frames, because a sorted chunk cannot be cut. Only the frames after
+ * Replaces a sorted file by its restored frames, because a sorted chunk cannot be truncated. Only the frames after
  * `keptBytes` may be damaged. Nothing has changed after `DATA_LOSS`, or after `RESOURCE_EXHAUSTED` for a full disk.
  */
 export async function unsort(
@@ -100,7 +100,7 @@ export async function unsort(
     } finally {
       await file.close();
     }
-    // A read error gives zeros, and may be temporary.
+    // Verify the copy, because a read error, which may be transient, leaves zeros in it.
     if (!(await isIntact(disk, path, segment, keptBytes)))
       throw damagedFile(segment.path("log"), "cannot be read");
   };
@@ -119,7 +119,7 @@ export async function unsort(
   }
 }
 
-/** Whether a copy of a segment's file begins with this many bytes of intact entries. */
+/** Whether a copy of a segment's file begins with `sizeBytes` of intact entries. */
 async function isIntact(
   disk: Disk,
   path: string,
@@ -199,7 +199,7 @@ export async function commitMarker(
   const marker = { ...prefix, salt: newSalt(options.random), ...linkTo(cold.at(-1)) };
   await writeBeforeCut(disk, directory, join(directory, INSTALL_FILE), encodeSide(marker));
   const { firstIndex } = marker;
-  // A marker without members is from before the first change of the configuration.
+  // A marker without voters predates the first configuration change, so keep the current configuration.
   const { configuration, configurationIndex } =
     marker.configuration.voters.length > 0 ? marker : stateFile.hard;
   const hard = { ...stateFile.hard, configuration, configurationIndex, installing: firstIndex };
@@ -229,7 +229,8 @@ export async function finishInstall(
   const { firstIndexes, names } = await listFiles(disk, directory);
   const keepsCold = names.includes(COLD_FILE) && !(await removeCold(options, first));
   for (const old of [...firstIndexes].reverse()) {
-    // The first cold segment can have the name of the empty one that it replaces.
+    // Delete only the `.log` file, because the first cold segment can share its name with the empty segment it
+    // replaces.
     if (keepsCold) await unlinkIfThere(disk, segmentPath(directory, old, "log"));
     else if (old !== first || isPending) await removeSegmentFiles(disk, directory, old);
   }

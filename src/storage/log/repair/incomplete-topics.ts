@@ -1,8 +1,8 @@
 /**
- * A start that skips damaged entries marks the topic table as incomplete, and every later `.side` file inherits the
- * mark. It protects *orphans*: intact batches that the table cannot account for, because a lost entry created their
- * topic, partition or producer. They would look deleted or committed. The mark also stops merges and compaction, so it
- * is cleared once the log has no orphans.
+ * If recovery skips damaged entries, it marks the topic table as incomplete, and every later `.side` file inherits the
+ * mark. The mark protects *orphans*: intact batches that the table cannot account for, because a lost entry created
+ * their topic, partition or producer. Without the mark, they would look deleted or committed. The mark also stops
+ * merges and compaction, so it is cleared once the log has no orphans.
  */
 import { batchProducerId, isEmptiedBatch, isTransactionalBatch } from "#base";
 import type { Entry } from "#base";
@@ -31,7 +31,7 @@ interface Orphans extends PartitionId {
 }
 
 export class IncompleteTopics {
-  /** The segment whose orphans kept the mark in the last attempt. */
+  /** The segment whose orphans prevented the last attempt from clearing the "incomplete" mark. */
   orphanedSegment: Segment | undefined;
   readonly #deps: IncompleteTopicsDeps;
   /** One search of a segment is enough, because appends are checked against the table, and so add no orphans. */
@@ -47,11 +47,11 @@ export class IncompleteTopics {
     return segments.all.some(({ sideFault }) => sideFault === "incomplete");
   }
 
-  /** Returns whether it has cleared the mark. */
+  /** Tries to clear the topic table's "incomplete" mark, and returns whether it succeeded. */
   async clear(signal: AbortSignal): Promise<boolean> {
     const { appended, committed, editor, segments } = this.#deps;
     const expects = segments.expect([segments.active]);
-    // A start would skip these entries again, so the segment must be sealed first.
+    // A restart would skip the damaged entries again, so the active segment must be sealed first.
     if (await lacksEntries(segments.active)) return false;
     const { all } = segments;
     const known = this.orphanedSegment;
@@ -63,14 +63,14 @@ export class IncompleteTopics {
       if (after === undefined || !flagsOfTable(after.encoded).isIncomplete) continue;
       marked.push(segment);
       const previous = all[at - 1];
-      // A cold segment is in the archive, which accepts no damaged entries.
+      // A cold segment needs no check, because the archive accepts no damaged entries.
       if (previous === undefined || previous.isCold) continue;
       if (!(await this.#isFreeOfOrphans(previous, after, signal))) return false;
     }
     const active = all.at(-1) as Segment;
     if (marked.includes(active) && !(await this.#isFreeOfOrphans(active, undefined, signal)))
       return false;
-    // Oldest first, so that a start after a crash still finds the mark, and repeats this.
+    // Clear the oldest file first, so that after a crash recovery still finds the mark and the work is repeated.
     for (const segment of marked) {
       await editor.apply({ kind: "metadata", expects }, async () => {
         const side = await segment.readSide();
@@ -107,7 +107,7 @@ export class IncompleteTopics {
   }
 }
 
-/** After a clean restart, only the index remembers the damage. */
+/** Whether the active segment has lost entries. After a clean restart, only its index records the damage. */
 export async function lacksEntries(active: Segment): Promise<boolean> {
   return lossesIn(active).length > 0 || (await active.abortedRanges()).lastDamagedIndex > 0;
 }
@@ -117,7 +117,10 @@ function complete(topics: TopicTable): Uint8Array {
   return topics.encode();
 }
 
-/** Replays a segment. `after` is the next state, if it is sealed. Undefined if its `.side` file is damaged. */
+/**
+ * Replays a segment to find its orphans. For a sealed segment, `after` is the state that follows it. Returns undefined
+ * if the segment's `.side` file is damaged.
+ */
 async function findOrphans(
   segment: Segment,
   after: TopicRows | undefined,
@@ -131,7 +134,10 @@ async function findOrphans(
   const orphans = new PartitionMap<Orphans>();
   const add = ({ topicId, partition }: PartitionId, endOffset: number, hadTopic: boolean): void =>
     orphans.set({ topicId, partition }, { topicId, partition, endOffset, hadTopic });
-  /** The copy whose switch may be among the lost entries. It then has the only intact records of its partition. */
+  /**
+   * The compacted copy that a lost entry may have switched to. In that case, the copy holds the only intact records of
+   * its partition.
+   */
   let doubtedCopy: PartitionId | undefined;
   let isSparse = false as boolean;
   const onEntry = (entry: Entry): boolean => {
@@ -157,7 +163,7 @@ async function findOrphans(
       if (fence === undefined) doubtedCopy = table.unfinishedCopy;
     },
   });
-  // Only segments between complete states are merged.
+  // A sparse segment has no orphans, because only segments between complete states are merged.
   if (isSparse) return [];
   segment.noteDamage(damage);
   if (doubtedCopy !== undefined && doubtedCopy === table.unfinishedCopy)

@@ -13,19 +13,22 @@ export interface IndexScrubDeps extends LogParts {
   readonly tiering: Pick<Tiering, "saveListSoon">;
 }
 
-/** Replaces a damaged `cold.list` before a start needs it. The file is too small to count for the rate of the scrub. */
+/**
+ * Replaces a damaged `cold.list` before recovery needs it. The file is too small to count against the scrub's rate
+ * limit.
+ */
 export async function scrubColdList(deps: IndexScrubDeps): Promise<void> {
   const { options, segments, editor, tiering } = deps;
   const isIntact = async (): Promise<boolean> => !segments.hasCold || isListIntact(options);
-  // An edit can delete the list before it removes the last cold segment.
+  // Check again between edits, because an edit can delete the list before it removes the last cold segment.
   if ((await isIntact()) || (await editor.apply({ kind: "metadata" }, isIntact))) return;
   reportDamage(options.observer, join(options.directory, COLD_FILE));
   tiering.saveListSoon();
 }
 
 /**
- * Checks the files of a sealed segment that are derived from its entries, and returns about the bytes that it has read.
- * The indexes of a local segment are rebuilt here. A cold segment is marked, and `Tiering` repairs it.
+ * Checks the files of a sealed segment that are derived from its entries, and returns the approximate number of bytes
+ * read. The indexes of a local segment are rebuilt here. A cold segment is marked, and `Tiering` repairs it.
  */
 export async function scrubIndexes(deps: IndexScrubDeps, segment: Segment): Promise<number> {
   const { options, segments, editor } = deps;
@@ -43,8 +46,8 @@ export async function scrubIndexes(deps: IndexScrubDeps, segment: Segment): Prom
   if (segment.isCold) {
     segment.needsFile ||= isDamaged;
     if (isDamaged) reportDamage(observer, stored.damagedFile);
-    // `.newest` and the indexes of local segments are not fsynced, so a power failure can damage them on a sound disk.
-    // A search by time works without `.newest`, so that file is not worth a download.
+    // `.newest` and the indexes of local segments are not fsynced, so a power failure can damage them on a healthy
+    // disk. A search by time works without `.newest`, so that file is not worth a download.
     if (await hasDamagedNewest(disk, segment)) {
       await editor.apply(edit, () => unlinkIfThere(disk, segment.path("newest")));
     }
@@ -58,7 +61,7 @@ export async function scrubIndexes(deps: IndexScrubDeps, segment: Segment): Prom
   if (!isDamaged) return stored.bytes;
   if (lossesIn(segment).length === 0) await segment.rebuildIndexes();
   segments.markIndexesUsed(segment);
-  // Indexes from a damaged segment lack rows. Its repair replaces them.
+  // Do not store the indexes of a damaged segment: they lack rows, and its repair will replace them.
   if (lossesIn(segment).length > 0) return sizeBytes;
   await editor.apply(edit, () => segment.writeIndexes(featureLevel));
   observer.log("info", "log.indexes-rebuilt", { file: stored.damagedFile });

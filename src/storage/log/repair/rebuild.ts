@@ -11,8 +11,8 @@ import type { Segment } from "../segment/segment.ts";
 import { isRemovedIn, type RemovalRules } from "../topics/removed.ts";
 
 /**
- * Returns entries from another replica, from `fromIndex` up to at most `toIndex`; empty if it has
- * none. Skips are whole, so they can reach beyond both ends.
+ * Returns entries from another replica, from `fromIndex` up to at most `toIndex`; empty if it has none. Skips are never
+ * split, so they can extend beyond either end of the range.
  */
 export type EntrySource = (fromIndex: number, toIndex: number) => Promise<readonly Entry[]>;
 
@@ -26,8 +26,8 @@ export interface RebuildOptions extends Pick<ReplacementSetup, "options" | "owne
   /** Whether no state depends on the lost entries, so that skips may take their place. */
   readonly takesSkips: boolean;
   /**
-   * For a sparse segment: what is removed as of `committed.index`. The source may still have all entries that the
-   * damaged skips stood for, and those may not fit into a segment. So entries without live records become skips again.
+   * For a sparse segment: the removals as of `committed.index`. The source may still have all entries that the damaged
+   * skips stood for, and those may not fit into a segment. So entries without live records become skips again.
    */
   readonly removed: RemovalRules | undefined;
   readonly committed: { readonly index: number };
@@ -42,9 +42,9 @@ interface Gap {
  * Rebuilds a damaged segment in a second file. Intact data is copied, and lost entries come from
  * another replica.
  *
- * The lost range consisted of entries and fences, so the same entries and as many fences fill it
- * exactly, and a sealed segment keeps its length. The length changes if the other replica no longer has removed
- * records, or if either has merged the range.
+ * The lost range consisted of entries and fences, so the same entries and the same number of fences fill it exactly,
+ * and a sealed segment keeps its length. The length changes if the other replica no longer has removed records, or if
+ * either replica has merged the range.
  */
 export class Rebuild {
   readonly #segment: Segment;
@@ -95,7 +95,7 @@ export class Rebuild {
     return this.#hasSkips;
   }
 
-  /** Copies what was appended since, and proves the file. */
+  /** Copies the entries appended since `prepare`, and verifies that the file has every live record. */
   async complete(): Promise<ProvenFile> {
     const { sizeBytes, end } = this.#segment;
     if (this.#cut === undefined) await this.#copyTo(sizeBytes);
@@ -112,7 +112,7 @@ export class Rebuild {
     return this.#file.drop();
   }
 
-  /** Also adds the intact entries that must stay to the proof. */
+  /** Finds the damaged ranges, and adds the intact entries up to `keepIndex` to the proof's source. */
   async #findGaps(keepIndex: number): Promise<Gap[]> {
     const gaps: Gap[] = [];
     let cursor = this.#segment.start;
@@ -146,7 +146,7 @@ export class Rebuild {
     const start = this.#file.writtenBytes;
     const last = Math.min(range.toIndex, keepIndex);
     let cursor: Cursor = before;
-    // The time in a skip is only a lower bound.
+    // The timestamp of `before` is good enough here, because a skip's timestamp is only a lower bound.
     const end = { ...before, index: range.toIndex + 1, offset: range.toOffset };
     /** The start of the dropped entries whose skip is not written yet. */
     let dropped: Cursor | undefined;
@@ -181,7 +181,7 @@ export class Rebuild {
       throw lost(this.#segment, "the received entries do not end where the next ones start");
     }
     if (!whole) this.#cut = cursor;
-    // Fences fill the rest up to the next intact frame; a single one if the length changes.
+    // Pad with fences up to the next intact frame. If the length changes anyway, write a single fence.
     const restBytes = range.endPosition - range.position - (this.#file.writtenBytes - start);
     const fits = whole && !this.#hasSkips && restBytes >= 0 && restBytes % FENCE_BYTES === 0;
     await this.#file.writeFences(cursor, fits ? restBytes / FENCE_BYTES : 1);
@@ -194,7 +194,7 @@ export class Rebuild {
   }
 }
 
-/** A skip stays, because it can stand for removals that this replica does not know yet. */
+/** Always false for a skip, because it can stand for removals that this replica has not seen yet. */
 function isAllRemoved(entry: Entry, isRemoved: IsRemoved): boolean {
   if (isSkip(entry)) return false;
   return batchesOf(entry).every((part) => isRemoved(part, offsetsOf(part.batch).to) !== false);

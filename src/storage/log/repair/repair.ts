@@ -13,37 +13,38 @@
  *                    └── a restart, from any state before "installed"
  * ```
  *
- * A scan is a read, the scrub, `verify`, or a start. What is known is only in memory (`Segment.damage`).
+ * A scan is a read, the scrub, `verify`, or recovery at startup. Known damage is kept only in memory
+ * (`Segment.damage`).
  *
- * A sealed segment is repaired beside appends. The active one is copied beside them too, but is
- * checked and installed while nothing is appended: the copy must have the last entry, and the appender
- * must continue in the new file.
+ * A sealed segment is repaired concurrently with appends. The active one is also copied concurrently, but is checked
+ * and installed while nothing is appended: the copy must have the last entry, and the appender must continue in the new
+ * file.
  *
  * ## Invariants
  *
  * - **A repair loses no intact entry up to `keepIndex`.** The old file is only read. The new one gets its
  *   name after an fsync, and after a scan that has found no damage, the expected last entry, and every live record.
- * - **Received entries fill the gap exactly.** Each must continue the one before it, and the last must end at
- *   the offset where the intact entries continue (`Rebuild`). That they are the same entries follows from
- *   Raft: the source returns only committed ones, and all replicas have the same at an index.
+ * - **Received entries fill the gap exactly.** Each must continue the one before it, and the last must end at the
+ *   offset where the intact entries continue (`Rebuild`). That they are the same entries follows from Raft: the source
+ *   returns only committed ones, and all replicas have the same entry at an index.
  * - **Skips fill a gap only if no state depends on its entries.** The source may have merged them. They are then
- *   accepted in a sealed segment that is applied, because the next `.side` file has the state after it. That file
- *   is first made to say that it follows a sparse segment, so that no start goes back into it (`sparse/merge.ts`).
- *   For other segments, `cluster/replica/repair.ts` decides what to do.
+ *   accepted in a sealed segment that is applied, because the next `.side` file has the state after it. That file is
+ *   first marked as following a sparse segment, so that recovery never replays that segment (`sparse/merge.ts`). For
+ *   other segments, `cluster/replica/repair.ts` decides what to do.
  * - **The repair owns the segment** (`segment/owners.ts`). So it never installs a copy that would bring truncated
  *   entries back or undo a rewrite, and its rename never creates a file for a segment that retention has deleted.
  * - **A state without the lost entries is not stored** while other replicas have them: see
  *   `AppendedState.awaitsRepair`. So a replay of the repaired active segment gives the right state.
- * - **The topics include the repaired entries.** A start that skips damaged entries computes wrong topics,
- *   and `CommittedTopics.lacksEntries` says so. A repair reads them again (`CommittedState`).
+ * - **The topics include the repaired entries.** If recovery skips damaged entries, it computes wrong topics, and
+ *   `CommittedTopics.lacksEntries` says so. A repair reads them again (`CommittedState`).
  *
  * ## A worked failure
  *
  * The active segment of a follower has the entries 101 to 140, and the commit index is 130. The power
  * fails, and the 4,096 bytes with the entries 117 and 118 are destroyed. Entry 118 deleted a topic.
  *
- * 1. The start scans the segment. A later fence says that 117 and 118 were durable, so they are damage
- *    and not an incomplete write. They are skipped: the topic still exists, and `lacksEntries` is true.
+ * 1. Recovery scans the segment. A later fence says that 117 and 118 were durable, so they are damage and not an
+ *    incomplete write. They are skipped: the topic still exists, and `lacksEntries` is true.
  * 2. The replica is marked as damaged, and calls `run` with a `keepIndex` of 130.
  * 3. `Rebuild` copies the entries 101 to 116 to a temporary file, and gets 117 and 118 from the leader.
  *    They take 3,968 bytes, so two fences of 64 bytes fill the gap. It then copies 119 to 140.
@@ -57,7 +58,7 @@
  *
  * ## After a crash
  *
- * No file records that a repair is running, and a start never continues one.
+ * No file records that a repair is running, and recovery never resumes one.
  *
  * | last step before the crash              | what the next start finds                                        |
  * | --------------------------------------- | ---------------------------------------------------------------- |
@@ -65,13 +66,13 @@
  * | the synced mark is lowered (only if the | The same. The mark is only a lower bound of what was durable,    |
  * | copy of the active segment ends early)  | and requests no truncation.                                      |
  * | the next `.side` file is replaced (only | The same. The segment counts as sparse, which only forbids its   |
- * | if the copy has skips)                  | replay. `cold.list` can still have the former head.              |
+ * | if the copy has skips)                  | replay. `cold.list` can still have the old head.              |
  * | the index files are deleted             | The same. Indexes are rebuilt by a scan when they are needed.    |
  * | the copy is renamed                     | The repaired file; after a power failure, perhaps the damaged one. |
  * | the directory is fsynced                | The repaired file. All later steps change only memory.           |
  *
- * If the damaged file is there, its damage must be found again. A start scans the active segment unless
- * the log was closed cleanly. Damage in a sealed one waits for the next scan that meets it.
+ * If the damaged file is there, its damage must be found again. Recovery scans the active segment unless the log was
+ * closed cleanly. Damage in a sealed segment is found by the next scan that reaches it.
  */
 import type { Entry } from "#base";
 import { durably } from "../disk/disk-errors.ts";
@@ -111,7 +112,7 @@ export interface LogRepairDeps extends LogParts {
 
 /** `log.repairs`: the known damage of a log, and its repair. */
 export class LogRepair {
-  /** What opening the log has found. */
+  /** The findings of the recovery that opened the log. */
   readonly recovery: RecoveryReport;
   readonly #deps: LogRepairDeps;
 
@@ -127,12 +128,14 @@ export class LogRepair {
     return all.flatMap((each) => lossesIn(each, each === active ? 0 : start.index));
   }
 
-  /** Damage in the active segment. If a start or a replay has skipped it, the side state lacks its entries. */
+  /** Damage in the active segment. If recovery or a replay has skipped it, the side state lacks its entries. */
   get tailDamage(): readonly DamagedRange[] {
     return lossesIn(this.#deps.segments.active);
   }
 
-  /** Damage before the log start. No reader meets it, but a new server does: it copies whole segments. */
+  /**
+   * Damage before the log start. It affects no reader, but it does affect a new server, which copies whole segments.
+   */
   get hiddenDamage(): readonly DamagedRange[] {
     const { segments, start } = this.#deps;
     return segments.sealed.flatMap((each) => lossesBefore(each, start.index));
@@ -175,7 +178,7 @@ export class LogRepair {
     return segment.end.index <= committed.index + 1 ? "nothing" : "commit";
   }
 
-  /** Seals the active segment, so that the next `.side` file has the state with its damaged entries. */
+  /** Seals the active segment, so that the next `.side` file stores a state that includes the damaged entries. */
   async endSegment(): Promise<void> {
     const { appended, appender } = this.#deps;
     if (appended.wholeTopics !== undefined) await appender.endSegment();
@@ -266,20 +269,20 @@ export class LogRepair {
       // A sealed segment cannot end early, because the next one continues it.
       keepIndex: sealed ? Number.MAX_SAFE_INTEGER : keepIndex,
       removed: dropsRemoved ? skippableFor(this.#deps) : undefined,
-      // The topics need no entry of a segment that is applied, and its skips can stand for many.
+      // The topic table needs no entries of an applied segment, and the skips there can stand for very many entries.
       kept: committed.awaitsEntries && !takesSkips ? repaired : undefined,
     });
     try {
       if (sealed) {
         const file = await rebuild.complete();
-        // The topics come first. The replica can commit these entries as soon as it can read them,
-        // and readers must then find them in the topics.
+        // Update the topic table before installing the file. The replica can commit these entries as soon as it can
+        // read them, and readers must then find them in the topics.
         await committedState.completeTopics(repaired);
         await editor.apply({ kind: "repair", expects: owner }, async (swap) => {
           if (rebuild.hasSkips) await this.#markAsSparse(segment);
           await file.install(swap);
         });
-        // The source may still have had records that are removed or erased.
+        // The source may have sent records that are already removed or erased, so check for reclaimable space again.
         reclaim.lookAgain();
       } else {
         await exclusively(() => appender.exclusively(() => this.#installActive(owner, rebuild)));
@@ -301,7 +304,7 @@ export class LogRepair {
   async #installActive(owner: Owner, rebuild: Rebuild): Promise<void> {
     const { segments, editor, stateFile, tail, appender, committedState } = this.#deps;
     const { active } = segments;
-    // A roll changes no file of the segment, so it has not cancelled this task.
+    // Check for a roll explicitly: it changes no file of the segment, so it does not cancel this task.
     if (active !== owner.segments[0]) throw new SegmentChanged();
     const file = await rebuild.complete();
     await editor.apply({ kind: "repair", expects: owner }, async (swap) => {

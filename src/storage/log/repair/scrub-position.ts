@@ -1,6 +1,6 @@
 /**
- * Stores how far the scrub has come, so that restarts do not keep it from the newer segments. The file is only a hint
- * and is not fsynced: if it is lost or damaged, the scrub starts at the oldest segment.
+ * Stores the scrub's progress, so that it reaches the newer segments despite restarts. The file is only a hint and is
+ * not fsynced: if it is lost or damaged, the scrub starts at the oldest segment.
  */
 import { join } from "node:path";
 import { crc32 } from "node:zlib";

@@ -18,7 +18,7 @@ import { ScrubPositionFile } from "./scrub-position.ts";
 
 interface Progress {
   readonly segment: Segment;
-  /** The position is valid only while this holds. */
+  /** `position` is valid only while this expectation holds, that is, until the segment is edited. */
   readonly expects: Expectation;
   /** Above 0 if the scan was resumed inside the segment. */
   readonly startPosition: number;
@@ -36,10 +36,10 @@ export class Scrub {
   readonly #options: ResolvedLogOptions;
   readonly #segments: SegmentList;
   readonly #loop: BackgroundLoop;
-  /** Cold segments and the active one have a `.side` file too, so these files have rounds of their own. */
+  /** Checks `.side` files in separate rounds, because cold segments and the active segment have them too. */
   readonly #sideLoop: BackgroundLoop;
   readonly #positionFile: ScrubPositionFile;
-  /** The entry at which the round continues without `#at`: after a restart, or after a failure. */
+  /** The entry index at which the round resumes if `#at` is unset, as after a restart or a failure. */
   #entryIndex = 0;
   /** A resumed round is followed by a whole one without a pause, because a restart forgets the known damage. */
   #isResumed = { entries: false, sides: false };
@@ -47,7 +47,7 @@ export class Scrub {
   #sideIndex = 0;
   /** The end of the log at the last step. */
   #last: { readonly index: number; readonly atMs: number };
-  /** The steps that still use the log's threads. */
+  /** The number of remaining steps that run on the log's worker threads. */
   #busySteps = 0;
   #at: Progress | undefined;
   /** Kept only during a round. */
@@ -84,7 +84,7 @@ export class Scrub {
 
   #noteAppends(): void {
     const now = { index: this.#segments.active.end.index, atMs: this.#options.clock.monotonic() };
-    // The few entries of an election must not count as a rate.
+    // Use a minimum interval, so that the few entries of an election do not look like a high append rate.
     const seconds = Math.max(now.atMs - this.#last.atMs, limits.scrubThreadStepMs) / 1_000;
     const isBusy = now.index - this.#last.index >= limits.scrubBusyEntriesPerSecond * seconds;
     const before = this.#jobs;
@@ -116,7 +116,10 @@ export class Scrub {
     await Promise.all([this.#loop.close(), this.#sideLoop.close()]);
   }
 
-  /** Returns the pause before the next file. The segment keeps the result, and `SelfRepair` acts on it. */
+  /**
+   * Checks one segment's `.side` file and indexes, and returns the pause before the next check. The result is recorded
+   * in the segment, where `SelfRepair` acts on it.
+   */
   async #checkNextSide(): Promise<number> {
     const segments = this.#segments;
     const segment = segments.forIndex(this.#sideIndex) ?? segments.first;
@@ -182,7 +185,7 @@ export class Scrub {
     const { bytes, result } = await chunks
       .run(verifyChunk, (chunk) => ({ bytes: chunk, start }))
       .catch((error: unknown) => this.#afterThreadEnd(error));
-    // A round can take days, and the memory of a large entry would stay for all that time.
+    // Release the buffer of a large entry, or it would stay allocated for the whole round, which can take days.
     if (bytes.length > limits.threadStepMax.bytes) this.#chunks = undefined;
     const lacksEnd = result?.isDone === true && result.cursor.index < segment.end.index;
     if (result !== undefined && !lacksEnd) return result;
@@ -215,7 +218,7 @@ export class Scrub {
 
   /**
    * Checks the sorted chunks that begin in a step. A fence in a sorted file cannot be overwritten, so the sorter
-   * repairs those too.
+   * repairs damaged fences too.
    */
   async #checkChunks(at: Progress, { endPosition, damage }: ScanResult): Promise<void> {
     const { segment, position } = at;
@@ -264,7 +267,7 @@ export class Scrub {
       const isRoundOver = await this.step(bytes);
       isPausing = isRoundOver && !this.#isResumed.entries;
       if (isRoundOver) this.#isResumed.entries = false;
-      // Damage is noted only at the end of its segment, so a restart must find it again.
+      // Damage is recorded only when the scan of its segment finishes, so a restart must resume at the first damage.
       this.#entryIndex = this.#at?.damage[0]?.fromIndex ?? this.#at?.cursor.index ?? 0;
       this.#options.observer.count("log_scrub_bytes_total", bytes);
     } catch (error) {
@@ -296,7 +299,10 @@ function noteDamage({ segment, startPosition, damage }: Progress, scannedEnd: nu
   ]);
 }
 
-/** The index row at or before an entry. A scan from a wrong row would report intact entries as damaged. */
+/**
+ * The index row at or before an entry. The row is verified, because a scan from a wrong row would report intact entries
+ * as damaged.
+ */
 async function verifiedRow(segment: Segment, index: number): Promise<IndexRow | undefined> {
   const row = (await segment.indexes()).offsets.rowForIndex(index);
   if (row === undefined) return undefined;

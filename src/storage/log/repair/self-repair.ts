@@ -22,7 +22,7 @@ export interface SelfRepairDeps extends SideRepairDeps {
  * - A damaged `.side` file is rebuilt (`side-repair.ts`).
  * - An incomplete topic table is declared complete (`incomplete-topics.ts`).
  * - A sole voter merges a damaged segment once all the lost records are removed. Until then, backups and new servers
- *   cannot get past it. Replicas with peers repair the entries instead (`repair.ts`).
+ *   cannot get past that segment. Replicas with peers repair the entries instead (`repair.ts`).
  */
 export class SelfRepair implements LocalRepairs {
   /** Whether the last pass needed sparse segments. */
@@ -43,7 +43,7 @@ export class SelfRepair implements LocalRepairs {
     this.#incomplete = new IncompleteTopics(deps);
   }
 
-  /** Reads no file. */
+  /** Whether there is anything to repair. Does no I/O. */
   get isDue(): boolean {
     const isBroken = (each: Segment): boolean => hasDamagedSide(each) || this.#hasFinalLoss(each);
     return this.#incomplete.isMarked || this.#deps.segments.all.some(isBroken);
@@ -77,7 +77,10 @@ export class SelfRepair implements LocalRepairs {
     return lossesIn(segment).length > 0 && !this.#deps.appended.isShared;
   }
 
-  /** Only a repair of the active segment restores the state too, so the archive gets some time for that. */
+  /**
+   * Seals a damaged active segment of a sole voter. A repair restores the side state only while the segment is active,
+   * so this first allows some time for a repair from the archive.
+   */
   async #sealDamaged(): Promise<boolean> {
     const { appended, appender, options, segments, tiering } = this.#deps;
     const { active } = segments;
@@ -95,7 +98,7 @@ export class SelfRepair implements LocalRepairs {
   async #repairSide(segment: Segment, loop: CleanupLoop): Promise<boolean> {
     const { appender, committed, options, segments } = this.#deps;
     if (!segments.all.includes(segment) || segment.firstIndex > committed.index + 1) return false;
-    // The error of the disk may have been temporary.
+    // Read the file again, because the disk error may have been transient.
     if ((await segment.readSide()) !== undefined) return true;
     if (!this.#reported.has(segment)) {
       this.#reported.add(segment);
@@ -145,13 +148,14 @@ export class SelfRepair implements LocalRepairs {
     const span = { start: first.start, end: last.end, before, after };
     if (inputs.some((each) => lossesIn(each).length > 0)) {
       if (appended.isShared || inputs.some(({ isCold }) => isCold)) return false;
-      // The merge proves this too, but only after it has copied everything.
+      // Check now that no live record is lost. The merge checks this too, but only after copying everything.
       const intact = await this.#intactIn(inputs, loop.signal);
       const removed = skippableFor(this.#deps);
       const ranges = await liveRanges(span, removed);
       if ((await new Proof(removed).firstGap(intact, { ranges })) !== undefined) return false;
     }
-    // The merge drops removed records that the archive may still want, so it waits until the archive is stuck here.
+    // The merge drops removed records that the archive may still need, so wait until archiving has reached this
+    // segment.
     if (!first.isCold && this.#deps.hold.firstHeld() < first.firstIndex) return false;
     this.needsSparse = true;
     return this.#merger.repair(inputs, loop);

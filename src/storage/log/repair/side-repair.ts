@@ -37,7 +37,7 @@ export async function recomputeSide(
   const previous = segments.forIndex(segment.firstIndex - 1);
   let marker: PrefixMarker | undefined;
   if (segment.firstIndex === 1) {
-    // No entry has the initial configuration. The current one takes its place, as in `activeSide`.
+    // No entry contains the initial configuration, so use the current configuration, as `activeSide` does.
     const { configuration } = appender.control;
     const state = new Uint8Array(0);
     marker = { ...segment.head, configuration, configurationIndex: 0, state };
@@ -52,7 +52,7 @@ export async function recomputeSide(
       previousBytes: previous.sizeBytes,
       previousDefaultBytes: previous.defaultBytes,
     };
-  // An embedded log must still be able to truncate the replayed entries.
+  // Do not raise the commit index, because an embedded log must still be able to truncate the replayed entries.
   const commitIndex = Math.min(marker.commitIndex, appender.commitIndex);
   const side = { ...segment.head, ...marker, ...link, commitIndex };
   await editor.apply({ kind: "metadata", expects }, () => replaceSide(segment, side));
@@ -99,7 +99,8 @@ export async function writePlaceholderSide(deps: SideRepairDeps, first: Segment)
   const state = withTopics(after.state, (topics) => emptyTopicsBefore(start.index, topics));
   const side = { ...first.head, ...markerAt(start, control, start.index - 1, state) };
   return editor.apply({ kind: "metadata", expects }, async () => {
-    // The mark must be durable first, because a replay from the placeholder would compute a wrong state.
+    // The segment must first be durably marked as sparse, because a replay from the placeholder would compute a wrong
+    // state.
     const isMarked = await markAsFollowingSparse(options, next, tiering());
     if (isMarked) await replaceSide(first, side);
     return isMarked;

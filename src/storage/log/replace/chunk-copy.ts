@@ -1,6 +1,7 @@
 /**
- * What rewrites and merges share. They copy a chunk with two jobs. The first verifies it, and names its partitions.
- * The event loop then looks up what is removed and erased in these, and the second job writes the new frames.
+ * Code shared by rewrites and merges, which copy a chunk with two jobs. The first verifies it, and lists its
+ * partitions. The event loop then looks up the removals and erasures of those partitions, and the second job writes the
+ * new frames.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { sameThread } from "#base";
@@ -28,13 +29,13 @@ export interface Survey extends ScannedChunk {
 }
 
 export interface ChunkToSurvey extends ChunkToScan {
-  /** The entries of the first stretch. */
+  /** The entry indexes of the first stretch. A stretch is a range of consecutive entries to copy. */
   readonly wanted: IndexRange;
   /** Further stretches, from `stretchRows`. The bytes between stretches are not verified, and not copied. */
   readonly later?: Float64Array | undefined;
 }
 
-/** Each stretch begins at a row of the index, and ends before the index `to`. */
+/** Encodes stretches for a job. Each begins at a row of the offset index, and ends before the entry index `to`. */
 export function stretchRows(stretches: readonly { row: IndexRow; to: number }[]): Float64Array {
   const rows = new Float64Array(stretches.length * STRETCH_FIELDS);
   stretches.forEach(({ row, to }, n) =>
@@ -44,7 +45,7 @@ export function stretchRows(stretches: readonly { row: IndexRow; to: number }[])
 }
 const STRETCH_FIELDS = 5;
 
-/** The bytes of each stretch reach up to the next one. */
+/** Splits a chunk into its stretches. The bytes of each stretch extend to the start of the next. */
 function* stretchesIn(chunk: ChunkToSurvey): Generator<ChunkToSurvey> {
   const { bytes, later = new Float64Array(0) } = chunk;
   const { sizeBytes, salt, position: first } = chunk.start;
@@ -61,8 +62,8 @@ function* stretchesIn(chunk: ChunkToSurvey): Generator<ChunkToSurvey> {
 }
 
 /**
- * Moves the frames of the stretches together, and ends the chunk after them. It ends earlier at a stretch that is
- * incomplete or not intact, so the next chunk begins with that one.
+ * Verifies the stretches of a chunk, packs their frames together, and trims the chunk to them. Stops early at an
+ * incomplete or damaged stretch, so the next chunk begins with that stretch.
  */
 export const surveyChunk: Job<ChunkToSurvey, Survey> = {
   name: "log.survey-chunk",
@@ -92,7 +93,8 @@ export const surveyChunk: Job<ChunkToSurvey, Survey> = {
       length += scanned.bytes.length;
       result = scanned.result;
       to = wanted.to;
-      // A run of emptied entries can reach beyond `to`, where nothing was surveyed. It also grows when it is unpacked.
+      // Stop if a run of emptied entries extends beyond `to`, where nothing was surveyed, or if unpacking such runs has
+      // outgrown the chunk.
       if (result.cursor.index !== to || unpackedBytes > chunk.bytes.length) break;
     }
     return {
@@ -110,7 +112,7 @@ function isIn(entry: Entry, { from, to }: IndexRange): boolean {
   return entry.index < to && indexAfter(entry) > from;
 }
 
-/** The input of the second job. `task` is what only a rewrite or only a merge needs. */
+/** The input of the second job. `task` holds the data that is specific to a rewrite or a merge. */
 export interface ChunkToCopy<Task> extends Chunk {
   readonly wanted: IndexRange;
   readonly excerpt: TableExcerpt;
@@ -135,7 +137,7 @@ export async function copyChunk<Task, Output extends Chunk>(
 ): Promise<Output> {
   await file.proof.source.addRows(coverage);
   const excerpt = await excerptOf(removed, extents);
-  // An erasure inflates its batch, and the limits on the memory for that are those of the main thread.
+  // An erasure decompresses its batch, so it runs on the main thread, where the memory for decompression is limited.
   const mustYield = hasCompressed && excerpt.ranges.length > 0;
   const inputOf = (bytes: Uint8Array): ChunkToCopy<Task> => {
     return { bytes, wanted, excerpt, mustYield, task: taskOf() };

@@ -6,7 +6,7 @@ import { isRemovedIn, type RemovalRules } from "../topics/removed.ts";
 import { Coverage } from "./coverage.ts";
 import { Proof, type Proven } from "./proof.ts";
 
-/** What a copy leaves out. With empty rules, it keeps everything. */
+/** The rules for which records a copy omits. Empty rules keep everything. */
 export interface CopyRules {
   readonly removed?: RemovalRules | undefined;
   /** Entries from this index on keep their removed records. */

@@ -7,7 +7,10 @@ import { inSlices } from "../turns.ts";
 
 export interface PartitionRange extends PartitionId, OffsetRange {}
 
-/** Offsets without records, and what lies between the batches around them. Only a salvage has holes. */
+/**
+ * A range of offsets without records. `cause` is the kind of loss between the surrounding batches. Holes occur only in
+ * a salvage.
+ */
 export interface OffsetGap extends PartitionRange {
   readonly cause: "hole" | "lost-skip" | "nothing";
 }
@@ -30,7 +33,7 @@ export interface CoverageRows {
 }
 const RUN_FIELDS = 5;
 
-/** The offsets for which some entries have records. */
+/** The set of offsets for which the added entries contain records. */
 export class Coverage {
   /** Sorted by `from`. Removals cut only the beginning of a partition, so most partitions have one run. */
   readonly #runs = new PartitionMap<Run[]>();

@@ -5,13 +5,13 @@ import { FENCE_BYTES, frameOf, withPayload, writeFence } from "../format/entry.t
 import * as limits from "../limits.ts";
 import { type Cursor, cursorAfter, fenceAt } from "../segment/scan.ts";
 
-/** Takes whole frames. */
+/** A destination for encoded frames. Each write must consist of whole frames. */
 export interface FrameSink {
   write(bytes: Uint8Array): Promise<void>;
   writeFences(cursor: Cursor): Promise<void>;
 }
 
-/** What a writer has taken and not written yet, as plain data. */
+/** The buffered, unwritten data of an `EntryWriter`, as plain data. */
 export interface EntryWriterState {
   readonly frames: Uint8Array;
   readonly run: readonly Entry[];
@@ -45,7 +45,7 @@ export class EntryWriter {
     if (entry instanceof Promise) {
       this.#endRun();
       const frame = entry.then(frameOf);
-      // `flush` reports its error.
+      // Avoid an unhandled rejection here. `flush` reports the error.
       frame.catch(() => undefined);
       this.#frames.push(frame);
     } else if (!isForRun(entry, this.#run.length > 0) || bytes > limits.emptiedRunBytesMax) {

@@ -1,4 +1,7 @@
-/** Which offsets are live. Proofs rely on this file, so it must not use `isRemovedIn`, which chooses what to drop. */
+/**
+ * Determines which offsets are live. Proofs rely on this file, so it must not use `isRemovedIn`, which chooses what to
+ * drop.
+ */
 import { DEFAULT_TOPIC_ID } from "#base";
 import { DEFAULT_PARTITION, type PartitionId } from "../format/topic-entry.ts";
 import type { Segment } from "../segment/segment.ts";

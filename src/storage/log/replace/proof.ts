@@ -14,7 +14,9 @@ import { firstLiveOffset } from "./live-ranges.ts";
 
 declare const PROVEN: unique symbol;
 
-/** Only `Proof.check` makes this type, which `Replacement`, the archive's `Cleaner` and a restore require. */
+/**
+ * Only `Proof.check` creates values of this type, which `Replacement`, the archive's `Cleaner` and a restore require.
+ */
 export type Proven<T> = T & { readonly [PROVEN]: true };
 
 /** The live offsets according to the states before and after the source, for a writer that reads only part of it. */
@@ -27,7 +29,7 @@ export interface Expected {
 /** A copy lacks live records. The stored data is unchanged, so the code is not `DATA_LOSS`. */
 export class ProofFailed extends ProglogError {
   readonly missing: PartitionRange;
-  /** Whether the writer has read these records, which shows a bug. Otherwise its source may lack them. */
+  /** True if the writer read the missing records, which indicates a bug. If false, its source may lack them. */
   readonly wasRead: boolean;
 
   constructor(missing: PartitionRange, wasRead: boolean) {
@@ -46,7 +48,7 @@ export class ProofFailed extends ProglogError {
   }
 }
 
-/** The released names of the alert mention only merges, but it covers all writers. */
+/** The event and metric names mention only merges and are released, but the alert covers all writers. */
 export function alertFailedProof(
   observer: Observer,
   component: "log" | "archive",

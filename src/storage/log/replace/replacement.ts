@@ -39,7 +39,10 @@ export interface ReplacementSetup {
   readonly rules?: CopyRules;
   readonly owner?: Owner;
   readonly pace?: Pace;
-  /** Sorts the file by partition, in chunks of this size. It must then get whole frames, and end with a fence. */
+  /**
+   * Sorts the file by partition, in chunks of this size. The writes must then consist of whole frames, and end with a
+   * fence.
+   */
   readonly sortedChunkBytes?: number | undefined;
 }
 
@@ -47,9 +50,9 @@ export interface ReplacementSetup {
 export interface Pace {
   /** The bytes to read in the next step. */
   readonly stepBytes: () => number;
-  /** Called after each step. Rejects to end the task. */
+  /** Called after each step. Rejects to cancel the task. */
   readonly pause: (readBytes: number, writtenBytes: number) => Promise<void>;
-  /** Aborted when the task must end, for a step that waits for the archive. */
+  /** Aborted when the task is cancelled, to interrupt a step that is waiting for the archive. */
   readonly signal?: AbortSignal;
   readonly jobs: JobRunner;
 }
@@ -61,9 +64,9 @@ const UNPAUSED: Pace = {
 };
 
 /**
- * A second file for a segment. It replaces the first one only after it was written, fsynced and
- * proved, so the segment is whole after a crash at any point. If a write or an fsync fails before
- * that, the file is of no use, and the log is unchanged.
+ * A new file for a segment. It replaces the original only after it is written, fsynced and verified (`proof.ts`), so
+ * the segment is intact after a crash at any point. If a write or an fsync fails before that, the new file is unusable,
+ * and the log is unchanged.
  */
 export class Replacement {
   readonly path: string;
@@ -95,7 +98,7 @@ export class Replacement {
       this.#sorting = new SortingWriter({ write, chunkBytes, jobs, onUnproven });
   }
 
-  /** Creates an empty file. Always call `drop` in the end. */
+  /** Creates an empty file. Always call `drop` when done. */
   static async open(segment: Segment, setup: ReplacementSetup): Promise<Replacement> {
     const path = setup.options.files.temporaryPath(segment.path("log"), `.${setup.purpose}`);
     return new Replacement(
@@ -162,8 +165,9 @@ export class Replacement {
   }
 
   /**
-   * Makes the file durable, reads it back, and proves it. Undefined if it is damaged or does not end at `end`.
-   * Throws `ProofFailed`, and raises the alert if the writer has dropped a live record.
+   * Makes the file durable, reads it back, and verifies that it has every live record. Returns undefined if it is
+   * damaged or does not end at `end`. Throws `ProofFailed`, and raises the alert if the writer has dropped a live
+   * record.
    */
   async prove(end: Cursor, expected?: Expected): Promise<ProvenFile | undefined> {
     const { options, purpose, owner } = this.#setup;
@@ -248,7 +252,10 @@ export interface IndexedChunk extends ScannedChunk {
   readonly coverage: CoverageRows;
 }
 
-/** Gets only the bytes of the new file, and nothing from the jobs that wrote them. The proof relies on that. */
+/**
+ * Indexes a chunk. This job receives only the bytes of the new file, and nothing from the jobs that wrote them. The
+ * proof relies on this independence.
+ */
 export const indexChunk: Job<ChunkToScan & { readonly before: IndexesEnd }, IndexedChunk> = {
   name: "log.index-chunk",
   async run(chunk) {

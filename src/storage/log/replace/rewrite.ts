@@ -13,7 +13,7 @@ import type { EntryWriterState } from "./entry-writer.ts";
 import { type Pace, type ProvenFile, Replacement, type ReplacementSetup } from "./replacement.ts";
 import { removedIn } from "./table-excerpt.ts";
 
-/** The removed records that a rewrite drops. It always erases. See `CopyRules` for `forgotten`. */
+/** The removed records that a rewrite drops. Erasures are always applied. See `CopyRules` for `forgotten`. */
 export type Dropping = "all" | "forgotten" | "none";
 
 export interface RewriteSetup extends Pick<
@@ -47,7 +47,7 @@ function rulesOf(removed: RemovalRules, drops: Dropping): CopyRules {
   return { ...dropping, erasures, requiredErasures: erasures };
 }
 
-/** Returns whether the file has all entries. */
+/** Copies the segment into the file, and returns whether all entries were copied. */
 async function copy(segment: Segment, file: Replacement, setup: RewriteSetup): Promise<boolean> {
   const { removed, drops, pace } = setup;
   const { sizeBytes } = segment;

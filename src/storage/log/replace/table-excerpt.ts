@@ -9,7 +9,7 @@ import { PartitionMap } from "../topics/partition-map.ts";
 import type { RemovalRules, RemovalTable } from "../topics/removed.ts";
 import { inSlices } from "../turns.ts";
 
-/** For each partition, in their order: topic id, partition, first offset, the one after the last. */
+/** One row per partition, in partition order: topic id, partition, first offset, end offset (exclusive). */
 export type ExtentRows = Float64Array;
 const EXTENT_FIELDS = 4;
 
@@ -45,7 +45,7 @@ export class Extents {
   }
 }
 
-/** Plain data. Numbers cross to a thread much faster than objects. */
+/** Mostly flat numbers, because they are much faster to send to a worker thread than objects. */
 export interface TableExcerpt {
   /**
    * For each partition: topic id, partition, 1 if the table has a topic with that id, and its two lowest offsets,

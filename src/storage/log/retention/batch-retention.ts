@@ -27,7 +27,7 @@ const READ_BYTES_MAX = 128 * 1024;
 export interface BatchRetentionPass {
   /** The times of entries that are older than a limit. */
   readonly olderThan: (limitMs: number) => TimeRange;
-  /** False ends the pass early, such as when the server stops. */
+  /** Returns false to stop the pass early, for example at shutdown. */
   readonly mayContinue: () => boolean;
   readonly finished: FinishedOffsets;
 }
@@ -43,10 +43,10 @@ interface Passed {
   readonly bytes: number;
 }
 
-/** What earlier passes have read about a partition or a copy, while its own lowest offset is the same. */
+/** Cached facts about the oldest batches of a partition or a copy. Valid until its `ownLowestOffset` changes. */
 interface Front {
   readonly lowestOffset: number;
-  /** The batches at the start whose times are too early to be trusted: their end, and their size. */
+  /** The end offset and size of the leading batches whose timestamps are too early to be trusted. */
   doubtful?: Passed | undefined;
   /** The oldest batch after the `doubtful` ones. */
   first?: Pick<FoundBatch, "appendedAt" | "formerBytes" | "to"> | undefined;
@@ -63,7 +63,9 @@ interface Rule extends TopicRetentionRule {
   readonly old: TimeRange;
   readonly slackMs: number;
   readonly slackBytes: number;
-  /** For a copy: the size of its origin's own batches, which follow it and count for the limit. */
+  /**
+   * For a compacted copy: the size of the partition's own batches, which follow the copy and count toward the limit.
+   */
   readonly laterBytes: number;
   /** See `deletableEnd`. */
   readonly endOffset: number;
@@ -72,9 +74,9 @@ interface Rule extends TopicRetentionRule {
 const NEVER: TimeRange = { from: 0, to: -Infinity };
 
 /**
- * Finds the batches of topics that are too old or too many, by reading partitions from their start.
- * A partition is read only if its oldest batch is unknown or overdue. A pass reads about
- * `limits.retentionReadBytesMax`, and the next one continues with the next partition.
+ * Finds the batches of topics that exceed the time or size limit, by reading partitions from their start. A partition
+ * is read only if its oldest batch is unknown or overdue. A pass reads about `limits.retentionReadBytesMax`, and the
+ * next one continues with the next partition.
  *
  * The copy of a compacted partition and its own batches are looked at separately. The copy is older,
  * so removing the first of the partition's own batches removes the whole copy.
@@ -141,8 +143,8 @@ export class BatchRetention {
   }
 
   /**
-   * The position is not stored, so it jumps ahead once after each start. Otherwise a server that restarts often
-   * would never reach the last partitions.
+   * Picks a random partition from `first` on. The scan position is not persisted, so it jumps ahead once after each
+   * startup. Without that, a server that restarts often would never reach the last partitions.
    */
   #randomFrom(first: PartitionId): PartitionId {
     const all = [...this.#committed.table.all].flatMap(({ partitions }) => partitions);
@@ -198,7 +200,7 @@ export class BatchRetention {
         this.#pause(front, error, pass),
       );
     }
-    // Own batches count only if their exact size is known. An estimate could remove too many records.
+    // The partition's own batches count only if their exact size is known. An estimate could remove too many records.
     const removal = await this.#plan(
       copy,
       ruleWith(own.removedBytes ?? origin.appendedBytes),
@@ -207,7 +209,7 @@ export class BatchRetention {
     return removal && { ...removal, topicId: origin.topicId, partition: origin.partition };
   }
 
-  /** Damage has its own reports, and must not stop the retention of other partitions. */
+  /** Backs off after a failed read. Damage is reported elsewhere, and must not stop retention in other partitions. */
   #pause(front: Front, error: unknown, pass: Pass): void {
     if (!(error instanceof ProglogError)) throw error;
     // After an edit, the next pass can read immediately.
@@ -258,7 +260,7 @@ export class BatchRetention {
       return undefined;
     }
     const bytes = bytesBefore + removed.bytes;
-    // This front becomes valid once the removal is committed.
+    // This cache entry becomes valid once the removal is committed.
     this.#fronts.set(partition, {
       lowestOffset: offset,
       first,
@@ -305,7 +307,7 @@ export class BatchRetention {
     return { nextOffset, appendedBytes };
   }
 
-  /** The batches from one offset to another, as far as the pass may read. */
+  /** Reads the batches from `from` up to `limitOffset`, within the read budget of the pass. */
   async *#read(
     partition: Partition,
     from: number,
@@ -340,8 +342,8 @@ function canRead({ leftBytes, mayContinue }: Pass): boolean {
 function ruleOf(settings: TopicSettings, { olderThan }: Pass): Rule | undefined {
   const { retentionMs, retentionBytes } = retentionOf(settings);
   if (retentionMs < 0 && retentionBytes < 0) return undefined;
-  // The slack is capped by the segment settings, because Kafka's retention is late by at most one segment. Other ports
-  // store any text for these settings, so the value may not be a number.
+  // The slack is capped by the segment settings, because Kafka's retention is late by at most one segment. The other
+  // protocols accept any string for these settings, so the value may not be a number.
   const segmentOf = (name: string): number =>
     Number(settings[name]) > 0 ? Number(settings[name]) : Infinity;
   const slackBytes = retentionBytes * limits.retentionSlackBytesFraction;

@@ -9,12 +9,12 @@ export interface SegmentFacts extends Pick<Segment, "end"> {
 }
 
 /**
- * The new log start, or undefined if nothing needs to be deleted. Whole segments are deleted from
- * the front, as long as at least `retentionBytes` remain, or if they are older than `retentionMs`.
- * One pass deletes at most `passCountMax` of them, and nothing above `commitIndex`.
+ * The new log start, or undefined if nothing needs to be deleted. Whole segments are deleted from the head of the log,
+ * as long as at least `retentionBytes` remain, or if they are older than `retentionMs`. One pass deletes at most
+ * `passCountMax` of them, and nothing above `commitIndex`.
  *
- * Records of topics keep their segments: the index does not pass `firstNeededIndex`, while the lowest
- * offset of `default` does.
+ * Segments with records of other topics are kept: the log start's index stops at `firstNeededIndex`, while the lowest
+ * offset of `default` can advance further.
  */
 export function planRetention(
   segments: readonly SegmentFacts[],
@@ -36,7 +36,7 @@ export function planRetention(
   for (const [at, segment] of droppable.entries()) {
     if (segment.end.index - 1 > now.commitIndex) break;
     const index = Math.max(start.index, Math.min(segment.end.index, now.firstNeededIndex));
-    // Only segments with readable records of `default` count against the pass limit. In the others, a wrong setting
+    // Only segments with readable records of `default` count against the pass limit. In other segments, a wrong setting
     // cannot lose data.
     if (isLeft(segment) && segment.end.offset > (segments[at - 1]?.end.offset ?? 0)) {
       droppedMax ||= passCountMax(segments, at);

@@ -1,6 +1,6 @@
 /**
- * The size of `default` for its size limit. Only counted bytes are used, so missing knowledge keeps records longer
- * and never deletes one.
+ * The size of `default` for its size limit. Only counted bytes are used, so a missing count only keeps records longer,
+ * and never deletes them early.
  *
  * A segment is counted while it is written, and the next `.side` file stores the result. The count is missing for
  * segments of releases up to 0.5.0, after a truncation or a join, and for sparse segments after a restart. A local
@@ -31,7 +31,9 @@ export class DefaultSize {
     this.#deps = deps;
   }
 
-  /** All segments. The sum of the sizes from any of them to the end is never above the true size. */
+  /**
+   * The retention facts of all segments. The sum of the sizes from any of them to the end is never above the true size.
+   */
   get facts(): SegmentFacts[] {
     const { all } = this.#deps.segments;
     const counted = all.flatMap(({ head, end, defaultBytes: bytes = 0 }) =>
@@ -102,7 +104,7 @@ export class DefaultSize {
   }
 }
 
-/** A failing disk or store has its own reports, and must not stop the rest of retention. The next pass retries. */
+/** A failing disk or store is reported elsewhere, and must not stop the rest of retention. The next pass retries. */
 function leaveUncounted(error: unknown): void {
   if (!(error instanceof ProglogError)) throw error;
 }

@@ -28,13 +28,16 @@ export interface LogRetentionDeps extends LogParts {
 }
 
 /**
- * `log.retention`: which records to remove, and the deletion of their segments.
+ * `log.retention`: decides which records to remove, and deletes their segments.
  *
- * A plan removes nothing. The caller appends it as an entry, so that all replicas remove the same records.
- * A committed log start comes back through `startAt`, and `reclaim` frees the space inside segments.
+ * A plan removes nothing. The caller appends it as an entry, so that all replicas remove the same records. A committed
+ * log start is applied by `startAt`, and `reclaim` frees the space inside segments.
  */
 export class LogRetention {
-  /** Call `findFirstNeededIndex` before `logStartAt`, so that the log start passes what topics no longer need. */
+  /**
+   * Call `findFirstNeededIndex` before `logStartAt`, so that the log start advances past the segments that topics no
+   * longer need.
+   */
   readonly topics: Pick<TopicRetention, "findFirstNeededIndex" | "removalBefore">;
   readonly reclaim: Pick<
     Reclaim,
@@ -55,7 +58,7 @@ export class LogRetention {
     this.#defaultSize = new DefaultSize(deps);
   }
 
-  /** The removed records that are still on the disk, and the space that rewriting has given back. */
+  /** The removed records that are still on the disk, and the space that rewriting has freed. */
   get reclaimStatus(): ReclaimStatus {
     const { reclaim, tiering } = this.#deps;
     const { status } = reclaim;
@@ -123,7 +126,7 @@ export class LogRetention {
     return this.#batches.planRemovals({ olderThan, mayContinue, finished });
   }
 
-  /** When a record was appended. For a cold or damaged one, this is the last append of its segment. */
+  /** When a record was appended. For a cold or damaged record, returns the time of the last append to its segment. */
   appendTimeOf(partition: Partition, offset: number): Promise<number | undefined> {
     const { finder } = this.#deps;
     return retryAfterEdits(async () => {
@@ -151,7 +154,7 @@ export class LogRetention {
     return expiredEnd(records, old, { retentionMs, limitOffset, commitIndex });
   }
 
-  /** What to remove from all topics, so that the segments count at most `rule.bytesMax`. */
+  /** Plans removals across all topics that bring the counted size of the segments down to `rule.bytesMax`. */
   planTotalCut(rule: TotalRule): Promise<TotalCut | undefined> {
     const { segments, committed, appender, start, appendedTopics, space } = this.#deps;
     const sized = { control: appender.control, start, topics: appendedTopics, space };
@@ -180,7 +183,7 @@ export class LogRetention {
     const isBelow = ({ end }: Segment): boolean => end.index <= start.index;
     const { index } = start;
     if (!segments.sealed.some(isBelow)) return 0;
-    // A start accepts missing segments only if a log start explains them, so that entry must be durable first.
+    // Recovery accepts missing segments only if a log start explains them, so that entry must be durable first.
     if (!options.fsync) await appender.syncWritten();
     try {
       // Each deletion is a separate edit, so that a roll waits for at most one deletion.
@@ -197,11 +200,11 @@ export class LogRetention {
     return segments.sealed.filter(isBelow).length;
   }
 
-  /** Returns false if the first segment stays. A held one is deleted in a later pass. */
+  /** Returns false if the first segment must be kept. A segment under a hold is deleted in a later pass. */
   async #deleteFirstBelow(swap: RunSwap, index: number): Promise<boolean> {
     const { segments, start, hold } = this.#deps;
     const { first } = segments;
-    // A truncation can have lowered the log start.
+    // A truncation may have lowered the log start.
     if (first === segments.active || first.end.index > Math.min(index, start.index)) return false;
     if (!first.isCold && first.end.index > hold.firstHeld()) return false;
     // No reader needs a local segment below the log start, so its deletion can be retried even after `EIO`.

@@ -34,7 +34,7 @@ type Timed = Pick<Segment, "end">;
 export class SegmentAges {
   readonly #clock: Clock;
   readonly #jumps: ClockJumps;
-  /** The time between the last entry and the start, by the wall clock. */
+  /** The time between the last entry and startup, by the wall clock. */
   readonly #idleMs: number;
   /**
    * When each segment was first seen sealed. The key is the segment's `end`, which a merged segment inherits from its
@@ -82,7 +82,7 @@ export class SegmentAges {
   #trusts(latestMs: number, limitMs: number): boolean {
     const settledMs = this.#jumps.settledMs(latestMs);
     const isSettled = settledMs >= Math.min(limitMs, limits.clockSettledMs);
-    // If the log was written until shortly before the start, the wall clock agrees with it.
+    // If the log was written until shortly before startup, the wall clock is consistent with its timestamps.
     return isSettled || (!this.#jumps.hasJumped && this.#idleMs <= limitMs);
   }
 }
@@ -119,7 +119,7 @@ class ClockJumps {
   readonly #observer: Observer;
   /** The wall clock minus the monotonic clock. */
   #differenceMs: number;
-  /** In monotonic time. */
+  /** The monotonic time of the last clock jump, or of startup. */
   #settledSinceMs: number;
   #hasJumped = false;
   #isBehind = false;

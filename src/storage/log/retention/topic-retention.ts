@@ -12,12 +12,12 @@ import type { TimeRange } from "./segment-ages.ts";
 import { retryAfterEdits } from "../segment/segment-changed.ts";
 import { deletableEnd, type FinishedOffsets, keepsAll } from "./unfinished.ts";
 
-/** Removals in one entry. */
+/** The maximum number of removals in one entry. */
 export const REMOVALS_MAX = 10_000;
 
 /**
- * Finds the old records of topics that can be removed, and the segments that still contain records
- * of a topic. The state before each segment shows how far each partition was at that point.
+ * Finds the old records of topics that can be removed, and the segments that still contain records of a topic. The
+ * state before each segment shows each partition's next offset at that point.
  */
 export class TopicRetention {
   readonly #segments: SegmentList;
@@ -27,8 +27,8 @@ export class TopicRetention {
   #holder: { readonly partition: Partition; readonly ownLowestOffset: number } | undefined;
   #looks = 0;
   /**
-   * The state in which no partition had too many bytes. Removals end at a segment, so the search would
-   * find nothing new before there is another segment, or another setting.
+   * The newest segment and the settings version at which no partition was over its size limit. Removals end at segment
+   * boundaries, so the search finds nothing new until a segment is added or a setting changes.
    */
   #withoutExcess = "";
   /** The first index of the segment at which the last pass ran out of its read budget. */
@@ -86,7 +86,9 @@ export class TopicRetention {
     }
   }
 
-  /** A partition or a copy that had records at that point which are neither removed nor compacted. */
+  /**
+   * The first partition or copy that still has records older than the state `before`, neither removed nor compacted.
+   */
   async #firstWithRecords(before: TopicRows): Promise<Partition | undefined> {
     const { table } = this.#committed;
     for (let row = 0; row < before.count; row++) {
@@ -110,9 +112,9 @@ export class TopicRetention {
   }
 
   /**
-   * The records of topics that are too old, or too many, by the settings of each topic: those in
-   * whole segments, and all records of a partition whose last one is too old. Retention never passes
-   * the stable offset. There can be more than `REMOVALS_MAX`.
+   * Plans the removal of records that exceed their topic's time or size limit: records in whole segments, and all
+   * records of a partition whose last one is too old. Retention never passes the stable offset. The result can have
+   * more than `REMOVALS_MAX` removals.
    */
   async planRemovals(
     { agesMs, olderThan, term }: TopicAges,
@@ -151,7 +153,7 @@ export class TopicRetention {
           removals.push(removalOfAll(partition));
           continue;
         }
-        // Groups can finish excess records at any time.
+        // Always check a topic that keeps unfinished records, because consumer groups can finish them at any time.
         const isLimited = retentionBytes >= 0 && (mayHaveExcess || endOffset < Infinity);
         const largeEnd = isLimited ? await lastWithBytesAfter(all, partition, retentionBytes) : 0;
         const segment = all[Math.max(oldEnd, largeEnd)];
@@ -167,9 +169,8 @@ export class TopicRetention {
   }
 
   /**
-   * Adds the removals of the records before segments. It reads their states within `retentionReadBytesMax`,
-   * and the next pass begins with the rest, so that no partition is left out forever. Returns false if the next pass
-   * can find more.
+   * Adds a removal for each cut. Reads the segments' states up to `retentionReadBytesMax`; the next pass begins with
+   * the remaining segments, so that no partition is left out forever. Returns false if the next pass can find more.
    */
   async #planCuts(
     cuts: ReadonlyMap<Segment, readonly Cut[]>,
@@ -195,9 +196,9 @@ export class TopicRetention {
         if (this.#committed.table.withId(partition.topicId)?.settings !== settings) continue;
         const row = before?.find(partition);
         if (row === undefined || row.nextOffset <= partition.lowestOffset) continue;
-        // The row knows nothing about the batches of a copy. `BatchRetention` reads them.
+        // The row does not describe the batches of a compacted copy, so leave them to `BatchRetention`.
         if (row.nextOffset < partition.ownLowestOffset) continue;
-        // Readers could not get these records yet. The next pass looks again.
+        // These records are not visible to readers yet, so leave them for the next pass.
         if (row.nextOffset > partition.stableOffset) {
           isComplete = false;
           continue;
@@ -216,7 +217,10 @@ export class TopicRetention {
     return isComplete;
   }
 
-  /** The removal of all records below `offset`. Inside the copy, its bytes are those of the copy. */
+  /**
+   * The removal of all records below `offset`. If `offset` is inside the compacted copy, `removedBytes` refers to that
+   * copy.
+   */
   removalBefore(partition: Partition, offset: number): Promise<Removal> {
     return retryAfterEdits(() => this.#removalBefore(partition, offset));
   }
@@ -225,7 +229,7 @@ export class TopicRetention {
     const { topicId, partition: number } = partition;
     const stored = offset < partition.ownLowestOffset ? (partition.copy ?? partition) : partition;
     let { removedBytes } = stored;
-    // A binary search in the segments after the creation of the topic, which passes over damaged states.
+    // Binary search over the segments that began after the topic was created, skipping damaged states.
     const left = this.#segments.all.filter(({ firstIndex }) => firstIndex > stored.topicId);
     const hint = {};
     while (left.length > 0) {
@@ -256,7 +260,7 @@ function readBytesOf(state: TopicRows | undefined): number {
   return Math.max(state?.encoded.length ?? 0, limits.retentionReadBytesMin);
 }
 
-/** What retention by time needs to know. */
+/** The inputs of time-based retention. */
 export interface TopicAges {
   /** The term of the leader, for an `Expiry`. */
   readonly term: number;
@@ -279,7 +283,7 @@ export function removalOfAll({
   return { topicId, partition, offset: nextOffset, removedBytes: appendedBytes };
 }
 
-/** Topics to delete by their settings, because all their records are removed. At most `topicsEmptiedMax`. */
+/** Up to `topicsEmptiedMax` topics whose records are all removed, and whose settings then require their deletion. */
 export async function emptiedTopics({ all }: TopicTable): Promise<StoredTopic[]> {
   const emptied: StoredTopic[] = [];
   let looks = 0;
@@ -300,7 +304,9 @@ export function isEmptied(topic: StoredTopic): boolean {
   );
 }
 
-/** The last segment from which on a partition has at least `bytes`; 0 if there is none. */
+/**
+ * The position of the last segment that, with all later ones, holds at least `bytes` of a partition; 0 if none does.
+ */
 async function lastWithBytesAfter(
   all: readonly Segment[],
   partition: Partition,

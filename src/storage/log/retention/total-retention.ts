@@ -1,4 +1,4 @@
-/** The limit for the size of all topics together. They share the segments, so it removes whole ones. */
+/** The size limit for all topics together. Topics share segments, so the limit removes whole segments. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { allowsDeletion, compactionOf, isInternalTopic } from "#base";
 import type { TopicSettings } from "#base";
@@ -20,10 +20,10 @@ export interface TotalRule {
 
 /** The removal of all records before a segment, except those of consumer groups and compacted topics. */
 export interface TotalCut {
-  /** The first index of that segment, and its first offset of `default`. */
+  /** The first entry index of the first segment to keep, and its first offset of `default`. */
   readonly index: number;
   readonly offset: number;
-  /** The time of the last append before it, in ms since 1970. */
+  /** The time of the last append before the cut, in ms since 1970. */
   readonly appendedAt: number;
   /** Undefined if the state before the segment is damaged. Nothing may be removed then. */
   readonly removals: readonly Removal[] | undefined;
@@ -36,10 +36,9 @@ export interface TotalCut {
 }
 
 /**
- * The position of the first segment to keep: the newest segments stay, as many as fit into the limit,
- * and always the active one. Those before the last cut do not count, so that segments which wait for their
- * deletion cost no further records. A cut advances by at most `passCountMax`. Undefined if there is
- * nothing to cut.
+ * The position of the first segment to keep: the newest segments stay, as many as fit into the limit, and always the
+ * active one. Segments before the last cut do not count, so that no further records are removed while they await
+ * deletion. A cut advances by at most `passCountMax`. Undefined if there is nothing to cut.
  */
 export async function firstKept(
   segments: readonly Pick<Segment, "firstIndex" | "end">[],
@@ -83,7 +82,8 @@ export async function planTotalCut(
     const row = before.at(at);
     const found = committed.table.partition(row);
     if (found === undefined || row.nextOffset <= found.ownLowestOffset) continue;
-    // The unfinished copy's offsets are also in the current copy or in the partition's own batches, which are older.
+    // Ignore the unfinished copy: its offsets are also in the current copy or in the partition's own batches, which are
+    // older.
     if (found === committed.table.unfinishedCopy) continue;
     const origin = committed.table.copyWithId(row.topicId)?.origin ?? found;
     const { topicId, partition } = origin;

@@ -2,7 +2,7 @@
  * How much each segment counts against the total size limit. Removed records must not push out live ones, so they count
  * only where they will stay on the disk: in local segments that `Reclaim` does not rewrite.
  *
- * Nothing is remembered, so a leader that has just started or joined gets the same result. The states at both
+ * The computation is stateless, so a leader that has just started or joined gets the same result. The states at both
  * ends of consecutive segments show how many of their bytes are live, however many segments are between them.
  */
 import { BATCH_OVERHEAD_BYTES } from "#base";
@@ -16,7 +16,9 @@ import type { Segment } from "../segment/segment.ts";
 import { TopicRows } from "../segment/side-search.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
 
-/** The spans into which one step of the search divides its segments. Each costs the read of a `.side` file. */
+/**
+ * The maximum number of spans into which one search step divides its segments. Each span costs one `.side` file read.
+ */
 const SPANS_MAX = 32;
 /** With many partitions, a step has fewer spans, so that it compares about this many rows. */
 const STEP_ROWS_MAX = 100_000;
@@ -44,7 +46,7 @@ interface Border {
   readonly rows: TopicRows;
 }
 
-/** One search in the segments of a log. */
+/** A single search for the segments that fit into the total size limit. */
 export class TotalSize {
   readonly #segments: readonly SizedSegment[];
   readonly #log: SizedLog;
@@ -67,12 +69,15 @@ export class TotalSize {
     if (this.#fileBytes(from, end) <= bytesMax) return from;
     this.#leftBytes = bytesMax;
     const last = { at: end, rows: new TopicRows(this.#log.topics.encode()) };
-    // Without the first state, older live records count too.
+    // If the first state is unreadable, the live records before `from` are counted too.
     const first = (await this.#borderAt(from)) ?? { at: from, rows: NO_ROWS };
     return (await this.#search(first, last)) ?? from;
   }
 
-  /** Subtracts spans from `#leftBytes`, newest first, and divides the one that does not fit. Undefined if all fit. */
+  /**
+   * Subtracts spans from `#leftBytes`, newest first, and divides the one that does not fit. Returns the position of the
+   * first segment to keep, or undefined if all spans fit.
+   */
   async #search(first: Border, last: Border): Promise<number | undefined> {
     let end = last;
     for (const at of [...this.#divide(first.at, last.at), first.at]) {
@@ -167,7 +172,8 @@ export class TotalSize {
       sums.topicBytes += inTopics;
       sums.hasCold ||= isCold;
       if (damage.length > 0) sums.damagedBytes += sizeBytes;
-      // A merge has also saved the headers of years. They would hide the removed records of its neighbours.
+      // Cap the savings of a sparse segment. They can include years of entry headers, which would mask the removed
+      // records of neighbouring segments.
       const isSparse = next?.followsSparse === true;
       sums.hasSparse ||= isSparse;
       const savedBytesMax = isSparse ? inTopics + defaultBytesHigh : Infinity;
@@ -198,7 +204,7 @@ function topicBytes(start: Border, end: Border, table: TopicTable): ReturnType<t
   return sumBetween(start.rows, end.rows, table, (each) => {
     const { bytes, removedFraction, unremovedBytes } = each;
     if (removedFraction === 1 || each.partition === table.unfinishedCopy) return 0;
-    // Offsets show the part of one segment that `unremovedBytes` can lack, but say little about many segments.
+    // Within one segment, offsets reveal removals that `unremovedBytes` can miss. Across many, they are too imprecise.
     const isInOne = end.at - start.at === 1 && !each.isCopy;
     return isInOne ? Math.min(unremovedBytes, bytes * (1 - removedFraction)) : unremovedBytes;
   });

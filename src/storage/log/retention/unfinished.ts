@@ -1,4 +1,4 @@
-/** What the planners of retention know about topics with `retention.unfinished=keep`. */
+/** Retention planning for topics with `retention.unfinished=keep`. */
 import { keepsUnfinished } from "#base";
 import type { Partition } from "../topics/topic-table.ts";
 

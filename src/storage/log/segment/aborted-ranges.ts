@@ -31,9 +31,9 @@ interface PartitionRows extends PartitionId {
 /**
  * The transactions that the entries of a segment abort. Their batches can be in earlier segments.
  *
- * Entries that were damaged when this index was built may have been aborts too. They are rows of
- * `default`, which has no transactions, with their indexes in place of offsets. So are lost skips.
- * Other skips drop an abort only with its records, so one number is enough for them: `requiredCommitIndex`.
+ * Entries that were damaged when this index was built may have been aborts too. They and lost skips are stored as rows
+ * of `default`, which has no transactions, with entry indexes in place of offsets. Other skips drop an abort only with
+ * its records, so one number is enough for them: `requiredCommitIndex`.
  */
 export class AbortedRanges {
   readonly #partitions = new PartitionMap<PartitionRows>();
@@ -53,7 +53,7 @@ export class AbortedRanges {
     return this.#rows * FIELDS * 8 + this.#partitions.size * PARTITION_MEMORY_BYTES;
   }
 
-  /** The index of the last entry that is missing here; 0 if there is none. */
+  /** The index of the last entry that was damaged or is in a lost skip; 0 if there is none. */
   get lastLostIndex(): number {
     return Math.max(this.lastDamagedIndex, (this.givenUp.at(-1)?.to ?? 1) - 1);
   }
@@ -93,7 +93,7 @@ export class AbortedRanges {
     }
   }
 
-  /** The ranges of a partition that overlap some offsets, in the order of their markers. */
+  /** The ranges of a partition that overlap `wanted`, in the order of their markers. */
   within(id: PartitionId, wanted: OffsetRange): AbortedRange[] {
     const rows = this.#partitions.get(id);
     if (rows === undefined) return [];
@@ -109,7 +109,7 @@ export class AbortedRanges {
     return found;
   }
 
-  /** Removes all rows from a position. */
+  /** Removes all rows at or after a file position. */
   cut(position: number): void {
     for (const { numbers } of this.#partitions) {
       while ((numbers.at(FIELD.position - FIELDS) ?? -1) >= position) {
@@ -151,7 +151,7 @@ export class AbortedRanges {
     return bytes;
   }
 
-  /** Adds whole rows of `encode`, in their order. */
+  /** Adds complete rows in the format of `encode`, in order. */
   addEncoded(bytes: Uint8Array): void {
     for (let at = 0; at < bytes.length; at += ABORTED_ROW_BYTES) {
       const range = {

@@ -1,6 +1,6 @@
 /**
- * Background work reads a segment in *chunks*: the event loop loads the bytes, and a job looks at their entries,
- * in another thread if the log has some. A job handles only intact frames. The caller gives any other chunk to
+ * Background work reads a segment in *chunks*: the event loop loads the bytes, and a job looks at their entries, on a
+ * worker thread if one is available. A job handles only intact frames. The caller gives any other chunk to
  * `scanSegment`, which alone decides what is damaged.
  */
 import { ENTRY_TYPE, sameThread } from "#base";
@@ -52,7 +52,7 @@ export class Chunks {
     this.#runner = this.#bytes.length < limits.threadChunkBytesMin ? sameThread : this.#jobs;
   }
 
-  /** Earlier views of the chunk are invalid afterwards. */
+  /** Runs a job on the loaded chunk. This invalidates earlier views of the chunk. */
   async run<Input extends Chunk, Output extends Chunk>(
     job: Job<Input, Output>,
     inputOf: (bytes: Uint8Array) => Input,
@@ -60,7 +60,7 @@ export class Chunks {
   ): Promise<Output> {
     const output = await runner.run(job, inputOf(this.#bytes), { transfer: [this.#memory] });
     this.#bytes = output.bytes;
-    // A buffer that was transferred has no bytes left.
+    // A transferred buffer is detached and has length 0, so adopt the buffer that the job returned.
     if (this.#memory.byteLength === 0) this.#memory = output.bytes.buffer as ArrayBuffer;
     return output;
   }
@@ -71,7 +71,9 @@ export interface ChunkToScan extends Chunk {
 }
 
 export interface ScannedChunk extends Chunk {
-  /** Undefined unless `bytes` are intact frames that continue the segment. They can be fewer than were loaded. */
+  /**
+   * Undefined unless `bytes` are intact frames that continue the segment. `bytes` can be shorter than the loaded chunk.
+   */
   readonly result: ScanResult | undefined;
 }
 
@@ -85,7 +87,7 @@ export async function scanChunk(
   const { sizeBytes, salt, position, cursor } = start;
   const frames = Buffer.from(bytes.buffer, bytes.byteOffset, wholeFramesBytes(bytes));
   const result = await scanSegment({
-    // The window's first load takes all frames, which are in its memory already.
+    // No real read is needed: the window's first load covers all frames, which are already in its buffer.
     file: { read: (into) => Promise.resolve(into.length) },
     allocate: () => frames,
     chunkBytes: frames.length,
@@ -108,7 +110,7 @@ export async function scanChunk(
   };
 }
 
-/** The size of the frames at the beginning of some bytes, by their lengths alone. */
+/** The total size of the complete frames at the start of `bytes`, judged only by their length fields. */
 export function wholeFramesBytes(bytes: Uint8Array): number {
   let at = 0;
   while (at + 4 <= bytes.length) {

@@ -1,4 +1,4 @@
-/** Which damage in a segment needs a repair, and whether other replicas can provide one. */
+/** Determines which damage in a segment needs a repair, and whether other replicas can provide one. */
 import { isSoleVoter } from "#base";
 import type { Configuration } from "#base";
 import type { DiskFile } from "../disk/disk.ts";
@@ -6,7 +6,7 @@ import { type DamagedRange, FENCE_BYTES, writeFence } from "../format/entry.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import type { Segment } from "./segment.ts";
 
-/** Whether other replicas have the log, so that its lost entries come back. */
+/** Whether other replicas have the log, so that its lost entries can be recovered from them. */
 export function isShared(configuration: Configuration, { replicaId }: ResolvedLogOptions): boolean {
   return !isSoleVoter(configuration, replicaId || (configuration.voters[0]?.replicaId ?? 0));
 }

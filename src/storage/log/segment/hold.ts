@@ -24,7 +24,7 @@ export class Hold {
     this.#index = index;
   }
 
-  /** The first index whose records must stay; infinite if there is none. */
+  /** The first index whose records must be kept; `Infinity` if no hold is in effect. */
   firstHeld(): number {
     if (this.#index === Number.POSITIVE_INFINITY) return this.#index;
     let heldBytes = 0;

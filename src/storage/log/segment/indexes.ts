@@ -51,7 +51,7 @@ export class Indexes {
   readonly times: TimeIndex;
   #parts: PartsIndex | undefined;
   #lastPosition = Number.NEGATIVE_INFINITY;
-  /** The position of the last entry, with a row or without. */
+  /** The file position of the last entry, whether or not it has an index row. */
   #framePosition = Number.NEGATIVE_INFINITY;
   #lastIndex = 0;
   #followsSkip = false;
@@ -82,7 +82,7 @@ export class Indexes {
     return new Indexes(previousTerm, { offsets, times, parts });
   }
 
-  /** The batches of topics; undefined if they are only in the `.parts` file. */
+  /** The index of the topics' batches; undefined if it is only in the `.parts` file. */
   get parts(): PartsIndex | undefined {
     return this.#parts;
   }
@@ -104,15 +104,15 @@ export class Indexes {
   /** Adds an entry at its position. Entries must be added in order. */
   note(entry: Entry, position: number): void {
     this.parts?.note(entry, position);
-    // A read begins at a frame, so a row cannot name a later entry of a run of emptied ones.
+    // Reads start at frame boundaries, so only the first entry of a packed run of emptied entries can have a row.
     if (position === this.#framePosition) return;
     this.#framePosition = position;
-    // Emptied entries are stored together, thousands in a few KiB.
+    // Also limit the number of entries between rows, because thousands of emptied entries can be packed into a few KiB.
     const isNear =
       position - this.#lastPosition < baseLimits.indexIntervalBytes &&
       entry.index - this.#lastIndex < limits.indexIntervalEntries;
-    // The archive can still have the entries of a skip, and even one can be large. With rows around the skip, a cold
-    // read can leave them out.
+    // The archive can still have the entries of a skip, and even a single entry can be large. With rows around the
+    // skip, a cold read can leave them out.
     const isSkip = entry.type === ENTRY_TYPE.skip;
     const isAtSkip = isSkip || this.#followsSkip;
     this.#followsSkip = isSkip;
@@ -133,8 +133,8 @@ export class Indexes {
 
   /**
    * The terms of a segment that ends at `end`. Damaged entries get the next known term, which cannot cause a false
-   * match in Raft: a replica with an entry of that term there has it from the leader that wrote the later one.
-   * The term before the damage could match the uncommitted entries of a deposed leader.
+   * match in Raft: a replica that has an entry of that term at such an index got it from the leader that wrote the
+   * later entry. The term before the damage could match the uncommitted entries of a deposed leader.
    */
   termRuns(end: Cursor): TermRun[] {
     const runs = this.offsets.termRuns();
@@ -158,8 +158,8 @@ export class Indexes {
   }
 
   /**
-   * A job can note the entries from a position on: it gets this, calls `after`, `note` and `rowsFrom`, and
-   * returns the rows for `addRows`. The result is the same as if this object had noted them.
+   * The state that lets a job index the entries from `position` on. The job calls `after`, `note` and `rowsFrom`, and
+   * returns the rows for `addRows`. The result is the same as if this object had indexed the entries itself.
    */
   endAt(position: number): IndexesEnd {
     return this.#end(position - baseLimits.indexIntervalBytes);
@@ -219,7 +219,7 @@ export class Indexes {
     this.#lastTerm = end.lastTerm;
   }
 
-  /** Removes entries from a position and offset. */
+  /** Removes the rows at or after the given file position and offset. */
   cut(position: number, offset: number): void {
     this.offsets.cut(position);
     this.times.cut(offset);
@@ -372,7 +372,7 @@ export class OffsetIndex {
     return runs;
   }
 
-  /** Removes all rows from a position. */
+  /** Removes all rows at or after a file position. */
   cut(position: number): void {
     while (this.#rows > 0 && (this.#position[this.#rows - 1] as number) >= position) this.#rows--;
   }
@@ -403,7 +403,7 @@ export class OffsetIndex {
     return index;
   }
 
-  /** A log with many rows opens much faster if they are not added one by one. */
+  /** Loads the rows in bulk, which opens a large log much faster than adding them one by one. */
   #load(bytes: Uint8Array, rows: number): void {
     const length = Math.max(rows, ROWS_INITIAL);
     const [index, offset] = [new Float64Array(length), new Float64Array(length)];
@@ -486,7 +486,7 @@ export class TimeIndex {
     return this.#offset[this.#appendedAt.findLastIndex((each) => each < timestampMs)];
   }
 
-  /** Removes all rows from an offset. */
+  /** Removes all rows at or after an offset. */
   cut(offset: number): void {
     while (this.rows > 0 && (this.#offset[this.rows - 1] as number) >= offset) {
       this.#offset.pop();
@@ -525,7 +525,7 @@ const TRAILER_BYTES = 12;
 /** Rows that are encoded in one turn of the event loop. */
 const ROWS_PER_PIECE = 4_096;
 
-/** The bytes of a file, in order. The last piece has the trailer. */
+/** Encodes an index file in chunks. The last chunk includes the trailer. */
 function* piecesOf(
   rows: number,
   rowBytes: number,

@@ -1,7 +1,7 @@
 /**
- * The `.kept` file of a cold segment has its live batches of internal topics, so that groups, schemas and
- * delayed records need no archive, and keep no whole segment on the disk. It has a frame for each batch, and
- * then the size of the frames, u64. If it is damaged, reads use the archive until it is rebuilt.
+ * The `.kept` file of a cold segment has its live batches of internal topics, so that groups, schemas and delayed
+ * records neither depend on the archive nor pin a whole segment on the disk. It has a frame for each batch, and then
+ * the size of the frames, u64. If it is damaged, reads use the archive until it is rebuilt.
  */
 import { concatBytes, getU64, isInternalTopic, putU64 } from "#base";
 import type { Entry } from "#base";
@@ -53,8 +53,8 @@ export class KeptFile {
   readonly #files: FilePool;
   readonly #path: string;
   /**
-   * The erasures up to this index are applied. The file does not store it, so after a start it is
-   * 0, and a file with offsets of any known erasure is written again.
+   * The erasures up to this index are applied. The file does not store the index, so after a restart it is 0, and a
+   * file with offsets of any known erasure is rewritten.
    */
   readonly #erasedIndex: number;
   #content: Content | undefined;
@@ -77,7 +77,7 @@ export class KeptFile {
     return (this.#loading ??= this.#load().finally(() => (this.#loading = undefined)));
   }
 
-  /** Call this if a read has missed a batch. */
+  /** Makes the next `load` verify the file again. Call this if a read did not find an expected batch. */
   checkAgain(): void {
     this.#isChecked = false;
   }
@@ -157,7 +157,7 @@ async function readContent(
   return isWhole ? { sizeBytes, index, partitions } : undefined;
 }
 
-/** Writes and fsyncs a `.kept` file, and returns the size of its frames. Without entries, it creates none. */
+/** Writes and fsyncs a `.kept` file, and returns the size of its frames. Creates no file if there are no entries. */
 export async function writeKept(
   disk: Disk,
   path: string,

@@ -22,7 +22,7 @@ export class KnownLayout {
     return this.#layout?.sorted;
   }
 
-  /** For a file that this process has written. */
+  /** Sets the layout of a file that this process has written. */
   set(sorted: SortedFile | undefined): void {
     this.#layout = { sorted, isCertain: true };
     this.#isStale = false;
@@ -45,7 +45,7 @@ export class KnownLayout {
     try {
       const found = await finding;
       if (this.#finding !== finding) return found.sorted;
-      // A read error can hide all chunks.
+      // A read error can hide all chunks, so an uncertain result without chunks keeps the previous layout.
       this.#layout = found.isCertain ? found : { ...found, sorted: found.sorted ?? this.sorted };
       this.#isStale = false;
       return this.sorted;

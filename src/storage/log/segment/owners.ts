@@ -17,7 +17,7 @@ import { SegmentChanged } from "./segment-changed.ts";
 import type { Expectation, SegmentList } from "./segment-list.ts";
 import type { Segment } from "./segment.ts";
 
-/** A `move` is any work of tiering: an eviction, a fetch back, a salvage, or the renewal of a `.kept` file. */
+/** A `move` is any tiering task: an eviction, a fetch back, a salvage, or the rewrite of a `.kept` file. */
 export const TASKS = ["rewrite", "merge", "move", "repair"] as const;
 export type Task = (typeof TASKS)[number];
 
@@ -63,7 +63,7 @@ export class SegmentOwners {
     return segment && this.#records.get(segment)?.owner;
   }
 
-  /** Runs `work` as the owner of the segments. `mayStart` is checked when their previous owners have ended. */
+  /** Runs `work` as the owner of the segments. `mayStart` is checked after their previous owners have finished. */
   async own<T>(
     segments: readonly Segment[],
     task: Task,
@@ -90,7 +90,7 @@ export class SegmentOwners {
     try {
       return await work(owner);
     } catch (error) {
-      // A cancelled task may have read a log without its entries, which looks like damage.
+      // The entries of a cancelled task may be gone, which looks like damage, so report the cancellation instead.
       if (hasCode(error, "DATA_LOSS")) stop.signal.throwIfAborted();
       throw error;
     } finally {
@@ -100,7 +100,9 @@ export class SegmentOwners {
     }
   }
 
-  /** Does not wait for the tasks. They can no longer edit the log, and write only their own temporary files. */
+  /**
+   * Cancels tasks without waiting for them. They can no longer edit the log, and write only their own temporary files.
+   */
   cancel(isAffected: (owner: Owner) => boolean = () => true): void {
     for (const [owner, { stop }] of this.#running)
       if (isAffected(owner)) stop.abort(new SegmentChanged());

@@ -33,7 +33,7 @@ export interface PartsTail {
 }
 export const TAIL_FIELDS = 4;
 
-/** No earlier row of the same partition. */
+/** Marks a row that is the first of its partition. */
 const NONE = 0xffff_ffff;
 /** Memory for one row, and for the last row of a partition in a `Map`. */
 const ROW_MEMORY_BYTES = 32;
@@ -41,13 +41,12 @@ const PARTITION_MEMORY_BYTES = 48;
 const ROWS_INITIAL = 64;
 
 /**
- * The batches of topics in a segment, in memory. Each partition has one row about every 4 KiB of
- * the segment in which it has batches, so a small topic is found without reading the others. All
- * its batches that begin less than `indexIntervalBytes` behind a row belong to that row, unless a
- * skip is between them.
+ * The batches of topics in a segment, in memory. Each partition has one row about every 4 KiB of the segment in which
+ * it has batches, so a small topic is found without reading the others. All its batches that begin less than
+ * `indexIntervalBytes` after a row belong to that row, unless a skip is between them.
  *
- * Rows are in the order of their positions, and each names the row before it of the same partition.
- * A segment can have rows of 100,000 partitions, so objects for each would need too much memory.
+ * Rows are in the order of their positions, and each links to the previous row of the same partition. A segment can
+ * have rows of 100,000 partitions, so one object per partition would need too much memory.
  */
 export class PartsIndex {
   #rows = 0;
@@ -88,7 +87,7 @@ export class PartsIndex {
     }
   }
 
-  /** The rows at or behind a position. */
+  /** The rows at or after a file position. */
   tailFrom(position: number): PartsTail {
     const first = firstIndexWhere(this.#rows, (row) => (this.#position[row] as number) >= position);
     const rows = new Float64Array((this.#rows - first) * TAIL_FIELDS);
@@ -110,7 +109,7 @@ export class PartsIndex {
     this.#skipPosition = skipPosition;
   }
 
-  /** At most `count` rows of a partition, from the one with `offset` on. */
+  /** At most `count` rows of a partition, starting at the row that covers `offset`. */
   rowsFrom(id: PartitionId, offset: number, count: number): PartRow[] {
     return this.#rowsOf(id, offset)
       .slice(0, count)
@@ -125,7 +124,7 @@ export class PartsIndex {
     return [...new Set(this.#topicId.subarray(0, this.#rows))];
   }
 
-  /** Removes all rows from a position. */
+  /** Removes all rows at or after a file position. */
   cut(position: number): void {
     this.#aborted.cut(position);
     while (this.#rows > 0 && (this.#position[this.#rows - 1] as number) >= position) {
@@ -178,7 +177,7 @@ export class PartsIndex {
     if (rows.size === 0 && partition > 0) this.#lastOfOthers.delete(topicId);
   }
 
-  /** The rows of a partition from the one with `offset` on, oldest first. */
+  /** The rows of a partition, oldest first, starting at the row that covers `offset`. */
   #rowsOf(id: PartitionId, offset = 0): number[] {
     const rows: number[] = [];
     for (let row = this.#lastOf(id); row !== NONE; row = this.#before[row] as number) {
@@ -276,7 +275,7 @@ export class PartsIndex {
     return sortedInTurns(ids);
   }
 
-  /** Reads a whole `.parts` file, to continue it; undefined if it is damaged. */
+  /** Reads a whole `.parts` file, so that rows can be added; undefined if the file is damaged. */
   static async load(file: DiskFile, segmentBytes: number): Promise<PartsIndex | undefined> {
     const parts = await PartsFile.open(file, segmentBytes);
     const rows = await parts?.allRows(file);
@@ -358,7 +357,7 @@ const ROW_BYTES = 24;
 const PAGE_ROWS = 170;
 const TRAILER_BYTES = 12;
 const ABORTED_TRAILER_BYTES = 12;
-/** Pages that are encoded in one turn of the event loop, or read at once. */
+/** Pages that are encoded in one turn of the event loop, or read in one call. */
 const PAGES_PER_WRITE = 16;
 /** Rows that are added to an index in one turn of the event loop. */
 const ROWS_PER_TURN = 10_000;
@@ -397,7 +396,7 @@ export class PartsFile {
   /** Returns undefined if the file is damaged or belongs to a segment of another length. */
   static async open(file: Readable, segmentBytes: number): Promise<PartsFile | undefined> {
     const size = await file.size();
-    // All other parts have multiples of 8 bytes, so the size shows which trailer the file has.
+    // All other sections are multiples of 8 bytes, so the size shows which trailer the file has.
     const hasAborted = size % 8 === 0 && size > TRAILER_BYTES + ABORTED_TRAILER_BYTES;
     const trailerBytes = TRAILER_BYTES + (hasAborted ? ABORTED_TRAILER_BYTES : 0);
     const count = new Uint8Array(8);
@@ -495,7 +494,7 @@ export class PartsFile {
       if (bytes === undefined) return undefined;
       const last = rowsIn(bytes);
       let row = rows.length === 0 ? Math.max(0, lastRowAtMost(bytes, last, id, offset)) : 0;
-      // The row before may belong to another partition.
+      // The search may have landed on the last row of an earlier partition, so skip that row.
       if (row < last && compareId(bytes, row * ROW_BYTES, id) < 0) row += 1;
       for (; row < last; row++) {
         const at = row * ROW_BYTES;

@@ -65,13 +65,13 @@ export interface ScanOptions {
    */
   readonly onEntry?: (entry: Entry, position: number) => unknown;
   readonly onDamage?: (range: DamagedRange) => void;
-  /** Called before more of the file is loaded. Return `true` to end the scan. */
+  /** Called before more of the file is loaded. Return `true` to stop the scan. */
   readonly enough?: () => boolean;
   /** End the scan after about this many bytes. */
   readonly bytesMax?: number;
-  /** The number of bytes to load at once. */
+  /** The number of bytes to load per read. */
   readonly chunkBytes?: number;
-  /** The memory into which they are loaded. If it is reused, payloads are valid only during `onEntry`. */
+  /** Allocates the read buffer. If it is reused, payloads are valid only during `onEntry`. */
   readonly allocate?: Allocate;
   readonly signal?: AbortSignal | undefined;
 }
@@ -98,10 +98,10 @@ export interface ScanResult {
  * Reads the frames of a segment in order. It distinguishes an incomplete write, whose entries were
  * never acknowledged, from damage to acknowledged entries.
  *
- * After an invalid frame, the scan continues only at a fence with the segment's salt: a client's
- * payload can look like a frame, but cannot contain the secret salt. If a fence names entries that
- * were not found, they were durable, so they are reported as damaged. Without such a fence, and if
- * `durable` does not contradict, the rest is an incomplete write.
+ * After an invalid frame, the scan continues only at a fence with the segment's salt: a client's payload can look like
+ * a frame, but cannot contain the secret salt. If a fence names entries that were not found, they were durable, so they
+ * are reported as damaged. Without such a fence, and unless `durable` shows otherwise, the remaining bytes are an
+ * incomplete write.
  *
  * The frames between the invalid one and that fence are kept only if they begin where the invalid
  * one claims to end, and lead exactly to the fence.
@@ -259,8 +259,8 @@ class Scan {
   }
 
   /**
-   * Skips a damaged fence, which contains no entry. It is recognised by its salt, or if only the
-   * salt is wrong.
+   * Skips a damaged fence, which contains no entry. A frame counts as one if it has the segment's salt, or is a valid
+   * fence except for its salt.
    */
   async #skipDamagedFence(): Promise<boolean> {
     if (!(await this.#window.load(this.#position, FENCE_BYTES))) return false;
@@ -271,7 +271,8 @@ class Scan {
     const wholeButForSalt =
       !hasSalt && isFence(frame, 0, FENCE_BYTES) && frameIsIntact(frame, 0, FENCE_BYTES);
     if (!hasSalt && !wholeButForSalt) return false;
-    // The start of a valid fence after half a fence can look like a damaged fence too.
+    // Require an intact frame next, because half a fence followed by the start of a valid one also looks like a damaged
+    // fence.
     if (!(await this.#isIntactAt(this.#position + FENCE_BYTES))) return false;
     this.#report({
       fromIndex: this.#cursor.index,

@@ -1,11 +1,11 @@
 import { ProglogError } from "#base";
 import * as limits from "../limits.ts";
 
-/** What a segment and its readers know about the swap that last changed it. See `segment-editor.ts`. */
+/** The progress of the swap that last changed a segment, shared with the segment's readers. See `segment-editor.ts`. */
 export interface SwapProgress {
   /** During `steps` the files are unusable. During `publishing` only the log's state in memory is outdated. */
   phase: "steps" | "publishing" | "ended";
-  /** Set if the swap has stopped the log. It then stays in its phase. */
+  /** Set if the swap failed and stopped the log. `phase` then no longer changes. */
   failure?: ProglogError;
   readonly isDeletion: boolean;
   readonly ended: Promise<void>;

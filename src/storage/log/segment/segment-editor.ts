@@ -19,7 +19,7 @@ import { SegmentChanged, type SwapProgress } from "./segment-changed.ts";
 import type { Expectation, SegmentList } from "./segment-list.ts";
 import type { Segment } from "./segment.ts";
 
-/** Appends or Raft wait for these edits, so they go to the front of the queue. */
+/** Appends or Raft wait for these edits, so they go to the head of the queue. */
 const URGENT_KINDS = ["roll", "truncation", "marker", "piece"] as const;
 /** A `metadata` edit moves no entry. It changes indexes, fences, `.side` files or `cold.list`. */
 const BACKGROUND_KINDS = ["deletion", "rewrite", "merge", "move", "repair", "metadata"] as const;
@@ -34,7 +34,7 @@ export interface Edit {
 }
 
 export interface Swap {
-  /** The consecutive segments whose files change. Without any, the outputs are added at the end of the list. */
+  /** The consecutive segments whose files change. If empty, the outputs are added at the end of the list. */
   readonly inputs: readonly Segment[];
   /** Default: the inputs, which then change in place. */
   readonly outputs?: readonly Segment[];
@@ -58,7 +58,7 @@ export interface SegmentEditorDeps {
 
 export class SegmentEditor {
   readonly #deps: SegmentEditorDeps;
-  /** Each task of the log has at most one edit here. */
+  /** The queued edits. The queue is bounded, because each task of the log has at most one edit in it. */
   readonly #waiting: (() => void)[] = [];
   #isBusy = false;
 
@@ -84,7 +84,7 @@ export class SegmentEditor {
     }
   }
 
-  /** Resolves when the edits that are queued now have ended. */
+  /** Resolves when all currently queued edits have finished. */
   async settled(): Promise<void> {
     await this.#enter(false);
     this.#leave();

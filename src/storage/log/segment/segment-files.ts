@@ -29,7 +29,7 @@ export function segmentPath(
 export const STATE_FILE = "raft.state";
 /** A prefix marker during its installation, before it is renamed to a segment's `.side` file. */
 export const INSTALL_FILE = "install.side";
-/** What an embedded log had deleted before its end was truncated. */
+/** Stores an embedded log's deletions while its tail is truncated, so that they can be reapplied. */
 export const DELETIONS_FILE = "deletions.side";
 export const COLD_FILE = "cold.list";
 export const SCRUB_FILE = "scrub.position";

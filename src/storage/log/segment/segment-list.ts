@@ -2,7 +2,7 @@ import { assert, firstIndexWhere } from "#base";
 import { memoryPlan } from "#memory";
 import type { Segment } from "./segment.ts";
 
-/** An optimistic lock: what a task has read before its edit. */
+/** An optimistic lock: holds while the segments that a task read before its edit are unchanged. */
 export interface Expectation {
   readonly holds: () => boolean;
 }
@@ -94,7 +94,7 @@ export class SegmentList {
     return this.#segments.slice(this.#segments.indexOf(segment));
   }
 
-  /** The only change of the list. Only `SegmentEditor` calls it, and `Swap` describes the arguments. */
+  /** The only method that modifies the list. Only `SegmentEditor` calls it, and `Swap` describes the arguments. */
   replace(inputs: readonly Segment[], outputs: readonly Segment[]): void {
     const old = this.#segments;
     const start = inputs[0] === undefined ? old.length : old.indexOf(inputs[0]);

@@ -51,7 +51,7 @@ export class Segment {
   /** Only its link to the previous segment changes. */
   head: SideHead;
   readonly directory: string;
-  /** Set while only the archive has the segment's entries. */
+  /** Set while the segment is cold, that is, while only the archive has its entries. */
   cold: ColdRow | undefined;
   kept: KeptFile | undefined;
   /** Whether the segment is cold, and must be fetched back for a read or for the repair of its other files. */
@@ -62,7 +62,10 @@ export class Segment {
   hasSparsePack: boolean = false;
   /** The size of its batches of `default`, as `segment-sizes.ts` defines it; undefined until they are counted. */
   defaultBytes: number | undefined;
-  /** What the last read of its `.side` file found. `incomplete`: its topics were computed without damaged entries. */
+  /**
+   * The problem found by the last read of the `.side` file. `incomplete` means that damaged entries were skipped when
+   * its topics were computed.
+   */
   sideFault: "damaged" | "incomplete" | undefined;
   readonly #disk: Disk;
   readonly #files: FilePool;
@@ -112,7 +115,10 @@ export class Segment {
     return this.cold !== undefined;
   }
 
-  /** Whether its file is known to be sorted by partition. After a start, only `sortedFile` finds that out. */
+  /**
+   * Whether its file is known to be sorted by partition. After a restart, this is false until the layout is read, such
+   * as by `sortedFile`.
+   */
   get isSorted(): boolean {
     return this.#layout.sorted !== undefined;
   }
@@ -224,7 +230,9 @@ export class Segment {
     return await work().finally(check);
   }
 
-  /** For the `.side` file, which a swap in place does not change. */
+  /**
+   * Guards reads of the `.side` file. They fail only on removal, because an in-place swap does not change that file.
+   */
   async #unlessRemoved<T>(work: () => Promise<T>): Promise<T> {
     this.throwIfRemoved();
     return await work().finally(() => this.throwIfRemoved());
@@ -234,7 +242,7 @@ export class Segment {
     return this.#swap?.failure ?? new SegmentChanged(this.#swap);
   }
 
-  /** For `SegmentEditor`: interrupts the readers, and closes the files, because others may take their names. */
+  /** For `SegmentEditor`: interrupts the readers, and closes the files, because new files may take their names. */
   async beginSwap(swap: SwapProgress, isRemoved: boolean): Promise<void> {
     this.#swap = swap;
     this.#isRemoved = isRemoved;
@@ -247,7 +255,7 @@ export class Segment {
       await this.#files.forget(this.path(extension));
   }
 
-  /** For `SegmentEditor`, when the files no longer change. */
+  /** Called by `SegmentEditor` once a swap has finished changing the files. */
   endSteps(swap: SwapProgress, isRemoved: boolean): void {
     this.#swap = swap;
     this.#isRemoved = isRemoved;
@@ -314,7 +322,7 @@ export class Segment {
     await this.#files.forget(this.path("kept"));
   }
 
-  /** Call this when a new file has got the segment's name. */
+  /** Call this after a new file has been renamed to the segment's `.log` file. */
   useFile({ sizeBytes, indexes, sorted }: NewFile): void {
     this.#sizeBytes = sizeBytes;
     this.#indexes = indexes;
@@ -453,7 +461,7 @@ export class Segment {
   async readSide(): Promise<Side | undefined> {
     const bytes = await this.#unlessRemoved(() => readReplaceable(this.#disk, this.path("side")));
     const side = bytes === undefined ? undefined : decodeSide(bytes);
-    // A server that joined while a pack was lost has never had that state.
+    // Not damage for a cold segment without indexes: a server that joined while a pack was lost never had that state.
     if (side === undefined) this.sideFault = this.cold?.indexBytes === 0 ? undefined : "damaged";
     else
       this.sideFault = flagsOfTable(topicsIn(side.state)).isIncomplete ? "incomplete" : undefined;
@@ -514,7 +522,7 @@ export class Segment {
     return this.#oldestOpenIndex;
   }
 
-  /** Concurrent readers share one scan. */
+  /** Rebuilds the parts index. Concurrent readers share one scan. */
   #rebuildParts(): Promise<PartsIndex> {
     const rebuild = async (): Promise<PartsIndex> => {
       const rebuilt = (await this.rebuildIndexes()).parts as PartsIndex;
@@ -525,7 +533,7 @@ export class Segment {
     return this.#rebuildingParts;
   }
 
-  /** Undefined if the `.parts` file is missing or damaged. */
+  /** Runs `read` on the `.parts` file. Returns undefined if the file is missing or damaged. */
   async #inPartsFile<T>(
     read: (parts: PartsFile, file: Readable) => Promise<T | undefined>,
     flow?: IoFlow,
@@ -581,13 +589,13 @@ export class Segment {
   }
 
   /**
-   * Writes the index files of a segment that has ended at this feature level. They are caches with
-   * a checksum, so they are not fsynced. A failure costs only the time to rebuild them.
+   * Writes the index files of a segment that was sealed at this feature level. They are caches with a checksum, so they
+   * are not fsynced. A failure costs only the time to rebuild them.
    */
   async writeIndexes(featureLevel: number): Promise<void> {
     const indexes = await this.indexes();
     const { offsets, times, parts } = indexes;
-    // The file cannot mark the terms of damaged entries as assumed, so they would look exact when it is loaded.
+    // Do not store guessed terms of damaged entries: the file cannot mark them, so they would look exact when loaded.
     if (!indexes.assumesTerms(this.#end))
       await this.writeCache("index", (file) => writePieces(file, offsets.pieces(this.#sizeBytes)));
     await this.writeCache("time", (file) => writePieces(file, times.pieces(this.#sizeBytes)));
@@ -621,7 +629,8 @@ export class Segment {
     }
     await this.#files.removing(this.path("log"), async () => {
       await unlinkIfThere(this.#disk, this.path("log")).catch(async (error: unknown) => {
-        // An I/O error can follow the deletion. The segment must then leave the list.
+        // The unlink can report an I/O error after deleting the file. Ignore it then, so that the segment leaves the
+        // list.
         const names = await this.#disk.list(this.directory);
         if (names.includes(segmentPath("", this.firstIndex, "log"))) throw error;
       });

@@ -12,21 +12,21 @@ import type { TransactionSummary } from "../topics/transaction-table.ts";
 const BLOCK_BYTES = 4096;
 const CONFIGURATION_BYTES_AT = 92;
 
-/** A partition that was added to its topic later. */
+/** The row for a partition that had not been added to its topic yet. */
 const NOT_YET: TopicRow = { nextOffset: 0, appendedBytes: 0 };
 
 /**
- * The row at which a search begins, and where it has found its partition. A partition has nearly the
- * same row in all `.side` files, so each further search needs one block.
+ * The row at which a search begins. The search updates it to the row that it finds. A partition has nearly the same row
+ * in all `.side` files, so each further search needs one block.
  */
 export interface RowHint {
   row?: number;
 }
 
 /**
- * Finds a partition in the state that a `.side` file stores, without reading all of it. Undefined if
- * its topic is not there, or if the head is damaged. Only the head has a checksum here, so callers
- * must verify what they find with the help of the result.
+ * Finds a partition in the state that a `.side` file stores, without reading all of it. Undefined if its topic is not
+ * there, or if the head is damaged. Only the head has a checksum here, so callers must verify anything that they derive
+ * from the result.
  */
 export async function findTopicRow(
   file: DiskFile,
@@ -86,7 +86,7 @@ async function readAt(file: DiskFile, position: number, length: number): Promise
   return bytes.subarray(0, await file.read(bytes, position));
 }
 
-/** The rows of an encoded table of topics, read without decoding the others. */
+/** Random access to the rows of an encoded topic table, without decoding the whole table. */
 export class TopicRows {
   readonly #topics: Uint8Array;
   readonly count: number;

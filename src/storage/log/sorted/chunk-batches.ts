@@ -4,10 +4,10 @@ import { hasParts, PART_HEAD_BYTES, partsStart } from "../format/topic-entry.ts"
 import type { PartitionId } from "../format/topic-entry.ts";
 import type { Entry } from "#base";
 
-/** Gets the range of a batch with its trailer. `id` is valid only during the call. */
+/** Receives the byte range of a batch, including its trailer. `id` is valid only during the call. */
 export type BatchVisitor = (id: PartitionId, start: number, end: number, entry: Entry) => void;
 
-/** Visits the batches of topics in verified frames, except emptied ones, without an object for each. */
+/** Visits the batches of topics in verified frames, except emptied ones, without allocating an object per batch. */
 export function visitBatches(
   frames: Uint8Array,
   onBatch: BatchVisitor,

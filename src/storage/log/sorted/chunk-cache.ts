@@ -4,7 +4,7 @@ import * as limits from "../limits.ts";
 import type { SortedChunk } from "./chunk-format.ts";
 import type { Skeleton } from "./skeleton.ts";
 
-/** What is in memory of one chunk. */
+/** The cached parts of one chunk. */
 export interface CachedChunk {
   /** Resolves with undefined if the skeleton is damaged. */
   skeleton: Promise<Skeleton | undefined> | undefined;
@@ -21,8 +21,8 @@ interface Slot extends CachedChunk {
 }
 
 /**
- * The sorted chunks from which frames were restored last. The frames of one read are spread over the whole chunk, so
- * a follower that reads it in ten steps would otherwise load it ten times.
+ * An LRU cache of the sorted chunks from which frames are restored. The frames of one read are spread over the whole
+ * chunk, so a follower that reads it in ten steps would otherwise load it ten times.
  */
 export class ChunkCache {
   readonly #clock: Pick<Clock, "after"> | undefined;
@@ -32,12 +32,15 @@ export class ChunkCache {
   #sweep = 0;
   #cancelSweep: (() => void) | undefined;
 
-  /** Without a clock, the cache belongs to one short task: it is not metered, and keeps its chunks until that ends. */
+  /**
+   * Without a clock, the cache belongs to one short task: it is not metered, and keeps its chunks until the task
+   * finishes.
+   */
   constructor(clock?: Pick<Clock, "after">) {
     this.#clock = clock;
   }
 
-  /** The bytes of the chunk stay valid until `work` has ended. */
+  /** The bytes of the chunk stay valid until `work` has finished. */
   async use<T>(chunk: SortedChunk, work: (cached: CachedChunk) => Promise<T>): Promise<T> {
     const slot = this.#slots.get(chunk) ?? newSlot();
     this.#slots.delete(chunk);
@@ -47,7 +50,7 @@ export class ChunkCache {
     try {
       return await work(slot);
     } catch (error) {
-      // The next reader must not get the failed load.
+      // Evict the slot, so that the next reader does not reuse the failed load.
       if (this.#slots.get(chunk) === slot) this.#slots.delete(chunk);
       throw error;
     } finally {
@@ -58,8 +61,8 @@ export class ChunkCache {
   }
 
   /**
-   * Counts further memory for a chunk that is in use. A chunk that another reader is in the middle of stays, because
-   * more readers than fit would evict each other's chunks at every read. Returns false if there is no room.
+   * Reserves more memory for a chunk that is in use. Partly read chunks are not evicted, because too many concurrent
+   * readers would then evict each other's chunks on every read. Returns false if the cache is full.
    */
   reserve(cached: CachedChunk, bytes: number): boolean {
     const own = cached as Slot;
@@ -76,7 +79,7 @@ export class ChunkCache {
     return true;
   }
 
-  /** The next reads get these chunks from their source again. */
+  /** Evicts these chunks, so that the next reads load them from their source again. */
   forget(chunks: readonly SortedChunk[]): void {
     for (const chunk of chunks) {
       const slot = this.#slots.get(chunk);

@@ -12,7 +12,7 @@ import { BATCH_PREFIX_BYTES, getU32, putU32, VarintReader } from "#base";
 import { crc32 } from "../format/entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 
-/** "PLSC". As the length of a frame it would be impossible, so a reader can tell a chunk from a frame. */
+/** "PLSC". This is not a valid frame length, so a reader can tell a chunk from a frame. */
 const MAGIC = 0x43534c50;
 export const CHUNK_HEAD_BYTES = 32;
 export const RUN_CHECKSUM_BYTES = 4;
@@ -57,7 +57,7 @@ export function readChunkHead(bytes: Uint8Array, at: number): ChunkHead | undefi
   return runsStart(head) <= head.sizeBytes && head.sizeBytes <= CHUNK_BYTES_MAX ? head : undefined;
 }
 
-/** Positions in the chunk. */
+/** This and the next two functions return the start of a section, relative to the chunk. */
 export function piecesStart({ directoryBytes }: ChunkHead): number {
   return CHUNK_HEAD_BYTES + directoryBytes;
 }
@@ -84,7 +84,7 @@ export interface EntryPlace {
   readonly appendedAt: number;
 }
 
-/** A row of the directory. The run consists of its batches, the place of each, and a checksum. */
+/** A row of the directory. The run consists of its batches, the `EntryPlace` of each, and a checksum. */
 export interface Run extends PartitionId {
   /** The first offset, and the one after the last. */
   readonly from: number;
@@ -121,11 +121,11 @@ export function decodeDirectory(head: ChunkHead, bytes: Uint8Array): Run[] | und
     runs.push((last = run));
     position += sizeBytes;
   }
-  // An invalid varint is NaN, which fails this comparison.
+  // An invalid varint decodes as NaN, which fails this comparison.
   return position <= head.sizeBytes ? runs : undefined;
 }
 
-/** `bytes` are the `sizeBytes` of a run. */
+/** Verifies the checksum of a run. `bytes` must be the whole run. */
 export function isIntactRun(run: Run, bytes: Uint8Array): boolean {
   const end = run.sizeBytes - RUN_CHECKSUM_BYTES;
   return (

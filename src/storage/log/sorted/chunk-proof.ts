@@ -17,13 +17,16 @@ export function provesChunk(chunk: Buffer, frames: Buffer): boolean {
   return isSame && hasAllBatches(chunk, frames);
 }
 
-/** Whether the runs have each batch of the frames, in order and with its entry. The restore has compared their bytes. */
+/**
+ * Whether the runs list every batch of the frames, in order and with the right entry fields. The caller has already
+ * compared the bytes.
+ */
 function hasAllBatches(chunk: Buffer, frames: Buffer): boolean {
   const head = readChunkHead(chunk, 0);
   const runs = head && decodeDirectory(head, chunk.subarray(CHUNK_HEAD_BYTES, piecesStart(head)));
   if (runs === undefined) return false;
   const bytesOf = (run: Run): Buffer => chunk.subarray(run.position, run.position + run.sizeBytes);
-  /** The runs that have further batches, the next one last. */
+  /** Per partition, a stack of the runs with unvisited batches. The next run is on top. */
   const left = new PartitionMap<{ run: Run; cursor: RunCursor; next: number }[]>();
   for (const run of runs.toReversed()) {
     if (!isIntactRun(run, bytesOf(run))) return false;

@@ -6,8 +6,8 @@ import { restoreChunk } from "./skeleton.ts";
 const LENGTH_BYTES = 4;
 
 /**
- * Restores the sorted chunks among frames that arrive in pieces of any size. It checks no frame. Bytes that are neither
- * a frame nor an intact chunk are passed on unchanged, so that the reader of the frames reports them.
+ * Restores the sorted chunks among frames that arrive in buffers of any size. Frames are not verified. Bytes that are
+ * neither a frame nor an intact chunk are passed on unchanged, so that the reader of the frames reports them.
  */
 export class ChunkStream {
   /** The bytes to pass on before the next frame or chunk begins. */

@@ -8,7 +8,7 @@ import { type LoadedSlice, Skeleton, type Slice } from "./skeleton.ts";
 export interface StoredBytes {
   /** Fills `into`. Returns the number of bytes, which is smaller only at the end. */
   read(into: Uint8Array, position: number): Promise<number>;
-  /** A gap up to this size costs less than a further read. */
+  /** Reading across a gap of up to this size is cheaper than a separate read. */
   readonly gapBytes: number;
   /** Above this number of slice reads, loading the whole chunk is cheaper. */
   readonly slicesMax: number;
@@ -28,7 +28,7 @@ export class RestoredFrames {
     this.#cache = cache;
   }
 
-  /** The number of the chunk with this position, or else of the next one. */
+  /** The array index of the chunk that contains `position`, or else of the next chunk. */
   numberAt(position: number): number {
     const { chunks } = this;
     return firstIndexWhere(chunks.length, (at) => endOf(chunks[at] as SortedChunk) > position);
@@ -55,7 +55,7 @@ export class RestoredFrames {
     return this.#cache.use(chunk, async (cached) => {
       const skeleton = await (cached.skeleton ??= this.#loadSkeleton(stored, chunk, cached));
       if (skeleton === undefined) {
-        // The error may be temporary.
+        // Do not cache the failure, because the read error may be transient.
         cached.skeleton = undefined;
         into.fill(0);
         return;

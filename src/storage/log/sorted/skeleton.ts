@@ -15,10 +15,10 @@ import type { Run } from "./chunk-format.ts";
 /** The first varint of a piece. A batch has `firstRun` plus the number of its run. */
 export const PIECE = { literal: 0, header: 1, firstRun: 2 } as const;
 export const HEADER_CHECKSUM_BYTES = 4;
-/** A header needs at least 10 bytes of the list, and a batch 2. */
+/** Bounds the size of the decoded heads: a header takes at least 10 bytes of the skeleton, and a batch at least 2. */
 const HEADS_BYTES_PER_LIST_BYTE = PART_HEAD_BYTES / 2;
 
-/** Bytes of a chunk. */
+/** A byte range within a chunk. */
 export interface Slice {
   readonly from: number;
   to: number;
@@ -44,7 +44,7 @@ export class Skeleton {
     this.#heads = heads;
   }
 
-  /** `bytes` begin with the chunk, and reach at least to its literals. Undefined if the skeleton is damaged. */
+  /** `bytes` must cover the chunk from its start up to its literals. Returns undefined if the skeleton is damaged. */
   static decode(head: ChunkHead, bytes: Uint8Array): Skeleton | undefined {
     const runs = decodeDirectory(head, bytes.subarray(CHUNK_HEAD_BYTES, piecesStart(head)));
     const pieces = bytes.subarray(piecesStart(head), literalsStart(head));
@@ -60,7 +60,7 @@ export class Skeleton {
     let headsEnd = 0;
     let literalsEnd = literalsStart(head);
     const add = (source: number, length: number): void => {
-      // The head of a part continues the header of its entry.
+      // A part's head that directly follows its entry's header is adjacent in `heads`, so both share one step.
       if (source >= 0 || count === 0 || (sources[count - 1] as number) >= 0) {
         sources[count++] = source;
         starts[count] = starts[count - 1] as number;
@@ -101,7 +101,7 @@ export class Skeleton {
     return this.#starts.byteLength + this.#sources.byteLength + this.#heads.length;
   }
 
-  /** The bytes of the chunk that a range of the frames needs, in order. Slices up to `gapBytes` apart become one. */
+  /** The bytes of the chunk that a range of the frames needs, in order. Slices up to `gapBytes` apart are coalesced. */
   slicesFor(from: number, to: number, gapBytes: number): Slice[] {
     const needed: Slice[] = [];
     this.#visit(from, to, (source, length) => {
@@ -134,7 +134,7 @@ export class Skeleton {
     });
   }
 
-  /** Passes the steps of a range of the frames, cut to that range. */
+  /** Visits the restore steps for a byte range of the frames, clipped to that range. */
   #visit(from: number, to: number, visit: (source: number, length: number) => void): void {
     const starts = this.#starts;
     let at = firstIndexWhere(starts.length, (step) => (starts[step] as number) > from) - 1;

@@ -68,12 +68,12 @@ class ChunkBuilder {
   /** The start and the end of each literal in the frames. */
   readonly #literals: number[] = [];
   #literalBytes = 0;
-  /** The frames before this position are in the pieces. */
+  /** The frames before this position are already in the skeleton. */
   #position = 0;
   #base: EntryPlace | undefined;
   #lastHeader: (EntryPlace & { readonly term: number }) | undefined;
   #previousRun: OpenRun | undefined;
-  /** The small batches that sorting moves next to an earlier one of their partition. */
+  /** The number of small batches that sorting moves next to an earlier batch of their partition. */
   #gatheredCount = 0;
 
   constructor(frames: Buffer) {
@@ -81,7 +81,7 @@ class ChunkBuilder {
     this.#view = new DataView(frames.buffer, frames.byteOffset, frames.length);
   }
 
-  /** Undefined if readers would gain little, or if the chunk would be longer than the frames. */
+  /** Returns undefined if readers would gain little, or if the chunk would be longer than the frames. */
   build(): Buffer | undefined {
     const frames = this.#frames;
     visitBatches(
@@ -126,7 +126,9 @@ class ChunkBuilder {
     return chunk;
   }
 
-  /** The short forms of headers and of the heads of parts make the room for the directory and the checksums. */
+  /**
+   * Entry headers and part heads are stored in a compact form, which frees the space for the directory and checksums.
+   */
   #addHeader(entry: Entry, position: number): void {
     const { index, term, baseOffset, appendedAt } = entry;
     this.#base ??= { index, baseOffset, appendedAt };

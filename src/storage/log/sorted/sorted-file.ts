@@ -1,7 +1,7 @@
 /**
  * The file of a sorted segment consists of *ranges*, and ends with a plain fence. Each range begins with a *range
- * fence*, which has its length, and is either one sorted chunk or plain frames. So the file describes itself: its
- * first fence shows whether it is sorted, and one read for each range finds all chunks.
+ * fence*, which stores the range's length, and contains either one sorted chunk or plain frames. So the file describes
+ * itself: its first fence shows whether it is sorted, and one read for each range finds all chunks.
  */
 import { equalBytes, firstIndexWhere } from "#base";
 import { callsOf, type DiskFile } from "../disk/disk.ts";
@@ -17,7 +17,7 @@ import { loadSlice, RestoredFrames, type StoredBytes } from "./restored-frames.t
 
 type Readable = Pick<DiskFile, "read">;
 
-/** About the memory of a row of a directory. */
+/** The approximate memory of one directory row. */
 const RUN_MEMORY_BYTES = 120;
 
 export interface Layout {
@@ -50,7 +50,7 @@ export class SortedFile {
     this.isFlawed = isFlawed;
   }
 
-  /** After a damaged range fence, this finds the next one by its salt. */
+  /** Reads the layout of a file. After a damaged range fence, it finds the next fence by searching for the salt. */
   static async open(
     file: Readable,
     { sizeBytes, salt }: { readonly sizeBytes: number; readonly salt: Uint8Array },
@@ -92,7 +92,7 @@ export class SortedFile {
     this.#runCount = 0;
   }
 
-  /** The file as it would be without sorting. It is only for reading, and only in this thread. */
+  /** A read-only view of the file in its unsorted layout. It can be used only on this thread. */
   restored(file: DiskFile): DiskFile {
     const stored = storedBytesOf(file);
     const read = async (into: Uint8Array, position: number): Promise<number> => {

@@ -25,7 +25,7 @@ export class SortingWriter {
     this.#deps = deps;
   }
 
-  /** Takes whole frames. The first and the last one of the file are fences. */
+  /** Accepts only whole frames. The file's first and last frames must be fences. */
   async write(frames: Uint8Array): Promise<void> {
     let taken = 0;
     for (let at = 0, total; at < frames.length; at += total) {
@@ -40,7 +40,7 @@ export class SortingWriter {
     this.#append(frames.subarray(taken));
   }
 
-  /** Writes the last range. The last fence stays plain, because a start reads it without knowing the layout. */
+  /** Writes the last range. The last fence stays plain, because recovery reads it without knowing the layout. */
   async end(): Promise<void> {
     const lastAt = this.#length - FENCE_BYTES;
     assert(isFence(this.#buffer, lastAt, FENCE_BYTES), "a sorted file ends with a fence");

@@ -1,15 +1,15 @@
 /**
- * The durable steps by which a sparse segment replaces others, and how a start completes them.
+ * The durable steps by which a sparse segment replaces others, and how recovery completes them.
  *
  * 1. The new `.log` file is written under a temporary name, fsynced and proved.
  * 2. The small files that change with it are *staged*: the `.side` file after it, and perhaps `cold.list`.
  * 3. The new file is renamed to `<first index>-<end index>.<kind>`. This commits the replacement.
- * 4. The replaced segments are deleted, and the staged files get their names.
+ * 4. The replaced segments are deleted, and the staged files are renamed into place.
  * 5. The new file is renamed to `<first index>.log`.
  *
- * The directory is fsynced after each step from the second on. Before step 3, a start deletes the temporary
- * and the staged files, and the log is unchanged. From then on, the name of the new file tells it to repeat
- * steps 4 and 5. They create no data, so a full disk cannot stop them.
+ * The directory is fsynced after each step from the second on. Before step 3, recovery deletes the temporary and the
+ * staged files, and the log is unchanged. From then on, the name of the new file tells recovery to repeat steps 4 and
+ * 5. They create no data, so a full disk cannot stop them.
  */
 import { join } from "node:path";
 import { durably } from "../disk/disk-errors.ts";
@@ -31,8 +31,9 @@ import type { SegmentExtension } from "../segment/segment-files.ts";
 import { headOnly, type Segment } from "../segment/segment.ts";
 
 /**
- * A sparse segment with the entries from `firstIndex` up to but not including `endIndex`. A `merge`
- * replaces the segments between them. A `piece` replaces all from `firstIndex` on, and an empty one follows it.
+ * A sparse segment with the entries from `firstIndex` up to but not including `endIndex`. A `merge` replaces the
+ * segments between them. A `piece` (sparse snapshot) replaces all segments from `firstIndex` on, and is followed by an
+ * empty segment.
  */
 export interface Installation {
   readonly kind: "merge" | "piece";
@@ -59,7 +60,7 @@ function stagedSuffix({ firstIndex, endIndex }: Installation): string {
   return `.${firstIndex}-${endIndex}.tmp`;
 }
 
-/** The installation that a crash has interrupted after its commit. There is one at a time. */
+/** The installation that a crash has interrupted after its commit. There is at most one. */
 export function interruptedIn(names: readonly string[]): Installation | undefined {
   const [, first, end, kind] = names.map((name) => COMMITTED_FILE.exec(name)).find(Boolean) ?? [];
   if (kind !== "merge" && kind !== "piece") return undefined;
@@ -110,8 +111,8 @@ export function finishInstallation(
     const staged = names.filter((name) => name.endsWith(suffix));
     const isReplaced = (index: number): boolean =>
       index > firstIndex && (kind === "piece" || index < endIndex);
-    // Once the staged `.side` file of a piece has been renamed, the later segments are already deleted. Repeating the
-    // deletion would remove that file.
+    // Once the staged `.side` file of a sparse snapshot has been renamed, the later segments are already deleted.
+    // Repeating the deletion would remove that file.
     if (kind === "merge" || staged.length > 0) {
       if (kind === "piece") await markEnd(where, pathOf(endIndex, "side") + suffix, state);
       for (const name of names) {
@@ -140,9 +141,10 @@ export function finishInstallation(
 }
 
 /**
- * For a segment that gets skips by a repair or a fetch back, and keeps its bounds: changes the head of the `next` one as
- * a merge does, also in `cold.list`. Call this in an edit, before the file is replaced. The mark is
- * harmless on a dense segment, because it only prevents replay. Returns false if the `.side` file is damaged.
+ * Marks `next` as following a sparse segment, in its `.side` file and in `cold.list`, as a merge does. This is for a
+ * segment that gains skips in a repair or a fetch back, but keeps its bounds. Call this in an edit, before the file is
+ * replaced. The mark is harmless on a dense segment, because it only prevents replay. Returns false if the `.side` file
+ * is damaged.
  */
 export async function markAsFollowingSparse(
   { disk, directory, files }: Where,
@@ -165,8 +167,8 @@ export async function markAsFollowingSparse(
 }
 
 /**
- * Moves the synced mark to the end of the piece. The mark can name a segment that the piece replaces, and recovery
- * would report that segment as missing.
+ * Moves the synced mark to the end of the sparse snapshot. The mark can name a segment that the snapshot replaces, and
+ * recovery would report that segment as missing.
  */
 async function markEnd(
   { disk }: Where,

@@ -17,7 +17,7 @@ type Wanted = Block & { readonly id: PartitionId | undefined };
 
 type Writable<T> = { -readonly [Key in keyof T]: T[Key] };
 
-/** Blocks that touch, and are read together. */
+/** Adjacent blocks, which are read together. */
 interface Stretch extends Writable<LiveRead> {
   /** The blocks whose last entry, at `to`, is large and probably belongs to another partition. */
   doubted: Wanted[];
@@ -28,19 +28,19 @@ export interface LiveRead {
   readonly from: number;
   readonly to: number;
   readonly bytes: number;
-  /** Where they begin in the file, and where they probably end. */
+  /** The file position where the entries begin, and the one where they probably end. */
   readonly position: number;
   readonly endPosition: number;
-  /** The index after them if the doubted entry is read too. */
+  /** The end index if the entry at `to`, which is probably not needed, must be read too. */
   readonly toAtMost: number;
-  /** The read of the next stretch, for a caller that reads several at once. */
+  /** The next stretch, for a caller that combines several reads. */
   readonly next: LiveRead | undefined;
 }
 
 /**
- * The entries with these offsets and the lost skips, in order, together with some entries between them. They
- * are only as complete as the indexes are, so the caller must prove that nothing is missing. The caller adds the
- * entries of each read to `found` before it asks for the next one.
+ * Yields the reads that cover the entries with these offsets and the lost skips, in order, together with some entries
+ * between them. They are only as complete as the indexes are, so the caller must prove that nothing is missing. The
+ * caller adds the entries of each read to `found` before it asks for the next one.
  *
  * A gap of up to `gapBytesMax` between two wanted blocks is read too, which saves a request.
  */
@@ -61,7 +61,7 @@ export async function* liveReads(
   }
 }
 
-/** The entries of `liveReads` for a pack. It adds them to `found`. */
+/** Reads the entries of `liveReads` from a pack, and adds them to `found`. */
 export async function* liveEntries(
   pack: Indexed & Pick<Reader, "entries">,
   ranges: Iterable<PartitionRange>,

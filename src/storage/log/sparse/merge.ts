@@ -3,21 +3,21 @@
  * records. These keep their index, term, offsets and time. A *skip* stands for each run of other entries.
  * Without merges, one permanent record would keep a trace of every later entry.
  *
- * Each server merges for itself, and no entry records it. `reclaim/merger.ts` decides when.
+ * Each server merges independently, and no entry records a merge. `reclaim/merger.ts` decides when.
  *
  * ## Invariants
  *
  * 1. A merge loses no live record. It finds them through the indexes, which are only caches. So its proof
  *    (`replace/proof.ts`) also expects each live offset that the states around the inputs promise.
- * 2. An abort stays as long as a record that it hides. Its entry has a marker in each partition, behind these
- *    records. The marker is live until they are removed, so invariant 1 covers it.
- * 3. A sparse segment is committed and never replayed. The state after it is in the `.side` file of the next one.
- *    That file says that everything before it is committed, so no start and no truncation goes back there.
- * 4. The last sealed segment is not merged. If the `.side` file of the active one is damaged, a start computes
- *    it from that segment. A repair is the exception, because that segment could not be replayed anyway.
+ * 2. An abort stays as long as a record that it hides. Its entry has a marker in each partition, after these records.
+ *    The marker is live until they are removed, so invariant 1 covers it.
+ * 3. A sparse segment is committed and never replayed. The state after it is in the `.side` file of the next one. That
+ *    file says that everything before it is committed, so neither recovery nor a truncation goes back into the segment.
+ * 4. The last sealed segment is not merged. If the `.side` file of the active segment is damaged, recovery computes it
+ *    from that segment. A repair is the exception, because that segment could not be replayed anyway.
  * 5. No read continues across a merge (`SegmentChanged`).
  * 6. Until a server has committed the `requiredCommitIndex` of a skip, it reports a missing record as `UNAVAILABLE`,
- *    not `DATA_LOSS`, and does not take a missing abort for a commit. That happens after a restart, or if the skip
+ *    not `DATA_LOSS`, and does not mistake a missing abort for a commit. That happens after a restart, or if the skip
  *    came from another server.
  *
  * ## A worked failure: the power fails during a merge
@@ -28,10 +28,10 @@
  *    for 8 to 119 and 120 to 149, entry 150, and a skip for 151 to 300. The proof passes.
  * 3. It stages a `301.side` that names 1 as the segment before, and renames the file to `1-301.merge`.
  * 4. It deletes `101.log`, and the power fails.
- * 5. The start finds `1-301.merge`. It deletes the other files of 101 and 201, and renames the staged file and
- *    the new one. The log has the segments 1, 301 and 401.
+ * 5. Recovery finds `1-301.merge`. It deletes the other files of 101 and 201, and renames the staged file and the new
+ *    one. The log has the segments 1, 301 and 401.
  *
- * `install.ts` has all steps, and what a start finds after each.
+ * `install.ts` has all steps, and what recovery finds after each.
  */
 import { unlessAborted } from "#base";
 import type { Entry } from "#base";
@@ -55,7 +55,7 @@ import { commitInstallation, finishInstallation, type StagedFiles } from "./inst
 import { SegmentCopy, showsBehind } from "./segment-copy.ts";
 import { SparseWriter } from "./sparse-writer.ts";
 
-/** What merges need of `Tiering`, which describes the members. */
+/** The subset of `Tiering` that merges use. The members are documented there. */
 export interface MergedTiering {
   readonly evicts: boolean;
   readonly hasArchive: boolean;
@@ -67,13 +67,15 @@ export interface MergedTiering {
 }
 
 export interface MergeDeps extends LogParts {
-  /** Tiering uses merges, so it is built after them. */
+  /** A function, because `Tiering` uses merges and so is constructed later. */
   readonly tiering: () => MergedTiering;
 }
 
 export type MergeResult =
   | { readonly kind: "merged"; readonly segment: Segment }
-  /** The inputs lack records whose removal this replica has not committed yet. `Merge.reading` says which one. */
+  /**
+   * The inputs lack records whose removal this replica has not committed yet. `Merge.reading` is the affected input.
+   */
   | { readonly kind: "behind" }
   /** The estimates were wrong, and the result is too large for a segment. */
   | { readonly kind: "too-large" }
@@ -81,7 +83,7 @@ export type MergeResult =
 
 /** One merge. After any result but `merged`, and any error but `STORAGE_FAILED`, the log is unchanged. */
 export class Merge {
-  /** The input that is being read, to which an error belongs. */
+  /** The input that is being read, so that the caller can attribute an error to it. */
   reading: Segment | undefined;
   /** The segment that replaces the inputs. */
   readonly result: Segment;
@@ -138,7 +140,7 @@ export class Merge {
     }
   }
 
-  /** Undefined if this replica is behind, or the file becomes too large. */
+  /** Writes the merged file. Returns undefined if this replica is behind, or if the file becomes too large. */
   async #write(file: Replacement, pace: Pace): Promise<LogSpan | undefined> {
     const { committed, segments } = this.#deps;
     const { start, end } = this.result;
@@ -150,7 +152,8 @@ export class Merge {
     let after = first;
     for (const [at, segment] of this.#inputs.entries()) {
       this.reading = segment;
-      // A repair uses the outer states for each input. The ranges then include offsets of the other inputs.
+      // A repair uses the states before and after the whole merge for each input. The ranges then include offsets of
+      // the other inputs.
       const next = this.#isRepair ? undefined : this.#inputs[at + 1];
       const before = this.#isRepair ? first : after;
       after = await statesBefore(next ?? this.#next);
@@ -219,7 +222,7 @@ export class Merge {
       throw damagedFile(segment.path("log"), "is damaged, and is merged only after its repair");
   }
 
-  /** Proves the file, and replaces the inputs by it. The files in `more` change in the same step. */
+  /** Proves the file, and replaces the inputs with it. The files in `more` change in the same step. */
   async install(file: Replacement, expected: Expected, more?: StagedFiles): Promise<void> {
     const { options, segments, editor, appender, tiering } = this.#deps;
     const { result } = this;
@@ -227,10 +230,10 @@ export class Merge {
     const proven = await file.prove(result.end, expected);
     if (proven === undefined) throw damagedFile(file.path, "was not read back as it was written");
     const { sizeBytes } = proven;
-    // The removals are final only when they are durable.
+    // Sync the log first, because the removals that justify the merge are final only once they are durable.
     if (!options.fsync) await appender.syncWritten();
     await editor.apply({ kind: "merge", expects: this.#owner }, async (swap) => {
-      // Not `#next`: a merge can replace that segment during a salvage. Its result has the same `.side` file.
+      // Do not use `#next`: during a salvage, a merge can replace that segment with one that has the same `.side` file.
       const next = segments.after(inputs.at(-1) as Segment) as Segment;
       const side = await next.readSide();
       if (side === undefined) throw damagedFile(next.path("side"), "is damaged");
@@ -269,7 +272,7 @@ export class Merge {
   }
 }
 
-/** A state that was computed without damaged entries has guessed offsets, which prove nothing. */
+/** The topics before a segment. Throws if they are damaged or incomplete, because guessed offsets prove nothing. */
 export async function statesBefore(segment: Segment): Promise<TopicRows> {
   const rows = await segment.topicsBefore();
   if (rows !== undefined && !flagsOfTable(rows.encoded).isIncomplete) return rows;

@@ -1,10 +1,10 @@
 /**
- * A *piece* brings a log past skipped entries, which cannot be appended. It consists of entries and skips from
- * another copy of the log, and of the state after them. A follower gets one from its leader, and a restore from a
+ * A *sparse snapshot* advances a log past skipped entries, which cannot be appended. It consists of entries and skips
+ * from another copy of the log, and of the state after them. A follower gets one from its leader, and a restore from a
  * sparse pack.
  *
- * The piece is written beside the log, and then replaces its end in one step. The end must not be truncated
- * before that: it can have entries that were committed because this replica had them.
+ * The snapshot is written to a separate file, and then atomically replaces the log's tail. The tail must not be
+ * truncated earlier, because this replica may have been part of the quorum that committed its entries.
  */
 import { assert, ENTRY_TYPE, ProglogError } from "#base";
 import type { Entry } from "#base";
@@ -21,21 +21,21 @@ import { newSalt, type Segment } from "../segment/segment.ts";
 
 type PieceDeps = Pick<LogParts, "options" | "reader" | "segments">;
 
-/** What `LogTruncation.installPiece` needs of a piece that is complete. */
+/** A finished sparse snapshot, ready for `LogTruncation.installPiece`. */
 export interface CheckedPiece {
-  /** The first segment that the piece replaces. All later segments are replaced too. */
+  /** The first segment that the snapshot replaces. All later segments are replaced too. */
   readonly replaced: Segment;
   readonly file: ProvenFile;
   readonly sideAfter: Side;
 }
 
-/** A piece that is being written. It changes nothing in the log. Always call `drop` in the end. */
+/** A sparse snapshot that is being written. It does not modify the log. Always call `drop` when done. */
 export class Piece {
   readonly #deps: PieceDeps;
   readonly #fromIndex: number;
   readonly #replaced: Segment;
   readonly #file: Replacement;
-  /** The number of records of `default` in the piece, and their size. */
+  /** The number of records of `default` in the snapshot, and their size. */
   #defaultRecords = 0;
   #defaultBytes = 0;
   #checked: CheckedPiece | undefined;
@@ -48,8 +48,8 @@ export class Piece {
   }
 
   /**
-   * A piece replaces whole segments, because only they have a state before them. So it begins with a copy of this
-   * log's entries before `fromIndex` in the same segment.
+   * A sparse snapshot replaces whole segments, because state is stored only at segment boundaries. So it begins with a
+   * copy of this log's entries before `fromIndex` in the same segment.
    */
   static async begin(deps: PieceDeps, fromIndex: number): Promise<Piece> {
     const { options, segments, reader } = deps;
@@ -73,12 +73,12 @@ export class Piece {
     }
   }
 
-  /** The position of the next entry that the piece needs. */
+  /** The position of the next entry that the snapshot needs. */
   get cursor(): Cursor {
     return this.#file.writer.cursor;
   }
 
-  /** Whether the log has the segment that the piece replaces, and no later one begins where the piece continues it. */
+  /** Whether the segment that the snapshot replaces is still local, and still the segment for `#fromIndex`. */
   get fitsLog(): boolean {
     return (
       this.#deps.segments.forIndex(this.#fromIndex) === this.#replaced && !this.#replaced.isCold
@@ -91,8 +91,8 @@ export class Piece {
   }
 
   /**
-   * Takes the next entries. The first one can be a skip that begins earlier, and the last one a skip that reaches
-   * beyond `end`. Throws `UNAVAILABLE` if they do not continue the piece, and errors of the disk.
+   * Appends the next entries. The first one can be a skip that begins earlier, and the last one a skip that reaches
+   * beyond `end`. Throws `UNAVAILABLE` if they do not continue the snapshot, and passes on disk errors.
    */
   async write(entries: readonly Entry[], end?: Cursor): Promise<void> {
     for (const given of entries) {
@@ -128,7 +128,7 @@ export class Piece {
     return this.#file.drop();
   }
 
-  /** About the size of all entries when they were appended. `sizesOf` derives its estimates from it. */
+  /** The approximate size of all entries when they were appended. `sizesOf` derives its estimates from it. */
   #formerBytes({ firstIndex, nextOffset, topicBytes = 0 }: PrefixMarker): number {
     const { head } = this.#replaced;
     const recordBytes = this.#defaultBytes / Math.max(1, this.#defaultRecords);

@@ -1,9 +1,9 @@
-/** Decides which neighbouring segments become one. It has no clock and reads nothing. */
+/** Decides which neighbouring segments to merge. It uses no clock and does no I/O. */
 import { FENCE_BYTES, frameBytes } from "../format/entry.ts";
 import { SKIP_PAYLOAD_BYTES } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
 
-/** The file of a sparse segment without records. */
+/** The file size of a sparse segment without records. */
 export const EMPTY_BYTES: number = 2 * FENCE_BYTES + frameBytes(SKIP_PAYLOAD_BYTES);
 
 export interface MergeCandidate {
@@ -12,7 +12,7 @@ export interface MergeCandidate {
   readonly sizeBytes: number;
   /** The estimated bytes that the segment would add to a merged file; 0 if it has no live records. */
   readonly liveBytes: number;
-  /** Whether a merge of this segment alone would free enough. */
+  /** Whether a merge of this segment alone would free enough space. */
   readonly isWorthAlone: boolean;
   readonly isCold: boolean;
   /** The times of the entry before it and of its last entry, in ms since 1970. */
@@ -79,8 +79,8 @@ export function planMerges<T extends MergeCandidate>(
  * Otherwise segments that are a quarter full would stay so forever.
  *
  * Small cold segments between two empty ones need no growth. Otherwise each could keep an empty neighbour, which
- * doubles the files. An empty one on one side is not enough: retention makes a new one there each time that it
- * passes a segment, and the download would be repeated as often.
+ * doubles the files. An empty neighbour on just one side is not enough: retention empties another segment there each
+ * time it advances, and each would trigger another download.
  */
 function longestFrom<T extends MergeCandidate>(candidates: readonly T[], rule: MergeRule): T[] {
   let count = 0;
@@ -110,7 +110,7 @@ function longestFrom<T extends MergeCandidate>(candidates: readonly T[], rule: M
   return candidates.slice(0, count);
 }
 
-/** Cold records expire with their whole segment, so the oldest records expire late by the time that it spans. */
+/** Limits a merge's time span. Cold records expire with their whole segment, so the oldest expire late by that span. */
 function spansTooLong(
   fromMs: number | undefined,
   { toMs }: MergeCandidate,

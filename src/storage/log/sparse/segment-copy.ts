@@ -29,7 +29,7 @@ export interface SegmentCopyDeps {
   readonly reader: Pick<Reader, "entries">;
   readonly removed: RemovalRules;
   readonly committed: { readonly index: number };
-  /** The damaged entries to pass over. The proof of the merge shows whether they had live records. */
+  /** The damaged entries to ignore. The proof of the merge shows whether they had live records. */
   readonly losses: readonly DamagedRange[];
 }
 
@@ -39,7 +39,7 @@ export interface SegmentCopyDeps {
  * reports damage.
  */
 export class SegmentCopy {
-  /** If this is set, the copy has ended early. See `showsBehind`. */
+  /** True if the copy stopped early because this replica is behind. See `showsBehind`. */
   isBehind: boolean = false;
   readonly #segment: Segment;
   readonly #deps: SegmentCopyDeps;
@@ -54,7 +54,7 @@ export class SegmentCopy {
     this.#next = segment.start.index;
   }
 
-  /** Yields the size of what each step has read. */
+  /** Yields the number of bytes read in each step. */
   async *steps(ranges: readonly PartitionRange[], pace: Pace): AsyncGenerator<number, void> {
     const segment = this.#segment;
     const gapBytesMax = segment.isCold ? limits.fetchGapBytesMax : undefined;
@@ -76,7 +76,7 @@ export class SegmentCopy {
     }
   }
 
-  /** Undefined if there is no intact chunk. */
+  /** Copies one chunk, and returns the bytes read. Returns undefined if there is no intact chunk. */
   async #copyChunk(read: LiveRead, stepBytes: number): Promise<number | undefined> {
     const { file, salt, writer, chunks, removed, committed } = this.#deps;
     const { generation } = this.#segment;
@@ -102,7 +102,7 @@ export class SegmentCopy {
     return position - start.position;
   }
 
-  /** Continues behind the last chunk, unless the index has a later row before the next entry. */
+  /** Loads the next chunk. It starts where the last one ended, unless an index row is closer to the next entry. */
   async #load(
     read: LiveRead,
     stepBytes: number,
@@ -121,8 +121,8 @@ export class SegmentCopy {
     const start = { sizeBytes: segment.sizeBytes, salt: segment.head.salt, position, cursor };
     const others = readsNear(read, position + stepBytes);
     const final = others.at(-1) ?? read;
-    // A doubted entry (see `live-entries.ts`) lies before the next stretch, so only the last stretch needs an extra
-    // read for it.
+    // The entry just after a stretch may be needed too (`toAtMost`). It is loaded anyway if another stretch follows, so
+    // only the last stretch can need an extra read for it.
     const toOf = (each: LiveRead): number => (each === final ? each.to : each.toAtMost);
     const later = stretchRows(
       others.map((each) => ({ row: offsets.rowForIndex(each.from) as IndexRow, to: toOf(each) })),

@@ -27,9 +27,9 @@ export class SparseWriter {
   readonly #writer: EntryWriter;
   readonly #committed: Committed;
   readonly #removed: RemovalRules;
-  /** The position after what is written. */
+  /** The position after the last written entry. */
   #cursor: Cursor;
-  /** The term of the entry at the cursor, unless a later one begins there. */
+  /** The term of the entry at the cursor, unless a later term begins there. */
   #term: number;
   /** The first entry of each later term in the segments so far. */
   #termStarts: IndexRow[] = [];
@@ -63,7 +63,7 @@ export class SparseWriter {
     this.#termStarts.push({ index, baseOffset, position, term: segment.end.term });
   }
 
-  /** Takes entries of the present segment in order. It drops those without live records. */
+  /** Writes entries of the current segment, in order, and drops those without live records. */
   async take(entries: readonly Entry[]): Promise<void> {
     const segment = this.#segment;
     assert(segment !== undefined, "a segment was entered");
@@ -83,7 +83,7 @@ export class SparseWriter {
     await this.#writer.flush();
   }
 
-  /** Another writer can continue from the result, even in another thread. */
+  /** Returns the writer's state, from which another writer can continue, even in another thread. */
   save(): SparseWriterState {
     return {
       writer: this.#writer.save(),
@@ -120,7 +120,7 @@ export class SparseWriter {
   #skipInTerm(index: number, offset: number, appendedAt: number): void {
     if (index <= this.#cursor.index) return;
     const end = { index, offset, term: this.#term, appendedAt };
-    // The index is taken after the decision to drop these entries, so it includes every removal that was used.
+    // The committed index is read after the decision to drop these entries, so it includes every removal that was used.
     this.#writer.take(
       skipBetween(this.#cursor, end, { requiredCommitIndex: this.#committed.index, isLost: false }),
     );

@@ -1,6 +1,6 @@
 /**
- * The durable steps that move a segment between the disk and the archive. `tiering.ts` decides which
- * segment moves, and says what a start finds after a crash between any two of these steps.
+ * The durable steps that move a segment between the disk and the archive. `tiering.ts` decides which segment moves, and
+ * describes what recovery finds after a crash between any two of these steps.
  */
 import { join } from "node:path";
 import {
@@ -49,7 +49,9 @@ interface MovesDeps extends LogParts {
   readonly coldFinder: BatchFinder;
 }
 
-/** What tiering may leave out of downloaded entries. Emptied batches need the feature level of topics. */
+/**
+ * The removed records that tiering may drop from downloaded entries. Emptied batches need the feature level of topics.
+ */
 export function droppableIn(parts: LogParts): Removed | undefined {
   return parts.appender.control.featureLevel < TOPICS_LEVEL ? undefined : removedFor(parts);
 }
@@ -64,7 +66,7 @@ export interface FetchBackOptions {
 /** Each move prepares its files without a lock, and then installs them as the owner of its segment. */
 export class Moves {
   readonly #deps: MovesDeps;
-  /** Whether `cold.list` may exist. A start deletes a list without cold segments. */
+  /** Whether `cold.list` may exist. Recovery deletes the file if no segment is cold. */
   #mayHaveList = false;
 
   constructor(deps: MovesDeps) {
@@ -77,8 +79,8 @@ export class Moves {
   }
 
   /**
-   * The `cold.list` for the time after a merge, which gives the next segment another head. A list that a crash has left
-   * can have stale rows of the merged segments too, so any list is replaced. Call this in an edit.
+   * The content of `cold.list` after a merge, which changes the next segment's head. An existing list is always
+   * replaced, because after a crash it can have stale rows for the merged segments. Call this in an edit.
    */
   listWithout(merged: readonly Segment[], next: SideHead): StagedFiles {
     if (!this.#mayHaveList) return new Map();
@@ -96,8 +98,8 @@ export class Moves {
   }
 
   /**
-   * Makes the indexes durable, then the row in the list, then the `.kept` file, and only then
-   * deletes the `.log` file. Until that deletion the segment is local, whatever else a start finds.
+   * Makes the indexes durable, then the row in the list, then the `.kept` file, and only then deletes the `.log` file.
+   * Until that deletion the segment is local, whatever else recovery finds.
    *
    * `keepsDelayed`: whether the `.kept` file gets delayed records too. `inflates`: see
    * `writeNewest`.
@@ -124,22 +126,22 @@ export class Moves {
       await writeNewest(this.#deps.reader, segment, inflates);
       await this.#makeCold(owner, { ...indexes, head, sizeBytes: segment.sizeBytes }, keepsDelayed);
     } finally {
-      // The removal of a local segment would leave this file behind.
+      // Delete `.newest` if the eviction failed, because the removal of a local segment would leave that file behind.
       if (!segment.isCold) await options.disk.unlink(segment.path("newest")).catch(() => undefined);
     }
   }
 
   /**
-   * Writes the `.kept` file of a cold segment again, without removed and erased records. Its
-   * batches come from the old file, or from the archive if that is missing or damaged. A file that
-   * has only not been checked since the start stays as it is.
+   * Writes the `.kept` file of a cold segment again, without removed and erased records. Its batches come from the old
+   * file, or from the archive if that is missing or damaged. A file that was merely unverified since startup is left
+   * unchanged.
    */
   async renewKept(owner: Owner, keepsDelayed: boolean): Promise<void> {
     const segment = owner.segments[0] as Segment;
     const { kept: old, cold } = segment;
     if (old === undefined || cold === undefined) return;
     if ((await old.load()) && old.isCurrent(this.#deps.committed.table)) {
-      // Not from `cold`: a merge of the previous segments may have changed the head during the load.
+      // Do not reuse the variable `cold`: a merge of the previous segments may have changed the head during the load.
       segment.cold &&= { ...segment.cold, keptBytes: old.sizeBytes };
       return;
     }
@@ -147,12 +149,11 @@ export class Moves {
   }
 
   /**
-   * Writes the `.log` file of a cold segment again, without removed and erased records. The rename
-   * of that file makes the segment local. The `.kept` file and the row go only afterwards.
+   * Writes the `.log` file of a cold segment again, without removed and erased records. The rename of that file makes
+   * the segment local. The `.kept` file and the row are deleted only afterwards.
    *
-   * Packs and segments have different boundaries, so the archive's retention can have deleted the
-   * pack in which the first segment begins. A shorter segment, which begins with the archive's
-   * first pack, then replaces it.
+   * Packs and segments have different boundaries, so the archive's retention may have deleted the pack in which the
+   * first segment begins. A shorter segment, which begins with the archive's first pack, then replaces it.
    *
    * The file has skips where the indexes or the packs have them. It is sparse then, like the result of a merge.
    */
@@ -250,8 +251,8 @@ export class Moves {
     const segment = owner.segments[0] as Segment;
     const path = segment.path("kept");
     const temporary = files.temporaryPath(path);
-    // The index is taken before the batches are read. An erasure that is committed meanwhile is
-    // then later than it, and causes a renewal.
+    // Read the committed index before the batches. An erasure that is committed in the meantime then has a higher
+    // index, and causes the file to be rewritten.
     const kept = new KeptFile(files, path, this.#deps.committed.index);
     try {
       const bytes = await writeKept(disk, temporary, this.#internalIn(segment, keepsDelayed));
@@ -283,8 +284,8 @@ export class Moves {
     const after = intact(next, await next.topicsBefore());
     for (const partition of internal) {
       const isDelayed = sourceIdOfDelayed(originOf(partition).topic.name) !== undefined;
-      // Clients can delay any amount of records, so these are copied only while there is room. A
-      // renewal keeps those that the file has.
+      // Clients can delay any number of records, so delayed records are copied only while there is space. A rewrite of
+      // the `.kept` file keeps those that it already has.
       if (isDelayed && !keepsDelayed && segment.kept?.has(partition) !== true) continue;
       const from = Math.max(partition.ownLowestOffset, before.find(partition)?.nextOffset ?? 0);
       yield* this.#entriesOf(partition, from, after.find(partition)?.nextOffset ?? 0);
@@ -332,8 +333,8 @@ async function linkToShorter(next: Segment, shorter: Segment): Promise<void> {
 }
 
 /**
- * The skips of a cold segment that a fetch back takes from its indexes: the lost ones, and those whose entries
- * cost more than a further request. None if the indexes are damaged.
+ * The skips of a cold segment that a fetch back takes from its indexes: the lost ones, and those whose entries cost
+ * more than a further request. Empty if the indexes are damaged.
  */
 async function skipsWithout(source: ColdSource, segment: Segment): Promise<Entry[]> {
   const skips: Entry[] = [];
@@ -357,9 +358,9 @@ async function skipsWithout(source: ColdSource, segment: Segment): Promise<Entry
 }
 
 /**
- * Checks and fsyncs the index files of a segment. They are caches while the `.log` file can rebuild
- * them, so they may be torn or never synced. After the eviction, no read finds its entries without
- * them. Undefined if they must be rebuilt. `featureLevel` is that of the segment's last entry.
+ * Checks and fsyncs the index files of a segment. They are caches while the `.log` file can rebuild them, so they may
+ * be torn or never synced. After the eviction, no read finds its entries without them. Returns undefined if they must
+ * be rebuilt. `featureLevel` is that of the segment's last entry.
  */
 async function secureIndexes(
   { disk }: LogDirectory,

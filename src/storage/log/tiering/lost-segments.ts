@@ -25,16 +25,19 @@ export interface OtherReplicas {
   readonly exist: () => boolean;
   /** The replicas are asked only while there is a leader. */
   readonly haveLeader: () => boolean;
-  /** The first entries of a range that any of them has on its disk. Throws `UNAVAILABLE` if that is not known. */
+  /**
+   * Returns the first entries of a range that any other replica has on disk. Throws `UNAVAILABLE` if that cannot be
+   * determined.
+   */
   readonly read: (range: IndexRange) => Promise<ReplicaEntries | undefined>;
 }
 
 type LostSegmentsDeps = LogParts & { readonly fetcher: Fetcher };
 
 /**
- * Reads entries that the archive has lost from the other replicas, and finds the cold segments with such entries.
- * A replica that has not evicted them has the last copy, which would be gone when its server is replaced.
- * A segment has the delay `peer-copy` once the other replicas have answered that they cannot complete it.
+ * Reads entries that the archive has lost from the other replicas, and finds the cold segments with such entries. A
+ * replica that has not evicted them has the last copy, which would be gone when its server is replaced. A segment has
+ * the delay `peer-copy` once the other replicas have responded that they cannot complete it.
  */
 export class LostSegments {
   others: OtherReplicas | undefined;
@@ -61,13 +64,14 @@ export class LostSegments {
    * the archive lacks them, the replicas lack them, and the archive still lacks them. Without the third, a replica
    * could have uploaded and evicted the last copy between the first two.
    *
-   * The replicas are asked for frozen entries and those of an absent archive too, but their error stays `UNAVAILABLE`.
+   * The replicas are asked for frozen entries and those of an absent archive too, but the error for these stays
+   * `UNAVAILABLE`.
    */
   async read(
     source: ColdSource,
     ...[fromIndex, toIndex, take, signal]: Parameters<ColdSource["read"]>
   ): Promise<void> {
-    // The other replicas have answered that they lack the entries from `next` up to this index.
+    // The other replicas have responded that they lack the entries from `next` up to this index.
     let lackedEnd = 0;
     for (let next = fromIndex; next <= toIndex;) {
       try {
@@ -78,7 +82,8 @@ export class LostSegments {
         const lost = frozen ?? lostRangeOf(error);
         if (lost === undefined || this.others?.exist() !== true) throw error;
         if (lost.from < lackedEnd) {
-          // The fetcher remembers only losses, so a new replica would try to copy this segment forever.
+          // Record the attempt here. The fetcher remembers only lost entries, not frozen ones, so a new replica would
+          // otherwise try to copy this segment forever.
           const segment = frozen && this.#deps.segments.forIndex(frozen.from);
           if (segment !== undefined)
             this.#deps.owners.delay(segment, "peer-copy", limits.lostPollMs);
@@ -89,7 +94,7 @@ export class LostSegments {
         const to = Math.min(lost.to, toIndex + 1);
         for (next = lost.from; next < to;) {
           let found = await this.#ask({ from: next, to });
-          // A reader gets one error for the whole loss, also beyond this request.
+          // Look beyond this request too, so that a reader gets a single error for the whole lost range.
           if (to < lost.to) found ??= await this.#ask({ from: to, to: lost.to });
           lackedEnd = found?.entries[0].index ?? lost.to;
           // No replica has the entry `next`, so the outer loop asks the archive once more.
@@ -101,7 +106,9 @@ export class LostSegments {
     }
   }
 
-  /** The cold segments with lost entries, oldest first. None without a leader, because the replicas cannot be asked. */
+  /**
+   * The cold segments with lost entries, oldest first. Empty without a leader, because the replicas cannot be asked.
+   */
   get segments(): Segment[] {
     if (this.others?.haveLeader() !== true) return [];
     return [...this.#find().keys()].sort((a, b) => a.firstIndex - b.firstIndex);
@@ -139,7 +146,7 @@ export class LostSegments {
     return false;
   }
 
-  /** Asks the archive what it has lost, because a copy must not wait for a reader. */
+  /** Periodically asks the archive what it has lost, so that lost entries are copied even if no reader needs them. */
   async poll(source: ColdSource): Promise<void> {
     const { segments } = this.#deps;
     const { clock } = this.#deps.options;

@@ -1,6 +1,6 @@
 /**
  * The `.newest` file of a cold segment has the largest timestamps of its records, so that a search by timestamp
- * downloads only a span that can have its result. It is a cache: without it, the search reads the records.
+ * downloads only a span that can contain the result. It is a cache: without it, the search reads the records.
  */
 import { crc32 } from "node:zlib";
 import {

@@ -28,7 +28,7 @@ export class Remains {
   hasUnmarkedHole = false;
   readonly #options: RemainsOptions;
   readonly #end: Cursor;
-  /** The rows of the segment's index. A stand-in has none. */
+  /** The rows of the segment's index. Empty for a placeholder segment that stands for lost packs. */
   readonly #rows: readonly IndexRow[];
   /** The entries that were rebuilt from the `.kept` file, in order. Their terms are not set. */
   readonly #rebuilt: readonly Entry[];
@@ -73,7 +73,7 @@ export class Remains {
       this.#pass(entry, false);
       return;
     }
-    // The skip is written again, because its server may have had only assumed terms, and no `.kept` file.
+    // Rebuild the skip, because the server that wrote it may have had only assumed terms, and no `.kept` file.
     const skip = decodeSkip(entry);
     const after = { index: skip.nextIndex, offset: skip.nextOffset, term, appendedAt };
     this.#fill(after.index < this.#end.index ? after : this.#end, () => skip, false);
@@ -101,8 +101,8 @@ export class Remains {
     }
     for (const entry of rebuilt) {
       const { index } = entry;
-      // A `.kept` file of release 0.4.0 has no base offsets. That of the index row is then a lower bound, which
-      // is exact unless records of `default` lie between the two.
+      // A `.kept` file of release 0.4.0 has no base offsets. The index row's offset is then a lower bound, which is
+      // exact unless records of `default` lie between the two.
       const { term, baseOffset: rowOffset } = this.#rows[this.#rowOf(index)] as IndexRow;
       const offset = this.#within(Math.max(entry.baseOffset, rowOffset), to);
       const { appendedAt } = this.#cursor;
@@ -117,8 +117,8 @@ export class Remains {
   }
 
   /**
-   * One skip for each term. Without an index, all entries get the term of `to`, which is safe for the
-   * reason that `join-segments.ts` gives.
+   * Emits one skip for each term. Without an index, all entries get the term of `to`, which is safe for the reason that
+   * `join-segments.ts` gives.
    */
   #skipTo(to: Cursor, cause: () => SkipCause, isHole: boolean): void {
     while (this.#cursor.index < to.index) {
@@ -144,8 +144,8 @@ export class Remains {
 }
 
 /**
- * One entry for the batches of each index. It lacks the batches of other topics, and of a transaction's head it has
- * only what hides aborted records. That is enough in a sparse segment, which is never replayed.
+ * Rebuilds one entry per index from the kept batches. Each lacks the batches of other topics, and its transaction head
+ * has only the fields needed to hide aborted records. That is enough in a sparse segment, which is never replayed.
  */
 function rebuiltFrom(kept: readonly Entry[], aborted: AbortedRanges): Entry[] {
   const byIndex = new Map<number, { entry: Entry; parts: TopicPart[] }>();

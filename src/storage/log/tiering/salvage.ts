@@ -1,7 +1,7 @@
 /**
- * A *salvage* makes a local sparse segment of a cold one whose entries the archive lacks. It uses what is left:
- * the intact packs, the disks of the other voters, and the `.kept` file. The log then no longer depends on the lost
- * objects, and the leader can upload the entries again.
+ * A *salvage* turns a cold segment whose entries the archive has lost into a local sparse segment. It uses what is
+ * left: the intact packs, the disks of the other voters, and the `.kept` file. The log then no longer depends on the
+ * lost objects, and the leader can upload the entries again.
  *
  * It has two steps. The *survey* changes nothing, and finds the holes (`remains.ts`) and the live offsets in them.
  * The installation reads the same entries again, writes them, and replaces the segment like a merge.
@@ -10,8 +10,8 @@
  *
  * 1. Only an operator can give up live records, after a survey has listed them. A hole with such records is
  *    replaced by a skip that is marked as lost. Any other hole is replaced by an ordinary skip, without a command.
- * 2. A hole needs the answers of the archive and of the other voters (`LostSegments.read`). Any other failure,
- *    such as a store that is down or a frozen pack, ends the survey.
+ * 2. A range counts as a hole only after the archive and the other voters have responded (`LostSegments.read`). Any
+ *    other failure, such as a store that is down or a frozen pack, aborts the survey.
  * 3. The result is proved like that of a merge. Each live offset that the new file lacks must lie at a lost skip,
  *    and in a range that the survey has reported.
  * 4. The lost skip is the only record of the decision. Other servers get it like any entry that the archive lacks:
@@ -80,7 +80,7 @@ export class Salvage {
     while (first !== segments.first && (await lacksState(deps, first)))
       inputs.unshift((first = segments.forIndex(first.firstIndex - 1) as Segment));
     for (; await lacksState(deps, next); next = segments.after(next) as Segment) inputs.push(next);
-    // A topic that the committed table lacks would count as deleted.
+    // The committed table must be complete, because a topic that is missing from it would count as deleted.
     const isKnown = !committed.table.isIncomplete && !committed.awaitsEntries;
     if (!isKnown || next.firstIndex > committed.index + 1) {
       const message =
@@ -105,12 +105,17 @@ export class Salvage {
     return this.#holes.length > 0;
   }
 
-  /** Whether the location has no archive, or another one. A wrong setting has the same effect as such a loss. */
+  /**
+   * Whether the configured location has no archive, or a different one. A wrong setting looks the same as such a loss.
+   */
   get isArchiveAbsent(): boolean {
     return this.#holes.some(({ isArchiveAbsent }) => isArchiveAbsent);
   }
 
-  /** Gives `lost` up, and resolves with the new segment. After any error but `STORAGE_FAILED`, the log is unchanged. */
+  /**
+   * Gives up the records in `lost`, and resolves with the new segment. After any error but `STORAGE_FAILED`, the log is
+   * unchanged.
+   */
   install(owner: Owner): Promise<Segment> {
     const { options, committed } = this.#deps;
     const merge = new Merge(this.#deps, owner);
@@ -232,7 +237,7 @@ export class Salvage {
     return readable;
   }
 
-  /** See invariant 3. */
+  /** The offsets that the proof expects. See invariant 3 at the top of this file. */
   async #expected(): Promise<Expected> {
     const reported = new PartitionMap<OffsetGap[]>();
     for (const gap of this.#gaps) reported.set(gap, [...(reported.get(gap) ?? []), gap]);

@@ -22,7 +22,7 @@ export interface LostOffsets {
 export interface ColdLoss {
   /** Sorted by topic, partition and offset. */
   readonly ranges: readonly LostOffsets[];
-  /** The number of their offsets. */
+  /** The total number of offsets in `ranges`. */
   readonly records: number;
   /** See `Salvage.isArchiveAbsent`. */
   readonly isArchiveAbsent: boolean;
@@ -40,7 +40,7 @@ interface SalvagerDeps extends SalvageDeps {
   readonly install: (salvage: Salvage) => Promise<unknown>;
 }
 
-/** Decides which cold segments are salvaged. `salvage.ts` explains that. Its calls must not overlap. */
+/** Decides which cold segments are salvaged (see `salvage.ts`). Calls must not overlap. */
 export class Salvager {
   readonly #deps: SalvagerDeps;
   #needsLevel = false;
@@ -62,7 +62,7 @@ export class Salvager {
     if (clock.monotonic() < this.#nextStepAtMs) return false;
     for (const segment of lost.segments.filter(mayMove)) {
       if (!owners.isDue(segment, "salvage")) continue;
-      // A survey downloads the rest of a segment, so the next one waits unless its obstacle is gone.
+      // A survey downloads all that is left of a segment, so back off unless the obstacle to the salvage is gone.
       const waitFor = (ms: number, until: () => boolean): void =>
         owners.delay(segment, "salvage", ms, { until });
       waitFor(limits.lostPollMs, () => false);

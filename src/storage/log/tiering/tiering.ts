@@ -1,8 +1,8 @@
 /**
- * Tiering keeps a log within `localBytes`. It *evicts* the oldest segments once the archive has
- * their entries: it deletes their `.log` files. Such a segment is *cold*. It stays in the log with
- * its `.side` file and its indexes, so Raft, offsets and retention see the same log as before. Each
- * server evicts for itself, and no entry records it.
+ * Tiering keeps a log within `localBytes`. It *evicts* the oldest segments once the archive has their entries: it
+ * deletes their `.log` files. Such a segment is *cold*. It stays in the log with its `.side` file and its indexes, so
+ * Raft, offsets and retention see the same log as before. Each server evicts independently, and no entry records an
+ * eviction.
  *
  * This file decides which segment moves. The log knows the archive only as a `ColdSource`, which
  * `storage/archive/cold-source` implements, and `agent/archive/cold-source-setup.ts` connects.
@@ -16,11 +16,11 @@
  *                 ├─────► deleted ◄────────┤ retention
  *                 └─────► replaced ◄───────┘ a merge, whose result is a new local segment
  *
- * A read of a cold segment *fetches* entries into memory, and changes no file (`cold/reads.ts`). A
- * segment is *fetched back* to the disk only if `localBytes` is 0, if one of its local files is damaged
- * (`Segment.needsFile`), or if the archive has lost entries of it that another replica still has
- * (`lost-segments.ts`). If some entries are nowhere, the rest is *salvaged* as a sparse segment (`salvage.ts`):
- * at once if no live record is lost, and otherwise when an operator gives them up.
+ * A read of a cold segment *fetches* entries into memory, and changes no file (`cold/reads.ts`). A segment is *fetched
+ * back* to the disk only if `localBytes` is 0, if one of its local files is damaged (`Segment.needsFile`), or if the
+ * archive has lost entries of it that another replica still has (`lost-segments.ts`). If some entries exist nowhere,
+ * the rest is *salvaged* as a sparse segment (`salvage.ts`): immediately if no live record is lost, and otherwise when
+ * an operator gives them up.
  *
  * A merge (`reclaim/merger.ts`) downloads only the live entries of cold segments, and nothing of one
  * without any. The archive merges its packs at other times and boundaries, so a cold segment and
@@ -28,9 +28,9 @@
  *
  * ## Invariants
  *
- * 1. No eviction deletes the last copy. It needs `ColdSource.covers`: the archive's writer has read
- *    the packs back, they are of this log, and they still exist. If the store loses one later, a
- *    replica that has not evicted it supplies the entries.
+ * 1. No eviction deletes the last copy. It needs `ColdSource.covers`: the archive's writer has read the packs back,
+ *    they belong to this log, and they still exist. If the store loses one later, a replica that has not evicted it
+ *    supplies the entries.
  * 2. On the disk, a segment is local if it has a `.log` file, and else cold if it has a row in
  *    `cold.list`. It always has one of them: an eviction makes the row durable before it deletes the
  *    file, and a fetch back makes the file durable before it removes the row.
@@ -41,10 +41,10 @@
  * 5. No read returns an erased record, although a pack has it until the leader rewrites that pack.
  *    Reads of records apply the log's own erasures to what they get, and so does the writing of a
  *    `.log` or `.kept` file. `pendingErasures` counts an erasure until packs and `.kept` are clean.
- * 6. A failure of the store is never taken for a loss. Readers skip the records of a `DATA_LOSS`,
- *    so they get `UNAVAILABLE` until the archive and the other replicas have answered.
- * 7. A segment that comes back with skips is marked as sparse in the next `.side` file before its
- *    file exists, so no start replays it.
+ * 6. A failure of the store is never mistaken for data loss. Readers skip the records of a `DATA_LOSS`, so they get
+ *    `UNAVAILABLE` until the archive and the other replicas have responded.
+ * 7. A segment that comes back with skips is marked as sparse in the next `.side` file before its file exists, so
+ *    recovery never replays it.
  * 8. Moves and merges do not starve each other. A merge takes no segment that is being moved. A move
  *    leaves the inputs of a merge alone for `mergeHoldMsMax`, and then cancels that merge.
  *
@@ -56,20 +56,19 @@
  *    Two batches of consumer groups are copied to a temporary file.
  * 3. `cold.list` gets a row for segment 1, and that file becomes `1.kept`. Both are durable.
  * 4. `1.log` is deleted, and the power fails before the directory is synced.
- * 5. If the deletion has survived, the start finds the row and no `1.log`. The segment is cold. A
- *    read of entry 40 fetches it from its pack, and the groups load from `1.kept`.
- * 6. If `1.log` is back, it overrules the row, and the segment is local. The start deletes `1.kept`
- *    and the list, which has no other row. The eviction is then done again.
+ * 5. If the deletion has survived, recovery finds the row and no `1.log`. The segment is cold. A read of entry 40
+ *    fetches it from its pack, and the groups load from `1.kept`.
+ * 6. If `1.log` is back, it overrules the row, and the segment is local. Recovery deletes `1.kept` and the list, which
+ *    has no other row. The eviction is then done again.
  *
- * With 4 before 3, a start could find neither file nor row. It would refuse the log, because the
+ * If step 4 came before step 3, recovery might find neither the file nor the row. It would reject the log, because the
  * segment 101 names a predecessor that retention has not deleted.
  *
  * ## After a crash
  *
- * Opening a log completes no move, and needs no archive. It applies invariant 2 (`findCold` in
- * `cold/list-file.ts`), and deletes temporary files, the files of unknown segments, and the `.kept` files
- * of local ones. A stale row does no harm, and goes when the job `fetch` next writes the list. By the
- * last step that is durable, the start finds:
+ * Opening a log completes no move, and needs no archive. It applies invariant 2 (`findCold` in `cold/list-file.ts`),
+ * and deletes temporary files, the files of unknown segments, and the `.kept` files of local ones. A stale row does no
+ * harm, and is dropped when the job `fetch` next writes the list. Depending on the last durable step, recovery finds:
  *
  * Eviction
  * - The archive's id, the indexes, the row, or `.kept`: the segment is local. The id alone binds the
@@ -82,8 +81,8 @@
  * - The deletion of the old indexes: it is cold without them. A read that needs them has it fetched
  *   back, and gets `UNAVAILABLE` until then.
  * - The rename to `.log`: it is local despite its row, and missing indexes are rebuilt from it.
- * - For a shorter first segment, its `.side` file is deleted as unknown. Once its `.log` exists, it
- *   is the first segment because it names no predecessor, and the former one is deleted.
+ * - For a shorter first segment, its `.side` file is deleted as unknown. Once its `.log` exists, it is the first
+ *   segment because it names no predecessor, and the previous first segment is deleted.
  * - The empty list: with `localBytes` 0, the job `fetch` takes the archive's id out of `meta.json`.
  *
  * Renewal of `.kept`
@@ -91,16 +90,16 @@
  *
  * Merge (`sparse/install.ts`)
  * - The new file under its temporary name, or the staged list: the inputs are cold as before.
- * - The rename to `.merge`: the start completes the merge first, and installs the list without them.
+ * - The rename to `.merge`: recovery completes the merge first, and installs the list without them.
  *
  * Retention
  * - The deletion of `.side`, which comes first: the segment is gone, and its row is ignored because it is before the log start.
  *
  * Join (`cold/join-segments.ts`)
  * - Indexes or the list: the log is still empty, and they are deleted.
- * - The intent to install the marker, in `raft.state`: the start completes the installation, and
- *   all packs are cold segments. But a server fills its directory anew unless the whole join has
- *   ended (`agent/archive/join.ts`).
+ * - The intent to install the marker, in `raft.state`: recovery completes the installation, and all packs are cold
+ *   segments. But a server fills its directory from scratch unless the whole join has finished
+ *   (`agent/archive/join.ts`).
  */
 import { BackgroundLoop, type Entry, errorText, hasCode, ProglogError } from "#base";
 import { SORTED_LEVEL, unlessAborted } from "#base";
@@ -138,7 +137,7 @@ export interface TieringOptions {
   readonly source: ColdSource;
   /** 0 fetches all cold segments back. `Infinity` only reads them, and changes no file. */
   readonly localBytes: number;
-  /** The count to which fetched entries are added while they are in memory. */
+  /** A counter to which the size of fetched entries is added while they are in memory. */
   readonly held?: { bytes: number };
 }
 
@@ -170,7 +169,7 @@ export class Tiering {
   #mayBeInPacks: (erasure: KnownErasure) => boolean = () => true;
   #nextErasuresPollAtMs = -Infinity;
   #nextCopyAtMs = -Infinity;
-  /** See `doubt`. */
+  /** The indexes of entries that are suspected to be missing from the archive. See `doubt`. */
   readonly #doubted = new Set<number>();
 
   constructor(deps: TieringDeps) {
@@ -217,12 +216,12 @@ export class Tiering {
     if (localBytes > 0) this.#loops.evict.start(limits.tieringStepMs);
   }
 
-  /** Names the source of entries that the archive has lost. */
+  /** Sets the replicas from which entries that the archive has lost are copied. */
   copyLostFrom(others: OtherReplicas): void {
     this.#lost.others = others;
-    // Reads during the start could not ask the other replicas, so their losses are not final.
+    // Reads during startup could not ask the other replicas, so their losses are not final.
     this.#fetcher.forgetLost(0, Infinity);
-    // A learner is not promoted until the archive has said what it has lost (`awaitsOthers`).
+    // Poll now, because a learner is not promoted until the archive has reported what it has lost (`awaitsOthers`).
     void this.#pollLosses();
   }
 
@@ -265,7 +264,7 @@ export class Tiering {
     return this.#moves.listWithout(merged, next);
   }
 
-  /** Lets the job `fetch` write `cold.list` again. */
+  /** Schedules a rewrite of `cold.list` by the `fetch` job. */
   saveListSoon(): void {
     this.#isListStale = true;
   }
@@ -322,7 +321,10 @@ export class Tiering {
     return { limitBytes, ...sizes, ...this.#fetcher.totals, evictions: this.#evictions };
   }
 
-  /** The erased ranges whose content may be in the archive of cold segments; at least 1 if a `.kept` file may have some. */
+  /**
+   * The number of erased ranges whose content may still be in the archive's packs; at least 1 if a `.kept` file may
+   * still have erased content.
+   */
   get pendingErasures(): number {
     const { segments, committed } = this.#deps;
     const { table } = committed;
@@ -343,7 +345,7 @@ export class Tiering {
     return this.#deps.segments.all.filter(({ isCold }) => isCold).map(({ end }) => end.index);
   }
 
-  /** The first segment from an entry on that is not cold. */
+  /** The first local segment that contains or follows the entry `index`. */
   localFrom(index: number): Pick<Segment, "start" | "topicsBefore"> {
     const { all, active } = this.#deps.segments;
     return all.find(({ isCold, end }) => !isCold && end.index > index) ?? active;
@@ -387,7 +389,7 @@ export class Tiering {
     });
   }
 
-  /** Moves a segment for a caller, after the move that the job's loop may be making. */
+  /** Moves a segment on demand, after any move that the job's loop is running. */
   #moveNow(job: Job): Promise<boolean> {
     return this.#loops[job].run(() => this.#moveOne(job));
   }
@@ -458,8 +460,9 @@ export class Tiering {
   }
 
   /**
-   * The small sparse segments that are not evicted. They are still merged with each new neighbour, which would need
-   * a download each time. The newest ones get a share of the limit. A file of one page frees nothing.
+   * The small sparse segments that are not evicted. They are still merged with each new neighbour, which would need a
+   * download each time. The newest ones get a share of the limit. Files of up to one disk page always stay, because
+   * evicting them frees nothing.
    */
   #staying(): Set<Segment> {
     const { all } = this.#deps.segments;
@@ -483,16 +486,16 @@ export class Tiering {
   }
 
   /**
-   * Does the most urgent of the other work: it copies or salvages lost entries, fetches back a segment for
-   * which a read waits, renews a `.kept` file, fetches back for `localBytes` 0, or at last writes
-   * the list.
+   * Does the most urgent work of the `fetch` job. In order of priority: copy or salvage lost entries, fetch back a
+   * segment that a read is waiting for, rewrite a `.kept` file, fetch back because `localBytes` is 0, write
+   * `cold.list`.
    */
   async #fetchOne(source: ColdSource): Promise<boolean> {
     const { segments, committed } = this.#deps;
     const isOff = this.#localBytes === 0;
     await this.#copyLost(source);
     if (await this.#salvager.step((each) => this.#mayFetch(each))) return true;
-    // `SelfRepair` rebuilds the `.side` files of local segments.
+    // A cold segment with a damaged `.side` file is fetched back, because `SelfRepair` handles only local segments.
     for (const each of segments.all) each.needsFile ||= each.isCold && each.sideFault === "damaged";
     const stale = segments.all.findLast(
       (each) => each.kept?.isCurrent(committed.table) === false && this.#mayMove(each),
@@ -569,7 +572,7 @@ export class Tiering {
     const { signal } = this.#stop;
     const checkRoom = (): Promise<number> => this.#checkRoom(segment, this.#spareBytes);
     this.#isListStale = true;
-    // Records may be erased during the download.
+    // Records may be erased during the download, so `reclaim` must check the new file.
     await this.#moves.fetchBack(owner, { source, checkRoom, signal }).finally(() => {
       if (!segment.isCold) reclaim.lookAgain();
     });
@@ -581,12 +584,11 @@ export class Tiering {
   }
 
   /**
-   * Throws unless the disk has room for this segment and, with `localBytes` 0, probably for all. If
-   * `local-bytes` is missing by mistake, fetching everything back could fill the disk and stop
-   * all appends.
+   * Throws unless the disk has space for this segment and, with `localBytes` 0, probably for all. If `local-bytes` is
+   * missing by mistake, fetching everything back could fill the disk and stop all appends.
    *
-   * `coldBytes` includes removed records, which a fetch back leaves out, so it can be far too high.
-   * A log that seems too large is therefore still fetched while the room exceeds its local bytes.
+   * `coldBytes` includes removed records, which a fetch back leaves out, so it can be far too high. A log that seems
+   * too large is therefore still fetched while the free space exceeds its local bytes.
    */
   async #checkRoomForAll(segment: Segment): Promise<void> {
     const roomBytes = await this.#checkRoom(segment, segment.needsFile ? segment.sizeBytes : 0);
@@ -600,7 +602,7 @@ export class Tiering {
     throw new ProglogError("RESOURCE_EXHAUSTED", message);
   }
 
-  /** Returns the free bytes above the reserve. */
+  /** Returns the free bytes above the reserve. Throws if they are fewer than `bytes`. */
   async #checkRoom(segment: Segment, bytes: number): Promise<number> {
     const { space } = this.#deps;
     await space.refresh();
@@ -644,13 +646,13 @@ export class Tiering {
     return !hasPriority(task) && owners.isDue(segment, "move");
   }
 
-  /** Runs a move as the owner of its segments. After a failure they wait, so that others can move. */
+  /** Runs a move as the owner of its segments. After a failure, it backs off, so that other segments get a turn. */
   async #move(segments: readonly Segment[], work: (owner: Owner) => Promise<void>): Promise<true> {
     const { options, appender, committed, owners, space } = this.#deps;
     const segment = segments[0] as Segment;
     try {
       const result = await owners.own(segments, "move", async (owner) => {
-        // A truncation during the wait for the previous owner can have made it the active segment.
+        // While this task waited for the previous owner, a truncation may have made one of its segments active.
         if (segments.includes(this.#deps.segments.active)) throw new SegmentChanged();
         // A move drops removed records permanently. Without fsync, a power failure could lose the entry that removes
         // them, and the log would then offer records that it no longer has.
@@ -683,7 +685,7 @@ export class Tiering {
     const { segments, options } = this.#deps;
     let hasMoved = false;
     const step = async (): Promise<number> => {
-      // Once after each pause, not between the moves of a series.
+      // Do the housekeeping once after each pause, not between consecutive moves.
       if (!hasMoved) {
         this.#fetcher.tidy(segments.first.firstIndex);
         this.#runs.tidy();

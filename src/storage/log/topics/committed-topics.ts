@@ -39,12 +39,12 @@ export function isAboutTopics({ type }: Entry): boolean {
   return ABOUT_TOPICS.has(type);
 }
 
-/** Whether an entry changes `TopicTable`. A log start removes old erasures. */
+/** Whether an entry changes `TopicTable`. A log start entry does, because it removes old erasures. */
 export function changesTopicTable(entry: Entry): boolean {
   return isAboutTopics(entry) || entry.type === ENTRY_TYPE.logStart;
 }
 
-/** Batches in memory, which must follow what is committed. */
+/** A cache of batches, which must stay consistent with the committed state. */
 export interface BatchCache {
   /** Called when records are erased, or when the table is replaced. */
   clear(): void;
@@ -85,7 +85,7 @@ export class CommittedTopics {
   /** The last index that the table includes. */
   #index = 0;
   #replacement: Replacement | undefined;
-  /** The first damaged entry that was skipped, if a repair is to bring it back. */
+  /** The index of the first damaged entry that was skipped and awaits a repair; `Infinity` if there is none. */
   #lackedIndex = Infinity;
   #removals = 0;
 
@@ -98,9 +98,9 @@ export class CommittedTopics {
   }
 
   /**
-   * The first offset of a partition that can be read. Other replicas may have removed records from
-   * their disks, and this one gets the entries without them before it gets their removal. Records
-   * that compaction has emptied do not count: a reader that began behind them would miss keys.
+   * The first offset of a partition that can be read. Other replicas may have removed records from their disks, and
+   * this replica then receives the emptied entries before the removal entry. Records that compaction has emptied do not
+   * count: a reader that began after them would miss keys.
    */
   lowestOffsetOf(partition: Partition): number {
     const { lowestOffset } = partition;
@@ -118,7 +118,7 @@ export class CommittedTopics {
     return this.changes.count;
   }
 
-  /** Takes an entry that was appended and is not committed. */
+  /** Queues an entry that is appended but not committed yet. */
   appended(entry: Entry): void {
     if (changesTopicTable(entry)) this.#pending.push(entry);
   }
@@ -144,7 +144,7 @@ export class CommittedTopics {
     return this.#lackedIndex <= this.#index;
   }
 
-  /** Takes the topics that were read again with repaired entries, while more was appended and committed. */
+  /** Adopts the topics that were reread after a repair, and keeps the entries appended or committed in the meantime. */
   repaired(past: PastTopics): void {
     const replacement = this.#replacement;
     if (replacement === undefined) return;
@@ -158,7 +158,10 @@ export class CommittedTopics {
     this.commit(commitIndex);
   }
 
-  /** Returns the log start of `completeFrom` when that is committed, because a skipped entry may have raised it. */
+  /**
+   * Applies the entries up to `index`. When the index given to `completeFrom` is reached, returns its log start,
+   * because a skipped entry may have raised the log start.
+   */
   commit(index: number): LogStart | undefined {
     const replacement = this.#replacement;
     const isDue = replacement !== undefined && replacement.index <= index;
@@ -191,13 +194,16 @@ export class CommittedTopics {
     while ((this.#pending.peekLast()?.index ?? -1) >= fromIndex) this.#pending.pop();
   }
 
-  /** Replaces everything by topics that were read from the segments. */
+  /** Replaces the whole state with topics that were read from the segments. */
   restorePast({ index, topics, later, lacked }: PastTopics): void {
     this.restore(topics, index, lacked);
     for (const entry of later) this.#pending.push(entry);
   }
 
-  /** Replaces everything by the encoded state after the entry `index`, and clears the cache. See `lacksEntries` for `lacked`. */
+  /**
+   * Replaces the whole state with the encoded state after the entry `index`, and clears the cache. See `lacksEntries`
+   * for `lacked`.
+   */
   restore(topics: Uint8Array, index: number, lacked?: Pick<DamagedRange, "fromIndex">): void {
     this.#replacement = undefined;
     this.#lackedIndex = lacked?.fromIndex ?? Infinity;
@@ -242,7 +248,7 @@ export class CommittedTopics {
     for (const listener of changed) listener();
   }
 
-  /** One change for each partition: more than `recentChangesMax` would make every running read begin again. */
+  /** Records only one change per partition, because exceeding `recentChangesMax` would restart every running read. */
   #noteErasures({ payload, index }: Entry): void {
     const { erasures } = decodeRemovals(payload);
     const changes = new PartitionMap<KnownErasure>();
@@ -304,7 +310,7 @@ function hasBareHeader(entry: Entry): boolean {
   const { payload } = entry;
   for (let at = partsStart(entry); at < payload.length;) {
     const { batchBytes } = readPartHead(payload, at);
-    // A gap batch is followed by its former size.
+    // A gap batch is followed by its original size.
     if (batchBytes <= BATCH_OVERHEAD_BYTES + FORMER_BYTES) return true;
     at += PART_HEAD_BYTES + batchBytes;
   }

@@ -8,7 +8,8 @@ import type { Copy, Partition, TopicTable } from "./topic-table.ts";
  * the table, `RESOURCE_EXHAUSTED` if the table is full, and `DATA_LOSS` if entries are damaged.
  */
 export function checkCompaction(step: CompactionStep, topics: TopicTable): void {
-  // A copy would hide the loss. And if the lost entry is a switch, its copy only seems unfinished.
+  // Do not compact after damage: a compacted copy would hide the loss. Also, if the lost entry was a switch, the copy
+  // that seems unfinished is really the current one.
   if (topics.isIncomplete) {
     const message = "compaction waits, because entries are damaged on this server's disk";
     throw new ProglogError("DATA_LOSS", message, { notAppended: true });

@@ -4,13 +4,13 @@ import type { Tombstones } from "../format/compaction-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import { readPartition, writePartition } from "../format/transaction-entry.ts";
 
-/** What the table knows about a copy besides its row. */
+/** The state of a compacted copy that the topic table stores in addition to its row. */
 export interface CopyState {
   /** Whether readers use this copy. Otherwise it is unfinished. */
   readonly isCurrent: boolean;
   /** Its lowest offset when it was created. */
   readonly firstOffset: number;
-  /** The records that were appended to it, and the end of the last batch that has any. */
+  /** The number of records appended to the copy, and the end offset of its last non-empty batch. */
   readonly records: number;
   readonly recordsEnd: number;
   /** When the copy became current, in ms since 1970, and what its round removed; 0 while the copy is unfinished. */

@@ -56,7 +56,7 @@ export class Erasures {
   #all: KnownErasure[];
   #forgotten: Erasures | undefined;
 
-  /** `all` must be ranges of another table, in their order. */
+  /** `all` must already be sorted and disjoint, such as ranges taken in order from another table. */
   constructor(all: KnownErasure[] = [], forgotten?: Erasures) {
     this.#all = all;
     this.#forgotten = forgotten;
@@ -75,7 +75,7 @@ export class Erasures {
     return (this.#forgotten ??= new Erasures());
   }
 
-  /** The ranges of each partition that has some. */
+  /** Yields the ranges grouped by partition. */
   *byPartition(): Generator<readonly KnownErasure[]> {
     // Iterate over a copy, because ranges can be added while the caller awaits between partitions.
     const all = [...this.#all];
@@ -93,13 +93,13 @@ export class Erasures {
     const touched = this.#touching(erasure);
     const first = this.#all[touched.start];
     const isKnown = touched.end > touched.start && first !== undefined && covers(first, erasure);
-    // Its records are erased already, and their content may have left the disk.
+    // Keep the existing range and its index: the records are already erased, and may be gone from the disk.
     if (isKnown) return;
     const merged = hullOf([erasure, ...this.#all.slice(touched.start, touched.end)]);
     this.#all.splice(touched.start, touched.end - touched.start, merged);
   }
 
-  /** The number of ranges after the erasure. */
+  /** The number of ranges that there would be after adding `erasure`. */
   countWith(erasure: Erasure): number {
     const { start, end } = this.#touching(erasure);
     return this.count + 1 - (end - start);
@@ -107,7 +107,7 @@ export class Erasures {
 
   /**
    * Moves ranges into the spans of their partitions, for the entry `index`. A range stays if a later erasure has
-   * widened it, because that one is not finished.
+   * widened it, because that erasure is not finished.
    */
   forget(ranges: readonly Erasure[], index: number, exists: (id: PartitionId) => boolean): void {
     const spans = new PartitionMap<KnownErasure>();
@@ -125,7 +125,7 @@ export class Erasures {
         known.to === range.to &&
         comparePartitions(known, range) === 0;
       if (isKnown) gone.add(known);
-      // An embedded log repeats its spans after a truncation, without their ranges.
+      // A range can be unknown, because an embedded log reapplies its spans after a truncation, without their ranges.
       widen(range, isKnown ? known.index : index);
     }
     this.#all = this.#all.filter((each) => !gone.has(each));
@@ -133,8 +133,8 @@ export class Erasures {
   }
 
   /**
-   * Drops the ranges and spans whose entries are before an index, because the log begins there. Their records
-   * are older still.
+   * Drops the ranges and spans whose entries precede the log start `index`. Their records are even older, and so are
+   * deleted too.
    */
   removeBefore(index: number): void {
     this.#forgotten?.removeBefore(index);
@@ -142,7 +142,7 @@ export class Erasures {
       this.#all = this.#all.filter((each) => each.index >= index);
   }
 
-  /** The whole ranges of a partition that overlap or adjoin some offsets. */
+  /** The ranges of a partition that overlap or adjoin the given offsets, unclipped. */
   touching({ topicId, partition }: PartitionId, from: number, to: number): KnownErasure[] {
     const { start, end } = this.#touching({ topicId, partition, from, to });
     return this.#all.slice(start, end);
@@ -266,8 +266,8 @@ function covers(range: OffsetRange, { from, to }: OffsetRange): boolean {
 }
 
 /**
- * Throws `OFFSET_OUT_OF_RANGE` if a range ends behind the last record, and `RESOURCE_EXHAUSTED` if
- * there are too many ranges already. Deleted records can be erased, because they may still be on the disk.
+ * Throws `OFFSET_OUT_OF_RANGE` if a range ends after the last record, and `RESOURCE_EXHAUSTED` if there are too many
+ * ranges already. Deleted records can be erased, because they may still be on the disk.
  */
 export function checkErasure(
   records: { readonly lowestOffset: number; readonly highWatermark: number },
@@ -315,7 +315,7 @@ export interface ErasedRecords {
  */
 export async function tryErasure(records: ErasedRecords, range: OffsetRange): Promise<void> {
   for (let from = Math.max(range.from, records.lowestOffset); from < range.to;) {
-    // Open and aborted records can be erased too.
+    // Read uncommitted, because records of open and aborted transactions can be erased too.
     const isolation = "uncommitted" as const;
     const options = { maxBytes: baseLimits.readChunkBytes, limitOffset: range.to, isolation };
     let batches: Uint8Array[];
@@ -346,7 +346,7 @@ export async function withoutErased(
   batches: Uint8Array[],
   erasures: Erasures,
 ): Promise<Uint8Array[]> {
-  // The batches can have been removed during the read, and their ranges forgotten.
+  // The batches may have been removed during the read, and their ranges forgotten.
   if (erasures.forgotten.count > 0 && batches[0] !== undefined) {
     const [{ from, to }, { lowestOffset }] = [offsetsOf(batches[0]), id];
     if (to <= lowestOffset) throw offsetOutOfRange(from, { lowestOffset });
@@ -359,7 +359,7 @@ export async function withoutErased(
       left.push(erasing);
       continue;
     }
-    // The batches before one that fails are returned. The next read gets the error.
+    // If a later batch fails, return the batches before it. The next read then gets the error.
     const erased = await (left.length === 0 ? erasing : erasing.catch(() => undefined));
     if (erased === undefined) break;
     left.push(erased);
@@ -370,8 +370,8 @@ export async function withoutErased(
 }
 
 /**
- * The batches of a read at `offset`, with gaps in place of the erased records. It ends early when it has
- * decompressed as much as a small batch can have, but covers at least the first batch. Erased records before
+ * The batches of a read at `offset`, with gaps in place of the erased records. The result stops early once
+ * `smallInflatedBytesMax` bytes have been decompressed, but covers at least the first batch. Erased records before
  * `offset` are dropped too, because some clients deserialize a whole batch.
  */
 export async function skipErased(
@@ -409,8 +409,8 @@ function eraseIn(
 }
 
 /**
- * The entry without the content of erased records; undefined if it has none of them. Copies its
- * payload before it waits.
+ * The entry without the content of erased records; undefined if it has none of them. The payload is copied before the
+ * first `await`.
  */
 export function entryWithoutErased(entry: Entry, erasures: Erasures): Promise<Entry> | undefined {
   if (erasures.count === 0) return undefined;

@@ -2,14 +2,14 @@
  * *Forgetting* takes erased ranges out of the table once their records have left the log, so that they no longer
  * count towards `erasedRangesMax`.
  *
- * A disk can still have their content: its server was away, or has got a segment from one that was. So each
- * partition keeps one *span*, which includes all its forgotten ranges. Nothing says any more which records of a
- * span were erased. But all of them are removed, so a server drops their batches whole: from its segments
- * (`ErasedSegments`), and from what it copies into packs (`CommittedEntries`). The span is a part of the state, so
- * this needs no file of its own, and no server waits for another one.
+ * A disk can still have their content: its server was offline, or received a segment from a server that was. So each
+ * partition keeps one *span*, which includes all its forgotten ranges. Which records in a span were erased is no longer
+ * recorded. But all of them are removed, so a server drops their batches whole: from its segments (`ErasedSegments`),
+ * and from what it copies into packs (`CommittedEntries`). The span is a part of the state, so this needs no file of
+ * its own, and no server waits for another one.
  *
  * Packs cannot drop a span, because a restore to an earlier time needs its other records. So a leader forgets only
- * what its archive has finished (`cluster/replica/forgetter.ts`).
+ * erasures that its archive has applied (`cluster/replica/forgetter.ts`).
  */
 import { batchBaseOffset, DEFAULT_TOPIC_ID, ProglogError, withFetches } from "#base";
 import type { IsRemoved } from "../format/emptied-entries.ts";
@@ -53,7 +53,7 @@ export async function goneErasures(
   return gone;
 }
 
-/** The first offset of the batch with an offset; 0 if it cannot be read now. */
+/** The base offset of the batch that contains `offset`; 0 if it cannot be read now. */
 async function batchStart(records: ErasedRecords, offset: number): Promise<number> {
   const options = { maxBytes: 1, limitOffset: offset + 1, isolation: "uncommitted" } as const;
   try {

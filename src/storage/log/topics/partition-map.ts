@@ -46,7 +46,7 @@ export class PartitionMap<Value> {
     this.#size = 0;
   }
 
-  /** By topic, in the order in which topics and their partitions were added. */
+  /** Iterates by topic, with topics and their partitions in insertion order. */
   *[Symbol.iterator](): Generator<Value> {
     for (const partitions of this.#topics.values()) yield* partitions.values();
   }

@@ -6,9 +6,9 @@ import * as limits from "../limits.ts";
 type Change = PartitionId & OffsetRange;
 
 /**
- * The last changes of records that could already be read: erasures, and switches to a compacted copy.
- * A read that such a change overtakes must be repeated. If every change counted for every read, a slow
- * read would never end while other topics keep changing.
+ * The most recent changes to records that were already readable: erasures, and switches to a compacted copy. A read
+ * that overlaps such a change must be repeated. If every change counted for every read, a slow read would never finish
+ * while other topics keep changing.
  */
 export class RecentChanges {
   readonly #changes = new Deque<Change>();
@@ -25,7 +25,7 @@ export class RecentChanges {
     if (this.#changes.length > limits.recentChangesMax) this.#changes.shift();
   }
 
-  /** Any record may have changed. */
+  /** Records a change that may have affected any record. */
   addUnknown(): void {
     this.#count += 1;
     this.#changes.clear();

@@ -5,12 +5,12 @@ import * as limits from "../limits.ts";
 import type { Copy, Partition, TopicTable } from "./topic-table.ts";
 
 /**
- * Counts the records in a range of offsets without reading them, for the lag of groups. The table has
- * only the number of a partition's hidden offsets. This remembers where they are, in memory.
+ * Counts the records in a range of offsets without reading them, for the lag of groups. The table has only the number
+ * of a partition's hidden offsets. This class remembers where they are, in memory.
  *
- * The count is an estimate for aborted records that lie between other ones, and for offsets from before
- * the start of the server or beyond `limits.hiddenPointsMax`. Even then it is 0 exactly after the last
- * record, unless that is behind an open transaction. It is also an estimate for a part of a copy.
+ * The count is an estimate for aborted records that lie between other ones, and for offsets from before the server
+ * started or beyond `limits.hiddenPointsMax`. Even then it is 0 exactly after the last record, unless that record
+ * follows an open transaction. It is also an estimate for a part of a copy.
  */
 export class RecordCounts {
   readonly #table: TopicTable;
@@ -20,7 +20,7 @@ export class RecordCounts {
     this.#table = table;
   }
 
-  /** The records from `from` up to `to` or the stable offset. 0 for an unknown partition. */
+  /** The number of records from `from` up to `to` or the stable offset. 0 for an unknown partition. */
   count(id: PartitionId, from: number, to: number): number {
     const partition = this.#table.partition(id);
     if (partition === undefined) return 0;
@@ -36,12 +36,12 @@ export class RecordCounts {
     if (from >= end) return 0;
     if (counts === undefined) return end - from;
     const curve = this.#curves.get(partition) ?? this.#newCurve(partition);
-    // Before an open transaction, the table does not tell where the last record is.
+    // The count can be 0 before an open transaction, because the table does not say where the last record is there.
     const least = end === partition.stableOffset && end < counts.visibleEnd ? 0 : 1;
     return Math.max(least, end - from - (curve.at(end) - curve.at(from)));
   }
 
-  /** Call it before the table applies an entry that may have markers or gap batches. */
+  /** Call this before the table applies an entry that may have markers or gap batches. */
   before(parts: readonly TopicPart[]): void {
     for (const part of parts) {
       const partition = this.#table.partition(part);
@@ -89,7 +89,7 @@ function countCopied({ state }: Copy, from: number, to: number): number {
   return offsets > 0 ? Math.ceil(records * (offsets / (recordsEnd - firstOffset))) : 0;
 }
 
-/** With fewer points, there would be none to drop. */
+/** The lower bound for a curve's point limit. With fewer points, downsampling would have none to drop. */
 const POINTS_MIN = 8;
 
 /** The number of hidden offsets below an offset, as a monotonic, piecewise linear function. */
@@ -115,7 +115,7 @@ class HiddenCurve {
     return low + Math.floor(((offset - from) * (high - low)) / (to - from));
   }
 
-  /** Adds hidden offsets up to `total`. They are taken to be the last ones before `end`. */
+  /** Adds hidden offsets up to `total`. They are assumed to be the last ones before `end`. */
   rise(end: number, total: number, pointsMax: number): void {
     const added = total - this.total;
     // For one offset, rounding down gives the same result without this point.
@@ -126,7 +126,7 @@ class HiddenCurve {
     this.#offsets.push(end);
     this.#counts.push(total);
     if (this.#offsets.length <= pointsMax) return;
-    // Most groups are near the end, so only the older half loses every second point.
+    // Downsample only the older half, because most consumer groups are near the end of the partition.
     const half = this.#offsets.length / 2;
     const stays = (_: number, at: number): boolean => at >= half || at % 2 === 0;
     this.#offsets = this.#offsets.filter(stays);

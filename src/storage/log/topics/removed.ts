@@ -4,14 +4,14 @@ import type { PartitionId } from "../format/topic-entry.ts";
 import type { Erasures } from "./erasures.ts";
 import type { Partition, TopicTable } from "./topic-table.ts";
 
-/** What decides whether a batch is removed or erased: a `TopicTable`, or an excerpt of one. */
+/** The data that determines whether a batch is removed or erased: a `TopicTable`, or an excerpt of one. */
 export interface RemovalTable extends Pick<TopicTable, "isIncomplete"> {
   readonly erasures: Erasures;
   partition(id: PartitionId): Pick<Partition, "lowestOffset" | "ownLowestOffset"> | undefined;
   withId(topicId: number): object | undefined;
 }
 
-/** What is removed: records of topics as the table says, and those of `default` below an offset. */
+/** Defines the removed records: by the table for named topics, and by `lowestOffset` for `default`. */
 export interface RemovalRules {
   readonly topics: RemovalTable;
   readonly lowestOffset: number;
@@ -30,7 +30,7 @@ export function isRemovedIn({ topics, lowestOffset }: RemovalRules): IsRemoved {
       if (endOffset <= partition.lowestOffset) return true;
       return endOffset <= partition.ownLowestOffset && "compacted";
     }
-    // A deleted topic or a former copy, unless the entry that created it is damaged.
+    // The batch belongs to a deleted topic or a superseded copy, unless the entry that created it is damaged.
     return !topics.isIncomplete && topics.withId(id.topicId) === undefined;
   };
 }

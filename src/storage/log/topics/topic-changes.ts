@@ -18,7 +18,7 @@ import type { TopicChange } from "../format/topic-entry.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import type { StoredTopic, TopicTable } from "./topic-table.ts";
 
-/** An operator's change of a topic. It is checked when it is decided. */
+/** A request to create, change or delete a topic. It is validated when its entry is planned. */
 export type TopicRequest = {
   /** Fail unless the existing topic has this id. */
   readonly topicId?: number | undefined;
@@ -28,9 +28,11 @@ export type TopicRequest = {
   | {
       readonly kind: "create" | "set";
       readonly name: string;
-      /** Undefined: one for a new topic, and no change for others. */
+      /** If undefined, a new topic gets one partition, and an existing topic keeps its count. */
       readonly partitions?: number | undefined;
-      /** For `set`: these settings change, and an empty value removes one. A space is an empty list. */
+      /**
+       * For `set`: the settings to change. An empty value removes a setting, and a single space means an empty list.
+       */
       readonly settings?: TopicSettings | undefined;
       /** For a topic that is created on first use: the subject that the topic counts against. */
       readonly creator?: string | undefined;
@@ -102,7 +104,10 @@ function planSettings(
   return isSame ? undefined : { kind: "change", topicId: topic.id, partitions, settings };
 }
 
-/** An earlier release may have stored both settings, which must not prevent other changes. */
+/**
+ * Rejects compaction combined with `retention.unfinished=keep`. A topic that already has both, from an earlier release,
+ * must still accept other changes.
+ */
 function checkUnfinished(settings: TopicSettings, present: TopicSettings): void {
   const hasBoth = (each: TopicSettings): boolean => keepsUnfinished(each) && hasCompactPolicy(each);
   if (!hasBoth(settings) || hasBoth(present)) return;
@@ -117,7 +122,7 @@ function sorted(settings: TopicSettings): [string, string][] {
 
 function checkRoom({ partitionCount, encodedBytes }: TopicTable, more: number): void {
   const { partitionsMax, topicStateBytesMax } = baseLimits;
-  // Topics of the reserve (`topicsReserved`) must not prevent changes of settings.
+  // Reserved topics (`topicsReserved`) can exceed the limit, so apply it only if partitions are added.
   const fits = more === 0 || partitionCount + more <= partitionsMax;
   if (fits && encodedBytes <= topicStateBytesMax) return;
   throw limitError(

@@ -42,7 +42,7 @@ import type { TransactionSummary } from "./transaction-table.ts";
 export class Partition implements PartitionId {
   readonly topic: StoredTopic;
   readonly partition: number;
-  /** The current copy, which has the offsets below `ownLowestOffset`. Only the table sets it. */
+  /** The current compacted copy, which has the offsets below `ownLowestOffset`. Only the table sets it. */
   copy: Copy | undefined = undefined;
 
   constructor(topic: StoredTopic, partition: number) {
@@ -68,7 +68,7 @@ export class Partition implements PartitionId {
     return this.#read(ROW.nextOffset);
   }
 
-  /** The first offset of the oldest open transaction, but at least the lowest; else the next offset. */
+  /** The first offset of the oldest open transaction, but at least `lowestOffset`; `nextOffset` if none is open. */
   get stableOffset(): number {
     const first = this.topic.transactions.firstOpenOffset(this);
     return first === undefined ? this.nextOffset : Math.max(first, this.lowestOffset);
@@ -109,7 +109,7 @@ export class Partition implements PartitionId {
     return this.ownBytes + (this.copy?.ownBytes ?? 0);
   }
 
-  /** The round that made the current copy. */
+  /** The compaction round that produced the current copy. */
   get lastRound(): CompactionRound | undefined {
     if (this.copy === undefined) return undefined;
     const { switchedAt, records, removedRecords, removedBytes } = this.copy.state;
@@ -129,7 +129,7 @@ export class Partition implements PartitionId {
 export class Copy extends Partition {
   /** The partition whose records it has. */
   readonly origin: Partition;
-  /** Only the table changes it. */
+  /** Only `TopicTable` changes this state. */
   state: CopyState;
 
   constructor(topic: StoredTopic, origin: Partition, state: CopyState) {
@@ -154,7 +154,7 @@ export class StoredTopic {
   text: Piece;
   /** The transactions of the table that contains this topic. */
   readonly transactions: TransactionTable;
-  /** Created when they are first asked for, because there may be 100,000 topics. */
+  /** Created lazily, because there may be 100,000 topics. */
   #partitions = NO_PARTITIONS;
 
   constructor(
@@ -188,11 +188,11 @@ export class StoredTopic {
  * The topics of a log besides `default`, with the offsets of their partitions. A pure function of
  * the log's entries, so every replica has the same table at the same index.
  *
- * Decisions about entries are made before they are appended. If a part or a change does not fit,
- * earlier entries were lost by damage, and the table takes what it can until they are repaired.
+ * Entries are validated before they are appended. If a part or a change does not fit, earlier entries were lost to
+ * damage, and the table applies what it can until they are repaired.
  *
- * Offsets, names and settings are kept as `encode` returns them, because each new segment stores
- * them, and 100,000 topics must not delay it.
+ * Offsets, names and settings are kept as `encode` returns them, because each new segment stores them, and 100,000
+ * topics must not delay a segment roll.
  *
  * Copies have rows like topics, but no list or count of topics includes them, and no name finds them.
  */
@@ -207,7 +207,7 @@ export class TopicTable implements SideState {
   #texts = new Arena();
   /** A counter that increases after each change of a topic's settings. */
   settingsVersion: number = 0;
-  /** The records that `apply` has added to the topics of clients. Not a part of the encoded table. */
+  /** The number of records that `apply` has added to user topics. Not part of the encoded table. */
   appliedRecords: number = 0;
   /** Undefined until `sorted` is read. `added` has the topics that were created since then. */
   #order:
@@ -218,8 +218,8 @@ export class TopicTable implements SideState {
   readonly transactions: TransactionTable = new TransactionTable();
 
   /**
-   * Whether entries were lost by damage, perhaps also some that created topics. A topic that is
-   * missing here may then exist.
+   * Whether entries were lost to damage, possibly including some that created topics. A topic that is missing here may
+   * then exist.
    */
   get isIncomplete(): boolean {
     return this.#isIncomplete;
@@ -234,14 +234,14 @@ export class TopicTable implements SideState {
     return this.#byName.keys();
   }
 
-  /** In the order of their names. The same array until a topic is created or deleted. */
+  /** All topics, sorted by name. Returns the same array until a topic is created or deleted. */
   get sorted(): readonly StoredTopic[] {
     const order = this.#order;
     if (order?.added.size === 0 && !order.hasRemoved) return order.sorted;
     const kept = order?.hasRemoved
       ? order.sorted.filter((topic) => this.#byId.get(topic.id) === topic)
       : (order?.sorted ?? []);
-    // Sorting takes linear time for the part that is in order.
+    // This sort is cheap, because it takes only linear time for the already sorted prefix.
     const sorted = kept.concat([...(order?.added ?? this.all)]);
     sorted.sort((a, b) => (a.name < b.name ? -1 : 1));
     this.#order = { sorted, added: new Set(), hasRemoved: false };
@@ -261,7 +261,7 @@ export class TopicTable implements SideState {
     return this.#copies.values();
   }
 
-  /** The copy of the running round. There is one round at a time. */
+  /** The copy that the running compaction round is writing. Only one round runs at a time. */
   get unfinishedCopy(): Copy | undefined {
     return this.#unfinished;
   }
@@ -378,7 +378,7 @@ export class TopicTable implements SideState {
     const row = this.#rowOf(partition) as number;
     const { bytes } = this.#rows;
     putU64(bytes, row + ROW.lowestOffset, offset);
-    // The removed records may have been in a damaged entry.
+    // Advance the next offset too, because the removed records may have been in a damaged entry.
     putU64(bytes, row + ROW.nextOffset, Math.max(offset, partition.nextOffset));
     putU64(bytes, row + ROW.removedBytes, removedBytes);
   }
@@ -416,7 +416,7 @@ export class TopicTable implements SideState {
     const { offset, removedRecords, tombstones } = step;
     const { origin } = copy;
     const { sizeBytes, appendedBytes } = origin;
-    // The last batches of the copy may have been in a damaged entry.
+    // Set the copy's next offset explicitly, because its last batches may have been in a damaged entry.
     putU64(this.#rows.bytes, copy.topic.place.at + ROW.nextOffset, offset);
     if (origin.copy !== undefined) this.#removeCopy(origin.copy);
     origin.copy = copy;
@@ -451,7 +451,7 @@ export class TopicTable implements SideState {
     this.#release(copy.topic);
   }
 
-  /** Leaves out the offsets of damaged entries. See `skipLostTopics`. */
+  /** Marks the table as incomplete, and advances the next offsets past damaged entries. See `skipLostTopics`. */
   lost(ends: readonly LostEnd[] | number): void {
     this.#isIncomplete = true;
     const { bytes } = this.#rows;
@@ -503,7 +503,7 @@ export class TopicTable implements SideState {
       this.#remove(topic);
       return;
     }
-    // The new settings may keep records that the round has left out.
+    // Cancel a running compaction round, because the new settings may keep records that it has dropped.
     if (this.#unfinished?.origin.topic === topic) this.#removeCopy(this.#unfinished);
     topic.settings = change.settings;
     this.settingsVersion += 1;
@@ -560,7 +560,7 @@ export class TopicTable implements SideState {
     topic.place = { at: 0, length: place.length };
   }
 
-  /** Adds rows for `count` partitions. Those before `from` are left to the caller. */
+  /** Allocates rows for `count` partitions. The caller must fill in the rows before `from`. */
   #addRows(topicId: number, from: number, count: number): Piece {
     const place = this.#rows.add(count * ROW_BYTES);
     const { bytes } = this.#rows;
@@ -674,7 +674,7 @@ export class TopicTable implements SideState {
     const settingsAt = nameAt + getU32(texts, at + 8);
     const end = settingsAt + getU32(texts, at + 12);
     if (end > texts.length) throw malformed("is truncated");
-    // Names consist of ASCII characters, and a decoder for UTF-8 takes ten times as long.
+    // Decode as Latin-1, because names are ASCII and a UTF-8 decoder takes ten times as long.
     const name = texts.toString("latin1", nameAt, settingsAt);
     const hasSettings = settingsAt < end && name !== "";
     const settings = hasSettings ? decodeSettings(texts.subarray(settingsAt, end)) : NO_SETTINGS;

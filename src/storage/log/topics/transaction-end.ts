@@ -9,7 +9,7 @@ import type { TransactionRow } from "./transaction-table.ts";
 
 export interface EndOptions {
   readonly result: TransactionResult;
-  /** The producer from now on, and `previous` of the row. */
+  /** The new values of the row's `producer` and `previous`. */
   readonly next: ProducerIdentity;
   readonly previous?: ProducerIdentity | undefined;
   /** The term and the time of the entry that ends the transaction. */
@@ -20,8 +20,8 @@ export interface EndOptions {
 }
 
 /**
- * The payload that ends the transaction of a row, with a marker for each of its partitions. It must be
- * the next entry that `topics` gets.
+ * The payload that ends the transaction of a row, with a marker for each of its partitions. It must be the next entry
+ * that is applied to `topics`.
  */
 export function encodeEnd(
   topics: TopicTable,

@@ -29,7 +29,7 @@ import { PartitionMap } from "./partition-map.ts";
 /** The row of a transactional id. Later entries change it in place. */
 export interface TransactionRow {
   readonly transactionalId: string;
-  /** A subject, or "". */
+  /** The subject (authenticated identity) that owns the transactional id, or "" if there is none. */
   readonly owner: string;
   readonly producer: ProducerIdentity;
   /** The previous producer, as stated by the last `init` or `end`. */
@@ -51,13 +51,13 @@ export interface OpenTransaction {
   readonly partitions: Iterable<OpenPartition> & Pick<PartitionMap<OpenPartition>, "get" | "size">;
   /** The bodies of its entries of the kind `offsets`, oldest first. */
   readonly offsets: readonly Uint8Array[];
-  /** The sum of their lengths. */
+  /** The total size of `offsets`, in bytes. */
   readonly offsetBytes: number;
 }
 
 /** A partition that was added to an open transaction. */
 export interface OpenPartition extends PartitionId {
-  /** The offsets that the transaction's batches have there; 0 before the first one. */
+  /** The number of offsets that the transaction's batches occupy in this partition; 0 before its first batch. */
   readonly records: number;
   /** The offset of its first record, and the one after its last; 0 without records. */
   readonly firstOffset: number;
@@ -66,7 +66,7 @@ export interface OpenPartition extends PartitionId {
 
 /** The counts of a partition in which transactions have had a batch or a marker. */
 export interface PartitionCounts extends PartitionId {
-  /** The offsets of all markers, aborted records and gap batches that it has ever had. */
+  /** The total number of offsets ever taken by markers, aborted records and gap batches in the partition. */
   readonly hiddenOffsets: number;
   /** The offset after its last record that is neither aborted nor in an open transaction. */
   readonly visibleEnd: number;
@@ -75,7 +75,7 @@ export interface PartitionCounts extends PartitionId {
 /** The bytes that `openBytes` counts per transaction, per partition, and as overhead per body of `offsets`. */
 export const OPEN_BYTES = { transaction: 24, partition: 36, offsets: 4 } as const;
 
-/** What `idBytes` counts for a row. */
+/** The size that a row contributes to `idBytes`. */
 export function transactionRowBytes(transactionalId: string, owner: string): number {
   return ROW_BYTES + textFieldBytes(transactionalId) + textFieldBytes(owner);
 }
@@ -95,15 +95,15 @@ interface Open extends Mutable<OpenTransaction> {
 }
 
 interface Counts extends Mutable<PartitionCounts> {
-  /** The open transactions with records there, by their first offset. */
+  /** The open transactions with records in the partition, ordered by their first offset. */
   readonly holds: Set<OpenPartition>;
 }
 
 type EntryStamp = Pick<Entry, "index" | "appendedAt">;
 
 /**
- * The transactional ids of a log and their open transactions: a part of `TopicTable`. It applies what
- * entries state. The leader checks rules and limits before it appends them.
+ * The transactional ids of a log and their open transactions: a part of `TopicTable`. It applies entries without
+ * validating them. The leader checks rules and limits before it appends them.
  *
  * A transactional batch opens its producer's transaction and adds its partition, as an `add` would.
  */
@@ -159,14 +159,14 @@ export class TransactionTable {
     return this.#byId.get(transactionalId);
   }
 
-  /** By the present producer id, not the previous one. */
+  /** Looks up a row by its current producer id. The previous id does not match. */
   ofProducer(producerId: number): TransactionRow | undefined {
     return this.#byProducer.get(producerId);
   }
 
   /**
    * Whether an id has had several producers or transactions. Before transaction version 2, the epoch does not count
-   * transactions, so a restored table finds out only at the next one.
+   * transactions, so a restored table detects the reuse only at the next transaction.
    */
   isReused(row: TransactionRow): boolean {
     const hasEndRaisedEpoch = row.lastResult !== undefined && row.previous !== undefined;
@@ -192,7 +192,7 @@ export class TransactionTable {
       this.#init(change, entry.index);
       return;
     }
-    // The row is missing only if entries were lost by damage.
+    // The row is missing only if entries were lost to damage.
     const row = this.#byProducer.get(change.producer.id);
     if (row === undefined) return;
     if (change.kind === "end") {
@@ -208,7 +208,7 @@ export class TransactionTable {
   applyPart(part: TopicPart, entry: EntryStamp): void {
     const { batch } = part;
     const { from, to } = offsetsOf(batch);
-    // `isGapBatch` would be false after the batch is emptied.
+    // Use `batchHasGaps`, because `isGapBatch` would be false once the batch is emptied.
     if (isMarkerBatch(batch) || batchHasGaps(batch)) {
       this.#countsFrom(part, from).hiddenOffsets += to - from;
       return;
@@ -228,7 +228,7 @@ export class TransactionTable {
     partition.endOffset = to;
   }
 
-  /** The transactions continue without the partitions of a deleted topic. */
+  /** Removes a deleted topic's partitions from the open transactions, which stay open. */
   deleteTopic(topicId: number): void {
     this.#counts.deleteTopic(topicId);
     for (const { owner, open } of this.#open) {
@@ -267,7 +267,7 @@ export class TransactionTable {
 
   #delete(row: Row | undefined): void {
     if (row === undefined) return;
-    // A transaction is still open only if its end was lost by damage.
+    // The transaction can still be open only if its `end` entry was lost to damage.
     this.#close(row, "commit");
     this.#byId.delete(row.transactionalId);
     this.#byProducer.delete(row.producer.id);
@@ -411,7 +411,7 @@ const RESULTS = [undefined, "abort", "commit"] as const;
 /** No producer has the id 0. */
 const NO_PRODUCER: ProducerIdentity = { id: 0, epoch: 0 };
 
-/** What an encoded table says without being decoded. */
+/** The values that can be read from an encoded table without decoding it. */
 export interface TransactionSummary {
   /** The total size of the heads of all transaction entries so far. Removing records does not free these bytes. */
   readonly headBytes: number;
