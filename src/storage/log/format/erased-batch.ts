@@ -188,7 +188,7 @@ function storedBytesMax(batch: Uint8Array): number {
   return batch.length > batchBytesMax ? largeBatchBytesMax : batchBytesMax;
 }
 
-/** Replaces the batch's records with the gzipped `pieces`. Throws as soon as the result exceeds `bytesMax`. */
+/** Replaces the batch's records with the gzipped chunks. Throws as soon as the result exceeds `bytesMax`. */
 async function withGzip(
   batch: Uint8Array,
   pieces: readonly Uint8Array[],

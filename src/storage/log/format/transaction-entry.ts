@@ -31,7 +31,7 @@ export interface TransactionInit {
   /** The subject (client identity) that owns the transactional id, or "". */
   readonly owner: string;
   readonly timeoutMs: number;
-  /** `previous` of the row from now on. */
+  /** The new value of `TransactionRow.previous`. */
   readonly previous?: ProducerIdentity | undefined;
   /** The producer ids of idle rows that are deleted to free capacity in the transaction table. */
   readonly dropped?: readonly number[] | undefined;
@@ -64,7 +64,7 @@ export interface TransactionEnd {
   readonly result: TransactionResult;
   /** The producer after this entry. Its id may be `NEW_PRODUCER_ID`. */
   readonly next: ProducerIdentity;
-  /** `previous` of the row from now on. */
+  /** The new value of `TransactionRow.previous`. */
   readonly previous?: ProducerIdentity | undefined;
   /** For an abort: the partitions with records. Their markers are among the parts, in this order. */
   readonly aborted: readonly FirstOffset[];
