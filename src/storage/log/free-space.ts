@@ -71,7 +71,7 @@ export class SpaceGuard {
     if (!this.isFull) return undefined;
     return new ProglogError(
       "RESOURCE_EXHAUSTED",
-      `the disk is nearly full: ${this.#freeBytes} bytes free, ${this.reserveBytes} are kept in reserve`,
+      `the disk is nearly full: ${this.#freeBytes} bytes free, below the reserve of ${this.reserveBytes} bytes`,
       { notAppended: true, details: { free_bytes: String(this.#freeBytes) } },
     );
   }

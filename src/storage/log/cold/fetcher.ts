@@ -119,7 +119,7 @@ export class Fetcher {
   async fetch(span: Span, demand: Demand): Promise<void> {
     const chunk = this.chunkWith(span.from) ?? this.#begin(span, demand);
     if (chunk !== undefined) return chunk.loaded;
-    const message = "too many reads wait for the archive on this server: try again";
+    const message = "too many reads are waiting for the archive on this server: try again";
     throw new ProglogError("UNAVAILABLE", message);
   }
 
@@ -381,7 +381,7 @@ export class Fetcher {
         const message =
           frozenRangeOf(error) === undefined
             ? "the records are only in the archive, which cannot be read now: try again"
-            : "the records are only in the archive, whose store has frozen their pack (InvalidObjectState). They are not lost: try again when an operator has restored the pack";
+            : "the records are only in the archive, and the object store has frozen their pack (InvalidObjectState). They are not lost: try again after an operator has restored the pack";
         throw new ProglogError("UNAVAILABLE", message, { cause: error });
       }
       chunk.to = Math.min(chunk.to, indexAfter(last));
@@ -445,7 +445,7 @@ function slotBytes(): number {
 }
 
 function lateError(): ProglogError {
-  return new ProglogError("UNAVAILABLE", "the archive has not sent the records in time: try again");
+  return new ProglogError("UNAVAILABLE", "the archive did not send the records in time: try again");
 }
 
 function bytesOf(chunks: readonly Chunk[]): number {

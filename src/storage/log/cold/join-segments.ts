@@ -35,7 +35,7 @@ export async function stageCold(
   } catch (cause) {
     if (!isDiskFull(cause))
       throw isDiskError(cause) ? directoryError(where.directory, cause) : cause;
-    const message = `the disk of ${where.directory} has no room for the indexes of the archive's packs: use a larger disk`;
+    const message = `there is not enough disk space in ${where.directory} for the indexes of the archive's packs: use a larger disk`;
     throw new ProglogError("RESOURCE_EXHAUSTED", message, { cause });
   }
 }

@@ -103,7 +103,7 @@ export class CommittedEntries {
   async stateAt(index: number, above: SideState, signal?: AbortSignal): Promise<PrefixMarker> {
     const state = await this.knownStateAt(index, above, signal);
     if (state !== undefined) return state;
-    const message = `entries before index ${index} were merged, so the state there is unknown: use the first index of a segment`;
+    const message = `entries before index ${index} were merged, so the state at that index is unknown: use the first index of a segment`;
     throw new ProglogError("OFFSET_OUT_OF_RANGE", message);
   }
 
@@ -251,7 +251,7 @@ export class CommittedEntries {
     // `.side` file.
     const { appender, committed } = this.#deps;
     if (index <= Math.max(this.lastIndex, Math.min(committed.index, appender.syncedIndex))) return;
-    const message = `this server is catching up, and lacks the committed entry ${index}: try again, or use another server`;
+    const message = `this server is catching up and does not have committed entry ${index} yet: try again, or use another server`;
     throw new ProglogError("UNAVAILABLE", message);
   }
 

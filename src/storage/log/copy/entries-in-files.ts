@@ -97,5 +97,5 @@ async function* stepsOf(
 }
 
 function notInFiles(index: number): ProglogError {
-  return new ProglogError("UNAVAILABLE", `entry ${index} is not where it was in the log's files`);
+  return new ProglogError("UNAVAILABLE", `entry ${index} could not be read from its segment file`);
 }

@@ -171,7 +171,7 @@ export class FrameReader {
 
   #claimedBytesAt(bytes: Uint8Array, at: number): number {
     const total = claimedFrameBytes(bytes, at);
-    if (total === BAD_FRAME) throw this.#invalid("has an impossible length");
+    if (total === BAD_FRAME) throw this.#invalid("has an invalid length");
     return total;
   }
 
@@ -187,7 +187,7 @@ export class FrameReader {
         throw this.#invalid("has a wrong checksum");
       const frame = readFrame(bytes, at, total);
       if (this.#cursor !== undefined && !continues(frame, this.#cursor))
-        throw this.#invalid("does not continue the entries before it");
+        throw this.#invalid("is out of sequence with the previous entry");
       const isRun = frame.type === ENTRY_TYPE.emptied;
       for (const entry of isRun ? unpackRun(frame) : [supportedEntry(frame, bytes, at)]) {
         entries.push(entry);

@@ -192,7 +192,7 @@ export class LogEntries {
         if (index < segments.first.firstIndex) return undefined;
         if (side && !flagsOfTable(topicsIn(side.state)).isIncomplete) return markerOf(side);
       }
-      throw damagedFile(first.path("log"), "has skips, and no intact .side file follows it");
+      throw damagedFile(first.path("log"), "is a sparse segment, and no intact .side file follows it");
     });
   }
 }

@@ -266,7 +266,7 @@ async function identify(
   if (names.includes(META_FILE)) {
     const bytes = await readSmall(disk, path);
     if (isIncompleteRestore(bytes)) {
-      const text = `the restore into ${directory} has not ended: run it again, or empty the directory`;
+      const text = `the restore into ${directory} did not finish: run it again, or empty the directory`;
       throw new ProglogError("CONFIGURATION", text, { details: { directory } });
     }
     const meta = decodeMeta(bytes, path);
@@ -312,8 +312,8 @@ async function beginRestore(
     await writeDurably(disk, `${path}${NEXT}`, Buffer.from(INCOMPLETE_RESTORE), "replace");
     await disk.rename(`${path}${NEXT}`, path);
   } else if (!names.includes(META_FILE) || !(await hasIncompleteRestore(disk, directory))) {
-    const found = names.includes(META_FILE) ? "the log of a server" : JSON.stringify(names[0]);
-    const text = `${directory} is not empty, it has ${found}: a restore needs an empty directory. Use another one, or move these files aside`;
+    const found = names.includes(META_FILE) ? "a server's log" : JSON.stringify(names[0]);
+    const text = `${directory} is not empty (it contains ${found}): a restore needs an empty directory. Use a different directory, or move these files aside`;
     throw new ProglogError("CONFIGURATION", text, { details: { directory } });
   }
   await disk.syncDirectory(directory);
@@ -361,7 +361,7 @@ async function readSmall(disk: Disk, path: string): Promise<Uint8Array> {
   const file = await disk.open(path, "read");
   try {
     const size = await file.size();
-    if (size > limits.metaBytesMax) throw unsupported(path, `it has ${size} bytes`);
+    if (size > limits.metaBytesMax) throw unsupported(path, `it is too large (${size} bytes)`);
     const bytes = new Uint8Array(size);
     return bytes.subarray(0, await file.read(bytes, 0));
   } finally {
@@ -405,7 +405,7 @@ function refuseOther(directory: string, meta: Meta, configured: DataDirectoryOpt
     if (wanted === undefined || wanted === meta[field]) continue;
     throw new ProglogError(
       "CONFIGURATION",
-      `the data directory ${directory} belongs to "${meta.name}" of the cluster ` +
+      `the data directory ${directory} belongs to "${meta.name}" in the cluster ` +
         `"${meta.clusterName}", but the configured ${word} is "${wanted}"`,
       { details: { directory, name: meta.name, clusterName: meta.clusterName } },
     );

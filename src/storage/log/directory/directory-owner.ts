@@ -31,7 +31,7 @@ export async function refuseSharedDirectory(directory: string): Promise<void> {
   if ((await isMountPoint(directory)) || (await hasFixedOwners(directory, found))) return;
   const reason = isOthers
     ? `it belongs to user ${found.uid}, who could read and replace its files, and this process runs as ` +
-      `user ${user}. Run it as user ${found.uid}`
+      `user ${user}. Run proglog as user ${found.uid}`
     : "all users of this machine may write to it, and could replace its files. Choose another directory";
   const command = isOthers ? `chown -R ${user}` : "chmod o-w";
   throw new ProglogError(

@@ -357,7 +357,7 @@ function locked(directory: string, holder: Rival | undefined): ProglogError {
   const mayBeStale =
     process.platform !== "linux" && holder?.state === "hung up" && CLAIM_FILE.test(holder.name);
   const remedy = mayBeStale
-    ? `; if that is no proglog, delete ${holder.name} in the directory`
+    ? `; if that process is not proglog, delete ${holder.name} in the directory`
     : "";
   const message = `the data directory ${directory} is in use by ${by}${mine}${remedy}`;
   return new ProglogError("LOCKED", message, {

@@ -86,8 +86,8 @@ async function makeLinkFolder(directory: string, nameBytesMax: number): Promise<
   const bytes = Buffer.byteLength(directory);
   throw new ProglogError(
     "CONFIGURATION",
-    `the data directory ${directory} cannot be used: its path has ${bytes} bytes, which is too long for a ` +
-      "socket, and no link to it could be made in the temporary directory. Set TMPDIR to a directory with a " +
+    `the data directory ${directory} cannot be used: its path is ${bytes} bytes, which is too long for a ` +
+      "socket, and no link to it could be created in the temporary directory. Set TMPDIR to a directory with a " +
       "short path that this process may write to",
     { cause, details: { directory } },
   );

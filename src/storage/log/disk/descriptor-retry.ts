@@ -74,7 +74,7 @@ class DescriptorRetries {
     if (now - this.#loggedAt < baseLimits.shortageLogIntervalMs) return;
     this.#loggedAt = now;
     const remedy = isOutOfDescriptors(error)
-      ? "raise the limit of open files (ulimit -n, LimitNOFILE)"
+      ? "raise the open file limit (ulimit -n, LimitNOFILE)"
       : "give this machine more memory";
     const { message } = error as Error;
     this.#options.observer?.log("warn", "log.waits-for-system", { error: message, remedy });

@@ -82,14 +82,14 @@ export function unreadable(cause: unknown): ProglogError {
 
 /** Explanations of errors that the operator can fix. */
 const WORDS: Readonly<Record<string, string>> = {
-  EACCES: "permission is denied",
-  EPERM: "it is not permitted",
+  EACCES: "permission denied",
+  EPERM: "operation not permitted",
   EROFS: "the file system is read-only",
   ENOENT: "it does not exist",
   ENOTDIR: "it, or a part of its path, is not a directory",
   EEXIST: "it, or a part of its path, is not a directory",
   EISDIR: "there is a directory where a file should be",
-  ELOOP: "its path is a loop of symbolic links",
+  ELOOP: "its path contains a symbolic link loop",
   ENAMETOOLONG: "its path is too long",
 };
 
@@ -113,8 +113,8 @@ export function directoryError(directory: string, cause: unknown): ProglogError 
 export function symbolicLinkError(path: string): ProglogError {
   return new ProglogError(
     "CONFIGURATION",
-    `${path} is a symbolic link: links inside a data directory are refused, because they could lead ` +
-      "to files of other users. Replace the link by its target, or mount the other disk there. The " +
+    `${path} is a symbolic link: links inside a data directory are not allowed, because they could lead ` +
+      "to other users' files. Replace the link with its target, or mount the other disk there. The " +
       "data directory itself may be a link",
     { details: { path } },
   );
@@ -130,14 +130,14 @@ export function recordsLost(from: number, to: number, what: string, more?: objec
 /** `recordsLost` for cold records, which the other replicas lack too. */
 export function lostInArchive(from: number, to: number): ProglogError {
   const what =
-    "were only in the archive, where their pack is missing or damaged: put it back if you have a copy, " +
+    "were only in the archive, where their pack is missing or damaged: restore the pack if you have a copy, " +
     'or run "proglog archive give-up"';
   return recordsLost(from, to, what, { cold: "true" });
 }
 
 /** `recordsLost` for cold records that an operator has given up. */
 export function givenUp(from: number, to: number, more?: object): ProglogError {
-  const what = `were lost in the archive, and an operator has given them up: continue at offset ${to}`;
+  const what = `were lost in the archive, and an operator has accepted the loss: continue at offset ${to}`;
   return recordsLost(from, to, what, { cold: "true", ...more });
 }
 

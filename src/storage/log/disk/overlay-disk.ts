@@ -214,7 +214,7 @@ class OverlayFile implements DiskFile {
 
   async #write(bytes: Uint8Array, position: number): Promise<void> {
     const file = this.#file;
-    if (!this.#isWritable) throw systemError("EBADF", "a file opened to be read");
+    if (!this.#isWritable) throw systemError("EBADF", "the file is open for reading only");
     for (let at = 0; at < bytes.length;) {
       const [page, offset, length] = pageAt(position + at, bytes.length - at);
       const kept = file.pages.get(page) ?? (await this.#copyUp(page));
@@ -262,7 +262,7 @@ function pageAt(position: number, left: number): [page: number, offset: number, 
 
 /** The error if a server changes the files while a reader without a lock uses them. */
 function cutMeanwhile(path: string | undefined): ProglogError {
-  const message = `${path} became shorter during a read, because another process uses the data directory`;
+  const message = `${path} became shorter during a read, because another process is using the data directory`;
   return new ProglogError("LOCKED", message);
 }
 

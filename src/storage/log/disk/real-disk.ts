@@ -305,7 +305,7 @@ class RealFile implements DiskFile {
   }
 
   #noProgress(): Error {
-    const message = `EIO: a write of ${this.#path} made no progress`;
+    const message = `EIO: a write to ${this.#path} made no progress`;
     return Object.assign(new Error(message), { code: "EIO", path: this.#path });
   }
 }

@@ -92,5 +92,5 @@ export function readTombstones(reader: FieldReader): Tombstones | undefined {
 }
 
 function malformed(why: string): ProglogError {
-  return unsupportedFormat(`an entry of compaction ${why}`);
+  return unsupportedFormat(`a compaction entry ${why}`);
 }

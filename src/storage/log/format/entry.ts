@@ -244,7 +244,7 @@ export function supportedEntry(entry: Entry, bytes: Uint8Array, at: number): Ent
     );
   }
   if (!Number.isSafeInteger(index) || !Number.isSafeInteger(baseOffset)) {
-    throw unsupportedFormat("an entry's index or offset is beyond 2^53");
+    throw unsupportedFormat("an entry's index or offset is too large (2^53 or more)");
   }
   if (type === ENTRY_TYPE.skip) decodeSkip(entry);
   if (type === ENTRY_TYPE.featureLevel) checkFeatureLevel(getU32(entry.payload, 0));
@@ -269,7 +269,7 @@ export function readFrame(bytes: Uint8Array, at: number, total: number): Entry {
 export function checkFeatureLevel(level: number): void {
   if (level <= FEATURE_LEVEL_MAX) return;
   throw unsupportedFormat(
-    `the log has feature level ${level}, and this version of proglog supports level ${FEATURE_LEVEL_MAX}: ` +
+    `the log has feature level ${level}, and this version of proglog supports levels up to ${FEATURE_LEVEL_MAX}: ` +
       "use the version that wrote it, or a newer one",
   );
 }

@@ -311,7 +311,7 @@ function cannotShrink(batch: Uint8Array): ProglogError {
   const to = batchEndOffset(batch);
   return new ProglogError(
     "UNSUPPORTED_COMPRESSION",
-    `without the erased records, the batch with offsets ${from} to ${to - 1} is too large for gzip: erase all of its records, or delete all records before offset ${to}`,
+    `the batch with offsets ${from} to ${to - 1} would be too large after erasing the records and recompressing it with gzip: erase all of its records, or delete all records before offset ${to}`,
     { details: { from_offset: String(from), to_offset: String(to) } },
   );
 }

@@ -50,7 +50,7 @@ export function readLogStart(bytes: Uint8Array, at: number): LogStart {
 /** Decodes the payload of a `logStart` entry. Throws `UNSUPPORTED_FORMAT` if it is invalid. */
 export function decodeLogStart(payload: Uint8Array): LogStart {
   if (payload.length !== LOG_START_BYTES) {
-    throw unsupportedFormat("a `logStart` entry must have 32 bytes");
+    throw unsupportedFormat("a `logStart` entry must be 32 bytes long");
   }
   return readLogStart(payload, 0);
 }

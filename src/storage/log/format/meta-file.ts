@@ -64,7 +64,7 @@ export function decodeMeta(bytes: Uint8Array, path: string): Meta {
     const found = `it has format ${String(formatVersion)}`;
     throw unsupported(
       path,
-      `${found}, but this version of proglog supports only ${FORMAT_VERSION}, and ${COLD_FORMAT_VERSION} with a coldArchive`,
+      `${found}, but this version of proglog supports only format ${FORMAT_VERSION}, or format ${COLD_FORMAT_VERSION} with a coldArchive field`,
     );
   }
   if (typeof clusterName !== "string" || clusterName === "") throw malformed(path, "clusterName");

@@ -65,7 +65,7 @@ export function decodeSkip({ index, baseOffset, payload }: Entry): Skip {
         isLost: flags === LOST,
       };
   }
-  throw unsupportedFormat(`the skip at index ${index} is malformed`);
+  throw unsupportedFormat(`the skip entry at index ${index} is malformed`);
 }
 
 /** The index after an entry or, for a skip, after the last entry that it replaces. */

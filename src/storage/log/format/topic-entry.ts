@@ -199,7 +199,7 @@ export function payloadWithParts(entry: Content, parts: readonly TopicPart[]): U
 export function transactionHeadBytes(payload: Uint8Array): number {
   const bytes = payload.length < 4 ? 0 : getU32(payload, 0);
   if (bytes >= 4 && bytes <= payload.length) return bytes;
-  throw unsupportedFormat("the entry of a transaction is truncated");
+  throw unsupportedFormat("a transaction entry is truncated");
 }
 
 /** The parts from `start` on; batches are views. Throws `UNSUPPORTED_FORMAT` if they are malformed. */
@@ -208,10 +208,10 @@ export function partsOf(payload: Uint8Array, start = 0): TopicPart[] {
   let at = start;
   while (at < payload.length) {
     const batchAt = at + PART_HEAD_BYTES;
-    if (batchAt > payload.length) throw unsupportedFormat("an entry of topic records is truncated");
+    if (batchAt > payload.length) throw unsupportedFormat("a topic records entry is truncated");
     const end = batchAt + getU32(payload, at + 12);
     if (end > payload.length || end - batchAt < BATCH_OVERHEAD_BYTES) {
-      throw unsupportedFormat("an entry of topic records has a batch of an invalid size");
+      throw unsupportedFormat("a topic records entry has a batch with an invalid size");
     }
     const topicId = safe(getU64(payload, at));
     const partition = getU32(payload, at + 8);
@@ -231,7 +231,7 @@ export function withoutTrailer({ topicId, partition, batch: bytes }: TopicPart):
     return { topicId, partition, batch: bytes.subarray(0, formerAt), formerBytes: former };
   }
   const at = formerAt - ORIGIN_BYTES;
-  if (at < BATCH_OVERHEAD_BYTES) throw unsupportedFormat("a batch of a copy is truncated");
+  if (at < BATCH_OVERHEAD_BYTES) throw unsupportedFormat("a compacted batch is truncated");
   const origin = {
     topicId: safe(getU64(bytes, at)),
     partition: getU32(bytes, at + 8),
@@ -341,7 +341,7 @@ function textOf(bytes: Uint8Array, from: number, to: number): string {
   try {
     return decoder.decode(bytes.subarray(from, to));
   } catch {
-    throw unsupportedFormat("the name of a topic is not UTF-8");
+    throw unsupportedFormat("a stored topic name is not valid UTF-8");
   }
 }
 
@@ -416,5 +416,5 @@ export function decodeRemovals(payload: Uint8Array): {
 
 function safe(number: number): number {
   if (Number.isSafeInteger(number)) return number;
-  throw unsupportedFormat("an entry about topics has a number beyond 2^53");
+  throw unsupportedFormat("a topic entry contains a number that is too large (2^53 or more)");
 }

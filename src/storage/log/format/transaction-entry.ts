@@ -178,7 +178,7 @@ export function abortedIn(entry: Pick<Entry, "type" | "payload">): AbortedRange[
     const to = batchBaseOffset(batch);
     ranges.push({ topicId, partition, producerId: producer.id, from: next.firstOffset, to });
   }
-  if (ranges.length < aborted.length) throw malformed("lacks a marker");
+  if (ranges.length < aborted.length) throw malformed("is missing an abort marker");
   return ranges;
 }
 
@@ -210,5 +210,5 @@ export function readPartition(reader: FieldReader): PartitionId {
 }
 
 function malformed(why: string): ProglogError {
-  return unsupportedFormat(`the entry of a transaction ${why}`);
+  return unsupportedFormat(`a transaction entry ${why}`);
 }

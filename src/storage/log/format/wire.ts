@@ -54,7 +54,7 @@ export const logWire: LogWire = {
   decodeMarker(bytes) {
     const side = decodeSide(bytes);
     if (side === undefined)
-      throw new ProglogError("UNAVAILABLE", "a received marker has a wrong checksum");
+      throw new ProglogError("UNAVAILABLE", "a received snapshot has a wrong checksum");
     return markerOf(side);
   },
 };

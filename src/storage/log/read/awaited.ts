@@ -9,7 +9,7 @@ export const AWAITS = "copy";
  */
 export function missingCopy(offset: number, end: number): ProglogError {
   const what =
-    "were compacted or deleted, and this server lacks the later entries with the result: use a server that is further ahead";
+    "were compacted or deleted, and this server has not replicated that change yet: use a server that has caught up";
   return recordsLost(offset, end, what, { awaits: AWAITS });
 }
 

@@ -325,7 +325,7 @@ export class Reader {
     if (hasLost)
       throw new ProglogError(
         "DATA_LOSS",
-        `the archive has lost the entries ${next} to ${gapEnd - 1}: "proglog archive verify" names their pack; put it back if you have a copy, or run "proglog archive give-up"`,
+        `the archive has lost the entries ${next} to ${gapEnd - 1}: "proglog archive verify" names their pack; restore the pack if you have a copy, or run "proglog archive give-up"`,
       );
     throw this.#cold.beforeArchive(segment);
   }
