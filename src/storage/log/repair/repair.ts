@@ -66,7 +66,7 @@
  * | the synced mark is lowered (only if the | The same. The mark is only a lower bound of what was durable,    |
  * | copy of the active segment ends early)  | and requests no truncation.                                      |
  * | the next `.side` file is replaced (only | The same. The segment counts as sparse, which only forbids its   |
- * | if the copy has skips)                  | replay. `cold.list` can still have the old head.              |
+ * | if the copy has skips)                  | replay. `cold.list` can still have the old head.                 |
  * | the index files are deleted             | The same. Indexes are rebuilt by a scan when they are needed.    |
  * | the copy is renamed                     | The repaired file; after a power failure, perhaps the damaged one. |
  * | the directory is fsynced                | The repaired file. All later steps change only memory.           |

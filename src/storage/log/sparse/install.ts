@@ -8,8 +8,8 @@
  * 5. The new file is renamed to `<first index>.log`.
  *
  * The directory is fsynced after each step from the second on. Before step 3, recovery deletes the temporary and the
- * staged files, and the log is unchanged. From then on, the name of the new file tells recovery to repeat steps 4 and
- * 5. They create no data, so a full disk cannot stop them.
+ * staged files, and the log is unchanged. From then on, the name of the new file tells recovery to repeat steps
+ * 4 and 5. They create no data, so a full disk cannot stop them.
  */
 import { join } from "node:path";
 import { durably } from "../disk/disk-errors.ts";

@@ -22,7 +22,7 @@ import type { StoredTopic, TopicTable } from "./topic-table.ts";
 export type TopicRequest = {
   /** Fail unless the existing topic has this id. */
   readonly topicId?: number | undefined;
-  /** Whether the request comes from the server itself, which may change its own notes. */
+  /** Whether the request comes from the server itself, which alone may change its notes in the settings. */
   readonly isOfServer?: boolean | undefined;
 } & (
   | {
