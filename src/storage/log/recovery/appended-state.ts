@@ -70,7 +70,7 @@ export class AppendedState {
     }
     // Only startup makes a replica wait for its repair. A running replica would lead or append with a wrong state.
     if (this.awaitsRepair) {
-      const what = "is damaged: restart the server, so that the others repair it";
+      const what = "is damaged: restart the server to repair it from the other servers";
       throw damagedFile(active.path("log"), what);
     }
     topicRetention.forgetFirstNeededIndex();

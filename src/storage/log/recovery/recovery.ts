@@ -203,7 +203,7 @@ function emptiedHardState(options: ResolvedLogOptions): HardState {
 
 function lostLog(directory: string): ProglogError {
   const message =
-    `${directory} held a log, and nothing of it is left. Restore it from a backup, or, to start ` +
+    `${directory} held a log, but its files are missing. Restore them from a backup, or, to start ` +
     `an empty log with a new identity, remove the whole data directory`;
   return new ProglogError("DATA_LOSS", message, { details: { directory } });
 }

@@ -134,7 +134,7 @@ export class Rebuild {
       while (this.#copiedTo < position) {
         const bytes = new Uint8Array(Math.min(limits.scanChunkBytes, position - this.#copiedTo));
         const read = await old.read(bytes, this.#copiedTo);
-        if (read === 0) throw lost(this.#segment, "the file became shorter");
+        if (read === 0) throw lost(this.#segment, "the file shrank during the repair");
         await this.#file.write(bytes.subarray(0, read));
         this.#copiedTo += read;
       }
@@ -162,7 +162,7 @@ export class Rebuild {
         throw lost(this.#segment, "no other server has the missing entries");
       for (const received of entries) {
         if (isSkip(received) && !takesSkips)
-          throw lost(this.#segment, "the other copy has merged entries that this server needs");
+          throw lost(this.#segment, "the source has already merged entries that this server needs");
         const entry = clipped(received, cursor, end);
         if (!continues(entry, cursor) || indexAfter(entry) > end.index)
           throw lost(this.#segment, "the received entries do not continue the log");

@@ -195,7 +195,7 @@ export class MissingSegment extends ProglogError {
   constructor(directory: string, before: number, sealedFirstIndex?: number) {
     super(
       "DATA_LOSS",
-      `a segment is missing in ${directory}: the one before index ${before}. Restore it from a backup`,
+      `a segment is missing in ${directory}: the segment before index ${before}. Restore it from a backup`,
       { details: { directory, before: String(before) } },
     );
     this.sealedFirstIndex = sealedFirstIndex;

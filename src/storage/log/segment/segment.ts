@@ -713,7 +713,7 @@ export function headOnly(head: SideHead): SideHead {
 /** The error of a reader that cannot use the archive. `toOffset` is where it can continue. */
 export function notLocal(segment: Segment, toOffset?: number): ProglogError {
   const advice = segment.needsFile
-    ? "they are being fetched, try again"
+    ? "they are being fetched; try again"
     : "read them through a running server";
   const message = `the entries ${segment.firstIndex} to ${segment.end.index - 1} are only in the archive: ${advice}`;
   const details = { cold: "true", ...(toOffset !== undefined && { to_offset: String(toOffset) }) };

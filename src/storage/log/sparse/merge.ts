@@ -219,7 +219,7 @@ export class Merge {
   async #rebuildIndexes(segment: Segment): Promise<void> {
     if (!segment.isCold) await segment.rebuildIndexes();
     if (segment.isCold || lossesIn(segment).length > 0)
-      throw damagedFile(segment.path("log"), "is damaged, and is merged only after its repair");
+      throw damagedFile(segment.path("log"), "is damaged, and must be repaired before it can be merged");
   }
 
   /** Proves the file, and replaces the inputs with it. The files in `more` change in the same step. */
@@ -228,7 +228,7 @@ export class Merge {
     const { result } = this;
     const inputs = this.#inputs;
     const proven = await file.prove(result.end, expected);
-    if (proven === undefined) throw damagedFile(file.path, "was not read back as it was written");
+    if (proven === undefined) throw damagedFile(file.path, "failed verification after it was written");
     const { sizeBytes } = proven;
     // Sync the log first, because the removals that justify the merge are final only once they are durable.
     if (!options.fsync) await appender.syncWritten();

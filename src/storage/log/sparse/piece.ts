@@ -98,7 +98,7 @@ export class Piece {
     for (const given of entries) {
       const entry = clipped(given, this.cursor, end);
       if (!continues(entry, this.cursor) || indexAfter(entry) > (end?.index ?? Infinity))
-        throw misfit(`entry ${given.index} does not continue it`);
+        throw misfit(`entry ${given.index} is out of sequence`);
       this.#file.copy(entry);
       if (entry.type !== ENTRY_TYPE.records) continue;
       this.#defaultRecords += entry.recordCount;
@@ -113,7 +113,7 @@ export class Piece {
     assert(marker.firstIndex > this.#fromIndex, "a piece has a new entry");
     await this.#file.writer.end();
     const file = await this.#file.prove(cursorOfMarker(marker));
-    if (file === undefined) throw misfit("it does not end where the state after it begins");
+    if (file === undefined) throw misfit("its entries do not end at the position of its state");
     const sideAfter = followingSparse({
       ...marker,
       salt: newSalt(this.#deps.options.random),
@@ -139,5 +139,5 @@ export class Piece {
 }
 
 function misfit(why: string): ProglogError {
-  return new ProglogError("UNAVAILABLE", `a piece of the log cannot be used: ${why}`);
+  return new ProglogError("UNAVAILABLE", `a sparse snapshot cannot be used: ${why}`);
 }

@@ -139,7 +139,7 @@ export class LostSegments {
     if (found !== undefined && server !== owners.delayOf(segment, "peer-copy")?.server) {
       const reason =
         `the archive has lost entries that the server ${server} still has. They cannot be copied, ` +
-        `because no server has the rest of their segment: keep the disk of ${server} until the pack is back, or run "proglog archive give-up"`;
+        `because no server has the rest of their segment: keep the disk of ${server} until the pack is restored, or run "proglog archive give-up"`;
       observer.log("warn", "log.last-copy-found", { fromIndex: found.entries[0].index, reason });
     }
     owners.delay(segment, "peer-copy", limits.lostPollMs, { server });
@@ -206,7 +206,7 @@ export class LostSegments {
 }
 
 function withoutLeader(what: string): ProglogError {
-  const message = `the archive has lost ${what}, and the other servers cannot be asked without a leader`;
+  const message = `the archive has lost ${what}, and the other servers cannot be checked for a copy until a leader is elected`;
   return new ProglogError("UNAVAILABLE", message);
 }
 

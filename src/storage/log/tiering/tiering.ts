@@ -598,7 +598,7 @@ export class Tiering {
       roomBytes >= Math.max(segment.sizeBytes, Math.min(coldBytes, localBytes))
     )
       return;
-    const message = `the disk has no room for the ${coldBytes} bytes that are only in the archive: set --local-bytes, or use a larger disk`;
+    const message = `the disk does not have enough space for the ${coldBytes} bytes that are only in the archive: set --local-bytes, or use a larger disk`;
     throw new ProglogError("RESOURCE_EXHAUSTED", message);
   }
 

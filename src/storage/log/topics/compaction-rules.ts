@@ -11,7 +11,7 @@ export function checkCompaction(step: CompactionStep, topics: TopicTable): void 
   // Do not compact after damage: a compacted copy would hide the loss. Also, if the lost entry was a switch, the copy
   // that seems unfinished is really the current one.
   if (topics.isIncomplete) {
-    const message = "compaction waits, because entries are damaged on this server's disk";
+    const message = "compaction is paused because entries are damaged on this server's disk";
     throw new ProglogError("DATA_LOSS", message, { notAppended: true });
   }
   const partition = topics.withId(step.topicId)?.partitions[step.partition];
@@ -46,7 +46,7 @@ function checkRoom(partition: Partition, { encodedBytes }: TopicTable): void {
   if (partition.copy !== undefined || encodedBytes <= limits.copyingStateBytesMax) return;
   throw new ProglogError(
     "RESOURCE_EXHAUSTED",
-    `the table of topics has ${encodedBytes} bytes, and takes further copies only up to ${limits.copyingStateBytesMax}: delete topics that are no longer needed`,
+    `the topic table uses ${encodedBytes} bytes, and no more partitions can be compacted above ${limits.copyingStateBytesMax} bytes: delete topics that are no longer needed`,
     { notAppended: true, details: { retryable: "false" } },
   );
 }

@@ -72,5 +72,5 @@ export function decodeCopyState(bytes: Uint8Array): {
 }
 
 function malformed(why: string): ProglogError {
-  return unsupportedFormat(`a copy in the table of topics ${why}`);
+  return unsupportedFormat(`a compacted copy in the topic table ${why}`);
 }

@@ -278,7 +278,7 @@ export function checkErasure(
   const { lowestOffset, highWatermark } = records;
   for (const offset of [from, to]) {
     if (Number.isSafeInteger(offset) && offset >= 0) continue;
-    throw invalid(`an offset must be an integer from 0, not ${offset}`);
+    throw invalid(`an offset must be a non-negative integer, not ${offset}`);
   }
   if (from >= to) {
     throw invalid(`there are no records from offset ${from} up to but not including ${to}`);
@@ -296,7 +296,7 @@ export function checkRoomForErasures(erasures: Erasures, count: number): void {
   if (count <= 0 || erasures.count + count <= limits.erasedRangesMax) return;
   throw limitError(
     "erased_ranges",
-    `this log remembers ${erasures.count} ranges of erased records, and ${count} more would exceed the limit of ${limits.erasedRangesMax}. A range counts while its records are stored: erase fewer and wider ranges, or wait until retention or compaction has removed records that were erased earlier`,
+    `this log already tracks ${erasures.count} ranges of erased records, and ${count} more would exceed the limit of ${limits.erasedRangesMax}. A range counts while its records are stored: erase fewer and wider ranges, or wait until retention or compaction has removed records that were erased earlier`,
   );
 }
 
@@ -444,6 +444,6 @@ async function partsWithout(entry: Entry, erasures: Erasures): Promise<Entry> {
     parts.reduce((sum, part) => sum + part.formerBytes, 0) > baseLimits.batchBytesMax;
   const bytesMax = wasLarge ? baseLimits.largeEntryBytesMax : baseLimits.entryPayloadBytesMax;
   if (payload.length <= bytesMax) return withPayload(entry, payload);
-  const message = `without its erased records, entry ${entry.index} is too large`;
+  const message = `entry ${entry.index} is too large when re-encoded without its erased records`;
   throw new ProglogError("UNSUPPORTED_COMPRESSION", message);
 }

@@ -87,7 +87,7 @@ function planSettings(
   const { partitions = count, settings: changed = {} } = request;
   checkPartitionCount(partitions);
   if (partitions < count) {
-    const message = `the topic "${topic.name}" has ${count} partitions, which cannot become fewer`;
+    const message = `the topic "${topic.name}" has ${count} partitions, and the partition count cannot be reduced to ${partitions}`;
     throw rejected(message);
   }
   checkRoom(topics, partitions - count);
@@ -127,13 +127,13 @@ function checkRoom({ partitionCount, encodedBytes }: TopicTable, more: number): 
   if (fits && encodedBytes <= topicStateBytesMax) return;
   throw limitError(
     "partitions",
-    `the topics of this log have ${partitionCount} partitions, and names and settings of ${encodedBytes} bytes; at most ${partitionsMax} partitions and ${topicStateBytesMax} bytes are allowed: delete topics that are no longer needed`,
+    `the topics of this log have ${partitionCount} partitions, and their metadata uses ${encodedBytes} bytes; at most ${partitionsMax} partitions and ${topicStateBytesMax} bytes are allowed: delete topics that are no longer needed`,
     { notAppended: true, details: { retryable: "false" } },
   );
 }
 
 function exists(name: string): ProglogError {
-  return new ProglogError("TOPIC_EXISTS", `the topic "${name}" exists`, {
+  return new ProglogError("TOPIC_EXISTS", `the topic "${name}" already exists`, {
     details: { topic: name },
     notAppended: true,
   });

@@ -782,5 +782,5 @@ export function topicRowCount(head: Uint8Array): number {
 }
 
 function malformed(what: string): ProglogError {
-  return unsupportedFormat(`the table of topics ${what}`);
+  return unsupportedFormat(`the topic table ${what}`);
 }

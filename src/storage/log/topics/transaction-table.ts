@@ -466,5 +466,5 @@ function writeOpen(writer: FieldWriter, open: Open): void {
 }
 
 function malformed(why: string): ProglogError {
-  return unsupportedFormat(`the table of transactions ${why}`);
+  return unsupportedFormat(`the transaction table ${why}`);
 }
