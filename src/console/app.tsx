@@ -57,7 +57,7 @@ export function App(): VNode {
   useStore(rpcAddress);
   const main = useRef<HTMLElement>(null);
   const shownKey = useRef(key);
-  // As after loading a document, the keyboard and screen readers continue at the top of the new page.
+  // Mimic a full page load: move keyboard and screen reader focus to the top of the new page.
   useLayoutEffect(() => {
     if (shownKey.current === key) return;
     shownKey.current = key;

@@ -2,16 +2,16 @@
  * # console: the log in a browser
  *
  * The pages that a server shows under `/console`: an overview, topics with their records, and
- * groups. `kit/` has the components, `state/` the address and the requests, and each other folder
- * one subject.
+ * groups. `kit/` has the components, `state/` the routing and the requests, and each other folder
+ * one feature.
  *
  * Invariants:
  *
  * - Pages use only the public HTTP API, through `proglog/browser`, and load nothing from elsewhere.
- * - No string becomes markup, so text of users stays text.
+ * - No string is parsed as HTML, so user-supplied text cannot inject markup.
  * - Requests are short and pause while the page is hidden, so that many tabs can share the six
  *   connections that a browser opens to a server.
- * - An action that the access list does not permit is not offered.
+ * - An action that the ACL does not permit is not offered.
  */
 import "./kit/kit.css";
 import { h, render } from "preact";

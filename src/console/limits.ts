@@ -10,7 +10,7 @@ export const permissionsPollMs = 30_000;
  */
 export const quickSearchTopicsMax = 10_000;
 export const searchPollMs = 6_000;
-/** To find a pending record, the leader may have to read all of its topic. */
+/** A pending record is polled less often, because the leader may have to scan its whole topic to find it. */
 export const pendingRecordPollMs = 10_000;
 /** A failed poll is repeated after at most this time. */
 export const retryPollMs = 1_000;
@@ -21,18 +21,21 @@ export const pollPauseMsMax = 10_000;
 export const pollTimeoutMs = 8_000;
 export const actionTimeoutMs = 30_000;
 
-/** The rows of one page of a list. */
+/** The number of rows per page of a list. */
 export const pageRows = 50;
-/** The requests made to fill one page of topics, if the responses contain mostly hidden topics. */
+/** The maximum number of requests made to fill one page of topics, if the responses contain mostly hidden topics. */
 export const topicPageRequestsMax = 10;
-/** The time that a chart shows at first, and at most. */
+/** The initial and the maximum time span of a chart. */
 export const chartSpanMsMin = 60_000;
 export const chartSpanMsMax = 300_000;
 /** Rates are averages over this time, because producers append in bursts. */
 export const rateSpanMs = 7_000;
-/** Kafka clients commit only every five seconds by default. This is 15 polls, with room for their latency. */
+/**
+ * The averaging window for commit rates: 15 polls plus their latency. It is long because Kafka clients commit only
+ * every five seconds by default.
+ */
 export const commitRateSpanMs = 31_000;
-/** A chart has a gap where two samples are further apart. */
+/** A chart has a gap where two samples are further apart than this. */
 export const chartGapMs = 12_000;
 
 /** The pause in typing after which a filter applies. */
@@ -46,7 +49,9 @@ export const previewBytes = 200;
 export const errorBytes = 2_000;
 /** The number of consumer groups named in a row of the topic list. */
 export const readersShown = 2;
-/** A follower is shown as absent after this silence, and as behind with so many missing entries. */
+/**
+ * A follower is shown as unresponsive after `silentMsMax`, and as catching up beyond `behindEntriesMax` entries of lag.
+ */
 export const silentMsMax = 2_000;
 export const behindEntriesMax = 10_000;
 
@@ -57,7 +62,7 @@ export const behindEntriesMax = 10_000;
 export const tailPollMs = 1_000;
 export const liveRows = 150;
 export const recordRowsMax = 1_000;
-/** A download is assembled in the memory of the page. */
+/** The size of a download is limited because it is assembled in the browser's memory. */
 export const downloadBytesMax: number = 128 * 1024 * 1024;
 /** The number of newer records shown above the record that the user has jumped to. */
 export const contextRows = 3;
@@ -65,9 +70,9 @@ export const contextRows = 3;
 export const rowBytes = 4_096;
 export const rowChars = 180;
 export const rowLeadChars = 24;
-/** The matches that are marked in one text. */
+/** The maximum number of search matches highlighted in one text. */
 export const marksMax = 500;
-/** What an opened record shows at first. Each click on "more" adds a multiple of it. */
+/** How much of an expanded record is shown initially. Each click on "more" adds `partGrowth` times as much. */
 export const textChars = 4_000;
 export const hexBytes = 1_024;
 export const jsonLines = 60;
@@ -76,11 +81,13 @@ export const partGrowth = 8;
 /** Limits the expanded depth of a JSON tree, because each expanded level scans its text again. */
 export const jsonOpenDepthMax = 16;
 
-/** An open transaction is shown only from this age. A younger one is normal, and a notice for it would flicker. */
+/**
+ * An open transaction is shown only once it is this old. A younger one is normal, and a notice for it would flicker.
+ */
 export const transactionShownAfterMs = 10_000;
 /** A running handler is shown only after this time, so that the notice does not flicker. */
 export const handlerShownAfterMs = 5_000;
 
-/** The lines of a schema that are shown at first, and the pairs of lines that a comparison looks at. */
+/** The number of schema lines shown initially, and the maximum number of line pairs that a diff compares. */
 export const schemaLines = 500;
 export const comparedLinePairsMax = 16_000_000;

@@ -1,16 +1,18 @@
 /**
- * A dead letter keeps the timestamp of its original record. It failed when it was appended to the dead-letter
- * queue, which servers of all releases expose only through the lookup of an offset by time.
+ * A dead letter keeps the timestamp of its original record. Its failure time is the time when it was appended to the
+ * dead-letter queue. The only way to find that time on every server release is to look up offsets by time.
  */
 
 /** The first offset appended at or after a time in seconds since 1970; undefined if there is none. */
 export type OffsetAt = (seconds: number) => Promise<number | undefined>;
 
-/** In the year 2242. It bounds the search, whatever timestamp a producer has chosen. */
+/** A time in the year 2242. It bounds the search, whatever timestamp a producer has chosen. */
 const SECONDS_MAX = 2 ** 33;
 const STEP_GROWTH = 16;
 
-/** The second in which an offset was appended, by exponential search around a guess; null if it is deleted. */
+/**
+ * Finds the second in which an offset was appended, by exponential search from `guess`. Null if the record was deleted.
+ */
 export async function appendSecondOf(
   offset: number,
   guess: number,

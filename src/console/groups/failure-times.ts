@@ -8,10 +8,13 @@ interface Letter {
   readonly timestampMs: number;
 }
 
-/** A recreated dead-letter queue reuses offsets. */
+/** The id includes the timestamp, because a recreated dead-letter queue reuses offsets. */
 const idOf = ({ offset, timestampMs }: Letter): string => `${offset} ${timestampMs}`;
 
-/** Looks up when each shown dead letter failed, once. The result gives milliseconds, or undefined while unknown. */
+/**
+ * Looks up and caches the failure time of each displayed dead letter. The returned function gives that time in
+ * milliseconds, or undefined while it is unknown.
+ */
 export function useFailureTimes(
   deadTopic: string,
   letters: readonly Letter[],
@@ -33,7 +36,7 @@ export function useFailureTimes(
     };
     for (const letter of letters) {
       if (secondsById.has(idOf(letter))) continue;
-      // When many records fail, the previous result is close, so a page needs few requests.
+      // Start from the previous result: if many records failed together it is close, which saves requests.
       const guess = previous.current ?? letter.timestampMs / 1_000;
       previous.current = await appendSecondOf(letter.offset, guess, offsetAt);
       secondsById.set(idOf(letter), previous.current);

@@ -34,7 +34,7 @@ function throughputOf(
 export function GroupCharts({ group, throughput, lag }: Partial<GroupHistory>): VNode {
   return (
     <div class="charts">
-      {/* A chart cannot change its number of lines. */}
+      {/* The key forces a remount, because a chart cannot change its number of lines. */}
       <Chart
         key={group?.kind}
         {...throughputOf(group)}

@@ -29,7 +29,7 @@ export interface Control {
   readonly action: string;
   readonly text: ComponentChildren;
   readonly isDangerous?: boolean;
-  /** Its first use raises the feature level of the cluster. */
+  /** Whether the first use of this action raises the cluster's feature level. */
   readonly raisesLevel?: boolean;
   /** Resolves with the message that reports the change. */
   readonly run: (signal: AbortSignal) => Promise<string>;

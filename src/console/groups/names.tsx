@@ -1,4 +1,4 @@
-/** The words for the kinds and states of groups. */
+/** Display names for group kinds and states. */
 import type { VNode } from "preact";
 import type { GroupKind } from "#clients/browser";
 import { type Column, Notice, type Tone } from "../kit/index.ts";
@@ -14,7 +14,7 @@ export const KIND_COLUMN: Column<{ readonly kind: GroupKind }> = {
   cell: ({ kind }) => <span class="muted">{KIND_NAMES[kind]}</span>,
 };
 
-/** Says why a list lacks the worker groups. */
+/** Explains why worker groups are missing from a list. */
 export function OnlyKafka({ problem }: { readonly problem: string | undefined }): VNode | null {
   if (problem === undefined) return null;
   return <Notice tone="warning">Only Kafka consumer groups are listed: {problem}</Notice>;

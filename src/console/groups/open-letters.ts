@@ -1,8 +1,8 @@
 import type { GroupRange } from "#base";
 
 /**
- * One page of the dead letters that are neither redriven nor discarded: `count` offsets after the newest `skipped`.
- * `settled` is in ascending order, and so is the result.
+ * One page of the dead letters that are neither redriven nor discarded: skips the newest `skipped` offsets, and returns
+ * the next `count` as ranges. `settled` is in ascending order, and so is the result.
  */
 export function openRanges(
   stored: GroupRange,

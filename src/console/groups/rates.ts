@@ -3,7 +3,7 @@ import type { GroupDetails } from "#clients/browser";
 import * as limits from "../limits.ts";
 import { rateOf, type Sample, withSample } from "../state/series.ts";
 
-/** One total for each line of the chart, by series. Only totals of the same series can be subtracted. */
+/** Maps each series, such as a partition, to one total per chart line. Rates are computed only within a series. */
 type Totals = ReadonlyMap<string, readonly number[]>;
 
 export interface Rates {
@@ -27,7 +27,7 @@ function totalsOf({ kind, topics, partitions }: GroupDetails): Totals {
   return totals;
 }
 
-/** `atMs` is monotonic. */
+/** `atMs` must come from a monotonic clock. */
 export function ratesOf(group: GroupDetails, atMs: number, before: Rates | undefined): Rates {
   const isKafka = group.kind === "kafka";
   const value = totalsOf(group);

@@ -1,4 +1,4 @@
-/** What the lists of unfinished records and of dead letters share. */
+/** The row component shared by the lists of unfinished records and dead letters. */
 import type { ComponentChildren, VNode } from "preact";
 import { printable, printableLines } from "#base";
 import { type GroupTopic, textOf } from "#clients/browser";
@@ -11,7 +11,7 @@ export interface ListProps {
   readonly topic: GroupTopic;
   /** The client's permissions on the topic and on its dead-letter topic. */
   readonly may: ReadonlyMap<string, TopicPermissions>;
-  /** Follows the title, if the group has several topics. */
+  /** Appended to the list's title if the group has several topics. */
   readonly suffix: string;
   /** Opens the dialog that confirms a change. */
   readonly confirm: (control: Control) => void;
@@ -25,7 +25,7 @@ export function previewOf(bytes: Uint8Array | null): string | null {
 }
 
 interface RecordRowProps {
-  /** The key of the record, or else its position. */
+  /** The key of the record, or its position if no key is available. */
   readonly title: string;
   /** Undefined if the client may not read the record. */
   readonly href: string | undefined;

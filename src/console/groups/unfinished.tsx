@@ -33,12 +33,12 @@ const LISTS = {
 } as const;
 
 interface Row extends GroupLane {
-  /** The topic that has the record, and a name for its position. */
+  /** The topic that stores the record, and an id derived from the record's position. */
   readonly topic: string;
   readonly id: string;
 }
 
-/** By the id of a record; null if it has no key, or cannot be read. */
+/** Record keys by row id. A key is null if the record has none or cannot be read. */
 type Keys = ReadonlyMap<string, string | null>;
 
 /** A group's description can lack keys, and does not preserve binary keys, so each record is read, once. */
@@ -73,8 +73,8 @@ function positionOf({ redriven, partition, offset }: Row): string {
 }
 
 /**
- * The list that shows a lane. A short attempt does not move it to the running list, so that the rows of a busy group
- * keep their positions.
+ * Chooses the list for a lane (the unfinished records of one key). A brief attempt does not move the lane to the
+ * running list, so that the rows of a busy group do not jump around.
  */
 function listOf(lane: GroupLane): GroupLaneState | undefined {
   const state = laneStateOf(lane);

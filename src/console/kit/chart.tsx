@@ -1,4 +1,4 @@
-/** A live chart of the last minutes, with its present figures as text. */
+/** A live chart of the last few minutes, with the current values as text. */
 import "uplot/dist/uPlot.min.css";
 import "./chart.css";
 import type { VNode } from "preact";
@@ -13,7 +13,7 @@ export interface ChartProps {
   readonly note?: string | undefined;
   /** The label after each line's current value. The first line has the accent colour, a second one is grey. */
   readonly lines: readonly string[];
-  /** The second line is red instead. */
+  /** Draws the second line in red instead of grey. */
   readonly showsFailures?: boolean;
   /** Undefined while the points are loading. */
   readonly points: readonly Point[] | undefined;
@@ -26,7 +26,7 @@ const NO_POINTS: readonly Point[] = [];
 const DARK = matchMedia("(prefers-color-scheme: dark)");
 const TICK_SECONDS = [15, 30, 60, 120, 300];
 
-/** The next round number whose half is round too. */
+/** Rounds the axis maximum up, so that both the top tick and the middle tick are round numbers. */
 function axisEnd(max: number): number {
   const power = 10 ** Math.floor(Math.log10(max));
   // Avoid fractional ticks on an axis that ends at a few records.

@@ -1,4 +1,4 @@
-/** Buttons and the fields of forms. */
+/** Buttons and form fields. */
 import type { ComponentChildren, InputHTMLAttributes, VNode } from "preact";
 import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { ProglogError } from "#clients/browser";
@@ -42,7 +42,7 @@ export function classes(...names: readonly (string | false | undefined)[]): stri
 
 async function copy(text: string): Promise<void> {
   if (isSecureContext) return navigator.clipboard.writeText(text);
-  // A page from a plain HTTP port of another machine has no `navigator.clipboard`.
+  // `navigator.clipboard` is unavailable on a page that another machine serves over plain HTTP.
   const fill = (event: ClipboardEvent): void => {
     event.clipboardData?.setData("text/plain", text);
     event.preventDefault();
@@ -54,7 +54,7 @@ async function copy(text: string): Promise<void> {
   if (!isCopied) throw new Error("the browser denied clipboard access");
 }
 
-/** `text` can be a function, so that a large text is made only on a click. */
+/** `text` can be a function, so that large text is built only when the button is clicked. */
 export function CopyButton({
   text,
   icon = "copy",
@@ -95,9 +95,9 @@ export const VERBATIM = { autocomplete: "off", autocapitalize: "off", spellcheck
 export interface FieldProps {
   readonly label: ComponentChildren;
   readonly hint?: ComponentChildren;
-  /** Replaces the hint. */
+  /** An error message, shown in place of the hint. */
   readonly problem?: string | undefined;
-  /** Gets the attributes that connect a control with its label and hint. */
+  /** Receives the attributes that connect a control with its label and hint. */
   readonly children: (control: {
     readonly id: string;
     readonly "aria-describedby": string;
@@ -154,7 +154,7 @@ export interface SearchBoxProps {
   readonly onChange: (value: string) => void;
 }
 
-/** The filter of a list. The key `/` moves the focus to it. */
+/** A list's filter box. Pressing `/` focuses it. */
 export function SearchBox({ label, value, onChange }: SearchBoxProps): VNode {
   const [typed, setTyped] = useState(value);
   const input = useRef<HTMLInputElement>(null);
@@ -198,7 +198,7 @@ export function SearchBox({ label, value, onChange }: SearchBoxProps): VNode {
 
 export interface SegmentedProps<T extends string> {
   readonly label: string;
-  /** The text of each value. */
+  /** The label of each value. */
   readonly options: Readonly<Record<T, string>>;
   readonly value: T;
   readonly onChange: (value: T) => void;

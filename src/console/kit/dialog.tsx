@@ -10,11 +10,11 @@ import { toast } from "./toast.tsx";
 
 export interface FormDialogProps {
   readonly title: string;
-  /** The text of the button that submits. */
+  /** The label of the submit button. */
   readonly action: string;
   readonly isDangerous?: boolean;
   readonly canSubmit?: boolean;
-  /** If given, a second dialog asks before `onSubmit`. Cancelling it returns to the form. */
+  /** If given, a second dialog asks for confirmation before `onSubmit`. Cancelling it returns to the form. */
   readonly confirmation?: Confirmation | undefined;
   /** The dialog closes when this resolves, and shows the error if it rejects. */
   readonly onSubmit: (signal: AbortSignal) => Promise<void>;
@@ -34,7 +34,7 @@ export function FormDialog(props: FormDialogProps): VNode {
   const [asked, ask] = useState<Confirmation>();
   const [isBusy, setBusy] = useState(false);
   const [problem, setProblem] = useState<string>();
-  // A second submit can come before the next render.
+  // A ref rather than state, because a second submit can arrive before the next render.
   const isRunning = useRef(false);
   useLayoutEffect(() => dialog.current?.showModal(), []);
   const close = (): void => dialog.current?.close();
@@ -48,7 +48,7 @@ export function FormDialog(props: FormDialogProps): VNode {
       close();
     } catch (caught) {
       const text = sentence(ProglogError.from(caught).message);
-      // Closing the dialog does not cancel a request that was sent.
+      // Closing the dialog does not cancel the request, so a late error is shown as a toast.
       if (dialog.current?.open === true) setProblem(text);
       else toast(text, "error");
     }

@@ -57,7 +57,7 @@ export function formatPeriod(ms: number): string {
   return `${number} ${number === "1" && unit !== "ms" ? name.slice(0, -1) : name}`;
 }
 
-/** A time that keeps growing, in whole units: `12 s`, `3 min`. */
+/** An elapsed time, in whole units: `12 s`, `3 min`. */
 export function formatAge(ms: number): string {
   const unit = Object.values(TIME_UNITS).findLast((each) => ms >= each) ?? 1;
   return ms < TIME_UNITS.s ? "< 1 s" : formatDuration(Math.floor(ms / unit) * unit);
@@ -65,13 +65,13 @@ export function formatAge(ms: number): string {
 
 const padded = (number: number, digits = 2): string => String(number).padStart(digits, "0");
 
-/** `14:05:09`, in the zone of the browser. */
+/** `14:05:09`, in the browser's time zone. */
 export function formatClock(timestampMs: number): string {
   const at = new Date(timestampMs);
   return `${padded(at.getHours())}:${padded(at.getMinutes())}:${padded(at.getSeconds())}`;
 }
 
-/** `2026-01-31 14:05:09`, in the zone of the browser. */
+/** `2026-01-31 14:05:09`, in the browser's time zone. */
 export function formatTime(timestampMs: number): string {
   const at = new Date(timestampMs);
   // Producers choose the timestamps of records, so a timestamp may be outside the range of `Date`.
@@ -80,7 +80,7 @@ export function formatTime(timestampMs: number): string {
   return `${day} ${formatClock(timestampMs)}`;
 }
 
-/** `UTC`, `UTC-4`, `UTC+5:30`: the browser's offset at that time, which daylight saving time changes. */
+/** `UTC`, `UTC-4`, `UTC+5:30`: the browser's UTC offset at the given time, including daylight saving time. */
 export function formatZone(timestampMs: number): string {
   const eastMinutes = -Math.round(new Date(timestampMs).getTimezoneOffset());
   if (!eastMinutes) return "UTC";

@@ -2,7 +2,7 @@ import type { VNode } from "preact";
 
 const RING = "M8 1.75a6.25 6.25 0 1 0 0 12.5 6.25 6.25 0 0 0 0-12.5Z";
 
-/** Strokes on a grid of 16 by 16. */
+/** SVG stroke paths on a 16 by 16 grid. */
 const PATHS = {
   overview: "M1.5 8.5h2.75L6 3l4 10 1.75-4.5h2.75",
   topics: "M8 2 2 5l6 3 6-3-6-3ZM2 8l6 3 6-3M2 11l6 3 6-3",

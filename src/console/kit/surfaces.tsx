@@ -1,4 +1,4 @@
-/** The parts of a page: its header, cards, badges, and what stands in for missing data. */
+/** The parts of a page: its header, cards, badges, and placeholders for missing data. */
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useId, useState } from "preact/hooks";
 import { printable, printableLines } from "#base";
@@ -72,7 +72,7 @@ export function Badge({ tone, dot, children }: BadgeProps): VNode {
   return <span class={classes("badge", tone, dot && "with-dot")}>{children}</span>;
 }
 
-/** One figure in a `<dl class="stats">`. Without children, it is still loading. */
+/** One figure in a `<dl class="stats">`. Without children, it shows a loading placeholder. */
 export function Stat(
   props: Parent & { readonly label: string; readonly tone?: Tone | undefined },
 ): VNode {
@@ -162,7 +162,7 @@ interface EmptyProps extends Parent {
   readonly text?: ComponentChildren;
 }
 
-/** The children say what to do next: a button, or `Snippets`. */
+/** An empty state. The children suggest the next step, with a button or `Snippets`. */
 export function Empty({ icon, title, text, children }: EmptyProps): VNode {
   return (
     <div class="empty">
@@ -179,7 +179,7 @@ export function Empty({ icon, title, text, children }: EmptyProps): VNode {
 interface MissingProps {
   readonly what: "topic" | "group";
   readonly error: ProglogError;
-  /** The address of the list. */
+  /** The URL of the topic or group list. */
   readonly href: string;
 }
 
@@ -211,7 +211,7 @@ export function Missing({ what, error, href }: MissingProps): VNode {
   );
 }
 
-/** Code to copy, by the name of its language or tool. */
+/** Copyable code samples, keyed by the name of their language or tool. */
 export function Snippets({ of }: { readonly of: Readonly<Record<string, string>> }): VNode {
   const names = Object.keys(of);
   const [chosen, choose] = useState(names[0] ?? "");

@@ -18,7 +18,7 @@ export interface Column<Row> {
   readonly isNumber?: boolean;
   /** The column is left out on a screen of this kind, and on smaller ones. */
   readonly hiddenOn?: "phone" | "tablet";
-  /** The order that a click on the title chooses. */
+  /** The sort key that is selected when the user clicks the column's title. */
   readonly sort?: string;
 }
 
@@ -52,7 +52,7 @@ export interface TableProps<Row> {
   readonly rows: readonly Row[] | undefined;
   /** Rows with a link need a stable key, so that the focus stays with its row. Default: the position. */
   readonly keyOf?: (row: Row) => string | number;
-  /** The order that the rows have. */
+  /** The current sort order of the rows. */
   readonly sorting?: Sorting;
 }
 
@@ -117,7 +117,7 @@ function Heading({ title, sort, sorting, class: style }: HeadingProps): VNode {
   );
 }
 
-/** One page of a list that is in memory, and the footer that turns the pages. */
+/** One page of a list that is in memory, and the footer with the paging controls. */
 export function usePages<Row>(
   rows: readonly Row[],
   pageRows: number,

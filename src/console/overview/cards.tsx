@@ -57,7 +57,7 @@ function stateOf({ behindEntries, silentMs }: MemberStatus): VNode {
   return <span class="row with-dot good">In sync</span>;
 }
 
-/** Releases up to 0.4.0 tell only the feature level that they support. */
+/** Releases up to 0.4.0 report only their supported feature level, not their version. */
 function versionOf({ release }: MemberStatus): VNode {
   if (release === undefined) return <None />;
   const { version, supportedLevel, heldLevel } = release;
@@ -98,7 +98,7 @@ export function Servers({ status }: { readonly status: ServerStatus | undefined 
   );
 }
 
-/** What every client may know about the servers. */
+/** The basic server list, which does not require the `monitor` permission. */
 export function ListedServers(): VNode {
   const { data, error } = usePoll(
     "servers",

@@ -25,7 +25,7 @@ export function exactText(bytes: Uint8Array): string | undefined {
   }
 }
 
-/** In the text of binary data, invalid bytes are U+FFFD. */
+/** Decodes bytes as UTF-8 and detects binary data. Invalid bytes become U+FFFD. */
 export function decode(bytes: Uint8Array): { readonly text: string; readonly isBinary: boolean } {
   const text = exactText(bytes);
   return { text: text ?? LENIENT.decode(bytes), isBinary: text === undefined || BINARY.test(text) };
@@ -35,7 +35,7 @@ const DIGITS = "0123456789abcdef";
 
 /** `00 ff 1a` */
 export function hexOf(bytes: Uint8Array): string {
-  // A string for each byte of a large record would block the page.
+  // Fill a byte array, because creating one string per byte of a large record would freeze the page.
   const codes = new Uint8Array(3 * bytes.length).fill(" ".charCodeAt(0));
   bytes.forEach((byte, at) => {
     codes[3 * at] = DIGITS.charCodeAt(byte >> 4);
@@ -74,7 +74,7 @@ export function matchesIn(text: string, filter: Filter | undefined, field: Searc
   return ranges;
 }
 
-/** Whether the server has replaced the key or the value by JSON, or has added why it could not. */
+/** Whether the server decoded the key or value to JSON, or added a header that explains why it could not. */
 export function isDecoded({ headers }: Pick<HttpRecord, "headers">): boolean {
   return headers.some(({ key }) => /^proglog-(key|value)-(schema|undecoded)$/.test(key));
 }

@@ -25,7 +25,10 @@ export function curlOf(record: Content, { origin, topic, partition, user }: Dest
   return `${start} --data-binary @- <<'JSON'\n${printableField(body)}\nJSON\n`;
 }
 
-/** A command that posts JSON, up to the option for its body. curl asks for the password, so that the clipboard does not get it. */
+/**
+ * A curl command that posts JSON, without the body option. curl prompts for the password, which keeps it out of the
+ * clipboard.
+ */
 export function curlPost(url: string, user: string | undefined): string {
   const identity =
     user === undefined
@@ -52,7 +55,7 @@ export function jsonOf({ key, value, headers }: Content): object {
 function fieldOf(name: string, bytes: Uint8Array | null): Record<string, string | null> {
   if (bytes === null) return { [name]: null };
   const text = exactText(bytes);
-  // With many escapes, a large record would be above the limit for a request.
+  // Use base64 if the text needs many escapes, which could push a large record over the request size limit.
   const escapedChars = printableField(JSON.stringify(text ?? "")).length - (text?.length ?? 0);
   const isPlain =
     text !== undefined && escapedChars <= Math.max(BASE64_CHUNK_BYTES, bytes.length / 3);

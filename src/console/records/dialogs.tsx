@@ -73,7 +73,7 @@ export function JumpDialog({ topic, view, onClose }: DialogProps): VNode {
     formatTime(view.anchor instanceof Date ? view.anchor.getTime() : Date.now()).replace(" ", "T"),
   );
   const { lowest = 0, next = 0 } = topic.partitions[partition] ?? {};
-  // The page shows offsets with commas, and people copy them.
+  // Ignore separators, because users paste offsets from the page, which formats them with commas.
   const digits = offset.replace(/[,\s]/g, "");
   const anchor =
     kind === "time" ? new Date(time) : /^\d{1,15}$/.test(digits) ? Number(digits) : NaN;
@@ -146,7 +146,7 @@ export function AppendDialog(
   const [key, setKey] = useState(() => draftOf(start.key, "input"));
   const [firstKey] = useState(key.text);
   const [chosen, choose] = useState(original ? undefined : { partition: view.partition });
-  // A copy stays with the other records of its key, whichever partitioner has placed them.
+  // While the key is unchanged, a copy defaults to the original's partition, which any partitioner may have chosen.
   const { partition } = chosen ?? {
     partition: key.text === firstKey ? original?.partition : undefined,
   };

@@ -6,7 +6,7 @@ import { bytesOfHex, decode, hexOf } from "./content.ts";
 export type Original = DecodedRecord & { readonly partition: number };
 
 export interface Draft {
-  /** Null and the empty text both look like an empty field. */
+  /** Null and the empty string are both displayed as an empty field. */
   readonly text: string | null;
   readonly isHex: boolean;
 }
@@ -19,7 +19,7 @@ export function draftOf(bytes: Uint8Array | null, field: "input" | "textarea"): 
   return { text: isHex ? hexOf(bytes) : text, isHex };
 }
 
-/** `name` begins the message of the error. */
+/** Encodes a draft as bytes. `name` identifies the field in the error message for invalid hex. */
 export function bytesOf({ text, isHex }: Draft, name: string): Uint8Array | null {
   if (text === null) return null;
   const bytes = isHex ? bytesOfHex(text) : new TextEncoder().encode(text);

@@ -1,4 +1,4 @@
-/** The list of one view, with the bar that says what it shows. */
+/** The record list of one view, with its status bar. */
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { SEARCH_FIELDS } from "#base";
@@ -31,7 +31,7 @@ interface FeedCardProps extends Appendable {
   readonly topic: TopicInfo;
   /** Constant for the lifetime of the card: a different view mounts a new card. */
   readonly view: View;
-  /** Replaces the card by one with the newest records. */
+  /** Replaces the card with one that shows the newest records. */
   readonly onNewest: () => void;
 }
 

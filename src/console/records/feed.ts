@@ -37,11 +37,11 @@ export interface FeedState {
   /** `searched` counts all offsets searched so far, and `skipped` those that the last poll skipped. */
   readonly searched: number;
   readonly skipped: number;
-  /** Records that retention has deleted before they were loaded. */
+  /** The number of records that retention deleted before they were loaded. */
   readonly deleted: number;
   /** Rows were dropped at one end, so `searched` covers more than the list. */
   readonly hasDropped: boolean;
-  /** Committed records lie behind an open transaction, so the list cannot have them yet. */
+  /** An open transaction blocks later committed records, so the list cannot show them yet. */
   readonly isHeldBack: boolean;
 }
 
@@ -112,7 +112,7 @@ export class RecordFeed {
     this.#change({ loading: undefined, error: undefined });
   }
 
-  /** Adds the newest of the records that have arrived. The others become a gap. */
+  /** Adds up to one page of the newest records. Any older records that arrived since the last call become a gap. */
   async follow(signal: AbortSignal): Promise<void> {
     const { head } = this.state;
     if (head === undefined) return;
@@ -137,7 +137,7 @@ export class RecordFeed {
     const page = await this.#ask({ from: gap.from, to: gap.to, newestFirst, limit }, signal);
     const { from, to, end, remaining: size } = page;
     const state = this.state;
-    // The start is looked up anew, because retention may move it.
+    // An `older` gap keeps the symbolic bound "start", because retention may advance the log start.
     const rest =
       size === 0 ? [] : [{ ...gap, from: gap.kind === "older" ? "start" : from, to, size }];
     const added = [...page.records.map(itemOf), ...(rest as Gap[])];
@@ -171,7 +171,7 @@ export class RecordFeed {
         ...range,
         decode: true,
         recordBytesMax: limits.rowBytes,
-        // The page also works while the cluster has no leader.
+        // Allow stale reads, so that the page works even while the cluster has no leader.
         consistency: "stale",
         signal: AbortSignal.any([signal, AbortSignal.timeout(limits.actionTimeoutMs)]),
       })

@@ -12,7 +12,7 @@ import { FeedCard } from "./feed-card.tsx";
 import { hrefOfView, showView, type View, viewOf } from "./view.ts";
 
 export interface RecordsProps {
-  /** Loaded again every two seconds. */
+  /** Reloaded every two seconds. */
   readonly topic: TopicInfo;
   readonly may: TopicPermissions;
 }
@@ -28,7 +28,8 @@ export function Records({ topic, may }: RecordsProps): VNode {
     showView(topic.name, { ...view, anchor: undefined }, view.anchor === undefined);
     setStarts(starts + 1);
   };
-  // An offset means nothing in another partition, and a search should not begin at a linked record.
+  // Keep only a time anchor: an offset means nothing in another partition, and a search should not begin at a linked
+  // record.
   const anchor = view.anchor instanceof Date ? view.anchor : undefined;
   return (
     <>

@@ -14,7 +14,7 @@ interface NodeProps extends Member {
   readonly comma: string;
 }
 
-/** A JSON value. At first, it is open as far as it fits a screen, and down to the first match. */
+/** A collapsible JSON value. It starts expanded as far as fits on a screen, and down to the first search match. */
 export function JsonTree({ of, value }: Pick<NodeProps, "of" | "value">): VNode {
   return (
     <Node of={of} name={undefined} value={value} depth={0} lines={limits.jsonLines} comma="" />
@@ -65,7 +65,7 @@ function Container(props: NodeProps): VNode {
   const shown = isOpen ? members.slice(from, to) : [];
   const containers = shown.filter((member) => isContainer(of.text, member.value[0])).length;
   const fraction = (lines - shown.length) / containers;
-  // In a long list, the first member shows what the others look like.
+  // Give the first member more lines, so that it serves as an example of the others in a long list.
   const linesOf = (at: number): number =>
     at === 0 && lines > 0 ? Math.max(lines / 3, fraction) : fraction;
   const isEmpty = members.count === 0;

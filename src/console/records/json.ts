@@ -5,7 +5,7 @@
 import type { Range } from "./content.ts";
 
 export interface Member {
-  /** With its quotes; undefined in an array. */
+  /** The range of the member's name, including its quotes; undefined in an array. */
   readonly name: Range | undefined;
   readonly value: Range;
 }
@@ -33,7 +33,7 @@ export interface Members {
   readonly indexAt: (position: number) => number;
 }
 
-/** The members of an object or array in valid JSON. A record can have 500,000, so they are kept as numbers. */
+/** The members of an object or array in valid JSON. A record can have 500,000, so only their positions are stored. */
 export function membersOf(text: string, [start, end]: Range): Members {
   const bounds: number[] = [];
   for (let at = start + 1; at < end - 1;) {
@@ -81,7 +81,7 @@ function endOf(text: string, start: number): number {
   return at;
 }
 
-/** The class for the colour of the value that begins with this character. */
+/** The CSS class that colours a value, given the value's first character. */
 export function colourOf(first: string): string {
   if (first === '"') return "json-string";
   return /[-\d]/.test(first) ? "json-number" : "json-word";
@@ -89,7 +89,7 @@ export function colourOf(first: string): string {
 
 const TOKEN = /"(?:[^"\\]|\\.)*(?:"(?=\s*(:?))|\\?$)|-?\d[\d.eE+-]*|true|false|null/g;
 
-/** The names and values of a short text that may be cut, with the classes for their colours. */
+/** Tokenizes short, possibly truncated JSON into names and values, each with its CSS colour class. */
 export function tokensOf(text: string): { readonly range: Range; readonly colour: string }[] {
   return Array.from(text.matchAll(TOKEN), ({ 0: token, 1: colon, index }) => ({
     range: [index, index + token.length],

@@ -1,4 +1,4 @@
-/** All of one record, below its row. */
+/** The details of one record, shown below its row. */
 import type { VNode } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { ProglogError } from "#clients/browser";
@@ -66,7 +66,7 @@ export function RecordDetails({
   const { topic, partition, offset, timestampMs, isErased } = record;
   const loaded = useWhole(record, "decoded");
   const whole = loaded instanceof ProglogError || isErased ? undefined : loaded;
-  // A copy needs the stored bytes, because the readers of the topic expect those.
+  // Appending the record again requires its stored bytes, because the topic's readers expect that encoding.
   const original = useWhole(record, "stored");
   const stored = original instanceof ProglogError || isErased ? undefined : original;
   const integer = stored && integerOf(stored.key);

@@ -1,4 +1,4 @@
-/** The rows of records. A row opens its details below itself. */
+/** The rows of the record list. Each row expands to show the record's details. */
 import type { ComponentChildren, VNode } from "preact";
 import { useMemo } from "preact/hooks";
 import { printable } from "#base";
@@ -114,7 +114,7 @@ function hiddenMatchOf({ headers }: FoundRecord, filter: Filter): ComponentChild
   return <mark>match further on</mark>;
 }
 
-/** One line of a key or value. It begins shortly before a match that would be out of sight. */
+/** A one-line preview of a key or value. If the first match would be out of view, the preview starts just before it. */
 function previewOf(
   bytes: Uint8Array | null,
   filter: Filter | undefined,

@@ -39,7 +39,9 @@ interface Shown {
   readonly after: VNode | false;
 }
 
-/** The shown part of `total` units. At first it has `step` of them, and includes `focus`. */
+/**
+ * Tracks the visible window of `total` items. Initially the window holds `step` items and includes the index `focus`.
+ */
 export function usePart(total: number, step: number, unit: string, focus = 0): Shown {
   const first = focus < step ? 0 : focus - Math.ceil(step / 10);
   const [[from, to], show] = useState<Range>([first, Math.min(total, first + step)]);
@@ -75,7 +77,7 @@ export function LongText(props: {
   );
 }
 
-/** Each line has its position, its bytes, and those of them that are ASCII. */
+/** Each line shows a byte offset, the bytes in hex, and their printable ASCII characters. */
 export function HexDump({ bytes }: { readonly bytes: Uint8Array }): VNode {
   const { to, after } = usePart(bytes.length, limits.hexBytes, "byte");
   const [lineBytes] = useState(() => (matchMedia("(width < 760px)").matches ? 8 : 16));

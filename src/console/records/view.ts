@@ -4,17 +4,17 @@ import type { SearchField } from "#clients/browser";
 import { navigate, topicHref } from "../state/router.ts";
 
 export interface View {
-  /** Undefined: all partitions. */
+  /** The partition to show, or undefined for all partitions. */
   readonly partition: number | undefined;
   readonly text: string;
-  /** Undefined: all fields. */
+  /** The field to search, or undefined for all fields. */
   readonly field: SearchField | undefined;
   readonly matchesCase: boolean;
-  /** An offset of the partition, or a time. Undefined: the newest records. */
+  /** The offset or time to jump to, or undefined to show the newest records. */
   readonly anchor: number | Date | undefined;
 }
 
-/** Parameters that make no sense are ignored. The controls show what applies. */
+/** Invalid parameters are ignored. The page's controls show the values that are in effect. */
 export function viewOf(query: URLSearchParams): View {
   const numberIn = (name: string): number | undefined => {
     const text = query.get(name) ?? "";

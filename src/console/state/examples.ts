@@ -1,4 +1,7 @@
-/** The code that empty pages offer. The name of a topic has no character that a shell or JavaScript interprets. */
+/**
+ * The code samples shown on empty pages. Topic names need no escaping, because they contain no characters that are
+ * special to a shell or JavaScript.
+ */
 import { curlPost } from "../records/curl.ts";
 import { rpcAddress, signedInUser } from "./server.ts";
 
@@ -21,7 +24,7 @@ function program(...lines: readonly string[]): string {
   return [`import { connect } from "${PACKAGE_NAME}/browser";`, "", start, ...lines].join("\n");
 }
 
-/** `create`: the topic may not exist yet. */
+/** Set `create` if the topic may not exist yet. */
 export function appendExamples(topic: string, create = false): Record<string, string> {
   const url = `${location.origin}/v1/records?topic=${topic}&partition=all${create ? "&create=true" : ""}`;
   const options = `{ partition: "all"${create ? ", create: true" : ""} }`;

@@ -5,7 +5,7 @@ import { isReachable, isVisible } from "./server.ts";
 import { StateStore } from "./store.ts";
 
 export interface Polled<T> {
-  /** The last response. It stays while later requests fail. */
+  /** The last response. It is kept if later requests fail. */
   readonly data: T | undefined;
   /** The failure of the last request. */
   readonly error: ProglogError | undefined;
@@ -21,7 +21,7 @@ export function refresh(): void {
   changes.set(changes.value + 1);
 }
 
-/** Calls `load` repeatedly, one call at a time, while the page is visible. Returns the function that ends it. */
+/** Calls `load` repeatedly, one call at a time, while the page is visible. Returns a function that stops polling. */
 function poll<T>(load: Load<T>, everyMs: number, report: (polled: Polled<T>) => void): () => void {
   let data: T | undefined;
   let timer: number | undefined;

@@ -1,4 +1,4 @@
-/** Routing by the page's URL. Names of topics and groups are in the query, because they can have any text. */
+/** Routing by the page's URL. Names of topics and groups are in the query, because they can contain any text. */
 import { useRef } from "preact/hooks";
 import type { SortedPageOptions } from "#clients/browser";
 import * as limits from "../limits.ts";
@@ -7,7 +7,7 @@ import { StateStore, useStore } from "./store.ts";
 const BASE = "/console";
 
 export interface Route {
-  /** Below `/console`, without a slash at its end: `""`, `/topics`. */
+  /** The path under `/console`, without a trailing slash: `""`, `/topics`. */
   readonly path: string;
   readonly query: URLSearchParams;
 }
@@ -35,7 +35,7 @@ export function hrefOf(path: string, query: Query = {}): string {
   return `${BASE}${path || "/"}${parameters.size > 0 ? `?${parameters.toString()}` : ""}`;
 }
 
-/** The records of a topic; with `partition` and `offset`, one of them. */
+/** The URL of a topic's records, or of a single record if `query` has `partition` and `offset`. */
 export function topicHref(topic: string, query: Query = {}): string {
   return hrefOf("/topic", { topic, ...query });
 }
@@ -44,7 +44,7 @@ export function groupHref(group: string): string {
   return hrefOf("/group", { group });
 }
 
-/** `replace` adds no entry to the history, as is right for a filter that changes with each keystroke. */
+/** `replace` adds no entry to the history, which suits a filter that changes with each keystroke. */
 export function navigate(href: string, { replace = false } = {}): void {
   if (replace) history.replaceState(null, "", href);
   else history.pushState(null, "", href);
@@ -86,7 +86,7 @@ export function usePaging<Sort extends string, Row>(
   sorts: Readonly<Record<Sort, (row: Row) => number>>,
 ): Paging<Sort, Row> {
   const { path, query } = useRoute();
-  // Links of release 0.3 have `prefix`.
+  // Links created by release 0.3 use `prefix` instead of `filter`.
   const filter = query.get("filter") ?? query.get("prefix") ?? "";
   const asked = query.get("sort") ?? "";
   const sort = (Object.hasOwn(sorts, asked) ? asked : "name") as Sort;
@@ -118,7 +118,7 @@ export function usePaging<Sort extends string, Row>(
     previous: after === undefined ? undefined : () => open(earlier.get(here) ?? hrefWith({})),
     next: (last) => {
       const href = hrefWith({ after: last.name, value: sorts[sort](last) || undefined });
-      // On the second click of a double click, the list still shows the previous page.
+      // Ignore the second click of a double click, which arrives while the list still shows the previous page.
       if (href === here) return;
       earlier.set(href, here);
       open(href);

@@ -9,9 +9,9 @@ export interface Point {
   readonly values: readonly (number | null)[];
 }
 
-/** Adds a point, and drops those that no chart shows. */
+/** Adds a point, and drops points that are too old to be shown. */
 export function withPoint(points: readonly Point[], point: Point): Point[] {
-  // The clock of the browser can be set back.
+  // Also drop points from the future, because the browser's clock can be set back.
   const kept = points.filter(
     ({ atMs }) => atMs < point.atMs && atMs >= point.atMs - limits.chartSpanMsMax,
   );
@@ -23,12 +23,12 @@ export function withPoint(points: readonly Point[], point: Point): Point[] {
 }
 
 export interface Sample<T> {
-  /** By a monotonic clock. */
+  /** The time of the sample, from a monotonic clock. */
   readonly atMs: number;
   readonly value: T;
 }
 
-/** Adds a sample, and keeps those that a rate needs: the recent ones, and always the one before. */
+/** Adds a sample and drops those older than `spanMs`. The previous sample is always kept, because a rate needs two. */
 export function withSample<T>(
   samples: readonly Sample<T>[],
   sample: Sample<T>,

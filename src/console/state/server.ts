@@ -22,7 +22,10 @@ function isOfProxy({ status, headers }: Response): boolean {
 /** True after the server has asked for a password. */
 export const needsPassword: StateStore<boolean> = new StateStore(false);
 
-/** Only this tab and this origin can read the item, and the browser adds it to no request. */
+/**
+ * The `sessionStorage` key of the credentials. Only this tab and origin can read them, and unlike a cookie, the browser
+ * never sends them automatically.
+ */
 const AUTHORIZATION_ITEM = "proglog.authorization";
 
 function tabStorage(): Storage | undefined {
@@ -45,7 +48,7 @@ export function signedInUser(): string | undefined {
     .split(":")[0];
 }
 
-/** Rejects if the server does not accept the password, or if the user may do nothing. */
+/** Rejects if the server does not accept the password, or if the user has no permissions. */
 export async function signIn(user: PasswordOptions): Promise<void> {
   const signal = AbortSignal.timeout(limits.actionTimeoutMs);
   await connect(location.origin, user).servers({ signal });
@@ -76,7 +79,8 @@ async function watchedFetch(input: RequestInfo | URL, init?: RequestInit): Promi
     return response;
   } catch (error) {
     const name = error instanceof DOMException ? error.name : "";
-    // A request can be slow because it waits for a leader, while the server answers others.
+    // A timeout is not an outage if the server responded to other requests: this one may have been waiting for a
+    // leader.
     const isOnlySlow = name === "TimeoutError" && answers > answersBefore;
     if (name !== "AbortError" && !isOnlySlow) isReachable.set(false);
     throw error;

@@ -1,4 +1,4 @@
-/** What all pages know: the permissions of the client, and the status of the server. */
+/** The state shared by all pages: the client's permissions and the server's status. */
 import { type ComponentChildren, createContext, h, type VNode } from "preact";
 import { useContext } from "preact/hooks";
 import { isTopicName } from "#base";
@@ -41,7 +41,7 @@ async function monitor(signal: AbortSignal, before: Monitored | undefined): Prom
   const status = await log.status({ signal });
   const { activity, uptimeMs, server } = status;
   rpcAddress.set(status.members.find(({ name }) => name === server)?.rpcAddress ?? "");
-  // Totals begin again when the server restarts.
+  // Counters reset when the server restarts, so samples from an earlier run are discarded.
   const isSameRun = before?.status.server === server && before.status.uptimeMs <= uptimeMs;
   const samples = withSample(isSameRun ? before.samples : [], { atMs: uptimeMs, value: activity });
   const first = samples[0]?.value ?? activity;
@@ -61,8 +61,8 @@ async function monitor(signal: AbortSignal, before: Monitored | undefined): Prom
 }
 
 /**
- * Surrounds all pages, so that the charts keep their history while another page is open. A new status
- * renders only the components that use it.
+ * Wraps all pages, so that the charts keep their history while another page is open. A new status renders only the
+ * components that use it.
  */
 export function SessionProvider({ children }: { readonly children: ComponentChildren }): VNode {
   const permissions = usePoll(
@@ -77,7 +77,7 @@ export function SessionProvider({ children }: { readonly children: ComponentChil
 
 export type TopicPermissions = ClientPermissions["topics"][number];
 
-/** What the client may do with these topics, by their names. */
+/** The client's permissions on these topics, keyed by topic name. */
 export function usePermissions(
   names: readonly string[],
 ): Polled<ReadonlyMap<string, TopicPermissions>> {

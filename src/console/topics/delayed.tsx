@@ -1,4 +1,4 @@
-/** The delayed records and the schedules of one topic: a list in pages, or the one whose id is in the URL. */
+/** The delayed records and the schedules of one topic: a paged list, or the single record whose id is in the URL. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { printable } from "#base";
@@ -85,7 +85,7 @@ async function loadPage(
     return await log.pendingPage(topic, { schedules, after, limit: limits.pageRows, signal });
   } catch (caught) {
     if (schedules || ProglogError.from(caught).code !== "UNKNOWN_METHOD") throw caught;
-    // A leader of release 0.4.0 has only the first page.
+    // A leader running release 0.4.0 can return only the first page.
     return { ...(await log.delayed(topic, { signal })), next: "", scheduleCount: 0 };
   }
 }

@@ -205,7 +205,7 @@ export function CancelDialog({ topic, id, isSchedule, onClose }: DialogProps): V
       toast(`${printable(id)} was removed.`);
     } catch (caught) {
       if (ProglogError.from(caught).code !== "UNKNOWN_METHOD") throw caught;
-      // A leader of release 0.4.0 cannot tell whether the record was pending.
+      // A leader running release 0.4.0 cannot tell whether the record was pending.
       await log.topic(topic).cancel(id, { signal });
     }
   };

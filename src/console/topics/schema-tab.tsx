@@ -102,7 +102,7 @@ const REFUSAL_COLUMNS: readonly Column<Refusal>[] = [
 
 function Refusals({ topic }: { readonly topic: string }): VNode | null {
   const { data, error } = usePoll(topic, (signal) => log.refusals(topic, { signal }));
-  // A leader of an earlier release has no such list.
+  // A leader running an older release does not support this call, so `UNKNOWN_METHOD` is not shown as an error.
   if (!data?.refusals.length)
     return error?.code === "UNKNOWN_METHOD" ? null : <Problem error={error} />;
   return (

@@ -1,4 +1,4 @@
-/** The fields of the form that creates or changes a topic, and the request that they mean. */
+/** The fields of the form that creates or changes a topic, and their conversion to a request. */
 import {
   invalid,
   isUnlimited,
@@ -41,7 +41,7 @@ function amountOf(setting: string | undefined, units: Units, usualUnit: string):
 }
 
 export function formOf(partitions: number, settings: TopicSettings): TopicForm {
-  // A setting that is not one line stays out of the form, and so stays as it is.
+  // Multi-line settings are left out of the form, so saving the form does not change them.
   const lines = Object.entries(settings)
     .filter(([name]) => ![AGE, SIZE, RETENTION_UNFINISHED].includes(name) && !name.includes("="))
     .map(([name, value]) => `${name}=${value}`)

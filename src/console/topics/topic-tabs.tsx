@@ -263,7 +263,7 @@ const COMPACTION_COLUMNS: readonly Column<PartitionCompaction & { readonly parti
     }),
   ];
 
-/** What waits for compaction in each partition, and what its last round has removed. */
+/** Shows each partition's compaction backlog, and how much its last compaction round removed. */
 export function Compaction({ topic }: { readonly topic: TopicInfo }): VNode | null {
   const rows = topic.partitions.flatMap(({ compaction }, partition) =>
     compaction === undefined ? [] : [{ partition, ...compaction }],
@@ -276,7 +276,7 @@ export function Compaction({ topic }: { readonly topic: TopicInfo }): VNode | nu
   );
 }
 
-/** Says why a topic with the policy `compact` has no rounds, or late ones. */
+/** Explains why compaction is stopped, disabled or behind for a topic with the `compact` policy. */
 export function CompactionProblem({ topic }: { readonly topic: TopicInfo }): VNode | null {
   const compaction = compactionOf(storedSettings(topic));
   if (compaction.state === "invalid") {

@@ -104,7 +104,7 @@ export function TopicsPage(): VNode {
   );
   const data = useLatest(polled.data);
   const names = data?.topics.map(({ name }) => name) ?? [];
-  // Only the leader knows the groups, so the list does not wait for them.
+  // Only the leader knows the groups, so they are polled separately and do not hold up the topic list.
   const readers = usePoll(names.join() || undefined, (signal) =>
     log.topicReaders(names, { signal }),
   );

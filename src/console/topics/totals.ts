@@ -14,7 +14,7 @@ export interface RatedTopic extends TopicTotals {
 interface ShownPage extends TopicTotalsPage {
   /** The next page begins after this topic, which may be hidden. */
   readonly last: TopicTotals | undefined;
-  /** The internal topics that are left out. */
+  /** The number of internal topics that are left out. */
   readonly hidden: number;
 }
 
