@@ -69,7 +69,7 @@ const EFFECTS = {
   start: "The group processes all records again.",
   end: "The group skips all records that it has not processed.",
   offset: "The group continues with the record at this offset.",
-  time: "The group continues with the first record since then, in your browser’s time zone.",
+  time: "The group continues with the first record at or after this time, in your browser’s time zone.",
 } as const;
 
 export function ResetDialog(

@@ -118,7 +118,7 @@ export function JumpDialog({ topic, view, onClose }: DialogProps): VNode {
           <TextField
             label="Offset"
             hint={range}
-            problem={isValid || digits === "" ? undefined : "An offset is a whole number."}
+            problem={isValid || digits === "" ? undefined : "The offset must be a whole number."}
             autofocus
             inputMode="numeric"
             value={offset}
@@ -279,7 +279,7 @@ export function AppendDialog(
 }
 
 function hintOf({ text, isHex }: Draft): string {
-  if (isHex) return "Two digits for each byte. A text field would change these bytes.";
+  if (isHex) return "Two hex digits per byte. Editing this value as text would alter its bytes.";
   const value = text ?? "";
   if (!/^\s*[{[]/.test(value)) return "Text or JSON. It is stored as you type it.";
   return rootOf(value)

@@ -24,6 +24,6 @@ export function bytesOf({ text, isHex }: Draft, name: string): Uint8Array | null
   if (text === null) return null;
   const bytes = isHex ? bytesOfHex(text) : new TextEncoder().encode(text);
   if (bytes === undefined)
-    throw invalid(`${name} is not hex: write two digits for each byte, such as 00 ff`);
+    throw invalid(`${name} is not valid hex: enter two digits per byte, such as 00 ff`);
   return bytes;
 }

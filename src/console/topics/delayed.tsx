@@ -177,6 +177,6 @@ function List(
 }
 
 function countsOf({ count, scheduleCount, approximate }: PendingPage): string {
-  const among = scheduleCount > 0 ? `, with ${plural(scheduleCount, "schedule")}` : "";
+  const among = scheduleCount > 0 ? `, including ${plural(scheduleCount, "schedule")}` : "";
   return `${approximate ? "About " : ""}${plural(count, "pending record")}${among}`;
 }

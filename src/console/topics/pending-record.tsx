@@ -23,7 +23,7 @@ import { Bytes, Headers, Value } from "../records/record-details.tsx";
 import { usePoll } from "../state/poll.ts";
 import { log } from "../state/server.ts";
 
-const WAS_GONE = "it is no longer pending: it was appended or cancelled meanwhile";
+const WAS_GONE = "the record is no longer pending: it has already been appended or cancelled";
 
 export function scheduleText({ cron, timeZone }: Pick<PendingRecord, "cron" | "timeZone">): string {
   return `${cron} ${timeZone || "UTC"}`;
@@ -81,7 +81,7 @@ export function PendingDetails(
           <Empty
             icon="search"
             title="No pending record has this id"
-            text="It was appended or cancelled, or the id is not complete."
+            text="It was appended or cancelled, or the id is incomplete."
           >
             {back}
           </Empty>

@@ -195,7 +195,7 @@ export function EraseKeyDialog({ topic, onClose }: Closable & { readonly topic: 
     action: "Erase key",
     name: topic,
     children:
-      "Its records and their dead letters lose key, value and headers. This cannot be undone.",
+      "Its records and their dead letters lose their keys, values and headers. This cannot be undone.",
   };
   return (
     <FormDialog
@@ -247,7 +247,7 @@ function Unfinished({ form, onChange }: FormProps): VNode {
   return (
     <Field
       label="Unfinished records"
-      hint="Keep them in job queues, so that retention drops no job."
+      hint="For a job queue, keep them so that retention never drops a job."
     >
       {(control) => (
         <select

@@ -65,7 +65,7 @@ function settingsOf(form: TopicForm): Map<string, string> {
   const limit = (name: string, { number, unit }: Amount, units: Units): void => {
     if (!isLimit(number)) return;
     if (!/^(?:\d+\.?\d*|\.\d+)(?:e\d+)?$/.test(number.trim()))
-      throw invalid(`"${number}" is not a limit: write a number like 7 or 1.5, or unlimited`);
+      throw invalid(`"${number}" is not a valid limit: enter a number such as 7 or 1.5, or unlimited`);
     settings.set(name, String(Math.round(Number(number) * (units[unit] ?? 1))));
   };
   limit(AGE, age, TIME_UNITS);
@@ -73,7 +73,7 @@ function settingsOf(form: TopicForm): Map<string, string> {
   if (form.keepsUnfinished) settings.set(RETENTION_UNFINISHED, "keep");
   for (const line of others.split("\n").filter((each) => each.trim() !== "")) {
     const at = line.indexOf("=");
-    if (at < 1) throw invalid(`"${line}" is not a setting: write one name=value per line`);
+    if (at < 1) throw invalid(`"${line}" is not a valid setting: enter one name=value per line`);
     const name = line.slice(0, at).trim();
     if (settings.has(name)) throw invalid(`the setting ${name} is given twice: remove one`);
     settings.set(name, line.slice(at + 1).trim());
