@@ -38,6 +38,6 @@ export function skipText(input: Payload, length: number): number {
   const { bytes, at: end } = input;
   let at = start;
   if (length <= SHORT_BYTES_MAX) while (at < end && (bytes[at] as number) < 128) at++;
-  if (at < end && !isUtf8(bytes.subarray(at, end))) refuse("the text is not UTF-8");
+  if (at < end && !isUtf8(bytes.subarray(at, end))) refuse("the text is not valid UTF-8");
   return start;
 }

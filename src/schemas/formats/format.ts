@@ -81,7 +81,7 @@ export function checkValueCount(count: number): void {
 }
 
 export function checkDecodedLength(chars: number): void {
-  if (chars > limits.decodedCharsMax) refuse("its JSON is too long");
+  if (chars > limits.decodedCharsMax) refuse(`its JSON is too long (more than ${limits.decodedCharsMax} characters)`);
 }
 
 export function checkUnique(what: string, names: readonly (string | number)[]): void {

@@ -51,7 +51,7 @@ type Found = Schema | Problem | null;
 
 const UNCHECKED = wholeProblem(
   "unchecked",
-  `the records that were sent with it take more than ${limits.batchDeadlineMs} ms; send fewer at once`,
+  `validating its batch takes more than ${limits.batchDeadlineMs} ms; send fewer records per batch`,
 );
 
 interface Reading extends Requester {
@@ -221,7 +221,7 @@ async function schemaFor({ part, name }: SchemaName, find: FindSchema): Promise<
   if (name === null) return `its header ${SCHEMA_HEADERS[part]} has no id or GUID`;
   const schema = await find(part, name);
   if (name !== undefined || typeof schema === "string" || schema.type === "JSON") return schema;
-  return `it names no schema; write it with a registry's serializer for ${schema.type}`;
+  return `it has no schema id; produce it with a schema registry serializer for ${schema.type}`;
 }
 
 function isSchema(found: Found): found is Schema {

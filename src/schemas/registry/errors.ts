@@ -52,6 +52,6 @@ export function invalidSchema(reason: string): ProglogError {
 }
 
 export function overtaken(): ProglogError {
-  const message = "other changes of schemas came first too often: repeat the request";
+  const message = "the request repeatedly conflicted with concurrent schema changes: retry it";
   return new ProglogError("UNAVAILABLE", message, { notAppended: true });
 }

@@ -115,7 +115,7 @@ export async function listSchemas(call: Call): Promise<object[]> {
     const row = table.schema(version.id);
     bytes += subject.length + (table.rows.get(keyOf(row))?.bytes ?? 0);
     if (bytes <= limits.listBytesMax) return { subject, ...version, ...schemaAnswer(row) };
-    const message = `The list has more than ${limits.listBytesMax} bytes: read it in pages, with offset and limit=${count}`;
+    const message = `The list exceeds ${limits.listBytesMax} bytes: read it in pages, with offset and limit=${count}`;
     throw refusal("invalidRequest", message);
   });
 }

@@ -152,7 +152,7 @@ function rowFor(
   if (wanted.id !== undefined) {
     throw refusal(
       "notPermitted",
-      `Subject '${wanted.subject}' is not in import mode, so a schema cannot state its id`,
+      `Subject '${wanted.subject}' is not in import mode, so the request cannot specify a schema id`,
     );
   }
   const id = newId(table, cluster);
@@ -167,7 +167,7 @@ function importedRow(
   if (id === undefined) {
     throw refusal(
       "notPermitted",
-      `Subject '${subject}' is in import mode, so a schema needs its id`,
+      `Subject '${subject}' is in import mode, so the request must specify a schema id`,
     );
   }
   const { hash, content } = candidate;
@@ -175,7 +175,7 @@ function importedRow(
   if (former !== undefined && former.hash !== "" && !isSame(candidate, former)) {
     throw refusal(
       "notPermitted",
-      `The id ${id} belongs to another schema, even if that was deleted`,
+      `The id ${id} belongs to another schema; ids cannot be reused, even after a deletion`,
     );
   }
   if (former?.kind !== "schema")
@@ -194,13 +194,13 @@ function versionFor(table: RegistryTable, wanted: Wanted, isImport: boolean): nu
   const next = (versions.at(-1)?.version ?? 0) + 1;
   const { version = next } = wanted;
   if (versions.length >= limits.versionsMax || version > limits.idMax) {
-    const message = `Subject '${name}' can have ${limits.versionsMax} versions, with numbers below 2^31: delete some permanently`;
+    const message = `Subject '${name}' can have at most ${limits.versionsMax} versions, numbered below 2^31: permanently delete some versions`;
     throw refusal("notPermitted", message);
   }
   if (isImport ? versions.every((each) => each.version !== version) : version === next)
     return version;
   throw refusal(
     "notPermitted",
-    `Subject '${name}' cannot get this schema as version ${version}: its next version is ${next}`,
+    `Cannot register this schema as version ${version} of the subject '${name}': its next version is ${next}`,
   );
 }

@@ -39,14 +39,14 @@ export function flag({ query }: Call, name: string): boolean {
 export function paged<Item>({ query }: Call, items: readonly Item[]): Item[] {
   const [offset, limit] = [Number(query.get("offset") || 0), Number(query.get("limit") || -1)];
   if (!Number.isInteger(offset) || !Number.isInteger(limit) || offset < 0) {
-    throw refusal("malformed", "offset must be an integer from 0, and limit an integer");
+    throw refusal("malformed", "offset must be a non-negative integer, and limit must be an integer");
   }
   return items.slice(offset, limit < 0 ? undefined : offset + limit);
 }
 
 export function checkSubjectName(name: string): void {
   if (name.length <= limits.subjectCharsMax && !/[\p{Cc}\p{Cs}]/u.test(name)) return;
-  const message = `Invalid subject: a name has at most ${limits.subjectCharsMax} characters, and no control characters`;
+  const message = `Invalid subject: the name must have at most ${limits.subjectCharsMax} characters, and no control characters`;
   throw refusal("invalidSubject", message);
 }
 
@@ -120,7 +120,7 @@ export function refuseUnsupported(fields: Fields, names: readonly string[]): voi
 export function givenSchema(fields: Fields): GivenSchema {
   const { schema: text, schemaType, references, metadata } = fields;
   if (typeof text !== "string" || text === "") {
-    throw invalidSchema('the field "schema" must have its text as a string');
+    throw invalidSchema('the field "schema" must be a non-empty string that contains the schema');
   }
   refuseUnsupported(fields, ["ruleSet"]);
   const type = choice(schemaType, SCHEMA_TYPES, "invalidSchema", "schema type") ?? "AVRO";
@@ -134,14 +134,14 @@ export function givenSchema(fields: Fields): GivenSchema {
 
 function referencesOf(list: unknown): Reference[] {
   if (!Array.isArray(list) || list.length > limits.referencesMax) {
-    throw invalidSchema(`"references" must be a list of at most ${limits.referencesMax}`);
+    throw invalidSchema(`"references" must be a list of at most ${limits.referencesMax} references`);
   }
   return list.map((each: unknown) => {
     const { name, subject, version } = isObject(each) ? each : ({} as Fields);
     const isVersion = isId(version) || version === LATEST;
     if (typeof name === "string" && typeof subject === "string" && isVersion)
       return { name, subject, version };
-    throw invalidSchema('a reference needs "name", "subject" and the number "version"');
+    throw invalidSchema('each reference must have a "name", a "subject" and a numeric "version"');
   });
 }
 
@@ -152,7 +152,7 @@ function metadataOf(given: unknown): object | undefined {
     Array.isArray(value) && value.every(isText);
   const invalid = (): never => {
     throw invalidSchema(
-      '"metadata" can have strings by name in "properties", lists of strings by path in "tags", and a list of strings in "sensitive"',
+      '"metadata" must be an object in which "properties" maps names to strings, "tags" maps paths to lists of strings, and "sensitive" is a list of strings',
     );
   };
   const sorted = (part: unknown, isValid: (value: unknown) => boolean): object =>

@@ -71,6 +71,6 @@ function decodeSegment(segment: string): string {
   try {
     return decodeURIComponent(segment);
   } catch {
-    throw refusal("malformed", "The path has a % that does not begin the escape of a character");
+    throw refusal("malformed", "The path contains invalid percent-encoding: write a literal % as %25");
   }
 }

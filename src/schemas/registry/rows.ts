@@ -110,7 +110,7 @@ export function decodeRow(value: Uint8Array | null, offset: number): OwnedRow {
   } catch (error) {
     cause = error;
   }
-  const message = `offset ${offset} of ${SCHEMAS_TOPIC} is no row of the schema registry: if a newer version has written it, upgrade this server; otherwise restore a backup`;
+  const message = `offset ${offset} of ${SCHEMAS_TOPIC} is not a valid schema registry record: if a newer release wrote it, upgrade this server; otherwise restore a backup`;
   throw new ProglogError("UNSUPPORTED_FORMAT", message, { cause });
 }
 

@@ -78,7 +78,7 @@ function givenConfig(fields: Fields): Config {
   if (Object.keys(config).length > 0) return config;
   throw refusal(
     "invalidLevel",
-    'The body needs "compatibility", "compatibilityPolicy" or "normalize"',
+    'The request body must contain "compatibility", "compatibilityPolicy" or "normalize"',
   );
 }
 
@@ -122,7 +122,7 @@ export function setMode(call: Call, subject?: string): Promise<object> {
     const given = choice(fields["mode"], MODES, "invalidMode", "mode");
     return { mode: given, maxId: (given === "IMPORT" && givenNumber(fields, "maxId")) || 0 };
   });
-  if (mode === undefined) throw refusal("invalidMode", 'The body needs "mode"');
+  if (mode === undefined) throw refusal("invalidMode", 'The request body must contain "mode"');
   return call.store.change(call, (table) => {
     call.access.check("administer", subject);
     if (mode === "IMPORT") call.access.check("administer");
@@ -131,7 +131,7 @@ export function setMode(call: Call, subject?: string): Promise<object> {
       if (names.some((name) => table.versions(name).length > 0)) {
         throw refusal(
           "notPermitted",
-          "Cannot import where schemas exist, unless you add force=true",
+          "Cannot import because schemas already exist: add force=true to import anyway",
         );
       }
     }

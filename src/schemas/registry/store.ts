@@ -95,7 +95,7 @@ export class RegistryStore {
   ): Promise<Answer> {
     const { client, signal } = writer;
     if (!this.#writeLock.mayWait(client, limits.waitingChangesMax)) {
-      throw this.#full("schema_changes", "too many changes of schemas wait: retry later", client);
+      throw this.#full("schema_changes", "too many schema changes are queued: retry later", client);
     }
     return this.#writeLock.run(async () => {
       for (let attempt = 0; attempt < limits.attemptsMax; attempt++) {
@@ -135,7 +135,7 @@ export class RegistryStore {
   ): Promise<boolean> {
     const { topics, observer, levelRefusal } = this.#deps;
     if (!isInternalName(SCHEMAS_TOPIC, topics)) {
-      const message = `The registry needs the name of your topic ${SCHEMAS_TOPIC}: copy its records to another topic, and delete it`;
+      const message = `Your topic ${SCHEMAS_TOPIC} has the name that the schema registry reserves: copy its records to another topic, then delete it`;
       throw refusal("notPermitted", message);
     }
     const tooEarly = levelRefusal();
@@ -171,7 +171,7 @@ export class RegistryStore {
       return record;
     });
     if (grownBytes <= 0 || table.bytes.admits(client, grownBytes)) return records;
-    const message = `this client has used its share of the registry's ${limits.rowsBytesMax} bytes: delete schemas permanently`;
+    const message = `this client has used its share of the registry's ${limits.rowsBytesMax} bytes: permanently delete unused schemas`;
     throw this.#full("schemas", message, client);
   }
 

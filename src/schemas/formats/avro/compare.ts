@@ -48,7 +48,7 @@ export function compareAvro(readerSchema: AvroSchema, writerSchema: AvroSchema):
       const type = written.get(namesOf(field).find((name) => written.has(name)) ?? "");
       if (type !== undefined) compare(field.type, type, path);
       else if (!isDefaultOf(field.type, field.json["default"])) {
-        report(path, "the writer lacks it, and the reader has no default of its type");
+        report(path, "it is missing from the writer schema, and the reader schema has no valid default for it");
       }
     }
   }

@@ -149,7 +149,7 @@ class AvroReader {
       } catch (caught) {
         throw within(index, caught);
       }
-      if (end !== undefined && end !== input.at) refuse("a block has a wrong size");
+      if (end !== undefined && end !== input.at) refuse("the declared size of an array or map block does not match its contents");
     }
     this.#output?.add(isMap ? "}" : "]");
   }

@@ -89,15 +89,15 @@ class Comparison {
         (own) => own.source === pattern.source || (!isStrict && isRespelled(own, pattern)),
       );
     if (type === "string" && reader.patterns?.every(isKept) === false)
-      yield reasonAt(path, `the reader's "pattern" may refuse values of the writer`);
+      yield reasonAt(path, `the reader's "pattern" may reject values that the writer allows`);
     for (const key of narrowedKeys(reader, writer, type)) {
-      yield reasonAt(path, `the reader's "${key}" may refuse values of the writer`);
+      yield reasonAt(path, `the reader's "${key}" may reject values that the writer allows`);
     }
     if (
       reader.not &&
       (!writer.not || new Comparison(new Set(), "none").of(writer.not, reader.not).length > 0)
     ) {
-      yield reasonAt(path, `the reader's "not" may refuse values of the writer`);
+      yield reasonAt(path, `the reader's "not" may reject values that the writer allows`);
     }
     if (type === "object") yield* this.#ofObjects(reader, writer, path);
     if (type !== "array") return;

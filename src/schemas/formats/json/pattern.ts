@@ -23,7 +23,7 @@ export class Pattern {
       // Fall back to no flags: the registry may already store this pattern, and its records must stay readable.
       this.#expression = new RegExp(text);
       const reason = (caught as Error).message.split(": ").at(-1);
-      this.#doubt = `a pattern has no certain meaning (${reason}); write it for JavaScript with the flag "u": ${text}`;
+      this.#doubt = `a pattern is ambiguous (${reason}); rewrite it as a JavaScript regular expression that is valid with the "u" flag: ${text}`;
     }
     this.source = this.#expression.source;
     this.#text = text;
@@ -99,7 +99,7 @@ function foreign(text: string): RegExp {
   const hasInnerBracket = (token: string): boolean => /^\[(\\[^]|[^\\])*\[/.test(token);
   // Java and Rust nest classes. For other languages, the first `]` ends the class.
   const count = (token: string): number => tokens.filter((each) => each === token).length;
-  if (count("]") > count("\\[") && tokens.some(hasInnerBracket)) unknown("a class within a class");
+  if (count("]") > count("\\[") && tokens.some(hasInnerBracket)) unknown("nested character class");
   const source = tokens.map(translated).join("");
   // Surrogate ranges are meant for UTF-16 code units. With the `u` flag, they would not match either half of a pair.
   const isUtf16 = SURROGATE_RANGE.test(source) && !/\\[pPu]\{/.test(source);

@@ -131,7 +131,7 @@ class JsonSchemaParser {
     const finished = new Map<Rules, boolean>();
     const visit = (rules: Rules | undefined): void => {
       if (rules === undefined || finished.get(rules) === true) return;
-      if (finished.has(rules)) refuse('a "$ref" leads back to itself for the same value');
+      if (finished.has(rules)) refuse('a "$ref" leads back to itself without descending into a property or item');
       finished.set(rules, false);
       const { $ref, not, allOf, anyOf, oneOf } = rules;
       [$ref, not, rules.if, allOf, anyOf, oneOf].flat().forEach(visit);
@@ -229,7 +229,7 @@ class JsonSchemaParser {
       return key === "definitions" || key === "$defs" ? undefined : children;
     }
     if (TAKES_COUNT.test(key))
-      return must(Number.isInteger(value) && (value as number) >= 0, "a whole number from 0");
+      return must(Number.isInteger(value) && (value as number) >= 0, "a non-negative integer");
     if (TAKES_NUMBER.test(key)) {
       const mayBeFlag = key.startsWith("exclusive") && (scope.draft ?? 4) === 4;
       return must(

@@ -226,7 +226,7 @@ function* arrayChecks(rules: Rules): Generator<Check> {
   if (rules.uniqueItems === true) {
     yield (value) =>
       isList(value) && new Set(value.map(identityOf)).size < value.length
-        ? fail("has equal items")
+        ? fail("has duplicate items")
         : undefined;
   }
 }

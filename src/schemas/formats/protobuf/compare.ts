@@ -19,7 +19,7 @@ export function compareProtobuf(
   { file: writerFile }: ProtoSchema,
 ): string[] {
   const [from, to] = [writerFile.proto.package, readerFile.proto.package];
-  if (from !== to) return [`the writer has the package "${from}", and the reader "${to}"`];
+  if (from !== to) return [`the writer's package is "${from}", but the reader's is "${to}"`];
   const reasons: string[] = [];
   const compared = new Pairs<void>();
   const report = ({ parent, name }: DescField, reason: string): void =>
@@ -45,7 +45,7 @@ export function compareProtobuf(
       if (other)
         report(
           other,
-          `the writer can set it with "${first?.name}", but the reader has both in the oneof "${name}"`,
+          `the writer can set it together with "${first?.name}", but the reader has both in the oneof "${name}"`,
         );
     }
     for (const field of reader.fields) {

@@ -128,7 +128,7 @@ function link({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): P
     for (const type of of.enumType) {
       const first = type.value[0] ?? refuse(`the enum "${type.name}" has no values`);
       if (file.syntax === "proto3" && first.number !== 0)
-        refuse(`the enum "${type.name}" must begin with 0`);
+        refuse(`the first value of the enum "${type.name}" must be 0 in proto3`);
       checkMembers(type, type.value, type.reservedRange, 0);
     }
   }
@@ -151,7 +151,7 @@ function linkField(field: pb.FieldDescriptorProto, scope: string, names: Names):
   const { ENUM, GROUP, MESSAGE } = pb.FieldDescriptorProto_Type;
   const { number } = field;
   if (number < 1 || number > FIELD_NUMBER_MAX || (number >= 19_000 && number < 20_000)) {
-    refuse(`${number} is not a valid number for a field`);
+    refuse(`${number} is not a valid field number`);
   }
   if (field.type === GROUP) refuse("groups are not supported; use a message");
   if (field.extendee !== "") field.extendee = names.resolve(field.extendee, scope, ["message"]);

@@ -193,12 +193,12 @@ class ProtoParser {
     let entry: pb.FieldDescriptorProto[] | undefined;
     if (type === "group") tokens.fail("groups are not supported; use a message");
     if (type === "map" && parent !== undefined && label === undefined && tokens.skip("<")) {
-      const key = tokens.take(/^(([su]?int|s?fixed)(32|64)|bool|string)$/, "the type of a key");
+      const key = tokens.take(/^(([su]?int|s?fixed)(32|64)|bool|string)$/, "a map key type");
       tokens.expect(",");
       entry = [fieldOf(key, "key", 1), fieldOf(tokens.dottedName(), "value", 2)];
       tokens.expect(">");
     } else if (isProto3 ? label === "required" : label === undefined && !isInOneof) {
-      tokens.fail(isProto3 ? "proto3 has no required fields" : "in proto2, a field needs a label");
+      tokens.fail(isProto3 ? "required fields are not allowed in proto3" : "in proto2, a field needs a label");
     }
     const name = tokens.name();
     if (entry !== undefined) {
@@ -220,7 +220,7 @@ class ProtoParser {
       }
       tokens.expect("=");
       if (key === "json_name") field.jsonName = this.#string().toString();
-      else if (isProto3) tokens.fail("proto3 has no defaults");
+      else if (isProto3) tokens.fail("default values are not allowed in proto3");
       else field.defaultValue = this.#default(type);
     });
     return field;
@@ -233,7 +233,7 @@ class ProtoParser {
     let pattern = /^\w+$/;
     if (type === "bool") pattern = /^(true|false)$/;
     if (type === "float" || type === "double") pattern = /^(\.?\d|inf$|nan$)/;
-    const text = this.#tokens.take(pattern, `a value of ${type}`);
+    const text = this.#tokens.take(pattern, `a value of type ${type}`);
     if (!/^([su]?int|s?fixed)(32|64)$/.test(type))
       return sign + (/^[\d.]/.test(text) ? String(Number(text)) : text);
     return sign + String(BigInt(text.replace(/^0(?=\d)/, "0o")));

@@ -77,7 +77,7 @@ function messageOf(schema: ProtoSchema, payload: Payload): DescMessage {
   if (indexes !== undefined) {
     if ((indexes[0] ?? 0) === 0) return first;
     const input = { bytes: Buffer.from(indexes), at: 0, end: indexes.length };
-    return readIndexes(schema, input) ?? refuse("its header names no message of the schema");
+    return readIndexes(schema, input) ?? refuse("the message indexes in its header do not match any message in the schema");
   }
   const found = at < end ? readIndexes(schema, payload) : undefined;
   if (found === undefined) payload.at = at;

@@ -252,10 +252,10 @@ export function checkedBytes(root: Schema): number {
     if (seen.has(schema)) return;
     seen.add(schema);
     bytes += Buffer.byteLength(schema.text);
-    if (schema.type !== root.type) throw invalid(`a reference is ${schema.type}, not ${root.type}`);
+    if (schema.type !== root.type) throw invalid(`a referenced schema has the type ${schema.type}, not ${root.type}`);
     if (bytes > limits.schemaBytesMax || depth > limits.schemaDepthMax) {
       throw invalid(
-        `a schema with its references may have ${limits.schemaBytesMax} bytes and ${limits.schemaDepthMax} levels`,
+        `a schema and its references must not exceed ${limits.schemaBytesMax} bytes in total or ${limits.schemaDepthMax} levels of references`,
       );
     }
     for (const reference of schema.references) visit(reference.schema, depth + 1);
