@@ -1,4 +1,4 @@
-/** Which values of the header `Host` the HTTP ports accept. */
+/** Decides which values of the `Host` header the HTTP ports accept. */
 import { isIP } from "node:net";
 import { hostname } from "node:os";
 import type { AgentConfig } from "./config/settings.ts";
@@ -33,16 +33,17 @@ type HostSettings = Pick<
 >;
 
 /**
- * Returns a function that says whether the HTTP API accepts a value of `Host`, besides those of loopback. It takes a host
- * without port, in lower case, with an IPv6 address in brackets.
+ * Returns a function that says whether the HTTP API accepts a value of `Host`, in addition to loopback hosts. It takes
+ * a host without a port, in lower case, with an IPv6 address in brackets.
  *
  * This protects against DNS rebinding: if the domain of a web page resolves to the address of this server, the page can
  * read from the server as from its own site. Its GET requests have no `Origin`, so only `Host` shows the domain.
  *
  * - With TLS, all hosts are accepted, because the browser rejects the certificate.
- * - Beyond loopback, hosts are accepted that the domain of an attacker cannot be: addresses, and names that do not exist
- *   in the public DNS.
- * - On loopback, only configured names are accepted, because a name of the local network (mDNS) could resolve there too.
+ * - On a non-loopback address, any host that cannot be an attacker's domain is accepted: IP addresses, and names that
+ *   do not exist in the public DNS.
+ * - On loopback, only configured names are accepted, because a name on the local network (mDNS) could resolve there
+ *   too.
  */
 export function acceptedHosts(config: HostSettings): HostCheck {
   if (config.httpAllowHost.includes("*") || config.httpAllowOrigin.includes("*")) return () => true;
@@ -69,7 +70,7 @@ export function ownHosts(config: HostSettings): HostCheck {
   return (host) => known.has(host) || isAddress(host);
 }
 
-/** For the port of `registryListener`, which clients reach by the name `own`. */
+/** The `Host` check for the `registryListener` port. `own` is the host name that clients use to reach the port. */
 export function registryHosts(own: string): HostCheck {
   const name = own.toLowerCase();
   return (host) => host === name || isAddress(host) || isPrivate(host);
@@ -83,7 +84,7 @@ function isAddress(host: string): boolean {
   return isIP(host.replace(/^\[(.*)\]$/, "$1")) !== 0;
 }
 
-/** Names without a dot are private too: those of containers, machines and Services. */
+/** Names without a dot count as private too, because they name containers, machines and Kubernetes Services. */
 function isPrivate(host: string): boolean {
   return !host.includes(".") || PRIVATE_DOMAINS.some((domain) => host.endsWith(`.${domain}`));
 }

@@ -1,4 +1,4 @@
-/** What a program passes to `startAgent`, and what it gets. */
+/** The options and the result of `startAgent`. */
 import type { ArchiveStatus, ProglogError, TEST_SEAM } from "#base";
 import type { Profile } from "#cluster/gossip";
 import type { Membership } from "#cluster/membership";
@@ -14,26 +14,29 @@ import type { TestSeam } from "./test-seam.ts";
 export interface AgentOptions extends ObservationOptions {
   /**
    * Called once when this server cannot continue: its disk failed, it was removed from its cluster, or with
-   * `archiveRestore`, another server took its archive. After a failed fsync, a retry could report lost data
-   * as durable, so the process should exit immediately, without `close`.
+   * `archiveRestore`, another server took over its archive. After a failed fsync, a retry could report lost data as
+   * durable, so the process should exit immediately, without `close`.
    */
   readonly onFailure?: ((error: ProglogError) => void) | undefined;
-  /** Default: the disk of this machine. The data directory is locked only there. */
+  /** Default: the local file system. With any other `Disk`, the data directory is not locked. */
   readonly disk?: Disk | undefined;
-  /** Replaces the usual timing of the replica. */
+  /** Overrides the replica's default timing. */
   readonly timing?: Partial<ReplicaTiming> | undefined;
   /** Timing of gossip, which should be the same on all servers of a cluster. Default: `PROFILES.lan`. */
   readonly gossipProfile?: Profile | undefined;
   /**
-   * Binds the Kafka listener to a different host from `bindAddr`. Beyond loopback and without TLS, every
-   * client that reaches the port can read and write everything.
+   * Binds the Kafka listener to a different host from `bindAddr`. On a non-loopback address without TLS, every client
+   * that reaches the port can read and write everything.
    */
   readonly kafkaListener?: KafkaListener | undefined;
-  /** Opens an additional port on this host, which serves only the schema registry. The same warning applies. */
+  /**
+   * Opens an additional port on this host, which serves only the schema registry. The warning on `kafkaListener`
+   * applies here too.
+   */
   readonly registryListener?: KafkaListener | undefined;
   /** Cancels startup, and stops any components that have started. Has no effect afterwards. */
   readonly signal?: AbortSignal | undefined;
-  /** @internal Only `startTestServer` has the key, and the package has no declaration of this. */
+  /** @internal Only `startTestServer` has this symbol, and the published type declarations omit the property. */
   readonly [TEST_SEAM]?: TestSeam | undefined;
 }
 
@@ -73,7 +76,7 @@ export interface Agent extends AsyncDisposable {
   readonly membership: Membership;
   /** The log, for a program that embeds the server. */
   readonly commitLog: ClusterCommitLog;
-  /** The Raft replica of this server: leader, members, and changes of them. */
+  /** This server's Raft replica, which exposes the leader, the members and membership changes. */
   readonly replica: ReleasedReplica;
   /** The continuous archive as this server sees it; undefined without the setting `archive`. */
   archiveStatus(): ArchiveStatus | undefined;

@@ -1,4 +1,7 @@
-/** `agent.commitLog`: the topics in the shape that released programs use. The server uses `Topics`. */
+/**
+ * Implements `agent.commitLog`, the released API through which embedding programs access topics. The server itself uses
+ * `Topics`.
+ */
 import { DEFAULT_TARGET, topicEpochOf, withFetches } from "#base";
 import type {
   AppendAnswer,
@@ -19,31 +22,31 @@ type Reads = Pick<PartitionReader, "lowestOffset" | "highWatermark" | "offsetAtT
 type Calls = Pick<Topics, "append" | "appendBatch" | "createProducer" | "readBarrier" | "servers">;
 type CommittedTopic = Omit<ListedTopic, "partitionCount">;
 
-/** One partition, to append to and to read. */
+/** Appends to and reads from one partition. */
 export interface CommitLog
   extends Reads, Calls, Partial<Pick<Topics, "appendAll" | "reclaimStatus">> {
   /** The topic's name. */
   readonly name: string;
-  /** Higher for each later topic with the same name; undefined for `default`. */
+  /** Increases when a topic is recreated with the same name; undefined for `default`. */
   readonly topicEpoch?: number | undefined;
   /** Changes with each erasure. Batches that were read before the change may contain erased records. */
   readonly erasures?: number;
-  /** Reads are empty from here on. It is below the high watermark while a transaction is open. */
+  /** Reads return nothing from this offset on. It is below the high watermark while a transaction is open. */
   readonly stableOffset?: number;
   /**
-   * Whole batches from `offset` on: about `maxBytes`, but at least one. The first may begin before
-   * `offset`, and the arrays must not be modified. Aborted records and markers are batches without
-   * records. Rejects with `OFFSET_OUT_OF_RANGE` and `DATA_LOSS`.
+   * Reads whole batches from `offset` on: about `maxBytes`, but at least one. The first may begin before `offset`, and
+   * the arrays must not be modified. Aborted records and transaction markers appear as batches without records. Rejects
+   * with `OFFSET_OUT_OF_RANGE` and `DATA_LOSS`.
    */
   read(offset: number, maxBytes: number, signal?: AbortSignal): Promise<readonly Uint8Array[]>;
   /** Like `read`, but from memory; undefined if the disk would have to be read. */
   readCached(offset: number, maxBytes: number): readonly Uint8Array[] | undefined;
   /**
-   * A partition of a topic besides `default`; undefined if this server does not know it, or not yet.
-   * The same object as long as the topic exists.
+   * Looks up a partition of a topic other than `default`; undefined if this server does not know it (yet). Returns the
+   * same object for as long as the topic exists.
    */
   partition?(to: TopicPartition): CommitLog | undefined;
-  /** The committed topics besides `default`, in the order of their creation. */
+  /** The committed topics other than `default`, in creation order. */
   topics?(): Iterable<CommittedTopic>;
   /** Looks up a topic of `topics` by its `id`. */
   topicWithId?(id: number): CommittedTopic | undefined;

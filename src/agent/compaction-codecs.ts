@@ -5,7 +5,10 @@ import type { CompactionCodecs } from "#cluster/replica";
 import { COMPUTE_FLOW, scheduled } from "#threads";
 
 const gzipInPool = promisify(gzip);
-/** Each round compresses all live data again. The default level takes three times as long. */
+/**
+ * Uses the fastest level, because each compaction round recompresses all live data, and the default level takes three
+ * times as long.
+ */
 const GZIP = { level: constants.Z_BEST_SPEED, chunkSize: 128 * 1024 };
 
 export const COMPACTION_CODECS: CompactionCodecs = {

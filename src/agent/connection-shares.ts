@@ -4,7 +4,8 @@ import type { Observer } from "#base";
 import * as baseLimits from "../base/limits.ts";
 
 /**
- * Limits each subject's share of the client connections on all ports. A connection counts once its subject is known.
+ * Limits the share that each subject (authenticated identity) has of the client connections on all ports. A connection
+ * counts once its subject is known.
  */
 export class ConnectionShares {
   readonly #quota: Quota;
@@ -38,8 +39,8 @@ export class ConnectionShares {
   }
 
   /**
-   * Like `admit`, for a connection that has yet to send its password. All such connections have one share, so the
-   * oldest are closed to make room: otherwise idle connections would keep out every user.
+   * Like `admit`, for a connection that has yet to send its password. All such connections count against a single
+   * share, so the oldest are closed to free capacity: otherwise idle connections would lock out every user.
    */
   admitUntilLogin(socket: Duplex, subject: string): boolean {
     for (const oldest of this.#awaitingLogin) {

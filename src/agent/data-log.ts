@@ -20,7 +20,7 @@ export type DataLogSettings = Pick<
   "dataDir" | "nodeName" | "clusterName" | "fsync" | "segmentBytes" | "scrubBytesPerSecond"
 >;
 
-/** For a command that opens a directory without the settings of its server. */
+/** The settings for an offline command, which opens a data directory without knowing its server's settings. */
 export function offlineSettings(dataDir: string): DataLogSettings {
   const sizes = { segmentBytes: baseLimits.segmentBytesMax, scrubBytesPerSecond: 0 };
   return { dataDir, nodeName: "", clusterName: "", fsync: "always", ...sizes };
@@ -30,11 +30,17 @@ export interface DataLogOptions {
   readonly observer?: Observer | undefined;
   /** Called once if a write or an fsync fails. The log accepts nothing after that. */
   readonly onFailure?: ((error: ProglogError) => void) | undefined;
-  /** Default: the disk of this machine. Only there the directory is locked. */
+  /** Default: the local file system. With any other `Disk`, the directory is not locked. */
   readonly disk?: Disk | undefined;
-  /** Other servers have the log. If it is missing here, this server starts as damaged and copies it from them. */
+  /**
+   * Whether other servers have a copy of the log. If it is missing here, this server starts as damaged and copies it
+   * from them.
+   */
   readonly hasOthers?: boolean | undefined;
-  /** Called with the name of this server if `hasOthers` is false: whether it had others at an earlier start. */
+  /**
+   * Called with this server's name if `hasOthers` is false. Resolves with whether the server had peers in an earlier
+   * run.
+   */
   readonly hadOthers?: ((name: string) => Promise<boolean>) | undefined;
   /** With a new directory, wait to join a cluster instead of creating one. */
   readonly waitsIfNew?: boolean | undefined;
@@ -42,7 +48,7 @@ export interface DataLogOptions {
   readonly mustExist?: boolean | undefined;
   /** Create a new log for a restore. The caller completes it with `directory.finishFirstStart`. */
   readonly restores?: boolean | undefined;
-  /** Change no file. */
+  /** Do not modify any file. */
   readonly readOnly?: boolean | undefined;
   /** Opened by a command, not by a server: the directory may belong to any user. */
   readonly offline?: boolean | undefined;
@@ -62,8 +68,8 @@ export interface DataLog extends AsyncDisposable {
 }
 
 /**
- * Opens the log of a data directory like a server does: takes the lock, truncates incomplete writes of an unclean stop,
- * and loads the table of producers. Throws `LOCKED`, `UNSUPPORTED_FORMAT`, `CONFIGURATION`, `STORAGE_FAILED` or
+ * Opens the log of a data directory as a server does: takes the lock, truncates incomplete writes left by an unclean
+ * shutdown, and loads the producer table. Throws `LOCKED`, `UNSUPPORTED_FORMAT`, `CONFIGURATION`, `STORAGE_FAILED` or
  * `DATA_LOSS`.
  */
 export async function openDataLog(

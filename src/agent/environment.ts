@@ -2,8 +2,8 @@ import type { Clock, JobRunner, Random } from "#base";
 import type { PeerDial } from "#cluster/transport";
 
 /**
- * Clock, randomness, scheduling and network of a server. Absent ones are those of this machine; the simulator replaces
- * them all.
+ * Clock, randomness, scheduling and network of a server. Each defaults to the real implementation; the simulator
+ * replaces them all.
  */
 export interface AgentPorts {
   readonly clock?: Clock | undefined;

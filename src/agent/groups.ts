@@ -1,4 +1,4 @@
-/** Assembles both kinds of groups: those of consumers, and those of Kafka's clients. */
+/** Assembles both kinds of groups: proglog consumer groups and Kafka groups. */
 import {
   CONSUMERS_TOPIC,
   GROUPS_TOPIC,
@@ -33,7 +33,7 @@ export interface GroupsDeps {
 export interface AgentGroups {
   readonly consumers: Consumers;
   readonly groups: GroupService;
-  /** Answers the workers of this server, whichever server leads. */
+  /** Handles the calls of workers connected to this server, whichever server is the leader. */
   readonly work: WorkRouter;
   readonly updateMetrics: () => Promise<void>;
   /** Call it after the ports are drained, so that the last results of workers are committed. */

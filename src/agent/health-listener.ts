@@ -13,13 +13,13 @@ import type { Security } from "./security.ts";
 
 /**
  * The port for health checks and metrics, without TLS. It opens before the log, whose recovery can take minutes, and
- * closes last, because a server that does not answer health checks could be restarted meanwhile.
+ * closes last, because a server that does not respond to health checks could be restarted meanwhile.
  */
 export class HealthListener {
   readonly #server: HealthServer;
   readonly #mux: Mux;
   readonly address: string;
-  /** A request is answered if one of these accepts its host. */
+  /** A request is served if any of these checks accepts its `Host`. */
   readonly #hostChecks: HostCheck[];
 
   private constructor(server: HealthServer, mux: Mux, host: string, hostChecks: HostCheck[]) {
@@ -29,7 +29,7 @@ export class HealthListener {
     this.address = formatAddress(host, mux.address.port);
   }
 
-  /** Undefined if no health port is configured. Rejects like `Mux.listen`. */
+  /** Resolves with undefined if no health port is configured. Rejects like `Mux.listen`. */
   static async open(
     config: AgentConfig,
     {
@@ -47,7 +47,7 @@ export class HealthListener {
     const allowedHosts = (name: string): boolean => hostChecks.some((accepts) => accepts(name));
     const origins = { allowedOrigins: config.httpAllowOrigin, allowedHosts };
     const server = new HealthServer({ readiness, metrics, silenceMsMax, observer, origins });
-    // Health checks are never refused for lack of resources: a healthy server would be restarted.
+    // Health checks are never rejected for lack of resources, because that would get a healthy server restarted.
     const protocols = [
       http2Protocol((socket) => server.accept(socket)),
       http1Protocol(server.http),
@@ -64,7 +64,7 @@ export class HealthListener {
   }
 
   /**
-   * From now on, requests may also have a name of the server's certificate as their host. The certificate is checked
+   * From now on, requests may also have a name from the server's certificate as their host. The certificate is checked
    * against the name in the data directory, so it is opened after the log, and thus after this port.
    */
   acceptNamesOf(certificate: Pick<Security, "certifies">): void {

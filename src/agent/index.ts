@@ -1,12 +1,12 @@
 /**
  * # agent: assembles a server from its parts
  *
- * `startAgent` (`start.ts`) starts the parts of a server in the order of their needs: monitoring, storage, cluster, services,
- * groups, ports, gossip. `close` stops them in reverse. Where two parts need each other, the later one subscribes to the
- * earlier one, whose method says why. `methods/` has the handlers of the operators' methods.
+ * `startAgent` (`start.ts`) starts the parts of a server in dependency order: monitoring, storage, cluster, services,
+ * groups, ports, gossip. `close` stops them in reverse. Where two parts need each other, the later one subscribes to
+ * the earlier one, whose method says why. `methods/` has the handlers of the operators' methods.
  *
- * No other folder knows all parts. The settings are in one table (`config/settings.ts`), from which flags,
- * variables and the keys of a file follow.
+ * No other folder knows all parts. The settings are in one table (`config/settings.ts`), from which flags, environment
+ * variables and configuration file keys are derived.
  *
  * ```ts
  * import { startAgent } from "proglog/agent";
@@ -24,11 +24,11 @@
  * Invariants:
  *
  * - After a failed start or a close, nothing is left open.
- * - A value is valid in all sources or in none.
- * - A setting that cannot take effect (TLS, access lists, other servers) is an error, never ignored.
+ * - A setting's value is validated the same way, whatever its source.
+ * - A setting that cannot take effect (TLS, ACLs, other servers) is an error, never ignored.
  * - Without TLS, the server listens on loopback only, unless `insecure` is set.
  *
- * Signals, exit codes and messages for people belong to the command line (`cli/`).
+ * Signals, exit codes and user-facing messages belong to the command line (`cli/`).
  */
 export { letHeapGrow } from "#memory";
 export type { Agent, AgentOptions } from "./agent.ts";

@@ -1,4 +1,4 @@
-/** Waiting servers contact each other at this interval to form a cluster, with this timeout. */
+/** The interval at which waiting servers contact each other to form a cluster, and the timeout of those calls. */
 export const bootstrapPauseMs = 300;
 export const bootstrapCallTimeoutMs = 2_000;
 /**
@@ -6,7 +6,7 @@ export const bootstrapCallTimeoutMs = 2_000;
  * store the outcome of the previous proposal.
  */
 export const bootstrapGrantTimeoutMs = 20_000;
-/** The number of servers in a new cluster. More can be added later. */
+/** The maximum number of servers in a new cluster. More can be added later. */
 export const bootstrapExpectMax = 99;
 /** The range of `election-timeout`. The minimum is two heartbeat intervals. */
 export const electionTimeoutMsMin = 100;
@@ -39,7 +39,7 @@ export const transferMsMax = 8_000;
 /** While no voter can take over, a leadership transfer checks again at this interval. */
 export const transferPauseMs = 100;
 
-/** Connections on the health port. Kubelets and metrics collectors are few. */
+/** The connection limit of the health port. It is low because only kubelets and metrics collectors connect. */
 export const healthConnectionsMax = 256;
 /** The number of ACL lines without effect that are logged individually. Further ones are only counted. */
 export const policyWarningsMax = 20;
@@ -50,14 +50,14 @@ export const leaveTimeoutMs = 5_000;
 /** Attempts to find the leader for an operator's command. One leader change takes three attempts. */
 export const controlAttemptsMax = 6;
 /**
- * The commands that a follower may have in flight to the leader, and queued. The leader accepts 64, but keeps running a
- * command that has timed out on the follower.
+ * How many commands a follower may have in flight to the leader, and how many it may queue. The leader accepts 64, but
+ * keeps running a command that has timed out on the follower.
  */
 export const forwardedCommandsMax = 32;
 export const forwardedCommandsWaitingMax = 1_024;
 /**
- * The calls about pending records that a follower may have in flight to the leader. A call whose response can reach 1
- * MiB takes `largeAnswerSlots` slots, because the response shares a queue with Raft entries.
+ * The number of calls about pending records that a follower may have in flight to the leader. A call whose response can
+ * reach 1 MiB takes `largeAnswerSlots` slots, because the response shares a queue with Raft entries.
  */
 export const forwardedProgramCallsMax = 24;
 export const largeAnswerSlots = 4;
@@ -78,10 +78,13 @@ export const retentionTotalSegmentsMin = 4;
  * fetched from the archive.
  */
 export const localSegmentsMin = 8;
-/** The status warns above this multiple of `local-bytes`. A segment or two more are usual during appends. */
+/**
+ * The status warns above this multiple of `local-bytes`. Exceeding `local-bytes` by a segment or two is normal during
+ * appends.
+ */
 export const localBytesExcessRatio = 1.5;
 
-/** The worker calls that a follower may have in flight to the leader. The leader accepts 64. */
+/** The number of worker calls that a follower may have in flight to the leader. The leader accepts 64. */
 export const forwardedWorkCallsMax = 32;
 /** A forwarded request takes one slot per this many bytes. A response above this size is fetched in chunks. */
 export const forwardedWorkCallBytes: number = 128 * 1024;
@@ -90,9 +93,9 @@ export const forwardedWorkPieceBytes: number = 1024 * 1024;
 export const forwardedWorkPiecesMax = 2;
 /** The total size of the responses that the leader keeps for one follower to fetch. Only large records reach this. */
 export const forwardedWorkKeptBytesMax: number = 50 * 1024 * 1024;
-/** The worker calls that may be queued on a follower for a slot. */
+/** The number of worker calls that may be queued on a follower, waiting to be forwarded. */
 export const forwardedWorkWaitingMax = 40_000;
-/** Polls that wait on a follower. */
+/** The number of long polls that a follower may hold. */
 export const heldPollsMax = 20_000;
 /**
  * The interval at which a follower resends one held poll per group to the leader. For a group without lag, it does so
@@ -100,17 +103,20 @@ export const heldPollsMax = 20_000;
  */
 export const pollRepeatMs = 250;
 export const idlePollTicks = 4;
-/** The time that the call of a worker waits for a new leader. */
+/** How long a worker's call waits for a new leader. */
 export const workLeaderWaitMs = 2_000;
 
-/** The range and the default of `archive-interval`. Each upload is two requests, which a store bills. */
+/** The range and the default of `archive-interval`. Each upload makes two requests, which object stores charge for. */
 export const archiveIntervalMsMin = 10;
 export const archiveIntervalMsMax = 3_600_000;
 export const archiveIntervalMsDefault = 1_000;
 /** How long a stopping leader waits for archive uploads: before it transfers leadership, and before it closes. */
 export const archiveHandOverMsMax = 1_000;
 export const archiveFlushMsMax = 10_000;
-/** The timeout of each archive check at startup: for a takeover by another server, of `head`, and of the packs. */
+/**
+ * The timeout of each archive check at startup: detecting a takeover by another server, reading `head`, and checking
+ * the packs.
+ */
 export const archiveAdmissionMsMax = 5_000;
 
 /** How long a follower waits for the leader's status, and the maximum age of a cached status. */
@@ -118,13 +124,13 @@ export const leaderStatusWaitMs = 600;
 export const leaderStatusAgeMsMax = 3_000;
 /**
  * How long a request waits for the reports of the other servers. The leader's wait must be shorter than
- * `leaderStatusWaitMs`, for which a follower waits for the leader.
+ * `leaderStatusWaitMs`, the time that a follower waits for the leader.
  */
 export const peerReportWaitMs: Readonly<Record<"health" | "status", number>> = {
   health: 100,
   status: 400,
 };
-/** A server that makes no report in this time counts as out of service. */
+/** A server that does not respond to a report request within this time counts as out of service. */
 export const peerReportTimeoutMs = 5_000;
 /** How long a peer's report that it is in service is cached for the requests of Kafka clients. */
 export const peerHealthAgeMsMax = 1_000;
@@ -145,10 +151,10 @@ export const statusGroupsTimeRatio = 0.01;
  * for it too.
  */
 export const statusGroupsWaitMs = 100;
-/** Warnings about slow and rejected appends cover this time, in steps of this interval. */
+/** The sliding window for warnings about slow and rejected appends, and its sampling interval. */
 export const statusWindowMs = 300_000;
 export const statusSampleIntervalMs = 30_000;
-/** The interval of the timer whose delay shows a blocked event loop. */
+/** The interval of the timer that detects a blocked event loop by firing late. */
 export const speedBeatMs = 100;
 /** The interval at which a slow follower reports its `Speed` to the leader, and how long the leader keeps a report. */
 export const speedReportMs = 1_000;
@@ -182,12 +188,15 @@ export const trustCheckIntervalMs = 5_000;
 export const archiveLateMs = 60_000;
 export const compactionLateMs = 3_600_000;
 export const consumerStuckMs = 900_000;
-/** With the default delays, a record has failed three times by then. A single retry is no reason to warn. */
+/**
+ * The record age at which `keys-stuck` warns. With the default retry delays, a record has failed three times by then,
+ * so a single retry causes no warning.
+ */
 export const keysStuckMs = 5_000;
-/** Twice the default timeout of Kafka's producers. */
+/** The transaction age at which `transaction-open` warns: twice the default transaction timeout of Kafka producers. */
 export const transactionLongMs = 120_000;
 
-/** The configurable ranges for compaction. Positions in the table of keys have 28 bits. */
+/** The configurable ranges for compaction. The key table's size is capped because positions in it have 28 bits. */
 export const compactionIntervalMsMin = 10;
 export const compactionIntervalMsMax = 3_600_000;
 export const keyTableBytesLowest = 1_024;
@@ -204,14 +213,17 @@ export const kafkaTransactionTimeoutSettingMsMin = 1_000;
 /** The default of `compaction-extra-bytes-per-hour`. */
 export const compactionExtraBytesPerHourDefault: number = 32 * 1024 * 1024;
 
-/** The offset ranges in one `GiveUpRecords` response. */
+/** The maximum number of offset ranges in one `GiveUpRecords` response. */
 export const lostRangesShownMax = 10_000;
 
-/** An idle pool thread exits after this time. It is long enough to span the pauses between a busy server's rounds. */
+/**
+ * An idle pool thread exits after this time. It is long enough to span the pauses between a busy server's rounds of
+ * background work.
+ */
 export const poolThreadIdleMs = 20_000;
-/** After a thread has died or could not start, no other starts for this time. */
+/** After a pool thread has died or failed to start, no new thread is started for this long. */
 export const poolRestartPauseMs = 60_000;
 /**
- * What the memory meter counts for the heap and the code of a thread. The buffers of a job are charged to its caller.
+ * The bytes charged to the memory meter for a thread's heap and code. The buffers of a job are charged to its caller.
  */
 export const poolThreadBytes: number = 16 * 1024 * 1024;

@@ -57,11 +57,11 @@ interface ListenersOptions extends Required<
   readonly observer: Observer;
   /** Observes all calls, for metrics, traces and the access log. */
   readonly calls: CallObserver | undefined;
-  /** Answers the commands of operators. */
+  /** Handles operators' commands. */
   readonly control: ClusterControl;
   readonly backups?: BackupControl | undefined;
   readonly security: Security;
-  /** Undefined: every client has all permissions. */
+  /** If undefined, every client has all permissions. */
   readonly gate: Gate | undefined;
   /** A `host:port` that another server has announced. */
   readonly clientAddressOf: (name: string, kind: ClientAddress) => string | undefined;
@@ -79,7 +79,8 @@ type PortSetting = "rpcPort" | "httpPort" | "externalPort" | "kafkaPort" | "kafk
 
 /**
  * The ports for clients: one for gRPC and HTTP, and optional ones for HTTP alone and for Kafka's clients. An external
- * port has the same servers behind it as its internal one, and differs only in the addresses that its clients get.
+ * port uses the same protocol servers as its internal counterpart, and differs only in the addresses that it advertises
+ * to clients.
  */
 export class Listeners {
   readonly #config: AgentConfig;
@@ -88,7 +89,7 @@ export class Listeners {
   readonly #kafkaListener: KafkaListener | undefined;
   readonly #grpc: GrpcServer;
   readonly #gateway: HttpGateway;
-  /** Undefined without the setting for its port. */
+  /** Undefined if no Kafka port is configured. */
   readonly #kafka: KafkaServer | undefined;
   readonly #registry: (KafkaListener & { readonly gateway: HttpGateway }) | undefined;
   readonly #groups: GroupService;
@@ -304,17 +305,18 @@ export class Listeners {
     }
   }
 
-  /** Sets the answer to gRPC health checks. */
+  /** Sets the status that gRPC health checks report. */
   setServing(isServing: boolean): void {
     this.#grpc.setServing(isServing);
   }
 
   /**
    * Closes Kafka's ports during an outage of this server. kafkajs reconnects to the same bootstrap server for as long
-   * as that accepts TCP connections, even if it resets each one. Each call retries a port that could not be reopened.
+   * as that server accepts TCP connections, even if it resets each one. Each call retries a port that could not be
+   * reopened.
    */
   setOutage(isOutage: boolean): void {
-    // A test server holds its ports itself.
+    // A test server manages its ports itself, so they are not closed here.
     if (this.#seam !== undefined) return;
     if (isOutage) this.#hasLoggedTakenPort = false;
     for (const setting of ["kafkaPort", "kafkaExternalPort"] as const) {
@@ -384,7 +386,7 @@ export class Listeners {
     return this.#opened(setting, mux, own?.advertisedHost);
   }
 
-  /** Includes the port in draining, closing and the renewal of certificates. Returns its address. */
+  /** Registers the port for draining, closing and certificate renewal. Returns its address. */
   #opened(name: PortSetting | "registry", mux: Mux, host = this.#host): string {
     const { port } = mux.address;
     this.#ports.set(name, { mux, port });

@@ -9,7 +9,7 @@ import { LimitLog } from "./report/limit-log.ts";
 
 /** Options for logs, metrics and traces that are not settings. */
 export interface ObservationOptions extends Pick<TelemetryOptions, "spanExporters" | "env"> {
-  /** Receives all events and metrics too. */
+  /** An additional observer that receives all events and metrics. */
   readonly observer?: Observer | undefined;
   /** Where to write log lines. Set `isTTY` for a terminal. */
   readonly logs?: (LineSink & { readonly isTTY?: boolean }) | undefined;
@@ -17,7 +17,10 @@ export interface ObservationOptions extends Pick<TelemetryOptions, "spanExporter
   readonly version?: string | undefined;
 }
 
-/** A server without logs, such as a test server, still reports that its clients can reach another program. */
+/**
+ * A server without log output, such as a test server, still warns if its clients might connect to another program by
+ * mistake.
+ */
 const WITHOUT_LOGS: Observer = {
   ...silentObserver,
   log: (_level, event, fields) => {
@@ -125,7 +128,9 @@ export class AppendSpans {
     this.#clock = clock;
   }
 
-  /** An fsync has ended. An append that arrived during it gets a child span from its own start. */
+  /**
+   * Called when an fsync completes. For an append that arrived during the fsync, the child span starts at its arrival.
+   */
   synced(seconds: number): void {
     if (this.#open.size === 0) return;
     const startedAtMs = this.#clock.now() - seconds * 1_000;

@@ -8,7 +8,7 @@ import { offlineSettings, openDataLog } from "./data-log.ts";
 export interface RecoveredLog {
   readonly name: string;
   readonly clusterId: string;
-  /** Names of the members before. */
+  /** The names of the members before the recovery. */
   readonly before: readonly string[];
   readonly lowest: number;
   readonly next: number;

@@ -31,9 +31,9 @@ import { isLoopback } from "./config/values.ts";
 import * as limits from "./limits.ts";
 
 export interface SecurityOptions {
-  /** The cluster name in the data directory. Certificates of servers must have it. */
+  /** The cluster name in the data directory. Peer certificates must contain it. */
   readonly clusterName: string;
-  /** The server name in the data directory. Absent: the own certificate is not compared with it. */
+  /** The server name in the data directory. If absent, the name in this server's certificate is not checked. */
   readonly name?: string | undefined;
   readonly logName: string;
   readonly observer: Observer;
@@ -51,12 +51,12 @@ interface Files {
 
 /** The certificates, CAs and ACL of a server. They are reloaded when their files change. */
 export class Security implements Disposable {
-  /** Identifies Kafka's clients. Absent: they need no password. */
+  /** Authenticates Kafka clients. If undefined, they need no password. */
   readonly kafkaLogin: Authentication | undefined;
-  /** Absent: HTTP and gRPC accept no passwords. */
+  /** If undefined, HTTP and gRPC do not accept passwords. */
   readonly logins: BasicLogins | undefined;
   readonly #authorizer: Authorizer;
-  /** Absent: clients are not identified. */
+  /** If undefined, clients are not authenticated. */
   readonly #gateOptions: Omit<GateOptions, "topics"> | undefined;
   readonly #files: Files;
   readonly #clusterName: string;
@@ -64,11 +64,11 @@ export class Security implements Disposable {
   /** `--server-tls-ca-file` and `--peer-tls-ca-file` are the same file. */
   readonly #hasOneCaFile: boolean;
   /**
-   * With an access list but without TLS, other servers cannot be identified, and any of them could read all records. So
-   * none is connected or accepted.
+   * With an ACL but without TLS, other servers cannot be identified, and any of them could read all records. So this
+   * server neither opens nor accepts peer connections.
    */
   readonly rejectsPeers: boolean;
-  /** Replaced when certificates or authorities change. */
+  /** Replaced when certificates or CAs change. */
   #rules: IdentityRules;
   #peerContext: SecureContextOptions | undefined;
 
@@ -132,26 +132,30 @@ export class Security implements Disposable {
     }
   }
 
-  /** Checks the permissions of clients. Undefined: they are not identified, and every client has all permissions. */
+  /**
+   * Creates the gate that checks clients' permissions. Returns undefined if clients are not authenticated, in which
+   * case they have all permissions.
+   */
   openGate(topics: GateOptions["topics"]): Gate | undefined {
     return this.#gateOptions && new Gate({ ...this.#gateOptions, topics });
   }
 
-  /** Whether the certificate for clients has a host among its DNS names or addresses. */
+  /** Whether the certificate presented to clients lists `host` among its DNS names or IP addresses. */
   certifies(host: string): boolean {
     const certificate = this.#files.server?.value.certificate;
     const address = host.replace(/^\[(.*)\]$/, "$1");
     if (isIP(address) !== 0) return certificate?.checkIP(address) !== undefined;
-    // OpenSSL takes a name with a leading dot as a pattern, and Node throws for some other characters.
+    // Check the syntax first: OpenSSL treats a name with a leading dot as a pattern, and Node throws for some other
+    // characters.
     return /^\w[\w.-]*$/.test(host) && certificate?.checkHost(host) !== undefined;
   }
 
-  /** See `Policy.plainLines`. Undefined without an access list too. */
+  /** See `Policy.plainLines`. Also undefined if there is no ACL. */
   get accessLines(): Policy["plainLines"] {
     return this.#files.policy?.value.plainLines;
   }
 
-  /** For listeners; undefined without TLS. */
+  /** The TLS options for listeners; undefined without TLS. */
   get tls(): TlsListenerOptions | undefined {
     const { context } = this;
     if (context === undefined) return undefined;
@@ -159,24 +163,24 @@ export class Security implements Disposable {
     return {
       context,
       asksForCertificate: context.ca !== undefined,
-      // The protocol between servers checks the certificate itself, with `peerOf`.
+      // Peers still need a certificate, because the peer protocol checks it separately, with `peerOf`.
       isCertificateOptional: this.logins !== undefined,
       peerContext: peer,
     };
   }
 
-  /** For the port of Kafka's clients: those with a password need no certificate. */
+  /** The TLS options for the Kafka port, where clients with a password need no certificate. */
   get kafkaTls(): TlsListenerOptions | undefined {
     return this.tls && { ...this.tls, isCertificateOptional: this.kafkaLogin !== undefined };
   }
 
-  /** For client connections. Trusts the peer CAs too, because clients and servers share one port. */
+  /** The TLS context for client connections. Trusts the peer CAs too, because clients and servers share one port. */
   get context(): SecureContextOptions | undefined {
     const { server, peer } = this.#files;
     return server && trustingBoth(server.value, peer?.value);
   }
 
-  /** For connections that this server opens to others. */
+  /** The TLS context for connections that this server opens to its peers. */
   get dialContext(): SecureContextOptions | undefined {
     return this.#peerContext ?? this.context;
   }
@@ -194,8 +198,8 @@ export class Security implements Disposable {
   }
 
   /**
-   * The name of the server of this cluster that the certificate at the other end identifies; "any" if
-   * all servers share it and that is allowed; undefined if it does not identify a server.
+   * The name of the cluster member that the remote certificate identifies. Returns "any" for a certificate that all
+   * servers share, if that is allowed, and undefined if the certificate does not identify a server.
    */
   peerOf(socket: Duplex): { readonly name: string } | "any" | undefined {
     const { identity } = this.#authorizer.callerOf(socket);
@@ -209,7 +213,7 @@ export class Security implements Disposable {
     return `create one with proglog certs issue --kind peer ${whose}`;
   }
 
-  /** Calls back after certificates or authorities have changed. */
+  /** Calls back after certificates or CAs have changed. */
   onRenewal(listener: () => void): void {
     this.#files.server?.onChange(listener);
     this.#files.peer?.onChange(listener);
@@ -230,7 +234,7 @@ export class Security implements Disposable {
     const { certificate, chain } = files.value;
     const identity = identityOf(certificate, this.#rules, chain);
     const isPeer = identity.kind === "peer";
-    // A server without others needs no certificate for them.
+    // A standalone server needs no peer certificate.
     if (isPeer ? [name, ANY_PEER].includes(identity.name) : !hasOthers) return;
     const problem = isPeer
       ? `it is that of ${identity.name}, and this server is ${name}`
@@ -324,14 +328,17 @@ function authenticationBy(
   };
 }
 
-/** Whether a client may send the password itself over this connection. */
+/** Whether a client may send its plaintext password over this connection. */
 function maySendPassword(socket: Socket, { insecurePasswords }: AgentConfig): boolean {
   if (socket instanceof TLSSocket || insecurePasswords) return true;
-  // A listener on `::` shows clients of IPv4 with this prefix.
+  // A listener on `::` reports IPv4 clients with the prefix `::ffff:`.
   return isLoopback(socket.remoteAddress?.replace(/^::ffff:/, "") ?? "");
 }
 
-/** An ACL line without effect is not an error, because it can be for a log that another version of the server has. */
+/**
+ * An ACL line without effect is not an error, because it may refer to a log that only another version of the server
+ * has.
+ */
 async function warnOfUnmatched(
   policy: Policy,
   file: string,
@@ -354,7 +361,7 @@ const FILE_SETTINGS = [
   ...(["aclModelFile", "aclPolicyFile", "kafkaUsersFile"] as const),
 ];
 
-/** Puts the setting before errors that begin with the path of its file. */
+/** If an error message begins with the path of a configured file, prefixes it with that setting's flag. */
 function namingSetting(config: AgentConfig, caught: unknown): unknown {
   if (!(caught instanceof ProglogError)) return caught;
   const { code, message } = caught;

@@ -3,7 +3,9 @@ import type { Readiness } from "#protocols/http";
 
 export type { Readiness };
 
-/** Whether the server is starting, ready, stopping or has failed. It exists before all parts, for the health port. */
+/**
+ * Whether the server is starting, ready, stopping or has failed. It is created first, because the health port needs it.
+ */
 export class ServerState {
   readonly #onFailure: ((error: ProglogError) => void) | undefined;
   /** Why the process is not ready: it is starting, is shutting down, or has failed. */
@@ -24,7 +26,7 @@ export class ServerState {
     this.#notify();
   }
 
-  /** All parts have started. The server is ready if its cluster is. */
+  /** Called when all components have started. From now on, readiness depends on the cluster. */
   started(): void {
     this.#hasServed = true;
     this.#become(undefined);
@@ -46,7 +48,7 @@ export class ServerState {
     listener(this.#wasReady);
   }
 
-  /** Whether the start was completed. */
+  /** Whether startup has completed. */
   get hasServed(): boolean {
     return this.#hasServed;
   }

@@ -1,4 +1,4 @@
-/** The start of a server, step by step. Each step registers how its parts stop, and they stop in reverse order. */
+/** Starts a server, step by step. Each step registers how its parts stop, and they stop in reverse order. */
 import {
   sameThread,
   SCHEMAS_LEVEL,
@@ -146,7 +146,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   };
 }
 
-/** What all parts use. */
+/** The context that all startup steps share. */
 interface Startup {
   readonly config: AgentConfig;
   readonly options: AgentOptions;
@@ -187,7 +187,10 @@ async function startMonitoring(
   return { config, options, stops, drains, telemetry, spans, state, onFailure, health, seam };
 }
 
-/** The data directory, its archive, and the certificates for the name in it. */
+/**
+ * The data directory, its archive, and the certificates, which are checked against the server name stored in the
+ * directory.
+ */
 interface Storage {
   readonly data: DataLog;
   readonly store: ObjectStore | undefined;
@@ -244,8 +247,8 @@ async function checkSecurity(config: AgentConfig): Promise<void> {
 }
 
 /**
- * How to open the data directory. A new server with seeds does not create a cluster, because it should join theirs.
- * The server that created the cluster has no seeds, so gossip's memory (`hadOthers`) says whether it has others.
+ * How to open the data directory. A new server with seeds does not create a cluster, because it should join theirs. The
+ * server that created the cluster has no seeds, so the gossip snapshot (`hadOthers`) tells whether it has peers.
  */
 function startsAs({ startJoinAddrs, bootstrapExpect, dataDir }: AgentConfig) {
   const hasOthers = startJoinAddrs.length > 0;
@@ -306,7 +309,7 @@ async function startCluster(
 /** The services that handle topic requests for all protocols. */
 interface Services {
   readonly topics: ClusterLog;
-  /** Undefined: every client has all permissions. */
+  /** If undefined, every client has all permissions. */
   readonly gate: Gate | undefined;
   readonly registry: SchemaRegistry;
   readonly tails: Tails;
@@ -335,8 +338,8 @@ function startServices(
     levelRefusal: () => replica.levels.refusal(SCHEMAS_LEVEL),
     clusterId: () => data.directory.meta.clusterId,
   });
-  // The registry reads its schemas from the log whose appends it checks, so it starts after the replica. Until here,
-  // topics with validation take no records.
+  // The registry reads its schemas from the log whose appends it checks, so it starts after the replica. Until the
+  // validator is set, topics with validation reject records.
   replica.appends.validator = registry.validator;
   stops.started(() => registry[Symbol.asyncDispose]());
   const tails = new Tails(topics, {
@@ -550,7 +553,7 @@ async function joinOthers(
     observer,
     onConflictLost: onFailure,
     profile: options.gossipProfile,
-    // A failure is reported by the promise of `close`.
+    // Ignore a failure here, because the promise that `close` returns reports it.
     onLeaveAsked: () => void stops.stop().catch(() => undefined),
   });
   stops.started(() => gossip.close(!stops.isCrash));

@@ -4,7 +4,9 @@ import { keepAlive } from "#base";
 export class StopStack {
   readonly #stops: (() => Promise<void> | void)[] = [];
   #stopping: Promise<void> | undefined;
-  /** A test server imitates a crash: the parts release what they hold, and tell no other server. */
+  /**
+   * Set when a test server simulates a crash: the components release their resources without notifying other servers.
+   */
   isCrash = false;
 
   /** Registers how to stop a part that has started. */
@@ -20,8 +22,8 @@ export class StopStack {
   /** Stops all parts, even if one of them fails. Rejects with the first failure. */
   stop(how?: "crash"): Promise<void> {
     this.isCrash ||= how === "crash";
-    // The timers of the server do not keep the process alive. If a part waited only for such a timer, as a leader
-    // with unreachable followers does, the process would end before the log is closed.
+    // The timers of the server do not keep the process alive. If a part waited only for such a timer, as a leader with
+    // unreachable followers does, the process would exit before the log is closed.
     this.#stopping ??= this.#stop().finally(keepAlive());
     return this.#stopping;
   }

@@ -1,4 +1,4 @@
-/** What a test server changes in its agent, and how it controls it. Other programs cannot pass these. */
+/** The hooks through which a test server modifies and controls its agent. Other programs cannot pass them. */
 import type { Clock } from "#base";
 import type { Replica } from "#cluster/replica";
 import type { PortOpener } from "#cluster/transport";
@@ -10,18 +10,18 @@ import type { Topics } from "#server/service";
 export interface TestSeam {
   /** The clock for records, delays, retries and retention. Deadlines of calls and certificates use the real clock. */
   readonly clock: Clock;
-  /** Opens the port with this name, or takes over that of an earlier agent. */
+  /** Opens the port with this name, or takes it over from a previous agent. */
   readonly portOpener: (name: string) => PortOpener;
   /** See `ProducerTable.idOffset`. */
   readonly producerIdOffset: number;
-  /** The first election is in a later term, because Kafka clients ignore a leader epoch that has gone back. */
+  /** The first election uses a term above this one, because Kafka clients ignore a leader epoch that has decreased. */
   readonly formerTerm: number;
   readonly interceptKafka: Interceptor | undefined;
   /** Called when a client schedules a record with `at`. */
   readonly onScheduledAt: (topic: string, atMs: number) => void;
-  /** Called when consumers have nothing left to decide. */
+  /** Called when the consumer groups become idle. */
   readonly onRest: () => void;
-  /** Called at the end of the start. */
+  /** Called at the end of startup. */
   readonly attach: (controls: TestControls) => void;
 }
 
@@ -31,7 +31,7 @@ export interface TestControls {
   readonly topics: Topics;
   /** Undefined without a Kafka port. */
   readonly coordinator: Coordinator | undefined;
-  /** Lets the polls that wait on this follower ask the leader again. */
+  /** Resends the polls held on this follower to the leader. */
   repeatPolls(): void;
   /** Stops without notifying the other servers: no leadership transfer, and no gossip leave. */
   crash(): Promise<void>;

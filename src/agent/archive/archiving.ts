@@ -12,7 +12,10 @@ import { LossGuard } from "./loss.ts";
 import { packSourceOf } from "./pack-source.ts";
 import { relianceOf, startTiering } from "./cold-source-setup.ts";
 
-/** The store of the setting `archive`; undefined without it. Sends no request. Throws `CONFIGURATION`. */
+/**
+ * Opens the object store that the `archive` setting names, or returns undefined if it is unset. Sends no request.
+ * Throws `CONFIGURATION`.
+ */
 export function storeOf(
   config: AgentConfig,
   env: Readonly<Record<string, string | undefined>>,
@@ -59,7 +62,7 @@ export class Archiving {
     const clusterId = (): string => data.directory.meta.clusterId;
     this.#config = config;
     this.#observer = observer;
-    // Prometheus needs a first value to compute a rate.
+    // Start the counters at 0, because Prometheus needs an initial value to compute a rate.
     for (const object of ["pack", "tail"]) {
       observer.count("archive_uploads_total", 0, { object });
       observer.count("archive_uploaded_bytes_total", 0, { object });
@@ -114,14 +117,14 @@ export class Archiving {
    * Archives whenever the replica leads. With `archive-restore`, this rejects if another server owns the archive, so
    * await it before the ports open.
    *
-   * The replica is not a constructor argument, because it repairs its log from `entries`, and its retention must find
-   * the archive's hold on the log from the first moment.
+   * The replica is not a constructor argument, because it repairs its log from `entries`, and its retention must
+   * respect the archive's hold on the log from the start.
    */
   async follow(replica: Replica, signal: AbortSignal | undefined): Promise<void> {
     this.#replica = replica;
     replica.forgetter.archive = this.#writer;
     if (this.#config.archiveRestore) {
-      // The waits between retries do not keep the process alive.
+      // Retry timers do not keep the process alive, so keep it alive explicitly.
       const release = keepAlive();
       await this.#guard.admit(this.#writer, signal).finally(release);
     }

@@ -1,6 +1,6 @@
 /**
- * Gives a server's log its archive as the source of cold entries, and checks at a start that it is
- * the right one. `storage/log/tiering/tiering.ts` explains tiering, and does the evictions.
+ * Connects a server's log to the archive that holds its cold entries, and checks at startup that it is the right
+ * archive. `storage/log/tiering/tiering.ts` explains tiering, and does the evictions.
  */
 import { ColdPacks, peekHead, wrongArchive } from "#storage/archive";
 import type {
@@ -52,8 +52,8 @@ export function startTiering(
 }
 
 /**
- * Throws `CONFIGURATION` if the log has cold segments, and the settings name no archive or that of another cluster.
- * With a store that is down or empty, the server starts: it still has its newer records.
+ * Throws `CONFIGURATION` if the log has cold segments, and the settings name no archive or another cluster's archive.
+ * If the store is down or empty, the server starts anyway, because it still has its newer records.
  */
 export async function checkColdArchive(
   data: TieredLog,
@@ -69,7 +69,7 @@ export async function checkColdArchive(
     );
   }
   const head = await headAtStart(store, observer);
-  // The cluster may have begun a new archive while this server was away. `ColdPacks` decides whether it can be used.
+  // The cluster may have started a new archive while this server was down. `ColdPacks` decides whether it can be used.
   if (head?.owner === data.directory.meta.clusterId) return;
   const wrong = head && wrongArchive(store, head, archiveId);
   if (wrong !== undefined) throw wrong;
@@ -81,7 +81,7 @@ async function headAtStart(
   observer: Observer,
 ): Promise<HeadSummary | undefined> {
   let head: HeadSummary | undefined;
-  // The waits between retries do not keep the process alive.
+  // Retry timers do not keep the process alive, so keep it alive explicitly.
   const release = keepAlive();
   const failure = await failureWithin(systemClock, limits.archiveAdmissionMsMax, async (signal) => {
     head = await peekHead({ store, signal });

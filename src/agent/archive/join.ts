@@ -1,7 +1,7 @@
 /**
- * A new server of a cluster with tiering takes the history from the archive, as cold segments. Its
- * directory counts as incomplete until that log is durable. After a crash before that, the next start
- * deletes the log and begins again.
+ * In a cluster with tiering, a new server takes the log's history from the archive, as cold segments. Its data
+ * directory counts as incomplete until that log is durable. If the server crashes earlier, the next start deletes the
+ * log and starts over.
  */
 import { commandText, fillForJoin, isFrozen, peekHead, planJoin } from "#storage/archive";
 import type { HeadSummary } from "#storage/archive";
@@ -15,8 +15,8 @@ import { accessTo, create } from "./restore.ts";
 import type { StartOptions } from "./restore.ts";
 
 /**
- * Fills a directory that is empty, or has an incomplete restore. It belongs to no cluster afterwards.
- * Returns false if it has changed nothing: the leader then sends the whole log.
+ * Fills a directory that is empty or holds an incomplete restore. The directory does not belong to a cluster yet
+ * afterwards. Returns false if nothing was changed, in which case the leader sends the whole log.
  */
 export async function prepareJoin(
   settings: DataLogSettings,
@@ -27,7 +27,7 @@ export async function prepareJoin(
   if (!isIncomplete && (await headOf(options))?.isOnlyCopy !== true) return false;
   const access = accessTo(options);
   const opening = { observer, disk, waitsIfNew: true };
-  // The waits between retries do not keep the process alive.
+  // Retry timers do not keep the process alive, so keep it alive explicitly.
   const release = keepAlive();
   try {
     await create(settings, opening, async ({ log, directory }) => {
@@ -86,8 +86,8 @@ export async function checkNewCluster(options: StartOptions): Promise<void> {
 }
 
 /**
- * Reads `head`, waiting for the store. Without `head`, a server would download the whole history, or begin a second
- * log.
+ * Reads the archive's `head`, retrying while the store is unavailable. A server that started without reading it would
+ * download the whole history, or start a second log.
  */
 async function headOf(options: StartOptions): Promise<HeadSummary | undefined> {
   try {

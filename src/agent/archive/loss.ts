@@ -61,7 +61,8 @@ export class LossGuard {
     const { directory, location, clock, observer } = this.#options;
     const stored = new TextDecoder().decode(await directory.readSmallFile(LOSS_FILE));
     const [lostLocation, former = ""] = stored.split("\n");
-    // If an operator has emptied the archive, the server that took it over begins it anew.
+    // After a recorded loss, require the archive to exist: if an operator has emptied it, the server that took it over
+    // will recreate it.
     const mustExist = lostLocation === location;
     let loss: ProglogError | undefined;
     const failure = await failureWithin(clock, limits.archiveAdmissionMsMax, async (late) => {

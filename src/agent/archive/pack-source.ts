@@ -20,7 +20,7 @@ export function packSourceOf(
   });
 }
 
-/** What this server sends to backups. The first backup loads the archive code. */
+/** The source from which this server streams backups. */
 export function backupsOf(data: DataLog, replica: Replica): BackupControl {
   const source = (): BackupControl => packSourceOf(data, (signal) => replica.readBarrier(signal));
   return {

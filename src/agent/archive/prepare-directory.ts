@@ -5,8 +5,9 @@ import { nameRestored, restoreForStart } from "./restore.ts";
 import type { StartOptions } from "./restore.ts";
 
 /**
- * Fills an empty data directory from the archive if the settings ask for it, and gives a restored one its names.
- * `waitsIfNew`: a new server waits for other servers, and does not create a cluster alone.
+ * Fills an empty data directory from the archive if the settings ask for it, and assigns the server and cluster names
+ * to a restored directory. With `waitsIfNew`, a new server waits for other servers instead of creating a cluster on its
+ * own.
  */
 export async function prepareDirectory(
   config: AgentConfig,

@@ -56,15 +56,18 @@ const END = { kind: "end" } as const;
 
 export interface RestoreDirectoryOptions {
   readonly store: ObjectStore;
-  /** Missing, empty, or with an incomplete restore. */
+  /** The directory must be missing or empty, or hold an incomplete restore. */
   readonly dataDir: string;
-  /** Default: the end. */
+  /** The point to restore to. Default: the end of the archive. */
   readonly target?: RestoreTarget | undefined;
-  /** Makes the new cluster the owner of a continuous archive, so that it can continue it. Only for the end. */
+  /**
+   * Makes the new cluster the owner of a continuous archive, so that it can keep writing to it. Requires the end of the
+   * archive as the target.
+   */
   readonly takeOver?: boolean | undefined;
   /** Allows the take-over of an archive that has the only copy of its cluster's older records. */
   readonly force?: boolean | undefined;
-  /** Accepts a target before a lost part of the archive, although that part may have erased records. */
+  /** Accepts a target before a lost part of the archive, although that part may contain erasures. */
   readonly allowLostErasures?: boolean | undefined;
   /** With `takeOver`: continues past missing, damaged and frozen packs. It reads all packs to find them. */
   readonly allowLostPacks?: boolean | undefined;
@@ -86,15 +89,16 @@ export interface RestoredDirectory {
   readonly coldBytes?: number;
   /** Absent unless the restore has skipped missing, damaged or frozen packs. */
   readonly losses?: LossReport;
-  /** The entries that an operator of the former cluster has given up; absent if there are none. */
+  /** The ranges of entries that an operator of the original cluster has given up as lost; absent if there are none. */
   readonly givenUp?: readonly { readonly fromIndex: number; readonly toIndex: number }[];
   /** Absent unless the schema registry may have changed after the target. */
   readonly lacksSchemas?: true;
 }
 
 /**
- * Restores a directory whose server is the only voter of a new cluster. The first start chooses its names. After a
- * failure, the directory is unchanged, or no server starts from it.
+ * Restores a directory whose server is the only voter of a new cluster. The server and cluster names are chosen at the
+ * first start. After a failure, the directory is either unchanged or marked incomplete, so that no server starts from
+ * it.
  */
 export async function restoreDataDirectory(
   options: RestoreDirectoryOptions,
@@ -122,7 +126,7 @@ export async function restoreDataDirectory(
     checkTakeOver(store, view.head, options.force);
     if (survey === undefined) {
       await checkPacksListed({ ...access, view }, checked.firstIndex);
-      // This reads the last pack, which every restore needs whole.
+      // Called only to read the last pack, which must be intact for any restore.
       await configurationAtEnd({ ...access, view });
     } else await survey.lossesOf(checked, onProgress);
   }
@@ -212,7 +216,7 @@ export interface StartOptions {
 export function restoreForStart(settings: DataLogSettings, options: StartOptions): Promise<void> {
   const { store, observer, disk } = options;
   const access = accessTo(options);
-  // The waits between retries do not keep the process alive.
+  // Retry timers do not keep the process alive, so keep it alive explicitly.
   const release = keepAlive();
   return create(settings, { observer, disk }, async (data) => {
     const view = await takeOverForStart({
@@ -221,7 +225,7 @@ export function restoreForStart(settings: DataLogSettings, options: StartOptions
       onAsking: (owner, waitMsMax) =>
         observer.log("info", "archive.owner-asked", { cluster_id: owner, wait_ms: waitMsMax }),
       check: async (view) => {
-        // The take-over rejects a backup. The advice below would not work for one.
+        // Let the takeover itself reject a backup, because the advice in the errors below does not apply to backups.
         if (isBackup(view.head)) return;
         if (isIncomplete(view.head, view.nextIndex)) {
           const { restorable } = await describeArchive({ ...access, view });
@@ -234,7 +238,7 @@ export function restoreForStart(settings: DataLogSettings, options: StartOptions
         warnIfUnfinished(plan, observer);
       },
     }).catch(async (error: unknown) => {
-      // For a lost part of the tail, the plan's error also says what can be restored.
+      // If part of the tail is lost, prefer the error of `planRestore`, which also says what can still be restored.
       if (ProglogError.from(error).code === "DATA_LOSS")
         await planRestore({ ...access, target: END });
       throw error;
@@ -294,7 +298,7 @@ function warnIfUnfinished(plan: RestorePlan, observer: Observer | undefined): vo
   observer?.log("warn", "archive.unfinished", { reason });
 }
 
-/** A rebuilt `head` has only a guess of its kind. */
+/** A rebuilt `head` has no owner, and its `kind` is only a guess, so it does not count as a backup. */
 function isBackup({ kind, owner }: Head): boolean {
   return kind === "backup" && owner !== NO_OWNER;
 }
@@ -307,7 +311,7 @@ function severalVoters(store: ObjectStore, { isOnlyCopy }: Head, count: number):
   );
 }
 
-/** Gives a restored directory the names that a new one would get. */
+/** Gives a restored directory the server and cluster names that a new directory would get. */
 export async function nameRestored(
   settings: DataLogSettings,
   options: Pick<DataLogOptions, "observer" | "disk">,
@@ -315,8 +319,8 @@ export async function nameRestored(
   await using data = await openDataLog({ ...settings, nodeName: "", clusterName: "" }, options);
   const { directory, log } = data;
   const [only, ...others] = membersOf(log.hardState.configuration);
-  // An earlier version has run here without choosing names, and other servers know the current ones. A directory
-  // without a cluster was prepared for a join.
+  // Keep the current names in two cases. If there are other members, an earlier version has run here without choosing
+  // names, and those members know the current ones. If there is no cluster id, the directory was prepared for a join.
   if (others.length > 0 || directory.meta.clusterId === "") {
     await directory.name(directory.meta);
     return;
@@ -324,7 +328,8 @@ export async function nameRestored(
   const name = settings.nodeName || defaultNodeName();
   let { replicaId } = directory.meta;
   if (only?.name !== name || only.replicaId !== replicaId) {
-    // A joining server applies the former configuration too, and would then reject this id under another name.
+    // Use a new id: a joining server also applies the previous configuration, and would reject the same id under
+    // another name.
     replicaId = randomId(systemRandom);
     await recoverAlone(log, { name, replicaId }, systemClock.now());
   }
@@ -339,8 +344,8 @@ export interface TakenOver {
 }
 
 /**
- * Gives a continuous archive to the cluster of a stopped server, as needed after `recoverDataLog`. Throws
- * `CONFIGURATION` unless its log has the archive's last entry.
+ * Transfers ownership of a continuous archive to the cluster of a stopped server, as needed after `recoverDataLog`.
+ * Throws `CONFIGURATION` unless the server's log has the archive's last entry.
  */
 export async function takeOverArchive(
   options: Pick<RestoreDirectoryOptions, "store" | "dataDir" | "force" | "observer" | "signal">,
@@ -353,7 +358,7 @@ export async function takeOverArchive(
   if (clusterId === "") {
     throw misconfigured(`the server of ${dataDir} has not joined a cluster yet`);
   }
-  // All entries of a sole voter are committed, whatever its last fence says.
+  // All entries of a sole voter are committed, regardless of the commit index stored in the log's last fence.
   const members = membersOf(log.hardState.configuration);
   if (members.every((member) => member.replicaId === replicaId)) log.setCommitIndex(log.lastIndex);
   const source = packSourceOf(data, () => Promise.resolve());

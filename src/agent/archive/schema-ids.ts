@@ -1,8 +1,8 @@
 /**
- * A restore can leave out entries that have registered schemas, whose ids are still in records and in the caches of
- * clients. The registry skips ids in a new cluster by itself, but only from the highest one in its own rows. That is not
- * enough if those entries have created the registry, or imported a higher id. So the restore reserves an id above all
- * that the archive has.
+ * A restore can omit entries that registered schemas whose ids are still used in records and client caches. In a new
+ * cluster the registry skips ahead by itself, but only from the highest id in its own rows. That is not enough if the
+ * omitted entries created the registry or imported a higher id. So the restore reserves an id above every id in the
+ * archive.
  */
 import {
   appendTo,
@@ -31,7 +31,10 @@ export interface SchemaIdOptions extends CommandOptions {
   readonly log: Log;
 }
 
-/** For a target before the end. Resolves with whether it has reserved an id, which is durable then. */
+/**
+ * Reserves a schema id if the restore target is before the end of the archive. Resolves with whether an id was
+ * reserved; the reservation is durable by then.
+ */
 export async function reserveLaterIds(options: SchemaIdOptions): Promise<boolean> {
   const { plan, log } = options;
   const { view } = plan;

@@ -4,8 +4,8 @@ import type { AppendGate } from "#cluster/replica";
 import * as limits from "../limits.ts";
 
 /**
- * Stops appends on a server before it is removed from its cluster. After the removal, the leader does not answer the
- * appends that this server has forwarded, so they are completed first. Clients send new ones to another server.
+ * Stops appends on a server before it is removed from its cluster. After the removal, the leader does not respond to
+ * the appends that this server has forwarded, so they are completed first. Clients send new ones to another server.
  */
 export class AppendDrain implements AppendGate {
   readonly #clock: Clock;
@@ -19,7 +19,7 @@ export class AppendDrain implements AppendGate {
   }
 
   /**
-   * Rejects new appends, and resolves when all accepted ones are answered. If the server is not removed within
+   * Rejects new appends, and resolves when all accepted ones have completed. If the server is not removed within
    * `limits.appendDrainMsMax`, it accepts appends again.
    */
   begin(): Promise<void> {
@@ -43,7 +43,7 @@ export class AppendDrain implements AppendGate {
     this.#cancelReturn();
   }
 
-  /** Number of accepted appends without an answer. */
+  /** The number of accepted appends that have not completed yet. */
   get inFlight(): number {
     return this.#inFlight;
   }

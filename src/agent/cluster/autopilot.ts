@@ -22,10 +22,10 @@ export interface AutopilotDeps extends AutopilotOptions {
  * Removes servers that are permanently gone, if the operator has enabled it. Each removal lowers the majority, so that
  * after several of them a few servers could decide alone. Therefore a server is removed only if:
  *
- * - this leader has listened to it for `removeAfterMs` without a message, not counting its own pauses;
- * - gossip does not report it as alive, because a broken link is not a reason;
+ * - this leader has received no message from it for `removeAfterMs`, not counting the leader's own pauses;
+ * - gossip does not report it as alive, because a broken link does not justify a removal;
  * - at least `votersMin` voters remain, and a majority of them is in contact now;
- * - no other change of the configuration is in progress.
+ * - no other configuration change is in progress.
  */
 export class Autopilot {
   readonly #deps: AutopilotDeps;

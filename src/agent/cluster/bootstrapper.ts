@@ -17,14 +17,17 @@ import * as limits from "../limits.ts";
 
 export interface BootstrapperDeps {
   readonly own: ConfigurationMember;
-  /** Number of servers that create the cluster. 0: this server only answers others. */
+  /** The number of servers that create the cluster. With 0, this server only responds to other servers. */
   readonly expect: number;
   readonly calls: Pick<PeerCalls, "call" | "handle">;
   /** The other servers that gossip reports as alive. */
   readonly seen: () => readonly ConfigurationMember[];
   /** Whether this server belongs to a cluster or has entries in its log. */
   readonly hasState: () => boolean;
-  /** Stores the promises of this server. `save` resolves when they are durable. */
+  /**
+   * Stores this server's bootstrap state, including any promise to join a proposed cluster. `save` resolves when they
+   * are durable.
+   */
   readonly store: {
     readonly load: () => Promise<Uint8Array | undefined>;
     readonly save: (bytes: Uint8Array) => Promise<void>;
@@ -53,7 +56,7 @@ export class Bootstrapper {
   readonly #random: Random;
   readonly #ended = new AbortController();
   #state: BootstrapState = IDLE;
-  /** Changes run one after the other, because each depends on the durable state before it. */
+  /** Serializes state changes, because each depends on the previous durable state. */
   #lock: Promise<unknown> = Promise.resolve();
   #running: Promise<void> | undefined;
   #adopting: Promise<void> | undefined;
@@ -65,7 +68,7 @@ export class Bootstrapper {
     this.#random = deps.random ?? systemRandom;
   }
 
-  /** Restores the state of the last run, then answers other servers. */
+  /** Restores the state of the previous run, then starts to handle calls from other servers. */
   static async open(deps: BootstrapperDeps): Promise<Bootstrapper> {
     const bootstrapper = new Bootstrapper(deps);
     const bytes = await deps.store.load().catch((error: unknown) => {
@@ -73,8 +76,8 @@ export class Bootstrapper {
     });
     if (bytes !== undefined) bootstrapper.#state = decodeBootstrapState(bytes);
     const state = bootstrapper.#state;
-    // If the log was deleted, the file can be that of an earlier replica in this directory, whose promises do not
-    // bind this one.
+    // If the log was deleted, the file may belong to an earlier replica in this directory, whose promises do not bind
+    // this one.
     const isOwn = state.kind === "idle" || isNamed(deps.own, state.proposal);
     if (state.kind === "proposed" || !isOwn) await bootstrapper.#save(IDLE);
     else if (state.kind === "committed") await bootstrapper.#adopt(state.proposal);
@@ -122,7 +125,7 @@ export class Bootstrapper {
     }
   }
 
-  /** Random, because two servers that propose at the same time reject each other. */
+  /** The pause is randomized, because two servers that propose at the same time reject each other. */
   #pause(): Promise<void> {
     const { bootstrapPauseMs } = limits;
     const ms = bootstrapPauseMs / 2 + below(this.#random, bootstrapPauseMs);
@@ -135,7 +138,7 @@ export class Bootstrapper {
     const answers = await Promise.all(asked.map((member) => this.#ask(member)));
     const known = answers.filter((answer) => answer !== undefined);
     const answered = new Set(known.map(({ member }) => member.replicaId));
-    // A server that has not answered may already belong to a cluster.
+    // Wait for every known server, because a server that has not responded may already belong to a cluster.
     const open = new Set([...asked, ...seen()].map(({ replicaId }) => replicaId));
     const silent = [...open].filter((replicaId) => !answered.has(replicaId)).length;
     const plan = planBootstrap({ member: own, expect, hasState: false }, known);
@@ -165,7 +168,7 @@ export class Bootstrapper {
     observer.log("info", event, { cluster_id: clusterId, members: names });
     if (isAgreed) await this.#adopt(proposal);
     const outcome = encodeOutcome(clusterId, isAgreed ? "committed" : "aborted");
-    // Only to save time: a server that does not receive this asks for the outcome.
+    // This is only an optimization: a server that misses the call asks for the outcome itself.
     await Promise.all(asked.map((member) => this.#call(member, "bootstrapDecide", outcome)));
   }
 
@@ -202,7 +205,7 @@ export class Bootstrapper {
     return { member, expect, hasState: hasState === 1 };
   }
 
-  /** The response of a server; undefined after any error. */
+  /** Calls a server and resolves with its response, or with undefined if the call fails. */
   async #call(
     to: ConfigurationMember,
     method: Parameters<PeerCalls["call"]>[1],
@@ -237,7 +240,8 @@ export class Bootstrapper {
     calls.handle("bootstrapDecide", async (payload, caller) => {
       const { clusterId, outcome } = decodeOutcome(payload);
       const state = this.#state;
-      // Certificates prove only the name, and there is no configuration yet that assigns a replica id to it.
+      // Compare both the name and the replica id: certificates prove only the name, and no configuration maps names to
+      // ids yet.
       const isProposer =
         state.kind === "granted" &&
         state.proposal.proposer.replicaId === caller.replicaId &&
@@ -288,7 +292,7 @@ export class Bootstrapper {
 
   #failed(error: unknown): never {
     const told = ProglogError.from(error, "STORAGE_FAILED");
-    // A full disk is usually temporary, but a server without a cluster cannot continue.
+    // Treat a full disk as fatal. It is usually temporary, but a server without a cluster cannot continue.
     const failure =
       told.code === "RESOURCE_EXHAUSTED"
         ? new ProglogError("STORAGE_FAILED", told.message, { cause: told })

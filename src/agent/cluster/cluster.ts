@@ -23,7 +23,7 @@ import { ClusterReadiness } from "./readiness.ts";
 import { OwnRemoval, Removals } from "./removals.ts";
 import { TopicMetrics } from "./topic-metrics.ts";
 
-/** File in the data directory with the promises of this server about a new cluster. */
+/** The file in the data directory that stores this server's bootstrap state (see `Bootstrapper`). */
 const BOOTSTRAP_FILE = "bootstrap.json";
 
 /** The name of the only log. */
@@ -33,25 +33,25 @@ export interface ClusterOptions {
   /** Number of servers that create a cluster together. 0: this server does not create one. */
   readonly expect: number;
   readonly security: PeerSecurity;
-  /** The setting `fsync` is `relaxed`, which the list of servers shows. */
+  /** Whether the `fsync` setting is `relaxed`. Shown in the server list. */
   readonly fsyncRelaxed: boolean;
-  /** Gets the reason why this server is not ready as a member of its cluster, or undefined. */
+  /** Called with the reason why this server is not ready as a cluster member, or with undefined if it is ready. */
   readonly onReadiness: (reason: string | undefined) => void;
   /** Supplies entries for a log repair if no other server can. */
   readonly lastSource?: EntrySource | undefined;
   readonly observer: Observer;
   readonly onFailure: (error: ProglogError) => void;
-  /** This server was removed from its cluster. */
+  /** Called when this server has been removed from its cluster. */
   readonly onRemoved: (error: ProglogError) => void;
   /** How fast old entries are read for a server that is behind. 0: no limit. */
   readonly catchUpBytesPerSecond?: number | undefined;
-  /** The size of all segments. 0: no limit. */
+  /** The limit on the total size of all segments. 0 means no limit. */
   readonly retentionTotalBytes?: number | undefined;
   /** The version of the package, which the other servers show. */
   readonly version?: string | undefined;
   /** No leader raises the log above this feature level while this server is a member. */
   readonly heldLevel?: number | undefined;
-  /** Absent: compaction does not run. */
+  /** If absent, compaction does not run. */
   readonly compaction?: CompactionOptions | undefined;
   readonly divergence?: ReplicaOptions["divergence"];
   readonly timing?: Partial<ReplicaTiming> | undefined;
@@ -60,7 +60,7 @@ export interface ClusterOptions {
 
 type RewriteGroups = TotalRetentionOptions["rewriteGroups"];
 
-/** The replica, and what must exist before it. */
+/** The replica, and the components that must be created before it. */
 interface ReplicaParts {
   readonly servers: KnownServers;
   readonly links: Links;
@@ -76,7 +76,7 @@ interface ClusterParts
 
 /**
  * The replica of this server, and its connections to other servers. It needs only the data directory and the
- * certificates. What needs gossip too is in `member-changes.ts`.
+ * certificates. The components that also need gossip are in `member-changes.ts`.
  */
 export class Cluster {
   readonly replica: Replica;
@@ -153,8 +153,8 @@ export class Cluster {
   }
 
   /**
-   * The replica's retention asks the groups to write their state again, and the groups read the replica's log. So they
-   * start later, and subscribe here. Until then a rewrite fails, and retention repeats it in its next pass.
+   * The replica's retention asks the groups to rewrite their state, but the groups need the replica's log. So the
+   * groups start later, and subscribe here. Until then a rewrite fails, and retention retries it in its next pass.
    */
   onRewriteGroups(rewrite: RewriteGroups): void {
     this.#groups.rewrite = rewrite;

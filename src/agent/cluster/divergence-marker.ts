@@ -12,7 +12,8 @@ type Directory = Pick<DataDirectory, "path" | "meta" | "readSmallFile" | "replac
  * Keeps `ReplicaStatus.divergedIndex` across restarts. A follower cannot detect the divergence again once it has
  * committed an entry of the new leader.
  *
- * The file names the cluster and the replica, so it expires even if an earlier release recovers the directory.
+ * The file names the cluster and the replica, so it no longer applies after a recovery, even if an earlier release
+ * recovers the directory.
  */
 export class DivergenceMarker {
   readonly #directory: Directory;

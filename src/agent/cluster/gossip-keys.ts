@@ -10,7 +10,7 @@ import { Keyring } from "#cluster/transport";
 const FORMAT = 1;
 /** Only the owner can read the keys. */
 const MODE = 0o600;
-/** Links in a data directory are not followed. Windows has no O_NOFOLLOW; the undefined value counts as 0. */
+/** Symbolic links in a data directory are not followed. Windows has no O_NOFOLLOW; the undefined value counts as 0. */
 const READ = fs.constants.O_RDONLY | fs.constants.O_NOFOLLOW;
 
 /**
@@ -22,7 +22,10 @@ export class GossipKeyring implements GossipKeys {
   readonly #file: string;
   readonly #configuredBy: string;
 
-  /** `configured`: keys in base64; the first one encrypts. Without keys, gossip is not encrypted and the file is ignored. */
+  /**
+   * `configured` holds the keys in base64; the first is used for encryption. Without keys, gossip is not encrypted and
+   * the file is ignored.
+   */
   constructor(file: string, configured: readonly string[], observer: Observer) {
     this.#file = file;
     if (process.argv.some((argument) => configured.some((key) => argument.includes(key)))) {
@@ -61,7 +64,10 @@ export class GossipKeyring implements GossipKeys {
     this.#keep();
   }
 
-  /** Throws `STORAGE_FAILED` if the change cannot be written. It is in effect, but only until a restart. */
+  /**
+   * Persists the keys. Throws `STORAGE_FAILED` if the write fails; the change then stays in effect only until a
+   * restart.
+   */
   #keep(): void {
     const said = { format: FORMAT, configured_by: this.#configuredBy, keys: this.list() };
     const temporary = `${this.#file}.tmp`;
@@ -79,7 +85,10 @@ export class GossipKeyring implements GossipKeys {
     }
   }
 
-  /** The keys in the file. Undefined if there is no file, or if it belongs to other configured keys. */
+  /**
+   * Reads the keys from the file. Returns undefined if there is no file, or if the configured keys have changed since
+   * it was written.
+   */
   #read(): readonly string[] | undefined {
     let text: string;
     try {

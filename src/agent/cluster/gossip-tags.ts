@@ -6,7 +6,7 @@ export const TAG = {
   httpAddress: "http_addr",
   externalAddress: "external_addr",
   kafkaAddress: "kafka_addr",
-  /** Short, because all tags together have 512 bytes. */
+  /** Abbreviated, because all tags together are limited to 512 bytes. */
   kafkaExternalAddress: "kafka_ext",
   /** `--bootstrap-expect`, for information only: servers ask each other before they create a cluster. */
   expect: "expect",
@@ -17,8 +17,8 @@ export const TAG = {
 /** The addresses that a server announces only for clients. */
 export type ClientAddress = "externalAddress" | "kafkaAddress" | "kafkaExternalAddress";
 
-/** Empty: the server has no such port. */
+/** An address is empty if the server has no such port. */
 export type ClientAddresses = Readonly<Record<ClientAddress, string>>;
 
-/** Value of `TAG.role`: a member of the cluster, or a server that can become one. */
+/** The value of `TAG.role` for a cluster member, or a server that can become one. */
 export const REPLICA_ROLE = "replica";

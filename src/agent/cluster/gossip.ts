@@ -33,7 +33,7 @@ export interface ServerFacts extends ClientAddresses {
 
 export interface AgentGossipOptions {
   readonly observer: Observer;
-  /** Called if another server has the same name, and most members recognise that one. */
+  /** Called if another server has the same name, and most members recognise the other server. */
   readonly onConflictLost: (error: ProglogError) => void;
   /** Called if an operator makes this server leave (`serf leave`). The server must be closed then. */
   readonly onLeaveAsked: () => void;
@@ -93,7 +93,7 @@ export async function startGossip(
       firstJoin,
       async close(leaves = true) {
         if (leaves) await leaveOthers(membership);
-        // One of Serf's tools may wait for the leave, so their port closes after it.
+        // A Serf tool may be waiting for the leave to complete, so resolve it before closing the Serf RPC port.
         left.resolve();
         await ipc?.close();
         await membership.close();
@@ -106,7 +106,10 @@ export async function startGossip(
   }
 }
 
-/** After a leave, the others do not treat this server as crashed, and it can return at another address. */
+/**
+ * Leaves gossip gracefully, so that the other servers do not treat this one as crashed, and it can rejoin at another
+ * address.
+ */
 async function leaveOthers(membership: Membership): Promise<void> {
   const hasOthers = membership
     .members()
@@ -118,7 +121,7 @@ function snapshotIn(dataDir: string): SnapshotStore {
   return fileSnapshot(path.join(dataDir, "gossip.snapshot"));
 }
 
-/** Whether this server knew others in its last run. */
+/** Whether this server knew of other servers in its previous run. */
 export async function hadOthers(dataDir: string, name: string): Promise<boolean> {
   const text = await snapshotIn(dataDir).read();
   return text !== undefined && (readSnapshot(text, name)?.addresses.length ?? 0) > 0;
@@ -152,7 +155,10 @@ async function openSocket(
   return GossipSocket.open({ host: boundHost, port, keyring, observer });
 }
 
-/** The gossip address for others: the configured one, else the bound one, else an address of this machine. */
+/**
+ * The gossip address to advertise. In order of preference: the configured address, the bound address, or the address of
+ * a network interface.
+ */
 async function advertised(config: AgentConfig, bound: Address): Promise<Address> {
   const said = parseAddress(config.advertiseGossipAddr);
   if (said !== undefined) {

@@ -21,7 +21,10 @@ export class HistoryCheck {
   readonly #unsubscribe: () => void;
   #leadership = "";
   #running: AbortController | undefined;
-  /** The commit index before the first leader that is not checked yet. Later entries are that leader's own. */
+  /**
+   * The commit index at the time when the first still unchecked leader took over. Later entries came from that leader,
+   * so they cannot reveal a divergence.
+   */
   #uncheckedIndex: number | undefined;
 
   constructor(
@@ -85,7 +88,10 @@ export class HistoryCheck {
       this.#replica.consensus.markDiverged(theirs.index);
   }
 
-  /** Undefined if the entry is deleted, damaged, cold, or in a sparse segment, where a salvage can have estimated its time. */
+  /**
+   * Returns undefined if the entry is deleted, damaged, cold, or in a sparse segment, where a salvage may have
+   * estimated its timestamp.
+   */
   async #fingerprintAt(wanted: number): Promise<Fingerprint | undefined> {
     const { entries } = this.#replica.log;
     if (!(wanted >= entries.firstIndex) || this.#replica.log.tiering.isCold(wanted, wanted))

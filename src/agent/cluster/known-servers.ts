@@ -14,15 +14,15 @@ import type { ClientAddress } from "./gossip-tags.ts";
 /** The part of `Membership` that lists members. */
 export type MembersSeen = Pick<Membership, "name" | "members" | "subscribe">;
 
-/** The addresses that this server announces. Empty: it has no such port. */
+/** The addresses that this server announces. An address is empty if the server has no such port. */
 export type OwnAddresses = Pick<ServerDescription, "rpcAddress" | "httpAddress">;
 
 /**
  * The current addresses of this server and of the others. The log stores members only by name, because addresses can
- * change. They come from gossip, or else from DNS names that follow the pattern of this server's own name.
+ * change. Addresses come from gossip, or else from DNS names that follow the pattern of this server's own name.
  *
- * The replica needs this object, the ports need the replica, and gossip announces the ports. So it exists before gossip,
- * and knows no address until `follow`.
+ * The replica needs this object, the ports need the replica, and gossip announces the ports. So this object is created
+ * before gossip starts, and knows no addresses until `follow` is called.
  */
 export class KnownServers {
   readonly #directory: Pick<DataDirectory, "meta">;
@@ -38,7 +38,7 @@ export class KnownServers {
     this.#fsyncRelaxed = fsyncRelaxed;
   }
 
-  /** Starts to use gossip. The own address is also the pattern for addresses that gossip does not know. */
+  /** Starts to use gossip. This server's own address is also the pattern for addresses that gossip does not know. */
   follow(membership: MembersSeen, own: OwnAddresses): void {
     this.#membership = membership;
     this.#own = own;
@@ -69,8 +69,9 @@ export class KnownServers {
    * The address to connect to. Throws if it is unknown.
    *
    * DNS can give the previous address of a restarted server for minutes, so the IP address in gossip is a second route
-   * to a server that announces a host name. The IP address is tried first only after it has changed: the name may lead
-   * through another network on purpose. Neither proves which server answers; the certificate and the hello do that.
+   * to a server that announces a host name. The IP address is tried first only after it has changed: the name may
+   * deliberately route through another network. Neither proves which server responds; the certificate and the hello do
+   * that.
    */
   addressOf({ name }: ConfigurationMember): PeerAddress {
     const seen = this.#seen.get(name);
@@ -84,7 +85,7 @@ export class KnownServers {
       : { host, port, otherHost: seen.ip };
   }
 
-  /** The description of a server in gossip. */
+  /** Describes a server from its gossip tags. */
   describe = ({ name }: ConfigurationMember): PeerDescription | undefined => {
     const tags = this.#tagsOf(name);
     if (tags === undefined) return undefined;
@@ -114,7 +115,10 @@ export class KnownServers {
     return this.#membership?.members().find((member) => member.name === name)?.tags;
   }
 
-  /** In a StatefulSet, host names begin with the name of the server and are otherwise the same. */
+  /**
+   * Derives a server's address from this server's own. In a StatefulSet, host names differ only in the server name at
+   * their start.
+   */
   #guess(name: string): PeerAddress | undefined {
     const own = parseAddress(this.#own.rpcAddress);
     if (own === undefined) return undefined;

@@ -8,9 +8,9 @@ import * as limits from "../limits.ts";
  * Transfers the leadership while no leader-only call is running.
  *
  * Raft holds back appends during a transfer, and each append learns its outcome from the next leader's log. A command
- * or a call with delays takes several steps, and depends on the leader's memory. If the leadership ended between two
- * steps, its outcome would be unknown. So each attempt first waits for the running calls. New calls wait for the end of
- * the attempt, and then find that another server leads before they have changed anything.
+ * or a call that schedules delayed records takes several steps, and depends on the leader's memory. If the leadership
+ * ended between two steps, its outcome would be unknown. So each attempt first waits for the running calls. New calls
+ * wait for the end of the attempt, and then find that another server leads before they have changed anything.
  */
 export class LeadershipTransfers {
   readonly #replica: Replica;
@@ -50,9 +50,9 @@ export class LeadershipTransfers {
   }
 
   /**
-   * For a call within `admit`: transfers the leadership to `target`, or without one to a voter that has caught up. Tries
-   * again until `signal` is aborted, or for `limits.transferMsMax`. Resolves with the new leader, or undefined if no voter
-   * took over in time.
+   * Must be called within `admit`. Transfers the leadership to `target`, or by default to a voter that has caught up.
+   * Retries until `signal` is aborted, or for `limits.transferMsMax`. Resolves with the new leader, or undefined if no
+   * voter took over in time.
    */
   async transferTo(
     target: number | undefined,
@@ -61,7 +61,7 @@ export class LeadershipTransfers {
     if (target === this.#replica.replicaId) return this.#replica.leader;
     const endMs = this.#clock.monotonic() + limits.transferMsMax;
     const isInTime = (): boolean => this.#clock.monotonic() < endMs && signal?.aborted !== true;
-    // An attempt must not wait for the call that makes it.
+    // Exclude the current call from the count, or the attempt would wait for its own caller.
     this.#count(-1);
     try {
       for (let count = 0; this.#otherLeader === undefined && isInTime();) {
@@ -76,7 +76,7 @@ export class LeadershipTransfers {
 
   /**
    * If `name` is a learner, waits briefly for its promotion. Each server applies a promotion after its own write of the
-   * configuration, so a learner can report that it votes before its leader does.
+   * configuration, so a learner can report itself as a voter before its leader does.
    */
   async untilPromoted(name: string): Promise<void> {
     const replica = this.#replica;
@@ -118,7 +118,8 @@ export class LeadershipTransfers {
       if (next === undefined) return;
       const { consensus } = this.#replica;
       consensus.transferLeadership(next.replicaId);
-      // With slow disks, a second target would split the votes of the first one's election.
+      // Wait for a full election timeout: with slow disks, trying a second target sooner would split the vote with the
+      // first.
       const electionMs = Math.min(consensus.timeoutMs, endMs - this.#clock.monotonic());
       await this.#succession(Math.max(limits.transferTimeoutMs, electionMs));
     } finally {

@@ -35,12 +35,14 @@ interface LinksOptions {
   readonly heldLevel?: number | undefined;
 }
 
-/** Another server has accepted our hello, or rejected it with a reason. */
+/** Called when another server has accepted our hello, or rejected it with a reason. */
 type AnswerListener = (member: ConfigurationMember, answer: HelloAnswer) => void;
 
-/** Decides about the servers that connect to this one. */
+/** Decides whether to admit the servers that connect to this one. */
 interface PeerAdmission {
-  /** Runs `join`, unless this server has promised to take part in another cluster. Resolves to false then. */
+  /**
+   * Runs `join`, unless this server has promised to take part in another cluster, in which case it resolves to false.
+   */
   readonly whenFree: (join: () => Promise<void>) => Promise<boolean>;
   /** The reason to reject a hello; undefined to accept it. */
   refuses(hello: Hello): Refused | undefined;
@@ -49,11 +51,11 @@ interface PeerAdmission {
 /**
  * The connections to and from other servers: authentication, and delivery of their messages.
  *
- * A server without a cluster joins one with the first message of its leader. A leader sends messages only to servers
- * that a committed entry has added. The id of the cluster is durable before the message is processed.
+ * A server without a cluster joins one on the first message from that cluster's leader. A leader sends messages only to
+ * servers that a committed entry has added. The id of the cluster is durable before the message is processed.
  *
- * The replica sends through these connections, and they deliver to it. So they exist first, and the replica and the
- * parts that need it subscribe when they start. No connection opens before that: no address is known before gossip,
+ * The replica sends through these connections, and they deliver to it. So `Links` is created first, and the replica and
+ * the parts that need it subscribe when they start. No connection opens before that: no address is known before gossip,
  * and the port opens later too.
  */
 export class Links {
@@ -102,7 +104,7 @@ export class Links {
         this.#replica === undefined ? [] : membersOf(this.#replica.status.configuration),
       identify: (socket) => this.#identify(socket),
       refuses: (hello) => this.#tooOld(hello) ?? this.#admission?.refuses(hello),
-      // A server that connects to us needs our answers, and can be reached now.
+      // A server that connects to us is reachable now and needs our responses, so connect back to it.
       onHello: ({ from }) => {
         this.#noteRelease(from);
         const { name, replicaId } = from;
@@ -130,7 +132,7 @@ export class Links {
       .map(({ from }) => from);
   }
 
-  /** Undefined if the server has not been connected to this one. */
+  /** The release that a server runs; undefined if it has never been connected to this server. */
   releaseOf(replicaId: number): ServerRelease | undefined {
     const isOwn = replicaId === this.#directory.meta.replicaId;
     return isOwn ? this.#ownRelease : this.#releases.get(replicaId);
@@ -153,7 +155,7 @@ export class Links {
     return older;
   }
 
-  /** Throws if the version of a server cannot read the log. As a member, it would never answer the leader. */
+  /** Throws if a server's version cannot read the log. As a member, it would never respond to the leader. */
   checkReadsLog({ name, replicaId }: ConfigurationMember): void {
     const level = this.#replica?.levels.current ?? 0;
     const { supportedLevel = level } = this.releaseOf(replicaId) ?? {};
@@ -216,7 +218,7 @@ export class Links {
     this.#releases.set(from.replicaId, releaseIn(from));
   }
 
-  /** An older version cannot read this log. It would stop at the first entry that it does not know. */
+  /** Rejects a server whose version cannot read this log, because it would stop at the first unknown entry. */
   #tooOld({ from }: Hello): Refused | undefined {
     const level = this.#replica?.levels.current ?? 0;
     if (from.featureLevelMax >= level) return undefined;
@@ -262,14 +264,17 @@ export class Links {
     if (this.#directory.meta.coldArchive !== undefined)
       await checkPrepared(this.#directory, clusterId);
     await this.#directory.joinCluster(clusterId);
-    // These connections were opened without a cluster, and servers do not send log messages on them.
+    // Reconnect: the existing connections were opened without a cluster id, so servers do not send log messages on
+    // them.
     this.links.renew();
-    // Connections from servers of other clusters were accepted while this server had none.
+    // Close connections from servers of other clusters, which were accepted while this server had no cluster.
     this.#listener.cut(({ from }) => from.clusterId !== "" && from.clusterId !== clusterId);
     this.#options.observer.log("info", "cluster.joined", { cluster_id: clusterId });
   }
 
-  /** An entry of the leader that this version does not know must not be skipped, so the server stops. */
+  /**
+   * Stops the server if the leader sends an entry that this version does not know, because entries must not be skipped.
+   */
   #receiveFailed(hello: Hello | undefined, error: ProglogError): void {
     if (error.code !== "UNSUPPORTED_FORMAT" || hello === undefined) return;
     if (this.#replica?.status.leader === hello.from.replicaId) this.#options.onFailure(error);

@@ -10,7 +10,7 @@ export interface MemberChangesOptions {
   readonly membership: MembersSeen;
   /** Resolves when all seeds have been tried. Only then may a server without a cluster create one. */
   readonly firstJoin: Promise<void>;
-  /** Absent: only an operator removes servers. */
+  /** If absent, servers are removed only by an operator. */
   readonly autopilot?: AutopilotOptions | undefined;
   readonly observer: Observer;
   readonly clock?: Clock | undefined;

@@ -10,8 +10,8 @@ type Limits = Pick<
 >;
 
 /**
- * Also warns once if `retention-ms` or `retention-bytes` seems to be set in place of `topic-retention-ms` or
- * `topic-retention-bytes`.
+ * Sets the default retention of new topics. Also warns once if `retention-ms` or `retention-bytes` seems to be set in
+ * place of `topic-retention-ms` or `topic-retention-bytes`.
  */
 export function configureNewTopics(replica: Replica, config: Limits, observer: Observer): void {
   const { retentionMs, retentionBytes, topicRetentionMs: ms, topicRetentionBytes: bytes } = config;

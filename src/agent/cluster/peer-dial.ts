@@ -12,10 +12,10 @@ export type PeerSecurity = Pick<
   "context" | "dialContext" | "peerOf" | "rejectsPeers" | "remedyFor"
 >;
 
-/** Reason for rejecting all servers with an access list but without TLS. */
+/** The reason why all peers are rejected if an ACL is configured without TLS. */
 export const PEERS_REJECTED = "an access list without TLS cannot identify other servers";
 
-/** Opens connections to other servers. With TLS, the certificate of the other server must have its name. */
+/** Opens connections to other servers. With TLS, the peer's certificate must contain the peer's name. */
 export function peerDial(security: PeerSecurity): PeerDial {
   if (security.rejectsPeers) return () => Promise.reject(new Error(PEERS_REJECTED));
   if (security.context === undefined) return dialPlain;
@@ -44,7 +44,7 @@ export function peerHandshake(
       host,
       port,
       lookup: scheduledLookup,
-      // Not a host name: it selects the certificate for servers.
+      // This SNI value is not a host name. It makes the other server present its peer certificate.
       servername: PEER_SERVER_NAME,
       checkServerIdentity: () => undefined,
       rejectUnauthorized,
@@ -53,7 +53,8 @@ export function peerHandshake(
     });
     socket.setNoDelay(true);
     const release = onAbort(signal, () => socket.destroy(signal.reason as Error));
-    // The listener stays: in TLS 1.3, the other server rejects our certificate only after the handshake.
+    // Keep this listener after connecting: in TLS 1.3, the other server rejects our certificate only after the
+    // handshake.
     socket.on("error", reject);
     socket.once("close", () =>
       reject(new Error("the connection was closed during the TLS handshake")),
@@ -65,7 +66,7 @@ export function peerHandshake(
   });
 }
 
-/** Undefined if the other end has proved that it is the named server. */
+/** Returns why the other end is not trusted, or undefined if it has proved that it is the named server. */
 export function whyNotTrusted(
   socket: TLSSocket,
   name: string,

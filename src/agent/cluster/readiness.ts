@@ -22,15 +22,16 @@ type WatchedReplica = Pick<
 /**
  * Decides whether this server is ready, and whether it serves reads.
  *
- * It is ready if it is a member, knows the leader, and has what that leader has committed. Heartbeats do not carry the
- * leader's commit index, so a follower finds its lag with one read barrier after another.
+ * It is ready if it is a member, knows the leader, and has the entries that the leader has committed. Heartbeats do not
+ * carry the leader's commit index, so a follower measures its lag with successive read barriers.
  *
- * A server that is not ready still serves reads during an election, and a voter does so without a majority. It rejects
- * reads if it has no cluster, has not caught up since its start, or is behind its leader. It always rejects reads while
- * its topics lack damaged entries: an old state of the log is useful without a majority, but a state that never existed
- * is not.
+ * A server that is not ready still serves reads during an election, and a voter does so even without a majority. It
+ * rejects reads if it has no cluster, has not caught up since its start, or is behind its leader. It always rejects
+ * reads while its topics lack damaged entries: an old state of the log is useful without a majority, but a state that
+ * never existed is not.
  *
- * A follower that hears its leader, but gets no barrier confirmed, counts as behind: its own messages may be blocked.
+ * A follower that hears from its leader, but gets no barrier confirmed, counts as behind: its own messages may be
+ * blocked.
  *
  * Times are counted in ticks, so a pause of the process counts as one tick and does not look like a lag.
  */
@@ -141,7 +142,8 @@ export class ClusterReadiness {
     // Without a majority, an operator needs the records that the remaining voters have.
     const isLastResort = this.isCutOff && !configuration.learners.some(isOwn);
     const refuses = !isMember || (this.#isBehind && !isLastResort);
-    // A leader has all committed entries, but knows which they are only when one of its own is committed.
+    // A leader does not reject reads for being behind. It has all committed entries, although it learns the commit
+    // index only after committing an entry of its own term.
     const isUnusable = lacksTopics || divergedIndex > 0;
     this.#refusal = isUnusable || (refuses && !isLeading) ? reason : undefined;
     if (this.#refusal === undefined && !this.isCutOff) {
@@ -182,7 +184,7 @@ export class ClusterReadiness {
     for (const listener of this.#dismissalListeners) listener(error);
   }
 
-  /** A linearizable read waits for exactly the entries that this server lacks. */
+  /** Measures the lag with a read barrier, which waits for exactly the committed entries that this server lacks. */
   async #passBarrier(): Promise<void> {
     const { leader } = this.#replica.status;
     // Replace an unconfirmed barrier after a leader change: a request to the previous leader is retried only after an
@@ -203,7 +205,7 @@ export class ClusterReadiness {
     }
     // A newer barrier has replaced this one, and its result decides.
     if (this.#barrier !== undefined) return;
-    // After a long wait, the leader is ahead again by what it has committed meanwhile.
+    // A slow barrier does not count as caught up, because the leader has committed more entries in the meantime.
     if (barrier.lagMs < limits.readLagMsMax) [this.#isCaughtUp, this.#isBehind] = [true, false];
     this.#changed();
   }

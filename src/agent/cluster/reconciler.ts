@@ -18,8 +18,8 @@ export interface ReconcilerDeps {
 }
 
 /**
- * On the leader, adds new servers to the cluster that gossip has found, and makes them voters when they have caught up.
- * Gossip alone is not enough: the leader first connects to the server, which must authenticate itself by that name.
+ * On the leader, adds the new servers that gossip discovers to the cluster, and makes them voters when they have caught
+ * up. Gossip alone is not enough: the leader first connects to the server, which must authenticate itself by that name.
  */
 export class Reconciler {
   readonly #deps: ReconcilerDeps;
@@ -43,7 +43,7 @@ export class Reconciler {
     this.look();
   }
 
-  /** A server has accepted or rejected our hello. */
+  /** Called when a server has accepted or rejected our hello. */
   answered({ replicaId }: ConfigurationMember, answer: HelloAnswer): void {
     const isNew = answer.kind === "welcome" && answer.from.clusterId === "";
     if (!isNew) this.#new.delete(replicaId);
@@ -77,7 +77,7 @@ export class Reconciler {
     return [...membersOf(configuration), ...this.#seen].some((member) => !isVoter(member));
   }
 
-  /** Repeats as long as there are servers that are not voters. */
+  /** Returns the delay until the next step. The loop repeats as long as any server is not a voter. */
   async #step(): Promise<number> {
     await this.#reconcile();
     const isDone =

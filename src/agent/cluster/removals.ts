@@ -12,7 +12,7 @@ export interface RemovalsDeps {
   readonly replica: Replica;
   /** Closes the connections that a replica has opened to this server. */
   readonly cut: (replicaId: number) => void;
-  /** This server was removed. */
+  /** Called when this server has been removed. */
   readonly onRemoved: (error: ProglogError) => void;
 }
 
@@ -58,7 +58,7 @@ export class Removals {
     return { refusal: "busy", text: `the leader checks whether ${name} is a member: try again` };
   }
 
-  /** Another server has answered our hello. */
+  /** Called when another server has responded to our hello. */
   answered({ replicaId }: ConfigurationMember, answer: HelloAnswer): void {
     const isTold = answer.kind === "refused" && answer.refusal === "removed";
     if (isTold && !this.#isMemberDespite(replicaId)) this.#reportOwnRemoval(REMOVED);
@@ -118,7 +118,7 @@ export class Removals {
     for (const replicaId of before) {
       if (this.#members.has(replicaId)) continue;
       if (replicaId === this.#deps.replica.replicaId) this.#reportOwnRemoval(REMOVED);
-      // The removed server must connect again, and then gets the reason.
+      // Disconnect the removed server, so that it reconnects and learns of its removal from the rejected hello.
       else this.#deps.cut(replicaId);
     }
   }
@@ -143,9 +143,9 @@ function remember(ids: Set<number>, replicaId: number): void {
 }
 
 /**
- * The response to an operator who removes the server that receives the command. This server forwards the command to the
- * leader, and is disconnected before the leader's response arrives. Instead it learns that it was removed, and responds
- * before it exits.
+ * Produces the response when an operator's remove command is sent to the very server that is being removed. This server
+ * forwards the command to the leader, and is disconnected before the leader's response arrives. Instead it learns that
+ * it was removed, and responds before it exits.
  */
 export class OwnRemoval {
   readonly #clock: Clock;
@@ -155,7 +155,7 @@ export class OwnRemoval {
     this.#clock = clock;
   }
 
-  /** Resolves to the answer of the leader, or to `done` when this server learns of its removal. */
+  /** Resolves to the leader's response, or to `done` when this server learns of its removal. */
   async asked<Answer>(answer: Promise<Answer>, done: Answer): Promise<Answer> {
     const told = this.#told.promise.then(() => done);
     try {
@@ -167,7 +167,7 @@ export class OwnRemoval {
     }
   }
 
-  /** This server was removed. */
+  /** Called when this server learns that it was removed. */
   told(): void {
     this.#told.resolve();
   }

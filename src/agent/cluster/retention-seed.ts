@@ -37,7 +37,7 @@ export async function seedRetention(
   });
 }
 
-/** The log has at most the first entry of its first leader. */
+/** A log counts as new if it has at most the initial entry of its first leader. */
 function isNew({ status }: Replica): boolean {
   return status.lastIndex <= 1;
 }

@@ -43,7 +43,7 @@ export class TopicMetrics {
     this.#shown = shown;
   }
 
-  /** Without a partition, removes its metrics. */
+  /** Sets the gauges of a partition, or removes them if `partition` is absent. */
   #show({ labels, partition }: { labels: Labels; partition?: Partition }): void {
     const bytes = partition?.sizeBytes;
     this.#observer.gauge("topic_lowest_offset", partition?.lowestOffset, labels);

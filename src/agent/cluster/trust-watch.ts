@@ -14,7 +14,7 @@ const METRIC = "tls_certificate_untrusted";
 interface TrustWatchOptions {
   /** The name of this server. */
   readonly name: string;
-  /** The settings are those of a cluster, even if it has no other member yet. */
+  /** Whether this server is configured for a cluster, even if the cluster has no other member yet. */
   readonly expectsPeers: boolean;
   readonly security: Security;
   readonly cluster: Pick<Cluster, "replica" | "servers">;
@@ -26,8 +26,8 @@ interface TrustWatchOptions {
  * otherwise show only at the next restart.
  *
  * Those connections also keep the certificates of their handshakes, so the watch makes a new handshake with each
- * running member. That verifies the member as a TLS server. Whether a certificate also suits a TLS client is
- * checked by its owner. A stopped member keeps its last result.
+ * running member. That verifies the member as a TLS server. Whether a certificate is also valid for client
+ * authentication is checked by the server that owns it. A stopped member keeps its last result.
  */
 export class TrustWatch {
   readonly #options: TrustWatchOptions;
@@ -55,7 +55,7 @@ export class TrustWatch {
     const needsTrust = expectsPeers || members.length > 1;
     this.#report(name, needsTrust ? security.ownCertificateProblem : undefined);
 
-    // The former address of a stopped server may belong to another program by now.
+    // Probe only live servers, because a stopped server's last address may belong to another program by now.
     const peers = cluster.servers
       .alive()
       .filter((each) => each.name !== name && members.includes(each.name));
@@ -68,7 +68,10 @@ export class TrustWatch {
     return limits.trustCheckIntervalMs;
   }
 
-  /** Like a link, the probe needs only one of the two hosts, because DNS can still lead to another server. */
+  /**
+   * Like a peer connection, the probe succeeds if either the host name or the gossiped IP address works, because stale
+   * DNS may point to another server.
+   */
   async #probe(peer: ConfigurationMember): Promise<void> {
     const { security, cluster } = this.#options;
     const stop = new AbortController();
@@ -93,7 +96,7 @@ export class TrustWatch {
       );
       this.#report(peer.name, undefined);
     } catch {
-      // A failed connection says nothing about certificates, so the previous result stays then.
+      // A failed connection says nothing about certificates, so it leaves the previous result unchanged.
       if (problem !== undefined) this.#report(peer.name, problem);
     } finally {
       cancel();

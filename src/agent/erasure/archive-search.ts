@@ -5,7 +5,7 @@ import type { ArchiveStatus } from "#base";
 import type { DataLog } from "../data-log.ts";
 import type { ArchiveSearch } from "./search.ts";
 
-/** Searches the continuous archive, once this leader has seen that it is a copy of its own log. */
+/** Searches the continuous archive, once this leader has verified that the archive is a copy of its own log. */
 export function archiveSearchOf(
   store: ObjectStore,
   { directory }: DataLog,
@@ -14,7 +14,7 @@ export function archiveSearchOf(
   const batches = new ArchivedBatches({ store });
   return async (search) => {
     const { state, archivedIndex = 0, problem } = status() ?? {};
-    // In an archive that has diverged, the same offsets have other records.
+    // Do not search an archive that may have diverged, because the same offsets could hold different records there.
     if (state === "stopped" || archivedIndex === 0)
       throw new ProglogError(
         "UNAVAILABLE",

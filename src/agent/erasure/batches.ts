@@ -46,7 +46,7 @@ export class Batches {
     }
   }
 
-  /** The first batches of `read`, with one read of the log, and the offset at which to continue. */
+  /** Performs one step of `read`. Returns the batches from a single log read, and the offset at which to continue. */
   async readStep(
     records: PartitionRecords,
     { from, to }: OffsetRange,
@@ -62,7 +62,7 @@ export class Batches {
         this.#signal,
       );
     try {
-      // A damaged batch must not hide the ones before it.
+      // On failure, retry with a single batch, so that a damaged batch does not hide the intact batches before it.
       const all = await read(limits.searchReadBytes).catch(() => read(1));
       const batches = all.filter((batch) => batchBaseOffset(batch) < to);
       const last = batches.at(-1);

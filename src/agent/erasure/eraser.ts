@@ -1,11 +1,11 @@
 /**
- * The erasures of operators, on the leader. An erased record keeps its offset and time, and loses its key,
- * value and headers, on every disk and in the archive. This file finds the ranges of offsets. Both kinds of
- * erasure include the errors of consumers, which may quote a record. Only an erasure by key includes dead
- * letters and delayed records.
+ * Runs operators' erasure commands on the leader. An erased record keeps its offset and time, and loses its key, value
+ * and headers, on every disk and in the archive. This file finds the ranges of offsets. Both kinds of erasure include
+ * the error messages stored by consumers, which may quote a record. Only an erasure by key includes dead letters and
+ * delayed records.
  *
- * The log stores only the ranges, never the key. So servers of 0.3.0, backups and restores apply an
- * erasure by key like any other.
+ * The log stores only the ranges, never the key. So 0.3.0 servers, backups and restores apply an erasure by key like
+ * any other.
  *
  *     search.ts, sought.ts              find the offsets
  *     tombstones.ts                     keeps previous values of a compacted topic from coming back
@@ -21,14 +21,14 @@
  * ```
  *
  * - _Found_ is only in the memory of one command. No other leader continues that command.
- * - _Hidden_: the entry is committed, and the range is in the table `Erasures` of each replica that has
- *   applied it (`storage/log/topics/erasures.ts`). Reads return the record without its content. The
- *   command answers in this state, and the rest follows from the entry alone.
- * - _Gone from this disk_: the server has read the range, and rewritten each segment that had content
- *   (`ErasedSegments` and `Reclaim` in `storage/log/reclaim`). It ends the active segment for that.
- * - _Gone from the archive_: the entry has reached a pack, and its range `head`. The leader has replaced
- *   each pack that had content, and deleted the old one (`storage/archive/writer/cleaner.ts`). That also
- *   covers cold segments. Until then, a restore applies the range from the tail or from `head`.
+ * - _Hidden_: the entry is committed, and the range is in the table `Erasures` of each replica that has applied it
+ *   (`storage/log/topics/erasures.ts`). Reads return the record without its content. The command responds in this
+ *   state, and the later states follow from the entry alone.
+ * - _Gone from this disk_: the server has read the range, and rewritten each segment that had content (`ErasedSegments`
+ *   and `Reclaim` in `storage/log/reclaim`). It rolls the active segment to do so.
+ * - _Gone from the archive_: the entry has reached a pack, and its range has reached `head`. The leader has replaced
+ *   each pack that had content, and deleted the old one (`storage/archive/writer/cleaner.ts`). That also covers cold
+ *   segments. Until then, a restore applies the range from the tail or from `head`.
  * - _Forgotten_: the table is half full, retention or compaction has removed the record's batch, and the
  *   leader has appended an entry that takes the range out of the table. It does not wait for any disk. A
  *   server that still has the batch drops it whole (`storage/log/topics/forgetting.ts`).
@@ -44,55 +44,55 @@
  * 3. **An erasure by key finds removed records too.** Retention and compaction leave them on disks and in
  *    the archive for a time, and a restore to an earlier time would return them. The response names what
  *    could not be searched, in `incomplete`.
- * 4. **A previous value does not become current again.** In a compacted topic, an erased record has no key,
- *    so it no longer replaces the records before it. An erasure by offset therefore first appends a
- *    tombstone. An erasure by key takes all values, in each partition the oldest first.
- * 5. **The same command completes an interrupted one.** Each search leaves out what is already erased, and
- *    none needs the content of an erased record: a dead letter has the key or the offset of its origin,
- *    and an error has the offset.
+ * 4. **A previous value does not become current again.** In a compacted topic, an erased record has no key, so it no
+ *    longer replaces the records before it. An erasure by offset therefore first appends a tombstone. An erasure by key
+ *    erases all values, oldest first within each partition.
+ * 5. **Repeating an interrupted command completes it.** Each search leaves out what is already erased, and none needs
+ *    the content of an erased record: a dead letter has the key or the offset of its origin, and an error has the
+ *    offset.
  *
- * There is one exception to 4 and 5. Content must go even if its tombstone fails, or takes longer than
- * `tombstonesWaitMsMax`. The response of an erasure by offset says so. A repeated command cannot append that
- * tombstone, because the key is erased. An erasure by key leaves no previous value, so it reports nothing.
+ * There is one exception to 4 and 5. Content must be erased even if its tombstone fails, or takes longer than
+ * `tombstonesWaitMsMax`. The response of an erasure by offset says so. A repeated command cannot append that tombstone,
+ * because the key is erased. An erasure by key leaves no previous value, so it reports nothing.
  *
  * ## A worked failure
  *
  * The compacted topic `users` had the key `ann` at the offsets 10, 42 and 99, and its next offset is 120.
  * Compaction has removed 10, but a segment and a pack still have it. Record 42 has a dead letter.
  *
- * 1. The leader a finds 42, 99 and the letter by reading the topics, and 10 among its removed batches.
+ * 1. The leader a finds 42, 99 and the dead letter by reading the topics, and 10 among its removed batches.
  * 2. It appends a tombstone at offset 120, which is committed. Then its power fails.
  * 3. The command fails, and b is elected. Tables have dropped `ann`, but nothing is erased, and b does not
  *    know of the command.
  * 4. The operator repeats it. b finds the same records and 120, and appends another tombstone at 121.
- * 5. b appends one entry with five ranges: 10, 42, 99 and 120 to 121 of `users`, and that of the
- *    letter. It is committed. b finds no newer letters, erases the error of 42, and answers.
- * 6. The follower c begins to rewrite the segment with record 10, and its power fails. Its start deletes
- *    the partial file, and computes the table from the log. So 10 stays hidden. c reads the ranges again,
- *    finds the content, and rewrites the segment.
- * 7. The maintenance of the archive runs every 10 minutes. It gets the entry into a pack, and then
- *    replaces the packs that have the content.
+ * 5. b appends one entry with five ranges: 10, 42, 99 and 120 to 121 of `users`, and the dead letter's range. It is
+ *    committed. b finds no newer dead letters, erases the error of 42, and responds.
+ * 6. The follower c begins to rewrite the segment with record 10, and its power fails. On restart, it deletes the
+ *    partial file, and computes the table from the log. So 10 stays hidden. c reads the ranges again, finds the
+ *    content, and rewrites the segment.
+ * 7. Archive maintenance runs every 10 minutes. It gets the entry into a pack, and then replaces the packs that have
+ *    the content.
  *
  * ## After a crash
  *
- * An erasure by key commits the first five of these steps in order, and one by offset 2, 3 and 5. If the
- * leader fails between them, what is committed stays, and the operator must repeat the command.
+ * An erasure by key commits the first five of these steps in order, and an erasure by offset commits steps 2, 3 and 5.
+ * If the leader fails between them, what is committed stays, and the operator must repeat the command.
  *
  * 1. The ranges of delayed records. These will not be delivered, and the topic itself is unchanged.
  * 2. The tombstones. The key counts as deleted, but the content of its records can be read.
- * 3. The ranges of the records, and by key those of their dead letters. An entry has at most 10,000
- *    ranges (`REMOVALS_MAX`), so with more, only the first may be hidden. Errors can still quote them.
+ * 3. The ranges of the records, and for an erasure by key also the ranges of their dead letters. An entry has at most
+ *    10,000 ranges (`REMOVALS_MAX`), so with more, only the first may be hidden. Errors can still quote them.
  * 4. The ranges of dead letters that consumers have written meanwhile.
- * 5. The state of consumers without the errors, and then the ranges of the records with those errors.
- *    Between the two, the errors are deleted but on the disk, where the next search finds them. An erasure
- *    by offset answers after `errorsWaitMsMax` even if this step is still running. A crash then leaves the
- *    errors until the next erasure in that topic, which finds them unless their ranges are forgotten.
+ * 5. The consumer state, rewritten without the errors, and then the ranges of the records with those errors. Between
+ *    the two, the errors are deleted but still on disk, where the next search finds them. An erasure by offset responds
+ *    after `errorsWaitMsMax` even if this step is still running. A crash then leaves the errors until the next erasure
+ *    in that topic, which finds them unless their ranges are forgotten.
  *
  * The remaining steps need no command, because a committed entry is on a majority and reaches the others.
  *
- * 6. A server renames a rewritten segment over the old one. No file records which ranges are done, so each
- *    start reads all of them again, and the spans of forgotten ones, and rewrites what has content. So does
- *    a repair or a sparse snapshot, whose source may not have rewritten its own segment yet.
+ * 6. A server renames a rewritten segment over the old one. No file records which ranges are done, so each start reads
+ *    all of them again, and the spans of forgotten ones, and rewrites the segments that still have content. So does a
+ *    repair or a sparse snapshot, whose source may not have rewritten its own segment yet.
  * 7. The leader rewrites packs. The range stays in `head` until no listed pack has content, so the next
  *    leader continues from there. `cleaner.ts` lists the individual steps.
  */
@@ -136,24 +136,24 @@ export interface EraserDeps extends Omit<SearchDeps, "signal" | "errorless"> {
 }
 
 /**
- * A search for the errors of consumers that has not begun. It will seek the errors of all records that are
- * erased by then, so further erasures of the topic wait for it and need none of their own.
+ * A queued search for the error messages stored by consumers. It covers all records that are erased by the time it
+ * starts, so further erasures in the topic share it instead of queuing their own.
  */
 interface ErrorSearch {
   archiveFromIndex: number | undefined;
   readonly problems: Promise<readonly string[]>;
 }
 
-/** Carries out the commands `EraseRecords` and `EraseKey`, and answers the searches of other leaders. */
+/** Carries out the commands `EraseRecords` and `EraseKey`, and handles search requests from the leader. */
 export class Eraser {
   readonly #deps: EraserDeps & SearchDeps;
   readonly #closing = new AbortController();
   readonly #shares = new RangeShares();
-  /** By topic. Erasures of different topics do not wait for each other. */
+  /** One lock per topic, so that erasures in different topics do not wait for each other. */
   readonly #locks = new Map<string, { readonly lock: Semaphore; count: number }>();
   /** The work that `close` waits for, because it reads the log. */
   readonly #running = new Set<Promise<unknown>>();
-  /** By the topic of the erased records. */
+  /** The queued searches, keyed by the topic of the erased records. */
   readonly #errorSearches = new Map<string, ErrorSearch>();
 
   constructor(deps: EraserDeps) {
@@ -175,8 +175,8 @@ export class Eraser {
     const incomplete: string[] = [];
     const revival = { tombstones: 0, mayRevive: false };
     if (partition !== undefined && hasCompactPolicy(partition.topic.settings)) {
-      // Without the lock, two erasures could take the last two values of a key. Each would decide
-      // about its tombstone as if the other value stayed.
+      // Without the lock, two erasures could erase the last two values of a key. Each would decide about its tombstone
+      // as if the other value stayed.
       await this.#exclusively(of.topic, () =>
         replica.eraser.eraseRecords(of, range, async () => {
           revival.tombstones = await this.#preventRevival(partition, range, incomplete);
@@ -273,7 +273,7 @@ export class Eraser {
       // Check capacity before appending the tombstones, so that a rejected erasure does not delete the key from tables.
       await this.#makeRoom(topicId, search.found.count, administers);
       const tombstones = await this.#appendKeyTombstones(topicId, key, search.readable.all);
-      // Finds the tombstones, which have the key too. They are not counted as records.
+      // Search again to find the tombstones, which contain the key too. They are not counted as records.
       await search.searchReadable();
       const counts = { records: delayed - tombstones, deadLetters: 0, removedRecords: 0 };
       const { problems } = search;
@@ -314,9 +314,9 @@ export class Eraser {
   }
 
   /**
-   * Erases the stored copies of delayed records, and resolves with their number. This comes before the search
-   * of the topic: in the other order, a record could be released into the topic after that search, and stay.
-   * A schedule stores a new copy with each release, so this searches until it finds no more.
+   * Erases the stored copies of delayed records, and resolves with their number. This comes before the search of the
+   * topic: in the other order, a record could be released into the topic after that search, and survive the erasure. A
+   * schedule stores a new copy with each release, so this searches until it finds no more.
    */
   async #eraseDelayed(
     topic: string,
@@ -349,7 +349,7 @@ export class Eraser {
     return stored !== undefined && isInternalTopic(stored) ? stored.id : undefined;
   }
 
-  /** Ends the searches. Resolves when none of them reads the log any more. */
+  /** Cancels the searches. Resolves when none of them reads the log any more. */
   async close(): Promise<void> {
     this.#closing.abort(shutdownError());
     await Promise.allSettled(this.#running);
@@ -394,9 +394,9 @@ export class Eraser {
   }
 
   /**
-   * Appends a tombstone to each compacted partition with the key, and resolves with their number. They are erased too,
-   * and nothing waits for readers. A reader at the end of the topic usually gets them first, and so forgets the key. A
-   * later reader gets a record without a key.
+   * Appends a tombstone to each compacted partition with the key, and resolves with their number. The tombstones are
+   * then erased too, without waiting for readers. A reader at the end of the topic usually receives them before that,
+   * and so forgets the key. A later reader gets a record without a key.
    */
   async #appendKeyTombstones(
     topicId: number,
@@ -421,7 +421,7 @@ export class Eraser {
     return count;
   }
 
-  /** The id of the topic with the state of consumers; undefined if the cluster never had any. */
+  /** The id of the consumer state topic; undefined if the cluster has never had consumers. */
   get #stateId(): number | undefined {
     const { topicTable } = this.#deps.replica;
     return isInternalName(CONSUMERS_TOPIC, topicTable)
@@ -440,12 +440,16 @@ export class Eraser {
     }
   }
 
-  /** Erases the stored errors of a topic's erased records and dead letters. Resolves with what it could not do. */
+  /**
+   * Erases the stored errors of a topic's erased records and dead letters. Resolves with a message for each part that
+   * failed.
+   */
   #eraseErrors(topic: string, archiveFromIndex: number | undefined): Promise<readonly string[]> {
     const stateId = this.#stateId;
     if (stateId === undefined) return Promise.resolve([]);
     const run = async (): Promise<readonly string[]> => {
-      // This can begin before `next` is in the map. From here on, erasures need a search of their own.
+      // Yield first, because `run` can start before `next` is in the map. Once the map entry is deleted, later erasures
+      // queue a new search.
       await Promise.resolve();
       this.#errorSearches.delete(topic);
       await this.#settleConsumers();
@@ -489,8 +493,8 @@ export class Eraser {
     for (const id of [topicId, stateId]) await this.#makeRoom(id, search.found.count);
     const end = search.found.all.at(-1)?.to ?? 0;
     const state = replica.topicTable.partition({ topicId: stateId, partition: 0 });
-    // A leader of 0.3.0 cannot read a state with an erased record, so a rewrite of the state deletes these
-    // records first. A rewrite that is already running may have begun before them, so it can take two.
+    // A 0.3.0 leader cannot read consumer state that contains an erased record, so a rewrite of the state deletes these
+    // records first. A rewrite that is already running may have begun before them, so two rewrites may be needed.
     for (let rewrites = 0; (state?.lowestOffset ?? end) < end; rewrites++) {
       if (rewrites === 2 || !(await consumers.rewrite()))
         throw new ProglogError("UNAVAILABLE", "the state of consumers cannot be written");
@@ -499,7 +503,7 @@ export class Eraser {
     return [...search.problems];
   }
 
-  /** Runs work after all earlier work with the same topic. Rejects if too much is waiting. */
+  /** Runs `work` after all earlier work on the same topic. Rejects if the topic's queue is full. */
   async #exclusively<T>(topic: string, work: () => Promise<T>): Promise<T> {
     const waiting = this.#locks.get(topic) ?? { lock: new Semaphore(1), count: 0 };
     if (waiting.count > limits.waitingErasuresMax) {

@@ -4,9 +4,9 @@ const MiB = 1024 * 1024;
 export const searchReadBytes: number = MiB;
 /** A search yields to the event loop after scanning this many bytes. */
 export const searchStepBytes: number = MiB / 4;
-/** The decompressed batches that all searches together hold at a time. Further searches wait. */
+/** The number of decompressed batches that all searches together hold at a time. Further searches wait. */
 export const searchedBatchesMax = 2;
-/** The erasures that may be queued for one topic. They run one at a time. */
+/** The number of erasures that may be queued for one topic. They run one at a time. */
 export const waitingErasuresMax = 1_000;
 /** The number of unsearched disks, archives and ranges that an erasure's response lists. */
 export const problemsShownMax = 20;
@@ -16,19 +16,25 @@ export const problemsShownMax = 20;
  */
 export const letterSearchesMax = 8;
 /**
- * The offset ranges of the archived consumer state that a server remembers as containing no errors. Ranges beyond this
- * limit are read again by each search.
+ * The number of offset ranges in the archived consumer state that a server remembers as containing no errors. Ranges
+ * beyond this limit are read again by each search.
  */
 export const errorlessRangesMax = 50_000;
 /** The total size of the distinct keys that one erasure by offset collects in a compacted topic. */
 export const erasedKeysBytesMax: number = 64 * MiB;
 /** The total size of the keys in one batch of tombstones. A single key may exceed it. */
 export const tombstoneBatchBytes: number = MiB / 4;
-/** An append of tombstones is retried if another record has taken its expected offset. */
+/**
+ * The number of attempts to append a batch of tombstones. An attempt fails if another record has taken the expected
+ * offset.
+ */
 export const tombstoneAttemptsMax = 8;
-/** From the second attempt on, client appends to the partition are paused, for at most this long. */
+/** From the second attempt to append tombstones, client appends to the partition are paused, for at most this long. */
 export const tombstoneHoldMsMax = 1_000;
-/** After this time, records are erased although their tombstones are not appended yet. Clients of 0.3.0 wait 30 s. */
+/**
+ * After this time, records are erased even if their tombstones are not appended yet. It is below the 30 s timeout of
+ * 0.3.0 clients.
+ */
 export const tombstonesWaitMsMax = 20_000;
 /** How long an erasure by offset waits for the consumers' stored errors to be erased too, before it responds. */
 export const errorsWaitMsMax = 5_000;

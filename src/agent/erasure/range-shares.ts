@@ -1,4 +1,6 @@
-/** Divides the ranges of erased records that the log can remember between the administrators of topics. */
+/**
+ * The log can track only a limited number of erased ranges. This file divides that limit among topic administrators.
+ */
 import { DEFAULT_TOPIC, limitError, Quota, sourceIdOfDelayed, sourcesOf } from "#base";
 import * as logLimits from "../../storage/log/limits.ts";
 
@@ -23,7 +25,7 @@ export class RangeShares {
    */
   readonly #names = new Map<number, string>();
 
-  /** Throws `RESOURCE_EXHAUSTED` unless the share has room for `more` ranges in a topic. */
+  /** Throws `RESOURCE_EXHAUSTED` unless the share has capacity for `more` ranges in a topic. */
   check(table: Table, topicId: number, more: number, administers?: Administers): void {
     const counts = new Map([[topicId, 0]]);
     for (const range of table.erasures.all) {

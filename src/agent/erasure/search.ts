@@ -1,7 +1,7 @@
 /**
- * Finds the offsets of sought records. Deleted and compacted ones count too, because disks and the archive
- * keep them for a time. Erasing all removed offsets would be simpler, but a restore to an earlier time
- * would then lack the records of other keys.
+ * Finds the offsets of the records to erase. Deleted and compacted ones count too, because disks and the archive keep
+ * them for a time. Erasing all removed offsets would be simpler, but a restore to an earlier time would then lack the
+ * records of other keys.
  */
 import {
   CONSUMERS_LEVEL,
@@ -46,7 +46,7 @@ export interface SearchDeps {
   readonly signal: AbortSignal;
 }
 
-/** What another server has found on its disk. */
+/** Another server's response to `findRemoved`: the matches on its disk. */
 interface PeerAnswer {
   readonly found: readonly (readonly [id: number, partition: number, from: number, to: number])[];
   readonly problems: readonly string[];
@@ -65,12 +65,14 @@ export class Search {
   readonly #batches: Batches;
   /** The offset up to which each partition was read. */
   readonly #readTo = new Map<PartitionId, number>();
-  /** The removed offsets whose original batches this disk has. */
+  /** The deleted or compacted offsets whose original batches are still on this server's disk. */
   readonly #seen = new Erasures();
   /** The offsets that this server could not read. The archive may have them intact. */
   readonly #unread: Erasure[] = [];
 
-  /** This disk has every record that the topics ever had, so a failed search elsewhere hides nothing. */
+  /**
+   * Whether this disk has every record that the topics ever had, in which case a failed search elsewhere hides nothing.
+   */
   #isDiskComplete = false;
 
   constructor(deps: SearchDeps, sought: Sought) {
@@ -120,7 +122,9 @@ export class Search {
     }
   }
 
-  /** Searches the next batches of a partition before `end`, or its high watermark. Returns that offset. */
+  /**
+   * Searches the next batches of a partition, up to `end` or by default the high watermark. Returns that upper bound.
+   */
   async #searchNext(id: PartitionId, end: number | undefined): Promise<number> {
     const { topicId, partition } = id;
     const onUnreadable = (error: ProglogError): void => {
@@ -141,8 +145,8 @@ export class Search {
    * Searches deleted and compacted records. Call it after `searchReadable`: in the other order, a record
    * that is removed between the two searches would be found by neither.
    *
-   * Each server frees the space of removed records at its own time, so others can have what this disk
-   * no longer has. If that is possible, this asks the other servers, and the archive from the entry
+   * Each server frees the space of removed records on its own schedule, so other servers may have records that this
+   * disk no longer has. If that is possible, this asks the other servers, and the archive from the entry
    * `archiveFromIndex` on.
    */
   async searchRemoved(archiveFromIndex: number | undefined): Promise<void> {
@@ -164,7 +168,8 @@ export class Search {
     this.#isDiskComplete =
       ranges.length === 0 &&
       replica.log.retention.reclaimStatus.reclaimedBytes === 0 &&
-      // The sizes do not show every merge, and a sparse snapshot never contained the skipped records.
+      // `reclaimedBytes` alone is not enough: it does not reflect every merge, and a sparse snapshot never contained
+      // the skipped records.
       replica.levels.current < SPARSE_LEVEL &&
       replica.log.tiering.status.coldSegments === 0 &&
       this.#deps.log.entries.firstIndex <= Math.max(1, firstId);
@@ -183,7 +188,8 @@ export class Search {
   async #searchDisk(): Promise<void> {
     const { log, signal } = this.#deps;
     const { topicIds, kind } = this.#sought;
-    // Deleted topics and former copies can be large, and have no errors of consumers.
+    // Only a search by key includes deleted topics and previous copies, which can be large and contain no consumer
+    // errors.
     for await (const stored of log.entries.committed.removedBatches(topicIds, kind === "key")) {
       signal.throwIfAborted();
       await this.#take(stored);
@@ -243,7 +249,7 @@ export class Search {
       if (!(error instanceof ProglogError) || this.#isFull) throw error;
       if (this.#isDiskComplete) return;
       const { code, message: reason } = error;
-      // The reason names the bucket, and the administrator of a topic need not know that.
+      // Only log the reason, because it names the bucket, which a topic's administrator need not know.
       observer.log("warn", "archive.failed", { task: "search", code, reason });
       this.#note(
         "The archive was not searched for deleted and compacted records: see archive.failed in the leader's log.",
@@ -268,7 +274,7 @@ export class Search {
     if (errors === 0) errorless.add({ topicId, partition, ...offsetsOf(batch), index: 0 });
   }
 
-  /** Records from the offset `readableFrom` on count as readable. */
+  /** Adds the matching records of a batch to `found`. Records from offset `readableFrom` on count as readable. */
   async #take(stored: Omit<StoredBatch, "isCopy">, readableFrom = Infinity): Promise<void> {
     const { topicId, partition, batch } = stored;
     const id = { topicId, partition };
@@ -332,7 +338,7 @@ export class Search {
   }
 }
 
-/** The parts of a range that `known` lacks. */
+/** The parts of `range` that `known` does not cover. */
 function without(range: Erasure, known: Erasures): Erasure[] {
   const left: Erasure[] = [];
   let { from } = range;

@@ -7,7 +7,10 @@ import { topicWithId } from "#storage/log";
 import type { TopicTable } from "#storage/log";
 
 export type Sought =
-  /** The records of a key in the first topic, and their dead letters in the others and in deleted topics. */
+  /**
+   * The records with a key in the first topic of `topicIds`, and their dead letters in the other topics and in deleted
+   * topics.
+   */
   | {
       readonly kind: "key";
       readonly topicIds: readonly number[];
@@ -18,7 +21,7 @@ export type Sought =
       /** In base64. */
       readonly key: string;
     }
-  /** In the state of consumers, the errors of erased records of `sourceIds`, and of deleted topics. */
+  /** The error messages in the consumer state that refer to erased records of `sourceIds` or of deleted topics. */
   | {
       readonly kind: "errors";
       readonly topicIds: readonly number[];
@@ -34,10 +37,10 @@ export function mayHaveLetters(sought: Sought, name: string): boolean {
   return name.length === limits.topicNameCharsMax || name.startsWith(`${sought.names[0]}.`);
 }
 
-/** Whether the present record of a cursor is sought. */
+/** Whether the cursor's current record matches the search. */
 export type RecordTest = (record: RecordCursor) => boolean;
 
-/** Returns the test for the records of a topic; undefined if none of them is sought. */
+/** Returns a function that gives the record test for a topic, or undefined if no record of that topic can match. */
 export function testsOf(
   sought: Sought,
   table: TopicTable,

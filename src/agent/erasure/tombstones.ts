@@ -42,7 +42,7 @@ export async function appendTombstones(
 ): Promise<void> {
   const records = tombstones.map((each) => ({ ...each, value: null }));
   const batch = encodeBatch(records, { nowMs: Math.floor(clock.now()) });
-  // The key may be older than the schema of its topic.
+  // `isChecked` skips schema validation, because the key may predate the topic's schema.
   await replica.appends.appendBatch(batch, {
     to: { topic: topic.name, partition },
     isChecked: true,
@@ -73,7 +73,7 @@ export class Tombstones {
     this.#batches = new Batches(deps.replica, deps.signal);
   }
 
-  /** Call this before the erasure. */
+  /** Collects the keys in the range. Call it before the erasure, which destroys them. */
   async readKeys(): Promise<void> {
     await this.#read(this.#erasedIn, this.#range, (record, isFinal) => {
       if (isFinal) this.#noteErased(record);
@@ -165,7 +165,7 @@ export class Tombstones {
     return names;
   }
 
-  /** Reads the records of a partition that are new since the last call, and resolves with their end. */
+  /** Reads the records of a partition that are new since the last call, and resolves with the end offset. */
   async #catchUp(partition: Partition): Promise<number> {
     const from = this.#finalTo.get(partition);
     const { stableOffset, nextOffset: to } = partition;
@@ -178,7 +178,7 @@ export class Tombstones {
       const hasValue = record.valueStart >= 0;
       if (!isFinal) key.isPending = true;
       else if (offset <= (key.staying.get(partition)?.offset ?? -1)) return;
-      // A client has given the key a new value meanwhile.
+      // A client has written a new value for the key in the meantime, so the key needs no tombstone.
       else if (from !== undefined && hasValue) this.#keys.delete(name);
       else key.staying.set(partition, { offset, timestampMs, hasValue });
     });
@@ -198,7 +198,7 @@ export class Tombstones {
 
   /**
    * Visits the records with a key that are not aborted. Transactional records from the stable offset on are not final.
-   * Batches that cannot be read are left out, because no table gets past them.
+   * Batches that cannot be read are skipped, because no table can read past them either.
    */
   async #read(
     partition: Partition,

@@ -4,7 +4,10 @@ import type { PeerCalls } from "#cluster/transport";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 
-/** Sends a follower's commands to the leader. A limited number runs at a time, and the subjects that wait are served round robin. */
+/**
+ * Sends a follower's commands to the leader. Concurrency is limited, and waiting clients are served round robin, by
+ * subject.
+ */
 export class CommandSender {
   readonly #calls: Pick<PeerCalls, "call">;
   readonly #clock: Clock;

@@ -49,15 +49,16 @@ async function isIntact(
       if (source === undefined) return false;
       await methods.handlerOf("ListDelayed")({ log: source.name }, undefined, signal);
     } else {
-      // `ListGroups` fails if the state of Kafka groups is unreadable, and reports a `problem` if the consumer state
-      // is.
+      // `ListGroups` fails if the state of Kafka groups is unreadable, and reports a `problem` if the consumer state is
+      // unreadable.
       const { problem } = await methods.handlerOf("ListGroups")({ limit: 1 }, undefined, signal);
       return name !== CONSUMERS_TOPIC || problem === undefined;
     }
     return true;
   } catch (error) {
     if (!isDamage(error)) throw error;
-    // The damage can be that of another topic: delayed records need the consumers, and the list needs Kafka's groups.
+    // The damage may be in another topic: `ListDelayed` also reads the consumer state, and `ListGroups` also reads the
+    // state of Kafka groups.
     const isOfConsumers = error.details["topic"] === CONSUMERS_TOPIC;
     return name === CONSUMERS_TOPIC ? !isOfConsumers : isOfConsumers;
   }

@@ -7,10 +7,10 @@ import type { Caller } from "#server/service";
 /** The leader sends this to a server that it will remove. */
 export const DEPART = "Depart";
 
-/** Precedes the name of a command whose permission the leader must check. A leader of 0.2.0 rejects it. */
+/** Precedes the name of a command whose permission the leader must check. A 0.2.0 leader rejects it. */
 const CHECKED = "Checked";
 
-/** A forwarded command: the name of the method, and the request in the encoding of clients. */
+/** A forwarded command: the method name, and the request in the client API's encoding. */
 export interface ForwardedCall {
   readonly name: LeaderMethodName | typeof DEPART;
   readonly request: Buffer;
@@ -19,8 +19,8 @@ export interface ForwardedCall {
 }
 
 /**
- * Strings, each prefixed with its length as a u8, then the request. The strings are the name alone, or `CHECKED` ·
- * subject · peer · name.
+ * The encoding is a sequence of strings, each prefixed with its length as a u8, then the request. The strings are the
+ * name alone, or `CHECKED` · subject · peer · name.
  */
 export function encodeForwardedCall({ name, request, caller }: ForwardedCall): Uint8Array {
   const texts = caller === undefined ? [name] : [CHECKED, caller.subject, caller.peer, name];

@@ -1,4 +1,4 @@
-/** The methods that report what has become of a record in a worker group. */
+/** The methods that report a record's processing state in a worker group. */
 import { deadTopicOf } from "#base";
 import type { Consumers, JobCaller } from "#groups/consumers/driver";
 import type { CallAccess, ConsumerKey } from "#server/service";

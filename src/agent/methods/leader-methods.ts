@@ -31,7 +31,7 @@ import type { ForwardedCall } from "./forwarded-call.ts";
 import { partitionOf, topicOf } from "./request-fields.ts";
 import type { CommonFields } from "./request-fields.ts";
 
-/** The handlers of one part of the server. All but that of `GetStatus` are called only on the leader. */
+/** The handlers that one server component provides. Except for `GetStatus`, they are called only on the leader. */
 export type SomeHandlers = Partial<Handlers<LeaderMethodName>>;
 
 export interface LeaderMethodsDeps {
@@ -42,7 +42,7 @@ export interface LeaderMethodsDeps {
   readonly appendDrain: AppendDrain;
   readonly ownRemoval: OwnRemoval;
   readonly transfers: Pick<LeadershipTransfers, "admit">;
-  /** Undefined: every client has all permissions. */
+  /** If undefined, every client has all permissions. */
   readonly gate: Gate | undefined;
   readonly observer: Observer;
   readonly clock: Clock;
@@ -78,7 +78,7 @@ export class LeaderMethods implements ClusterControl {
     deps.calls.handle("longPoll", (payload) => this.#answer(decodeForwardedCall(payload)));
   }
 
-  /** Rejects present and later long polls, which would delay a graceful shutdown. */
+  /** Rejects current and future long polls, because they would delay a graceful shutdown. */
   endWaits(): void {
     this.#stopping.abort();
   }
@@ -101,7 +101,7 @@ export class LeaderMethods implements ClusterControl {
     return handler;
   }
 
-  /** Call it when all parts have started, so that a missing handler fails the start and not a command. */
+  /** Call it when all parts have started, so that a missing handler is detected at startup instead of by a command. */
   assertComplete(): void {
     for (const name of METHOD_NAMES.filter(isLeaderMethod)) {
       assert(this.#handlers[name] !== undefined, `a part has registered a handler for ${name}`);
@@ -172,7 +172,7 @@ export class LeaderMethods implements ClusterControl {
     request: ControlRequest<Name>,
     access: CallAccess | undefined,
   ): Promise<ControlResponse<Name>> {
-    // This throws for other partitions of `default`: a leader of 0.2.0 would use partition 0.
+    // Throws for any partition of `default` other than 0, because a 0.2.0 leader would silently use partition 0.
     partitionOf(request);
     const { topicsRefusal } = this.#deps.replica.levels;
     const { scope, slow = false, ofPrograms, longPoll = false } = METHODS[name];
@@ -182,12 +182,12 @@ export class LeaderMethods implements ClusterControl {
     if (isOfTopics && topicsRefusal !== undefined) throw topicsRefusal;
     const log = topicOf(request) ?? "";
     const { creator = "", settings, waitMs = 0 }: CommonFields = request;
-    // An older leader would store the setting, and go on deleting unfinished records.
+    // An older leader would store the setting but keep deleting unfinished records.
     const tooEarly =
       keepsUnfinished(settings) && this.#deps.replica.levels.refusal(KEEP_UNFINISHED_LEVEL);
     if (tooEarly) throw tooEarly;
     const named = creator === "" ? undefined : { subject: creator, peer: "" };
-    // Only the leader finds out which topics these affect.
+    // Only the leader can determine which topics these methods affect, so it needs the caller to check permissions.
     const findsTopics = ["EraseRecords", "EraseKey", "GiveUpRecords"].includes(name);
     // The leader charges calls from programs to their subjects' shares.
     const needsCaller =
@@ -205,8 +205,8 @@ export class LeaderMethods implements ClusterControl {
       if (longPoll) return this.#poll(leader, payload, subject, waitMs);
       return this.#sender.send(leader, payload, subject, timeoutMs, ofPrograms);
     };
-    // The leader shows keys only to a caller that it has checked. An operator still gets the rest of the
-    // description if the leader has another ACL, or is of release 0.2.0.
+    // The leader shows keys only to a caller that it has checked. An operator still gets the rest of the description if
+    // the leader has a different ACL, or runs release 0.2.0.
     const answer =
       name === "DescribeGroup" && access?.allowsAllGroups === true
         ? sendAs(access.caller).catch((caught: unknown) => {
@@ -218,7 +218,7 @@ export class LeaderMethods implements ClusterControl {
       await answer.catch((caught: unknown) => {
         const error = ProglogError.from(caught);
         if (error.code !== "UNKNOWN_METHOD") throw error;
-        // The client adds that the version may be an earlier one.
+        // No upgrade hint is needed here, because the client adds one.
         const text = `the leader ${leader.name} does not know ${name}`;
         throw new ProglogError(error.code, text, { cause: error, notAppended: true });
       }),
@@ -281,11 +281,11 @@ export class LeaderMethods implements ClusterControl {
     signal?: AbortSignal,
   ): Promise<ControlResponse<Name>> {
     const { replica, transfers, observer } = this.#deps;
-    // An invalid partition of `default` is rejected before the command waits or is logged.
+    // Called only to validate: it rejects an invalid partition of `default` before the command waits or is logged.
     partitionOf(request);
     const handler = this.handlerOf(name);
     if (name === "GetStatus") return handler(request, access, signal);
-    // A new leader can decide as soon as it has committed an entry.
+    // A new leader can execute commands only after it has committed an entry, so wait for that.
     await this.#leadingOr(() => !replica.decides);
     if (METHODS[name].yieldsToTransfer === true) return handler(request, access, signal);
     return transfers.admit(async () => {
@@ -303,7 +303,8 @@ export class LeaderMethods implements ClusterControl {
 }
 
 function loggable(request: object): Record<string, string> {
-  // An empty text is an absent field. An erased key must not stay in the server's log.
+  // An empty string means that the field is absent. `key` is omitted, because an erased key must not remain in the
+  // server's log.
   const given = Object.entries(request).filter(
     ([name, value]) => value !== undefined && value !== "" && name !== "key",
   );

@@ -35,7 +35,7 @@ export class MemberMethods {
     }
     const leader = await this.#cluster.transfers.transferTo(target, signal);
     if (leader !== undefined) {
-      // If a third server has won the election, the command is repeated there.
+      // If a third server has won the election, `NOT_LEADER` causes the command to be retried on that server.
       if (target !== undefined && leader.replicaId !== target) throw replica.appends.notLeader();
       return { leader: leader.name };
     }
@@ -85,7 +85,10 @@ export class MemberMethods {
     return {};
   }
 
-  /** Lets a server complete its appends before the removal. Does not wait for one that is unreachable or of an earlier version. */
+  /**
+   * Lets a server complete its appends before the removal. Does not wait for a server that is unreachable or runs an
+   * earlier version.
+   */
   async #letDepart(member: ConfigurationMember): Promise<void> {
     const { replica, links } = this.#cluster;
     if (replica.members.silentMs(member.replicaId) >= limits.promotedSilentMs) return;

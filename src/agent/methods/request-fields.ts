@@ -1,9 +1,9 @@
-/** Which topic and partition the request of an operator names. */
+/** Extracts the topic and partition from an operator's request. */
 import type { TopicPartition, TopicSettings } from "#base";
 import { leaderTarget } from "#cluster/replica";
 import { partitionIn } from "#server/service";
 
-/** The fields that are read before a request reaches its handler. A request has some of them. */
+/** The fields that are read before a request reaches its handler. Each request type has only some of them. */
 export interface CommonFields {
   readonly settings?: TopicSettings | undefined;
   readonly waitMs?: number | undefined;
@@ -14,7 +14,7 @@ export interface CommonFields {
   readonly creator?: string | undefined;
 }
 
-/** The topic in `log`; undefined for `default`, which has its own retention and is older than topics. */
+/** The topic named by the `log` field; undefined for `default`, which predates topics and has its own retention. */
 export function topicOf({ log = "" }: CommonFields): string | undefined {
   return leaderTarget(partitionIn({ log }))?.topic;
 }

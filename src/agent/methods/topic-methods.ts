@@ -64,7 +64,7 @@ async function setTopicRetention(
   name: string,
   request: ControlRequest<"SetRetention">,
 ): Promise<RetentionSettings> {
-  // Without a limit, the field is 0 and the setting of the topic is absent.
+  // In the request, 0 means no limit. It maps to an empty string, which removes the topic's setting.
   const textOf = (limit: number): string => (limit === 0 ? "" : String(limit));
   const { retentionBytes, retentionMs } = request;
   const settings = {

@@ -28,7 +28,7 @@ export function transactionMethods(replica: Replica, clock: Clock): SomeHandlers
   };
 }
 
-/** The response to `ListTransactions`. `nowMs`: since 1970. */
+/** Builds the response to `ListTransactions`. `nowMs` is Unix time in milliseconds. */
 function listOpen(
   all: Iterable<TransactionInfo>,
   { inTopic = "", limit = 0 }: ListTransactionsRequest,
@@ -49,7 +49,7 @@ function listOpen(
       producerId: producer.id,
       producerEpoch: producer.epoch,
       firstIndex: open.firstIndex,
-      // The clock of an earlier leader may have been ahead.
+      // Clamped to 0, because a previous leader's clock may have been ahead.
       ageMs: Math.max(0, Math.floor(nowMs - open.startedAtMs)),
       timeoutMs,
       hasOffsets: open.hasOffsets,

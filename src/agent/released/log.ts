@@ -1,4 +1,4 @@
-/** `openDataLog` in the shape that released programs use. The server uses `../data-log.ts`. */
+/** The released form of `openDataLog`, for embedding programs. The server itself uses `../data-log.ts`. */
 import { realLogOf, releasedLogOf } from "#storage/log";
 import type { DataDirectory, ReleasedLog } from "#storage/log";
 import type { ProducerTable } from "#cluster/replica";
@@ -14,8 +14,8 @@ export interface ReleasedDataLog extends AsyncDisposable {
 }
 
 /**
- * Opens the log of a data directory like a server does: takes the lock, truncates incomplete writes of an unclean stop,
- * and loads the table of producers. Throws `LOCKED`, `UNSUPPORTED_FORMAT`, `CONFIGURATION`, `STORAGE_FAILED` or
+ * Opens the log of a data directory as a server does: takes the lock, truncates incomplete writes left by an unclean
+ * shutdown, and loads the producer table. Throws `LOCKED`, `UNSUPPORTED_FORMAT`, `CONFIGURATION`, `STORAGE_FAILED` or
  * `DATA_LOSS`.
  */
 export async function openReleasedDataLog(

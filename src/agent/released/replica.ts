@@ -1,6 +1,6 @@
 /**
- * `agent.replica` and the result of `startReplica`: a replica in the shape that release 0.4.0 gave to
- * programs. The server itself uses `Replica`. Add no member here unless it is meant to be released.
+ * `agent.replica` and the result of `startReplica`: a replica with the public API of release 0.4.0. The server itself
+ * uses `Replica`. Add no member here unless it is meant to be released.
  */
 import { DEFAULT_TARGET, DEFAULT_TOPIC } from "#base";
 import type {
@@ -100,7 +100,7 @@ type Members = Pick<
   | "silentMs"
 >;
 
-/** What `read` and `readCached` use of a partition. */
+/** The members of a partition that `read` and `readCached` use. */
 type CommittedRecords = Pick<
   CommittedPartition,
   "highWatermark" | "lowestOffset" | "readBatches" | "readCached"
@@ -124,7 +124,7 @@ export function replicaBehind(released: ReleasedReplica): Replica {
 /** One replica of a log: appends, committed reads, retention, erasure and membership changes. */
 export class ReleasedReplica implements AsyncDisposable {
   readonly name: string = DEFAULT_TOPIC;
-  /** This replica in the log's configuration. */
+  /** This replica's id in the Raft configuration. */
   readonly replicaId: ReplicaId;
   readonly appends: Appends;
   readonly transactions: Transactions;
@@ -185,7 +185,7 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.#replica.isLeading;
   }
 
-  /** Whether this replica is the leader, or is alone and will be. */
+  /** Whether this replica is the leader, or is alone and about to become the leader. */
   get decides(): boolean {
     return this.#replica.decides;
   }
@@ -266,7 +266,7 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.partitions.default.onCommit(listener);
   }
 
-  /** The committed topics besides `default`. */
+  /** The committed topics other than `default`. */
   get topicTable(): TopicTable {
     return this.#replica.topicTable;
   }
@@ -281,7 +281,9 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.#replica.log.records.partition(partition);
   }
 
-  /** Whole batches of committed records, by default of `default`; see `CommitLog.read`. */
+  /**
+   * Reads whole batches of committed records, from the topic `default` unless `from` is given. See `CommitLog.read`.
+   */
   read(
     offset: number,
     maxBytes: number,
@@ -323,7 +325,7 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.#replica.levels.current;
   }
 
-  /** Why the log cannot be raised to a feature level yet; undefined if it can, or has it. */
+  /** Why the log cannot be raised to a feature level yet; undefined if it can, or is already at that level. */
   levelRefusal(level: number): ProglogError | undefined {
     return this.#replica.levels.refusal(level);
   }
@@ -350,7 +352,7 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.#replica.log.entries.sizeBytes;
   }
 
-  /** The removed records on this replica's disk. */
+  /** The progress of reclaiming disk space from removed records on this replica. */
   get reclaimStatus(): ReclaimStatus {
     return this.#replica.log.retention.reclaimStatus;
   }
@@ -359,7 +361,7 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.#replica.log.tiering.status;
   }
 
-  /** The limit for `sizeBytes` that this replica applies while it leads; 0: none. */
+  /** The limit for `sizeBytes` that this replica applies while it leads; 0 means no limit. */
   get retentionTotalBytes(): number {
     return this.#replica.retention.totalBytesMax;
   }
@@ -384,7 +386,7 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.#replica.retention.removeBefore(of, offset);
   }
 
-  /** Removes all records of a topic. Resolves with the end of each partition. */
+  /** Removes all records of a topic. Resolves with the end offset of each partition. */
   truncateTopic(name: string, signal?: AbortSignal): Promise<number[]> {
     return this.#replica.retention.truncateTopic(name, signal);
   }
@@ -401,7 +403,7 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.#replica.log.committedTopics.changes.hasSince(erasures, of, range);
   }
 
-  /** Erases the content of records for good. `prepare` runs between the checks and the erasure. */
+  /** Erases the content of records permanently. `prepare` runs between the checks and the erasure. */
   eraseRecords(
     of: TopicPartition,
     range: OffsetRange,
@@ -410,7 +412,10 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.#replica.eraser.eraseRecords(of, range, prepare);
   }
 
-  /** Erases committed records that the caller has tried to erase. Rejects like `checkRoomForErasures`. */
+  /**
+   * Erases committed records whose erasure the caller has already tested in memory. Rejects like
+   * `checkRoomForErasures`.
+   */
   eraseAll(erasures: readonly Erasure[]): Promise<void> {
     return this.#replica.eraser.eraseAll(erasures);
   }

@@ -40,7 +40,7 @@ export function clusterStatusOf(
     next: replica.partitions.default.highWatermark,
     retention: replica.retention.rule,
     storage: {
-      // The table lacks `default`.
+      // Add 1 for `default`, which is not in the topic table.
       topics: replica.topicTable.size + 1,
       partitions: replica.topicTable.partitionCount + 1,
       sizeBytes: replica.log.entries.sizeBytes,
@@ -57,7 +57,7 @@ export function clusterStatusOf(
   };
 }
 
-/** Adds the memory that each of the other servers has reported for itself. */
+/** Adds the memory usage that each of the other servers has reported for itself. */
 export function withMemoryOf(others: readonly ClusterStatus[], own: ClusterStatus): ClusterStatus {
   const reported = others.flatMap(({ members }) => members.filter(({ memory }) => memory));
   const members = own.members.map((member) => {

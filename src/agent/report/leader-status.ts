@@ -30,7 +30,7 @@ export class LeaderStatus {
     await this.#open.patience;
   }
 
-  /** Undefined unless this leader has answered recently. */
+  /** The cached status of the given leader; undefined unless that leader has responded recently. */
   of(known: Leadership): ClusterStatus | undefined {
     const last = this.#last;
     if (last === undefined || !isSame(last.status, known)) return undefined;
@@ -47,7 +47,8 @@ export class LeaderStatus {
         resolve();
         if (this.#open?.patience !== patience) return;
         this.#open = undefined;
-        // If the leader is unreachable, `GetStatus` answers with the status of this server.
+        // If the leader is unreachable, `GetStatus` returns this server's own status, which must not be cached as the
+        // leader's.
         const isOfLeader = status?.answeredBy === leader;
         this.#last = isOfLeader ? { status, atMs: this.#clock.monotonic() } : undefined;
       };

@@ -4,7 +4,7 @@ import type { Replica } from "#cluster/replica";
 import type { PeerCalls } from "#cluster/transport";
 import * as limits from "../limits.ts";
 
-/** What a server says about itself. It is sent as JSON. */
+/** A server's report on its own state, sent as JSON. */
 interface PeerReport {
   /** See `ClusterReadiness.isOutOfService`. */
   readonly isOutOfService: boolean;
@@ -17,12 +17,18 @@ export interface PeerReportsDeps {
   /** Whether this server's connections to a replica are open. */
   readonly isConnected: (replicaId: number) => boolean;
   readonly isOutOfService: () => boolean;
-  /** With this server's own warnings. Undefined on the leader, whose status followers get by `GetStatus`. */
+  /**
+   * This server's status, with its own warnings. Undefined on the leader, because followers get its status through
+   * `GetStatus`.
+   */
   readonly status: () => Promise<ClusterStatus | undefined>;
   readonly clock?: Clock | undefined;
 }
 
-/** The one byte of a request. A status costs much more than the health. */
+/**
+ * A request is a single byte that selects the kind of report. A status report is much more expensive than a health
+ * report.
+ */
 const KIND = { health: 0, status: 1 } as const;
 type Kind = keyof typeof KIND;
 
@@ -33,9 +39,9 @@ interface Peer {
 }
 
 /**
- * Requests the health of the other servers, for the brokers that Kafka's clients see, and their warnings, for the status.
- * It asks only when a caller needs to know. A frozen server does not respond for seconds, so callers wait briefly, and
- * then get its previous report, if that is recent.
+ * Fetches reports from the other servers on demand. Their health determines which brokers Kafka clients see, and their
+ * warnings appear in the status. A frozen server does not respond for seconds, so callers wait briefly, and then get
+ * its previous report, if that is recent.
  */
 export class PeerReports {
   readonly #deps: PeerReportsDeps;
@@ -123,7 +129,7 @@ export class PeerReports {
           const { code } = ProglogError.from(error);
           // Too many pending calls say nothing about the other server's health.
           if (code === "RESOURCE_EXHAUSTED") end();
-          // Servers before 0.6.0 make no reports, so only their connections count.
+          // Servers before 0.6.0 make no reports, so they count as in service while they are connected.
           else end({ isOutOfService: code !== "UNKNOWN_METHOD" });
         });
     });

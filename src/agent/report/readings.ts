@@ -2,7 +2,7 @@ import type { Clock, DurationCounts } from "#base";
 import type { Series, Telemetry } from "#server/telemetry";
 import * as limits from "../limits.ts";
 
-/** What has happened within `limits.statusWindowMs`. */
+/** Counts for the last `limits.statusWindowMs`. */
 export interface Recent {
   readonly appends: number;
   readonly slowAppends: number;
@@ -41,7 +41,10 @@ export class Readings {
     return { boundsMs: bounds.map((seconds) => seconds * 1_000), counts: Array.from(counts) };
   }
 
-  /** Covers only the time since the first call within the window, so `SpeedWatch` calls it regularly. */
+  /**
+   * The increase in each total since the oldest sample in the window. Only this method takes samples, so `SpeedWatch`
+   * calls it regularly.
+   */
   recent(): Recent {
     const atMs = this.#clock.monotonic();
     const totals = this.#totals();
@@ -74,7 +77,7 @@ export class Readings {
   }
 }
 
-/** `ms` is one of the bounds, or below all durations. */
+/** Counts the durations above `ms`, which must be a bucket bound, or negative to count them all. */
 function countAbove({ boundsMs, counts }: DurationCounts, ms: number): number {
   return counts.reduce(
     (sum, count, at) => ((boundsMs[at] ?? Infinity) > ms ? sum + count : sum),

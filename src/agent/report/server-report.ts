@@ -38,7 +38,7 @@ export interface ServerReportDeps {
 }
 
 /**
- * The status of a server for people: the responses of this server and of the leader to `GetStatus`, with some metrics.
+ * Builds the human-readable server status from this server's and the leader's `GetStatus` responses, plus some metrics.
  * Its cost does not depend on the number of topics.
  */
 export class ServerReport {
@@ -81,7 +81,7 @@ export class ServerReport {
   /** The warnings of this server, for its response to `GetStatus`. */
   async warnings(own: ClusterStatus): Promise<StatusWarning[]> {
     const { config, state, log, replica, readings, speed } = this.#deps;
-    // An idle log does not read its free space by itself.
+    // Called to refresh the free disk space, which an idle log does not check by itself.
     log.space.admission();
     replica.appends.reportTables();
     replica.compaction.collect();

@@ -5,7 +5,7 @@ import type { PeerCalls } from "#cluster/transport";
 import * as limits from "../limits.ts";
 import type { Readings } from "./readings.ts";
 
-/** The figures of a server that tell what slows it down, in the order in which they are sent. */
+/** The measurements that show what slows a server down, in wire order. */
 const FIGURES = [
   "fsyncs",
   "slowFsyncs",
@@ -40,9 +40,9 @@ export function speedOf(readings: SpeedWatchDeps["readings"]): Speed {
 }
 
 /**
- * An fsync ends for this process only when the event loop runs again, so a blocked loop looks like a
- * slow disk. Each block can delay one fsync. The loop is the cause if its blocks explain
- * most of the slow fsyncs and most of their time, and the rest are too few for a warning.
+ * This process sees an fsync complete only when the event loop runs again, so a blocked loop looks like a slow disk.
+ * Each block can delay one fsync. The loop is the cause if its blocks explain most of the slow fsyncs and most of their
+ * time, and the remaining slow fsyncs are too few for a warning.
  */
 export function slownessOf(speed: Speed): Slowness[] {
   const { fsyncs, slowFsyncs, slowFsyncsMs, blocks, blockedMs, writeWaitMs, handOvers } = speed;
@@ -88,7 +88,7 @@ export class SpeedWatch {
     this.#beat(this.#nowMs);
   }
 
-  /** The recent figures of slow followers, by their names. */
+  /** The recent measurements of slow followers, keyed by name. */
   ofFollowers(): ReadonlyMap<string, Speed> {
     return new Map([...this.#reports].map(([name, { speed }]) => [name, speed]));
   }
@@ -104,7 +104,7 @@ export class SpeedWatch {
   #beat(dueAtMs: number): void {
     const { replica, observer } = this.#deps;
     const nowMs = this.#nowMs;
-    // A block may have begun at any time since the last beat.
+    // The event loop may have been blocked ever since the last beat, so the threshold is lowered by one interval.
     if (nowMs - dueAtMs >= limits.slowFsyncMs - limits.speedBeatMs) {
       observer.count("event_loop_blocks_total");
       observer.count("event_loop_blocked_seconds_total", (nowMs - dueAtMs) / 1_000);
@@ -130,7 +130,7 @@ export class SpeedWatch {
     const speed = speedOf(readings);
     if (decides || leader === undefined || slownessOf(speed).length === 0) return;
     const options = { timeoutMs: limits.speedReportMs };
-    // The next report replaces a lost one. A leader of release 0.4.0 rejects them all.
+    // Ignore failures: the next report replaces a lost one, and a 0.4.0 leader rejects all reports.
     calls.call(leader, "slowness", encode(speed), options).catch((error: unknown) => {
       if (!(error instanceof ProglogError)) throw error;
     });
@@ -145,7 +145,7 @@ function encode(speed: Speed): Uint8Array {
   return bytes;
 }
 
-/** Missing figures are 0, and further ones are ignored. */
+/** Missing values decode as 0, and extra values are ignored. */
 function decode(bytes: Uint8Array): Speed {
   const figureAt = (at: number): number => (at + 4 <= bytes.length ? getU32(bytes, at) : 0);
   return Object.fromEntries(FIGURES.map((name, at) => [name, figureAt(4 * at)])) as Speed;

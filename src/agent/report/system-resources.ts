@@ -1,4 +1,4 @@
-/** What a server can run out of besides disk space and memory. */
+/** The resources that a server can run out of, other than disk space and memory. */
 import { readdir, statfs } from "node:fs/promises";
 import { isOutOfDescriptors, systemClock } from "#base";
 import { descriptorsMax } from "#cluster/transport";
@@ -9,15 +9,15 @@ export interface Capacity {
   readonly total: number;
 }
 
-/** Each is undefined if the system has no such limit, or does not show it. */
+/** A field is undefined if the system has no such limit, or does not report it. */
 export interface SystemResources {
   readonly inodes?: Capacity | undefined;
   readonly descriptors?: Capacity | undefined;
 }
 
 /**
- * Counts free inodes and file descriptors. The system calls can hang with the disk, just when the status must report
- * that. So only one probe runs at a time, and callers wait only briefly.
+ * Counts free inodes and file descriptors. The system calls can block if the disk hangs, which is exactly when the
+ * status is needed. So only one probe runs at a time, and callers wait only briefly.
  */
 export class SystemProbe {
   readonly #dataDir: string;

@@ -1,6 +1,6 @@
 /**
  * The advice that differs with tiering. The archive then has the only copy of the oldest records, which take almost no
- * room on a disk. So the usual remedies, less retention and a new disk, can lose records without solving anything.
+ * disk space. So the usual remedies, less retention and a new disk, can lose records without solving anything.
  */
 import type { ClusterStatus } from "#base";
 import * as limits from "../limits.ts";
@@ -28,7 +28,8 @@ export function roomAdvice(views: Views, { mayReclaim }: { readonly mayReclaim: 
   const { tiering } = views.own.storage ?? {};
   if (tiering === undefined) {
     if (isTiered(views)) return "Give it --local-bytes as the leader has, or enlarge the disk.";
-    // Any other server may have cold segments, which the leader's total retention would delete.
+    // Do not suggest `--retention-total-bytes`: another server may have cold segments, which the leader's total
+    // retention would delete.
     if (views.own.archive !== undefined)
       return "Enlarge the disk, or keep older records only in the archive with --local-bytes.";
     return mayReclaim

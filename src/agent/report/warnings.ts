@@ -1,7 +1,6 @@
 /**
- * What needs an operator's attention, in words. The conditions are those of `deploy/prometheus-rules.yaml`,
- * as far as one server can see them without a history. Messages name their server, because followers
- * pass on those of the leader.
+ * The status warnings for operators. Their conditions match `deploy/prometheus-rules.yaml`, as far as one server can
+ * evaluate them without metric history. Each message names its server, because followers relay the leader's warnings.
  */
 import { CONSUMERS_TOPIC, LAST_COPY_ADVICE, remedyFor, SPARSE_LEVEL, withFields } from "#base";
 import type { ClusterStatus, SharedTable, StatusWarning } from "#base";
@@ -36,13 +35,13 @@ export interface ServerFacts {
   readonly damage?: Pick<Log["repairs"], "damagedFiles" | "orphanedFile"> | undefined;
   /** Undefined until the server has searched its full disk for deleted records. */
   readonly reclaim: ReclaimOutlook | undefined;
-  /** Why the log cannot get the feature level that waiting work needs. */
+  /** Why the log cannot be raised to the feature level that pending work needs. */
   readonly levelRefusal?: string | undefined;
   readonly readings: Pick<Readings, "series" | "sum" | "recent">;
-  /** The figures that slow followers have sent, by their names. */
+  /** The measurements that slow followers have sent, keyed by name. */
   readonly followers?: ReadonlyMap<string, Speed> | undefined;
   readonly reached: readonly ReachedLimit[];
-  /** Since 1970. */
+  /** Unix time in milliseconds. */
   readonly nowMs: number;
 }
 
@@ -56,7 +55,7 @@ const DAY_MS = 86_400_000;
 const KEEP_DISKS =
   "Until then, empty or replace no server's disk, because it may have the last copy.";
 
-/** All servers notice these, so one warning is enough. */
+/** Every server detects these conditions, so one warning per cluster is enough. */
 const CLUSTER_WIDE_CODES: ReadonlySet<string> = new Set(["no-leader", "elections-frequent"]);
 
 /** The files that a server reloads, keyed by the prefix of their metrics and log events. */
@@ -88,7 +87,7 @@ export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWar
   ];
 }
 
-/** The warnings of the leader, without those that repeat what this follower has reported to it. */
+/** The leader's warnings, except for duplicates of this follower's own warnings. */
 export function furtherOf(own: ClusterStatus, leader: ClusterStatus): StatusWarning[] {
   return (leader.warnings ?? []).filter(
     (each) => own.warnings?.some((original) => repeats(each, original, own.answeredBy)) !== true,
@@ -108,7 +107,7 @@ function repeats(forwarded: StatusWarning, original: StatusWarning, name: string
   );
 }
 
-/** The warnings of other servers, with `member-` before their codes, without those that `own` has already. */
+/** The warnings of other servers, with their codes prefixed by `member-`. Omits warnings that `own` already has. */
 export function forwardedFrom(
   others: readonly ClusterStatus[],
   own: ClusterStatus,
@@ -116,7 +115,8 @@ export function forwardedFrom(
   const { warnings: known = [] } = own;
   return others.flatMap((other) => {
     const differences = own.leader === own.answeredBy ? [...differencesOf(other, own)] : [];
-    // A slow follower also sends its figures by itself, because it may not respond in time.
+    // Duplicates arise because a slow follower also pushes its measurements to the leader, in case it does not respond
+    // in time.
     const isKnown = (original: StatusWarning): boolean =>
       known.some(
         (each) =>
@@ -129,7 +129,7 @@ export function forwardedFrom(
   });
 }
 
-/** Settings of a follower that differ from those of the leader, and should not. */
+/** Warns about settings that should be the same on a follower and the leader, but differ. */
 export function* differencesOf(own: ClusterStatus, leader: ClusterStatus): Warnings {
   const both = `${own.answeredBy} and the leader ${leader.answeredBy}`;
   const limit = leader.storage?.retentionTotalBytes;
@@ -221,7 +221,7 @@ function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warni
     );
   }
   const { damagedFiles = [], orphanedFile } = facts.damage ?? {};
-  // The counter has only what the scrub found, and the list only what is not repaired yet.
+  // Take the larger number: the counter includes only damage found by the scrub, and the list only unrepaired damage.
   const ranges = Math.max(
     facts.readings.sum("log_scrub_damaged_ranges_total"),
     damagedFiles.length,
@@ -261,7 +261,7 @@ function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warni
 
 function* ofSystem(name: string, { system = {} }: ServerFacts): Warnings {
   const { inodes, descriptors } = system;
-  // A small file system has few inodes from the start.
+  // Cap the threshold at 10 %, because a small file system has few inodes even when it is empty.
   if (inodes !== undefined && inodes.free < Math.min(limits.inodesLow, inodes.total / 10)) {
     yield (inodes.free === 0 ? critical : warning)(
       "inodes-low",
@@ -290,7 +290,7 @@ function* ofListeners({ withoutListener }: ServerFacts): Warnings {
   }
 }
 
-/** Whether records that are already deleted may still make room, without the deletion of others. */
+/** Whether reclaiming already deleted records may still free space, without deleting more records. */
 function mayReclaim(outlook: ReclaimOutlook | undefined): boolean {
   if (outlook === undefined) return true;
   const { bytes, obstacle } = outlook;
@@ -366,7 +366,7 @@ function* ofProgress(status: ClusterStatus, { readings, ofLeader }: ServerFacts)
     );
   }
   const { elections } = readings.recent();
-  // A follower passes on the leader's warning instead.
+  // If the leader has the same warning, a follower relays it instead of adding its own.
   const isTold = ofLeader?.warnings?.some(({ code }) => code === "elections-frequent") === true;
   if (elections >= limits.frequentElections && !isTold) {
     yield warning(
@@ -471,7 +471,10 @@ function* ofFiles(name: string, { readings, nowMs }: ServerFacts): Warnings {
   }
 }
 
-/** A browser presents its certificate for the requests of any page. */
+/**
+ * Allowing every origin is unsafe with client certificates, because a browser presents its certificate on requests from
+ * any page.
+ */
 function* ofOrigins(name: string, { config }: ServerFacts): Warnings {
   if (config.serverTlsCaFile === "" || !config.httpAllowOrigin.includes("*")) return;
   yield warning(
@@ -486,7 +489,7 @@ function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts, views: 
   const { state, lagMs, problem } = archive;
   const reason = problem === null ? "." : `: ${problem.replace(/\.?$/, ".")}`;
   const keepDisks = isTiered(views) ? ` ${KEEP_DISKS}` : "";
-  // The status has only the text of the problem. This is the form in which the leader reports its findings.
+  // The status carries the problem only as text, so match the message with which the leader reports a frozen pack.
   if (/^packs\/\S+ in the archive .* is frozen[,:]/.test(problem ?? "")) {
     yield critical(
       "archive-frozen",
@@ -522,7 +525,9 @@ function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts, views: 
   }
 }
 
-/** These tables shrink only by eviction, so a warning about their size would never end. `ofLimits` reports evictions. */
+/**
+ * These tables shrink only by eviction, so a warning about their size would never clear. `ofLimits` reports evictions.
+ */
 const EVICTING_TABLES: ReadonlySet<string> = new Set<SharedTable>([
   "producers",
   "transactional_ids",
@@ -643,7 +648,7 @@ function byGroup(samples: Samples): (labels: Labels) => number {
   return (labels) => values.get(keyOf(labels)) ?? 0;
 }
 
-/** The group with the largest value above a limit, and a sentence if it is not the only one. */
+/** The group with the largest value above `limit`. `others` is a sentence to append if more groups exceed the limit. */
 function worstGroup(samples: Samples, limit: number) {
   const above = samples.filter(({ value }) => value > limit);
   const [worst, next] = above.sort((a, b) => b.value - a.value);
@@ -672,7 +677,7 @@ function duration(ms: number): string {
   return counted(Math.floor(ms / 1_000), "second");
 }
 
-/** An amount that the operator must provide is rounded up. */
+/** Formats a size, rounded down by default. Callers round up an amount that the operator must provide. */
 function size(bytes: number, round: (value: number) => number = Math.floor): string {
   if (bytes < 2 ** 20) return `${round(bytes / 2 ** 10)} KiB`;
   return bytes >= 2 ** 30

@@ -1,4 +1,4 @@
-/** The program of a thread. */
+/** The entry point of a pool thread. */
 import { boundGarbage } from "#memory";
 import { JOBS } from "./jobs.ts";
 import { serve } from "./serve.ts";

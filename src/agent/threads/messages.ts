@@ -1,4 +1,4 @@
-/** What the pool and its threads send to each other. */
+/** The messages between the pool and its threads. */
 import { AssertionError, errorText, isError, ProglogError } from "#base";
 
 /** A request without a `name` aborts the job or ends the session with this id. */
@@ -26,7 +26,7 @@ export interface Failure {
   readonly cause: Failure | undefined;
 }
 
-/** Callers look no deeper, and a chain of causes can be a cycle. */
+/** The maximum depth of serialised `cause` chains. Callers look no deeper, and a chain can be cyclic. */
 const CAUSES_MAX = 3;
 
 export function failureOf(caught: unknown, causesMax: number = CAUSES_MAX): Failure {

@@ -30,14 +30,14 @@ export interface ThreadPoolOptions {
 }
 
 /**
- * The threads for a server's background work. A thread starts when a job finds none idle, and ends when it has been
- * idle for a while, so an idle server has none.
+ * The threads for a server's background work. A thread starts when a job finds no idle thread, and exits when it has
+ * been idle for a while, so an idle server has none.
  *
  * There is no queue: a job goes immediately to the thread with the fewest jobs, which runs other jobs while one waits
  * for the network. Each caller limits the jobs that it has in flight, because it also holds their memory.
  *
- * If no thread can start, as under a limit of processes, jobs run on the event loop. Appends are then slower, but
- * retention and the archive continue.
+ * If no thread can start, for example because of a process limit, jobs run on the event loop. Appends are then slower,
+ * but retention and the archive continue.
  */
 export class ThreadPool implements JobRunner {
   readonly #observer: Observer;
@@ -193,7 +193,7 @@ class Thread implements JobRunner {
     if (answer === undefined) throw threadEnded(name);
     if (answer.failure === undefined) return answer.output;
     const error = errorOf(answer.failure);
-    // The job knows only that it was aborted, and not why.
+    // The job does not know the abort reason, so take it from the caller's signal.
     const isAbort = error.name === "AbortError" || hasCode(error, "CANCELLED");
     throw isAbort && signal?.aborted === true ? abortError(signal) : error;
   }

@@ -2,7 +2,10 @@ import { fileURLToPath } from "node:url";
 
 let built: Promise<string> | undefined;
 
-/** `main.ts` as one script. In the package, `scripts/bundle.mjs` replaces this file by one with the script. */
+/**
+ * Bundles `main.ts` into one script. In the published package, `scripts/bundle.mjs` replaces this file with a module
+ * that contains the prebuilt script.
+ */
 export function threadProgram(): Promise<string> {
   return (built ??= import("esbuild").then(async ({ build }) => {
     const entryPoints = [fileURLToPath(new URL("main", import.meta.url))];

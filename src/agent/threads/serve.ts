@@ -45,7 +45,7 @@ export function serve(jobs: readonly Job<never, unknown>[]): void {
   port.postMessage(undefined);
 }
 
-/** Finds the buffers to transfer. Small ones may be Node's pool, which other `Buffer`s use too, so they are copied. */
+/** Finds the buffers to transfer. A small buffer may be Node's shared `Buffer` pool, so it is copied instead. */
 function addBuffers(value: unknown, found: Set<ArrayBuffer>): Set<ArrayBuffer> {
   const buffer = ArrayBuffer.isView(value) ? value.buffer : value;
   if (buffer instanceof ArrayBuffer) {
@@ -56,5 +56,5 @@ function addBuffers(value: unknown, found: Set<ArrayBuffer>): Set<ArrayBuffer> {
   return found;
 }
 
-/** Newer versions of Node add a few bytes for alignment. */
+/** The maximum size of Node's `Buffer` pool. Newer versions of Node add a few bytes for alignment. */
 const POOL_BYTES_MAX = Buffer.poolSize + 64;

@@ -59,7 +59,10 @@ export class HeldPoll {
     this.resume(false);
   }
 
-  /** `mayBeMore`: this poll got leases or an error, which the other polls of its group may get too. */
+  /**
+   * Unregisters the poll. `mayBeMore` means that this poll got leases or an error, which the other polls of its group
+   * may get too.
+   */
   leave(mayBeMore: boolean): void {
     this.#onLeave();
     this.#group.left(mayBeMore);
@@ -100,7 +103,7 @@ class PollGroup {
   }
 
   tick(): void {
-    // Without unfinished records, only an operator can give the group work that does not come from its topic.
+    // A group without lag is polled less often: apart from new records in its topic, only an operator can give it work.
     if (this.#hasLag || ++this.#quietTicks >= limits.idlePollTicks) this.changed();
   }
 
@@ -208,7 +211,7 @@ export class HeldPolls {
     for (const topic of this.#byTopic.values()) topic.close();
   }
 
-  /** Groups are forgotten only here, so that a worker's next poll finds the listeners still subscribed. */
+  /** Idle groups are removed only here, so that a worker's next poll finds the listeners still subscribed. */
   #tick(): void {
     for (const [name, topic] of this.#byTopic) {
       for (const [groupName, group] of topic.groups) {

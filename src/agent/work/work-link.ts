@@ -1,10 +1,11 @@
 /**
- * Calls of workers between a follower and the leader. They share a connection with Raft's entries, which drops
- * messages if too many bytes wait. So few calls run at a time, and the follower fetches a long response in chunks.
+ * Forwards worker calls from a follower to the leader. They share a connection with Raft's entries, which drops
+ * messages if too many bytes are queued. So only a few calls run at a time, and the follower fetches a long response in
+ * chunks.
  *
- * `work`: the subject after its length u16, then a WorkRequest. The reply: 0 and a WorkResponse, or 1 · ticket u32 ·
- * length u32. `workPiece`: ticket u32 · position u32. The reply has the bytes from there on.
- * `schedule`: the subject, then a ScheduleRequest. The reply: a ScheduleResponse.
+ * `work`: the subject, prefixed with its length as a u16, then a WorkRequest. The reply: 0 and a WorkResponse, or 1 ·
+ * ticket u32 · length u32. `workPiece`: ticket u32 · position u32. The reply has the bytes from there on. `schedule`:
+ * the subject, then a ScheduleRequest. The reply: a ScheduleResponse.
  */
 import {
   decodeScheduleRequest,
@@ -42,13 +43,13 @@ function busy(): ProglogError {
   return limitError("consumer_calls", message, { notAppended: true });
 }
 
-/** The leader, and a signal that is aborted soon after another one is known. */
+/** The leader, and a signal that is aborted soon after a different leader is known. */
 export interface WorkLeader {
   readonly member: ConfigurationMember;
   readonly replaced: AbortSignal;
 }
 
-/** The follower's side. */
+/** The follower's side of forwarded worker calls. */
 export class WorkSender {
   readonly #calls: Pick<PeerCalls, "call">;
   readonly #observer: Observer;
@@ -61,8 +62,8 @@ export class WorkSender {
   }
 
   /**
-   * `leaderNow` is called when the call has got a slot, and throws if it should not be sent any more. A call that was
-   * sent is not cancelled with its client, because only its response names the leases to release.
+   * `leaderNow` is called when the call gets a slot, and throws if the call should no longer be sent. A call that was
+   * sent is not cancelled when its client cancels, because only its response names the leases to release.
    */
   async send(
     request: WorkRequest,
@@ -154,7 +155,9 @@ interface KeptAnswer {
   readonly cancelExpiry: () => void;
 }
 
-/** The leader's side. A forwarded call never waits for a lease, and is never forwarded again. */
+/**
+ * The leader's side of forwarded worker calls. A forwarded call never waits for a lease, and is never forwarded again.
+ */
 export class WorkReceiver {
   readonly #local: WorkControl;
   readonly #clock: Clock;
@@ -213,7 +216,8 @@ export class WorkReceiver {
       this.#drop(from, ticket),
     );
     this.#kept.set(from, answers.set(ticket, { bytes, cancelExpiry }));
-    // A follower has at most `forwardedWorkCallsMax` calls in flight, so beyond that it has abandoned the oldest.
+    // A follower has at most `forwardedWorkCallsMax` calls in flight, so if more responses are kept, it must have
+    // abandoned the oldest.
     const [oldest = ticket] = answers.keys();
     if (answers.size > limits.forwardedWorkCallsMax) this.#drop(from, oldest);
     return ticket;

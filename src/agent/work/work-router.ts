@@ -72,7 +72,7 @@ export class WorkRouter implements WorkControl {
   async work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse> {
     const { replica, appendDrain, clock } = this.#deps;
     const { subject, signal } = caller;
-    // The leader does not see the wait of a forwarded call.
+    // Validate on the follower too, because the leader resets `waitMs` of a forwarded call and so cannot check it.
     if (!replica.decides) checkWorkRequest(request);
     const endMs = clock.monotonic() + (isPoll(request) ? request.waitMs : 0);
     this.#polls.endRepeated(request, subject);
@@ -144,7 +144,7 @@ export class WorkRouter implements WorkControl {
     }
   }
 
-  /** The leader may have records for the polls that wait here, although their topics have not grown. */
+  /** Resends held polls. Used when the leader may have records for them even though their topics have not grown. */
   repeatPolls(): void {
     this.#polls.changed();
   }
@@ -209,7 +209,7 @@ export class WorkRouter implements WorkControl {
   }
 }
 
-/** Whether another leader could answer, and the call cannot report its results twice. */
+/** Whether the call may be retried: another leader could handle it, and a retry cannot report its results twice. */
 function mayRepeat({ results, requestId }: WorkRequest, caught: unknown): boolean {
   if (!(caught instanceof ProglogError) || caught.details["retryable"] === "false") return false;
   if (caught.code !== "NOT_LEADER" && caught.code !== "UNAVAILABLE") return false;
