@@ -23,7 +23,7 @@ export const IDLE: BootstrapState = { kind: "idle" };
 
 export type Outcome = "committed" | "aborted" | "open";
 
-/** A server that waits for a cluster, as reported by itself. */
+/** The self-reported state of a server that is waiting to form or join a cluster. */
 export interface Waiting {
   readonly member: ConfigurationMember;
   /** The number of servers that it expects; 0 if it waits to be added to a cluster. */
@@ -82,7 +82,7 @@ export function grant(
   own: { readonly replicaId: number; readonly hasState: boolean },
 ): { readonly granted: boolean; readonly state: BootstrapState } {
   const isMeant = proposal.members.some(({ replicaId }) => replicaId === own.replicaId);
-  // A repeated request: the response was lost.
+  // The proposer retries its request if the response was lost.
   const isSame = state.kind === "granted" && state.proposal.clusterId === proposal.clusterId;
   if (isSame) return { granted: true, state };
   if (!isMeant || own.hasState || state.kind !== "idle") return { granted: false, state };
@@ -96,7 +96,7 @@ export function decide(state: BootstrapState, clusterId: string, outcome: Outcom
   return outcome === "aborted" ? IDLE : { kind: "committed", proposal: state.proposal };
 }
 
-/** The proposer's answer to a question about the outcome. An unknown proposal was aborted. */
+/** The outcome that the proposer reports when asked. A proposal that it does not know counts as aborted. */
 export function outcomeOf(state: BootstrapState, clusterId: string): Outcome {
   if (state.kind === "idle" || state.proposal.clusterId !== clusterId) return "aborted";
   if (state.kind === "committed") return "committed";

@@ -44,11 +44,11 @@ import type { Replica } from "./replica.ts";
 import type { RetentionRule } from "./retention.ts";
 import type { ReplicaTransactions } from "./transactions/replica-transactions.ts";
 
-/** Controls whether this server accepts appends, and counts the unanswered ones. */
+/** Controls whether this server accepts appends, and counts the pending ones. */
 export interface AppendGate {
   /**
-   * Returns the reason to refuse an append. If undefined, the append is accepted and counted until
-   * `leave`. `count`: the number of appends, by default one.
+   * Returns the reason to reject an append. If undefined, the append is accepted and counted until `leave`. `count`:
+   * the number of appends, by default one.
    */
   enter(count?: number): ProglogError | undefined;
   leave(count?: number): void;
@@ -66,24 +66,24 @@ export interface ClusterLogOptions {
    */
   readonly trace?: ((call: Span) => Span | undefined) | undefined;
   readonly resumeTrace?: ResumeTrace | undefined;
-  /** See `Topics.readRefusal`. Default: reads are always answered. */
+  /** See `Topics.readRefusal`. Default: reads are never rejected. */
   readonly readRefusal?: (() => ProglogError | undefined) | undefined;
   /** Default: `setImmediate`. */
   readonly schedule?: ((task: () => void) => void) | undefined;
 }
 
 /**
- * The topics of the cluster for the clients of this server: `Topics` of the services. Appends are
- * forwarded to the leader; reads are served locally. Both are measured. The services may not import
- * the replica, so this also gives them the few members of its parts that `Topics` has.
+ * Implements the services' `Topics` interface, through which this server's clients use the cluster's topics. Appends
+ * are forwarded to the leader; reads are served locally. Both are measured. The services may not import the replica, so
+ * this class also exposes the few replica members that `Topics` declares.
  *
  * An append that fails because of an election is retried for a short time (`LeaderWait`).
  */
 export class ClusterLog {
-  /** Changes are not forwarded, because only the leader has connections of transactional producers. */
+  /** Transaction requests are never forwarded, because transactional producers connect only to the leader. */
   readonly transactions: ReplicaTransactions;
   readonly readRefusal: () => ProglogError | undefined;
-  /** Answers the appends that other servers have forwarded. */
+  /** Handles the appends that other servers have forwarded. */
   readonly forwarded: ForwardedAppends;
   readonly #replica: Replica;
   readonly #gate: AppendGate;
@@ -217,7 +217,7 @@ export class ClusterLog {
     return topicWithId(this.#replica.topicTable, id);
   }
 
-  /** The committed topics besides `default`. */
+  /** The committed topics other than `default`. */
   get listed(): TopicTable {
     return this.#replica.topicTable;
   }
@@ -290,7 +290,7 @@ export class ClusterLog {
   #forwardBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
     if (options.assignsTimes !== true) return this.#forwarder.appendBatch(batch, options);
     const timestampMs = this.#clock.now();
-    // A copy, because the next attempt may be decided here.
+    // Copy the batch, because this server may lead by the next attempt and then needs the original.
     const timed = withDefaultTime(new Uint8Array(batch), timestampMs);
     return this.#forwarder.appendBatch(timed, options).then((answer) => {
       const settings = options.to && this.named(options.to.topic)?.settings;
@@ -306,7 +306,7 @@ export class ClusterLog {
       : this.#replica.appends.append(record, options);
   }
 
-  /** Lets appends pass the gate, or returns the reason to refuse them. */
+  /** Lets appends pass the gate, or returns the reason to reject them. */
   #enter(options: AppendOptions, count: number): ProglogError | undefined {
     // A leader of an older version could not read the forwarded append.
     const tooEarly = leaderTarget(options.to) && this.#replica.levels.topicsRefusal;

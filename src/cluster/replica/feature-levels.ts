@@ -12,7 +12,7 @@ export interface FeatureLevelsDeps {
   readonly leader: () => ConfigurationMember | undefined;
 }
 
-/** Which features a cluster can use while its servers have different versions. */
+/** Decides which features a mixed-version cluster can use. */
 export class FeatureLevels {
   readonly #deps: FeatureLevelsDeps;
   #wanted = 0;
@@ -26,12 +26,14 @@ export class FeatureLevels {
     return this.#deps.log.control.featureLevel;
   }
 
-  /** Why the log cannot be raised to a feature level yet; undefined if it can, or has it. */
+  /**
+   * The error that prevents raising the log to a feature level; undefined if the level is allowed or already reached.
+   */
   refusal(level: number): ProglogError | undefined {
     return levelRefusal(level, this.#deps);
   }
 
-  /** The highest level that `raise` was asked for since the start. Work waits while the log is below it. */
+  /** The highest level passed to `raise` since startup. Background work waits while the log is below this level. */
   get wanted(): number {
     return this.#wanted;
   }
@@ -39,7 +41,7 @@ export class FeatureLevels {
   /**
    * Raises the log to a level for background work. That prevents a downgrade to older releases, so call this only when
    * there is such work, and again in each pass. Resolves with true when the level is committed, and with false if this
-   * replica does not lead or the level is refused. Rejects like an append.
+   * replica does not lead or the level is rejected. Rejects like an append.
    */
   async raise(level: number): Promise<boolean> {
     const { log, appends } = this.#deps;

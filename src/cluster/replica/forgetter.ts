@@ -6,11 +6,11 @@ import * as logLimits from "../../storage/log/limits.ts";
 import type { Appends } from "./appends/appends.ts";
 import type { FeatureLevels } from "./feature-levels.ts";
 
-/** An archive, as far as it concerns erasures. */
+/** The archive operations that the forgetter needs. */
 export interface ErasingArchive {
   /** Returns a predicate that is true for an erasure once no pack contains its content. */
   finishedErasures(): (erasure: KnownErasure) => boolean;
-  /** Begins the work on all erasures now. */
+  /** Starts work on all pending erasures immediately. */
   hurryErasures(): void;
 }
 
@@ -31,15 +31,16 @@ interface Outcome {
 }
 
 /**
- * Appends the entries that forget erased ranges, on the leader. `storage/log/topics/forgetting.ts` explains them.
+ * On the leader, appends the entries that drop ("forget") ranges from the table of erased ranges. See
+ * `storage/log/topics/forgetting.ts`.
  *
- * It forgets late, because a backup can apply only the ranges that it still finds. And it forgets many at once,
- * because each server then rewrites the segments that have removed batches among them.
+ * Ranges are dropped late, because a backup can apply only those that are still in the table. They are dropped in bulk,
+ * because each server then rewrites the segments that contain removed batches in those ranges.
  */
 export class Forgetter {
   /** Set this if the log has a continuous archive. */
   archive: ErasingArchive | undefined;
-  /** From this number of ranges on, the table counts as crowded. */
+  /** The erasure table counts as crowded once it has this many ranges. */
   crowdedRanges: number = logLimits.erasedRangesMax / 2;
   readonly #deps: ForgetterDeps;
   readonly #loop: BackgroundLoop;
@@ -70,8 +71,8 @@ export class Forgetter {
   }
 
   /**
-   * Runs a check that throws `RESOURCE_EXHAUSTED` if there is no room for more ranges. Before it passes that
-   * error on, it forgets what it can, and waits for the archive if that would free more.
+   * Runs `check`, which throws `RESOURCE_EXHAUSTED` if the erasure table is full. Before rethrowing that error, drops
+   * as many ranges as possible, and waits for the archive if that would free more.
    */
   async makeRoom(check: () => void): Promise<void> {
     const { clock } = this.#deps;

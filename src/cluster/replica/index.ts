@@ -4,7 +4,7 @@
  * The core (`raft`) makes decisions without side effects; the log stores data. This folder drives
  * both, for one replica of one log. The same code runs a single server and a cluster:
  *
- *     input → step → persist ∥ send → apply → answer
+ *     input → step → persist ∥ send → apply → respond
  *
  * The leader decides all waiting appends in one round whenever its disk is idle, so appends that
  * arrive during an fsync share the next one. Followers forward appends to the leader. Links, clock and

@@ -8,7 +8,7 @@ export const topicEntryBytes: number = 16 * KiB;
 
 /** The maximum number of pending appends. `proposalsBytesMax` alone would not bound the memory for tiny records. */
 export const proposalsMax = 100_000;
-/** Appends decided in one turn of the event loop, which takes a few ms. */
+/** The maximum number of appends decided in one turn of the event loop. This many take a few ms. */
 export const roundProposalsMax = 2_048;
 /** The round-robin quantum: how much of one subject's appends is decided or forwarded before the next subject's. */
 export const quantumAppendsMax = 128;
@@ -16,7 +16,7 @@ export const quantumAppendBytesMax: number = 128 * KiB;
 /** The interval of checks for aborted appends. */
 export const abandonedSweepIntervalMs = 10;
 
-/** Unacknowledged appends to one follower, by number and by bytes. */
+/** The maximum number and total size of unacknowledged append messages to one follower. */
 export const raftInflightMessagesMax = 64;
 export const raftInflightBytesMax: number = 8 * MiB;
 /** The maximum number of cached chunks of entries that were read from disk for lagging followers. */
@@ -29,21 +29,21 @@ export const raftLargeKeptMs = 5_000;
 export const catchUpBytesPerSecond: number = 32 * MiB;
 /** If the commit index stalls for this long with entries pending, the quorum may need a lagging follower. */
 export const catchUpStuckMs = 100;
-/** The longest that the catch-up rate limit delays a response with entries of a piece: half of `repairTimeoutMs`. */
+/** The maximum delay that the catch-up rate limit adds to a sparse snapshot response: half of `repairTimeoutMs`. */
 export const piecePauseMsMax = 1_000;
-/** A follower discards a piece after this many requests in a row that bring no entries. */
+/** A follower discards a sparse snapshot after this many requests in a row that bring no entries. */
 export const pieceRequestsMax = 6;
 /** The delay before a failed read for a follower is repeated. */
 export const raftReadRetryMs = 1_000;
-/** Entries applied at once, before other tasks run. */
+/** The maximum size of the entries applied before yielding to other tasks. */
 export const raftApplyBytesMax: number = 8 * MiB;
-/** Queued messages from other replicas; further ones are dropped. */
+/** The maximum number of queued messages from other replicas. Further messages are dropped. */
 export const raftInboxMax = 4_096;
 /** A wait for a leader or a commit lasts at least two election timeouts, which grow with slow disks and networks. */
 export function adaptedMs(waitMs: number, electionTimeoutMs: number): number {
   return Math.max(waitMs, 2 * electionTimeoutMs);
 }
-/** The timeout of a linearizable read without confirmation by a quorum. */
+/** How long a linearizable read waits for confirmation by a quorum. */
 export const readIndexTimeoutMs = 5_000;
 /** After a voter has been silent for this long, the free space that it last reported no longer limits appends. */
 export const freeBytesSilentMs = 5_000;
@@ -71,24 +71,24 @@ export const repairTimeoutMs = 2_000;
 export const repairRetryMs = 500;
 /** The slowest expected transfer: `repairTimeoutMs` grows by 1 s per MiB of damage, up to the largest entry size. */
 export const repairBytesPerSecondMin: number = 1 * MiB;
-/** A replica that asks for entries of lost packs pings the voters again after this time. */
+/** How long ping results are cached while a replica asks the voters for entries that the archive has lost. */
 export const pingKeptMs = 5_000;
 /** How long the search for entries of lost packs waits for an unresponsive voter. This is enough for a restart. */
 export const silentVoterWaitMs = 300_000;
 
-/** Concurrent requests with forwarded appends. Further appends are queued. */
+/** The maximum number of concurrent requests that forward appends. Further appends are queued. */
 export const forwardCallsMax = 16;
 /** The time that an append waits for a new leader: about the length of an election. */
 export const leaderWaitMs = 500;
 /**
- * Client streams on other servers whose order a leader tracks. The least recently used is dropped,
- * and its next appends are refused.
+ * The maximum number of forwarded client streams whose order the leader tracks. Beyond that, the least recently used
+ * stream is evicted, and its next appends are rejected.
  */
 export const forwardedStreamsMax = 10_000;
 
 /**
- * Batches read from disk concurrently for comparison with repeated ones, and the number of batches
- * cached after that. Batches above 2 MiB are not cached.
+ * How many original batches are read from disk concurrently for comparison with retries, and how many are cached
+ * afterwards. Batches above 2 MiB are not cached.
  */
 export const originalsMax = 8;
 /**
@@ -98,8 +98,8 @@ export const originalsMax = 8;
 export const comparisonMsMax = 2_000;
 
 /**
- * The total charge of appends that wait for decompression: the sizes that their gzip trailers
- * claim. This is about one second of work. A single connection can use half of it.
+ * The maximum total size of the appends that await decompression, as declared by their gzip trailers. This is about one
+ * second of work. A single connection can use half of it.
  */
 export const inflationBacklogBytesMax: number = 1024 * MiB;
 /** An append that waits for decompression is charged at least this multiple of its size, so at most 32 MiB wait. */
@@ -108,7 +108,7 @@ export const inflationChargePerHeldByte = 32;
 /** The maximum number of concurrent appends whose fsync, replication and application get trace spans. */
 export const tracedAppendsMax = 64;
 
-/** Idempotent producers in the table; the least recently used is dropped first. */
+/** The maximum number of idempotent producers in the table. The least recently used is evicted first. */
 export const producersMax = 10_000;
 /**
  * The number of producers that one subject keeps if others create new ones. When the table is full,
@@ -120,12 +120,12 @@ export const producersShare = 1_000;
 /** The fraction of the producer table that transient producers may use, and the fraction they keep when it is full. */
 export const transientProducersRatioMax: number = 1 / 2;
 export const transientProducersRatioMin: number = 1 / 20;
-/** Beyond this part of `producerPartitionBytesMax`, new transient producers reuse the ids and rows of idle ones. */
+/** Beyond this fraction of `producerPartitionBytesMax`, new transient producers reuse the ids and rows of idle ones. */
 export const transientReuseRatio: number = 1 / 8;
-/** The part of `producerPartitionBytesMax` at which the rows of transient producers stop growing. */
+/** The fraction of `producerPartitionBytesMax` at which the rows of transient producers stop growing. */
 export const transientRowsRatioMax: number = 1 / 2;
 /**
- * Until the next expiry, a table that has evicted rows stays above this part of `producerPartitionBytesMax`: a new
+ * Until the next expiry, a table that has evicted rows stays above this fraction of `producerPartitionBytesMax`: a new
  * epoch shrinks a row to no less than 2/7. The stored state depends on this value.
  */
 export const onceFullRowsRatioMin: number = 1 / 4;
@@ -177,7 +177,7 @@ export const transactionalIdsSparedRatio: number = 1 / 100;
  * ids. This ratio is the higher one, so that a flood of ids is recognized by its prefix first.
  */
 export const singleUseIdsSparedRatio: number = 1 / 10;
-/** Subjects for which the leader caches the next evictions of transactional ids. */
+/** The maximum number of subjects for which the leader caches which transactional ids to evict next. */
 export const evictionPlansMax = 100;
 /**
  * How many times one transaction can commit offsets. Each commit is a record in the entry that ends the transaction.
@@ -185,7 +185,7 @@ export const evictionPlansMax = 100;
 export const transactionOffsetEntriesMax = 10_000;
 /** One subject's open transactions may use this fraction of the capacity that other subjects leave free. */
 export const openTransactionsShareMax: number = 7 / 8;
-/** The least time between two searches for expired transactions. */
+/** The minimum interval between scans for expired transactions. */
 export const transactionSweepMsMin = 10;
 /** The delay before the abort of an expired transaction is proposed again. */
 export const transactionAbortRetryMs = 1_000;
@@ -207,25 +207,31 @@ type CompactionLimit =
   | "spaceFactor"
   | "smallCopyBytes";
 
-/** The limits of compaction that options can replace. */
+/** The compaction limits that options can override. */
 export const compaction: Readonly<Record<CompactionLimit, number>> = {
-  /** The time between two searches for due rounds. */
+  /** The interval between scans for partitions that are due for compaction. */
   intervalMs: 10_000,
-  /** The newest records stay for this time, so that consumers near the end see every update. */
+  /** Records younger than this are not compacted, so that consumers near the end of the log see every update. */
   recentMs: 60_000,
   /** The delay after a round was stopped. It doubles up to `compactionRetryMsMax`. */
   retryMs: 60_000,
   /** About 1.5 million keys of 16 bytes. More keys take more passes. */
   keyTableBytesMax: 48 * MiB,
-  /** The records of one round. Their bitmap has 32 MiB. */
+  /** The maximum number of records in one round. A bitmap for this many takes 32 MiB. */
   recordsMax: 2 ** 28,
-  /** The work per turn of the event loop: about 0.25 ms, so that the shortest timer is pause enough for `loopShare`. */
+  /**
+   * The bytes processed per event loop turn. They take about 0.25 ms, so the shortest timer is a long enough pause for
+   * `loopShare`.
+   */
   stepBytes: 64 * KiB,
   /** The minimum records per span. Copying skips spans without survivors. A round's spans need at most 4 MiB. */
   spanRecordsMin: 1_024,
-  /** A batch of the copy, before compression. Appends wait for its fsync. A single larger record is allowed. */
+  /**
+   * The maximum uncompressed size of a batch in the compacted copy. It is small because client appends wait for its
+   * fsync. A single record may exceed it.
+   */
   batchBytesMax: 64 * KiB,
-  /** The write rate of a copy, which competes with client appends for every server's disk and network. 0: no limit. */
+  /** The write rate of a copy, which competes with client appends forevery server's disk and network. 0: no limit. */
   bytesPerSecond: 8 * MiB,
   uncommittedBytesMax: 1 * MiB,
   /** The fraction of event loop time that compaction may use while clients append. */
@@ -270,5 +276,5 @@ export const holdReadsMax = 1_000;
 /** The deletion of a group's unfinished records is logged once per interval, for at most `lossesLoggedMax` groups. */
 export const lossLogIntervalMs: number = 10 * 60_000;
 export const lossesLoggedMax = 1_000;
-/** The part of the disk's reserve that the progress of groups may use, if retention waits for that progress. */
+/** The fraction of the disk reserve available for storing group progress, if retention is waiting for that progress. */
 export const progressReserveFraction: number = 1 / 2;

@@ -9,7 +9,7 @@ export interface ReadRoundsDeps {
   readonly appliedIndex: () => number;
   /** Schedules a turn, in which `start` is called. */
   readonly wake: () => void;
-  /** A round without an answer for this long is repeated. */
+  /** A round without a response for this long is repeated. */
   readonly roundMs: number;
   /** The time after which a read fails. */
   readonly timeoutMs: () => number;
@@ -52,8 +52,8 @@ export class ReadRounds {
   }
 
   /**
-   * Resolves when this replica has applied everything that was committed before the call.
-   * `onConfirmed`: the leader has answered, so the rest of the wait is the lag of this replica.
+   * Resolves when this replica has applied everything that was committed before the call. `onConfirmed` is called when
+   * the leader responds; any further wait is due to this replica's lag.
    */
   barrier(signal: AbortSignal | undefined, onConfirmed?: () => void): Promise<void> {
     return new Promise((resolve, reject) => {

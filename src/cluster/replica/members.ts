@@ -96,9 +96,8 @@ export class Members {
   }
 
   /**
-   * Whether a learner has everything that was committed a short time ago, and may become a voter.
-   * The current commit index is no usable limit: during constant appends, a distant learner is
-   * always slightly behind.
+   * Whether a learner has everything that was committed a short time ago, and may become a voter. The current commit
+   * index would be too strict a threshold: during constant appends, a distant learner is always slightly behind.
    */
   keepsPace(replicaId: ReplicaId): boolean {
     const matched = this.matched(replicaId);
@@ -110,7 +109,7 @@ export class Members {
     return this.#consensus.heard.silentMs(replicaId);
   }
 
-  /** Time during which this leader has listened to a replica without a message. */
+  /** How long this replica has received no message from `replicaId`, counting only its time as leader. */
   missedMs(replicaId: ReplicaId): number {
     return this.#consensus.heard.missedMs(replicaId);
   }
@@ -187,7 +186,7 @@ export class Members {
   #refuseAlive({ replicaId, name }: ConfigurationMember): void {
     const missedMs = this.missedMs(replicaId);
     if (missedMs >= limits.replacedSilentMs) return;
-    // Contains no changing number, so that repeated refusals have the same text.
+    // The message omits the elapsed time, so that repeated rejections have the same text.
     throw refused(
       `another replica with the name ${name} may still be running; it is replaced after the leader has ` +
         `received no message from it for ${limits.replacedSilentMs / 1_000} s`,

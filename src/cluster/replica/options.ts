@@ -94,11 +94,11 @@ export interface ReplicaOptions {
   readonly describePeer?:
     ((member: ConfigurationMember) => PeerDescription | undefined) | undefined;
   /**
-   * The servers whose version may not support a feature level. As long as there are some, the log is
-   * not raised to it. Default: none.
+   * Lists the servers that may not support a feature level. The log is not raised to that level until the list is
+   * empty. Default: none.
    */
   readonly olderServers?: OlderServers | undefined;
-  /** If undefined, compressed batches are refused with `UNSUPPORTED_COMPRESSION`. */
+  /** If undefined, compressed batches are rejected with `UNSUPPORTED_COMPRESSION`. */
   readonly inflate?: InflateInPieces | undefined;
   readonly clock?: Clock | undefined;
   readonly observer?: Observer | undefined;
@@ -125,7 +125,7 @@ export interface ReplicaOptions {
   readonly catchUpBytesPerSecond?: number | undefined;
   /** Default: no limit. */
   readonly totalRetention?: TotalRetentionOptions | undefined;
-  /** Default: this replica runs no rounds while it leads. */
+  /** If unset, this replica runs no compaction while it leads. */
   readonly compaction?: CompactionOptions | undefined;
   /** Default: the values of `limits`. */
   readonly timing?: Partial<ReplicaTiming> | undefined;

@@ -1,23 +1,24 @@
 /**
- * Requests committed entries from other replicas, outside of Raft, and answers their requests. Raft
- * only sends entries to the end of a follower's log, so it cannot fill a gap before that.
+ * Requests committed entries from other replicas, outside of Raft, and serves their requests. Raft only sends entries
+ * to the end of a follower's log, so it cannot fill a gap before that.
  *
- * One message, `fetchEntries`, asks three questions, so that older releases can decode all of them:
+ * One message, `fetchEntries`, serves three purposes, so that older releases can decode all of them:
  *
- * - Entries for a repair or a piece (`ask`): `fromIndex` and `toIndex` are the first and the last. The answer
- *   has some entries from the first on.
- * - Entries that the archive has lost (`fromAny`): the range is reversed, so `toIndex` is the first and
- *   `fromIndex` the one after the last. The answer begins with the first of them that is intact on that disk.
- * - Whether a replica is running and complete (`ping`): both are 0. The answer has no entries.
+ * - Entries for a repair or a sparse snapshot (`ask`): `fromIndex` and `toIndex` are the first and the last. The
+ *   response contains a prefix of that range.
+ * - Entries that the archive has lost (`fromAny`): the range is reversed, so `toIndex` is the first and `fromIndex` the
+ *   one after the last. The response begins with the first of them that is intact on that disk.
+ * - Whether a replica is running and complete (`ping`): both are 0. The response has no entries.
  *
- * An answer can have skips. They are whole, so they can begin before the range and end after it.
+ * A response can contain skips (placeholders for runs of removed entries). Skips are never split, so they can begin
+ * before the range and end after it.
  *
- * Releases without tiering take a reversed range for an empty one, and answer with no entries.
+ * Releases without tiering treat a reversed range as empty, and respond with no entries.
  *
- * An answer without entries means "I do not have them", and silence means "ask again". For a repair
- * (`repair.ts`), both only lead to the next source. For entries that the archive has lost, the
- * difference matters: if all voters lack them, readers skip them for good. So a replica that is not
- * sure stays silent, and a silent voter is given up only after `silentVoterWaitMs`.
+ * A response without entries means "I do not have them", and silence means "ask again". For a repair (`repair.ts`),
+ * both only lead to the next source. For entries that the archive has lost, the difference matters: if all voters lack
+ * them, readers skip them permanently. So a replica that is not sure stays silent, and a silent voter is given up only
+ * after `silentVoterWaitMs`.
  *
  * Nothing here is durable. After a restart, requests are repeated, and that wait begins again.
  */
@@ -44,13 +45,13 @@ export interface PeerEntriesDeps {
   readonly readBarrier: () => Promise<void>;
 }
 
-/** Undefined after a timeout, for entries that do not follow each other, and on `close`. */
+/** The fetched entries; undefined after a timeout, if they are not consecutive, or on `close`. */
 type Answer = readonly Entry[] | undefined;
 
 /** The response of a replica whose log starts after the first requested entry. Compare it by object identity. */
 export const DELETED: readonly Entry[] = [];
 
-/** No entry has this index, so replicas of all releases answer a request for it at once. */
+/** No entry has this index, so replicas of all releases respond to a request for it immediately. */
 const PING_INDEX = 0;
 
 export class PeerEntries {
@@ -59,9 +60,9 @@ export class PeerEntries {
   readonly #openRequests = new Map<number, (answer: Answer) => void>();
   #requests = 0;
   #isClosed = false;
-  /** The voters that have answered a ping, and whether the others have been silent for long enough. */
+  /** The voters that have responded to a ping, and whether the others have been silent for long enough. */
   #answering = { voters: [] as ConfigurationMember[], hasWaitedForSilent: false, atMs: -Infinity };
-  /** Since when each of the other voters has answered no ping. */
+  /** The time at which each unresponsive voter first missed a ping. */
   #silentSinceMs = new Map<ReplicaId, number>();
   /** Sets the timeout for lost entries. Their size is unknown, so this doubles with each timeout. */
   #expectedBytes = 0;
@@ -73,9 +74,9 @@ export class PeerEntries {
   }
 
   /**
-   * Whether this is a new replica that still has to ask the others for entries that the archive has lost.
-   * It answers no ping meanwhile, so the leader does not promote it (`Members.promote`). The promotion
-   * removes the replica that it replaces, and Raft would count those entries as stored here.
+   * Whether this is a new replica that still has to ask the others for entries that the archive has lost. Until then it
+   * ignores pings, so the leader does not promote it (`Members.promote`). The promotion removes the replica that it
+   * replaces, and Raft would count those entries as stored here.
    */
   get isIncomplete(): boolean {
     const { log, replicaId, consensus } = this.#deps;
@@ -118,16 +119,16 @@ export class PeerEntries {
     });
   }
 
-  /** Whether a replica answers. An incomplete one does not. */
+  /** Whether a replica responds. An incomplete replica does not; see `isIncomplete`. */
   async ping(to: ReplicaId): Promise<boolean> {
     return (await this.ask(to, PING_INDEX, PING_INDEX, 0)) !== undefined;
   }
 
   /**
-   * The first entries of a range that any voter has on its disk; undefined if none has any. Throws
-   * `UNAVAILABLE` while a voter that has not answered may have earlier ones.
+   * The first entries of a range that any voter has on its disk; undefined if none has any. Throws `UNAVAILABLE` while
+   * a voter that has not responded may have earlier ones.
    *
-   * An answer can begin after `from`. The next voter is then asked only for the entries before it.
+   * A response can begin after `from`. The next voter is then asked only for the entries before it.
    */
   async fromAny({ from, to }: IndexRange): Promise<ReplicaEntries | undefined> {
     const { log, consensus } = this.#deps;
@@ -143,8 +144,8 @@ export class PeerEntries {
     let found: ReplicaEntries | undefined;
     let end = to;
     let hasAllAnswers = true;
-    // The leader is asked first, because the loop can end early, and the question makes the archive's
-    // writer on the leader check the pack (`doubt`).
+    // The leader is asked first, because the loop can end early, and the request makes the archive's writer on the
+    // leader check the pack (`doubt`).
     const rankOf = ({ replicaId }: ConfigurationMember): number =>
       Number(replicaId !== consensus.leader);
     for (const { replicaId, name: server } of voters.toSorted((a, b) => rankOf(a) - rankOf(b))) {
@@ -166,13 +167,12 @@ export class PeerEntries {
   }
 
   /**
-   * For a leader whose barrier has failed, and which has committed nothing since. A new leader passes no
-   * barrier before it commits an entry, and its majority may need a follower that first needs these
-   * entries. Waiting for a barrier would then never end.
+   * The fallback for a leader whose read barrier has failed, and which has committed nothing since. A new leader passes
+   * no barrier before it commits an entry, and its majority may need a follower that first needs these entries. Waiting
+   * for a barrier would then never end.
    *
-   * Without a barrier, this leader may be deposed and not know the present voters or removals. So it
-   * never concludes that the entries are lost, and they may be sent to followers but not read as
-   * records (`needs: Infinity`).
+   * Without a barrier, this leader may be deposed and not know the current voters or removals. So it never concludes
+   * that the entries are lost, and they may be sent to followers but not read as records (`needs: Infinity`).
    */
   async #fromAnyWithoutBarrier({ from, to }: IndexRange): Promise<ReplicaEntries> {
     let hasAllAnswers = true;
@@ -210,14 +210,16 @@ export class PeerEntries {
     const { consensus, replicaId } = this.#deps;
     const { voters, votersOutgoing, learners } = consensus.configuration;
     const all = new Map([...voters, ...votersOutgoing].map((voter) => [voter.replicaId, voter]));
-    // A voter with the name of a learner has lost its disk, and that learner will replace it. It would
-    // never answer.
+    // Skip a voter that shares its name with a learner: it has lost its disk and is being replaced, so it would never
+    // respond.
     return [...all.values()].filter(
       (voter) => voter.replicaId !== replicaId && !learners.some(({ name }) => name === voter.name),
     );
   }
 
-  /** The result is kept for a while, or a server that is down would cost a timeout for each request. */
+  /**
+   * Pings the other voters. The result is cached, so that a server that is down does not cost a timeout per request.
+   */
   async #findAnswering(): Promise<{
     voters: readonly ConfigurationMember[];
     hasWaitedForSilent: boolean;
@@ -225,12 +227,12 @@ export class PeerEntries {
     const { clock } = this.#deps;
     const ageMs = clock.monotonic() - this.#answering.atMs;
     if (ageMs < limits.pingKeptMs) return this.#answering;
-    // A replica that is behind does not know the present voters.
+    // Catch up first, because a lagging replica may not know the current voters.
     await this.#readBarrier();
     const others = this.#otherVoters();
     const answers = await Promise.all(others.map((voter) => this.ping(voter.replicaId)));
     const atMs = clock.monotonic();
-    // A voter can have been up while it was not asked, so a long pause does not count as its silence.
+    // A voter may have been up while no pings were sent, so restart the silence timers after a long pause.
     if (ageMs > limits.silentVoterWaitMs) this.#silentSinceMs.clear();
     const silent = others.filter((_, at) => !answers[at]).map((voter) => voter.replicaId);
     this.#silentSinceMs = new Map(silent.map((id) => [id, this.#silentSinceMs.get(id) ?? atMs]));
@@ -282,7 +284,7 @@ export class PeerEntries {
     return paced ?? log.entries.read(fromIndex, options);
   }
 
-  /** The first of these entries that are intact on this disk. */
+  /** Reads the first entries in the range that are intact on this disk. */
   async #readLost(fromIndex: number, toIndex: number): Promise<readonly Entry[]> {
     const { log, consensus } = this.#deps;
     if (consensus.isLeader) log.tiering.doubt(fromIndex);

@@ -22,21 +22,21 @@
  *      └── both: `damaged` is cleared ◄────┘
  * ```
  *
- * A running replica keeps its vote, because it still knows its term, its vote and its last entry.
- * After a start, it cannot know whether the damage has taken some of that too (`openStorage`). A sole
- * voter is never marked, because no leader could cure it. It repairs from its archive, if it has one.
+ * A running replica keeps its vote, because it still knows its term, its vote and its last entry. After a restart, it
+ * cannot know whether the damage has destroyed some of that state too (`openStorage`). A sole voter is never marked,
+ * because no leader could cure it. It repairs from its archive, if it has one.
  *
- * In every state, an _attempt_ runs `repairRetryMs` after the previous one, and repairs at most one
- * segment from one _source_. After a failure, the next source is used: the leader, the other voters,
- * the archive, and then the leader again. Attempts never end, because a source can come back. But once
- * each source has failed twice, reads of the range fail with `DATA_LOSS` in place of `UNAVAILABLE`.
+ * In every state, an _attempt_ runs `repairRetryMs` after the previous one, and repairs at most one segment from one
+ * _source_. After a failure, the next source is used: the leader, the other voters, the archive, and then the leader
+ * again. Attempts continue indefinitely, because a source can come back. But once each source has failed twice, reads
+ * of the range fail with `DATA_LOSS` in place of `UNAVAILABLE`.
  *
  * Each damaged segment counts its own failures. The oldest one with untried sources goes first. If there is
  * none, they take turns, so a range that no source has delays the others only briefly.
  *
  * ## Entries that the others no longer have
  *
- * A source may have merged the entries, and answer with skips, or it may have deleted them. What follows depends on
+ * A source may have merged the entries, and respond with skips, or it may have deleted them. What follows depends on
  * the damaged segment:
  *
  * | segment                          | what the replica does                                                    |
@@ -44,12 +44,12 @@
  * | sealed and applied               | It takes the skips. Deleted entries go with the next log start.          |
  * | active, and the state is whole   | It ends the segment, which lets appends continue. Then it does the same. |
  * | any other: the lost entries are  | It _gives up_ its log from the damage on, and is `damaged`. It catches   |
- * | not applied, or the state lacks  | up like any follower, with pieces or a prefix marker.                    |
+ * | not applied, or the state lacks  | up like any follower, with sparse snapshots or a prefix marker.          |
  * | them                             |                                                                          |
  *
- * It gives up only if the leader has given such an answer twice for the same range, nothing was applied in between,
- * and no earlier damage explains that. So each other source was asked, and waiting would not help. The leader has
- * all committed entries that the replica drops.
+ * It gives up only if the leader has given such a response twice for the same range, nothing was applied in between,
+ * and no earlier damage explains that. So each other source was asked, and waiting would not help. The leader has all
+ * committed entries that the replica drops.
  *
  * ## Invariants
  *
@@ -61,47 +61,45 @@
  *   what it knows to be committed. Only the cure covers a lost vote, and entries that it had
  *   acknowledged without learning of their commit. A repair removes the traces of the damage, so the
  *   flag is stored before the first attempt.
- * - **A follower appends nothing behind committed damage in its active segment** (`holdsAppends`). A start
- *   has computed the producers and topics without the damaged entries. A new segment would store that
- *   state in its side file, and later starts would begin there. `Consensus` drops the leader's appends
- *   meanwhile, and the leader sends them again.
+ * - **A follower appends nothing after committed damage in its active segment** (`holdsAppends`). Startup has computed
+ *   the producers and topics without the damaged entries. A new segment would store that state in its side file, and
+ *   later starts would begin there. `Consensus` drops the leader's appends meanwhile, and the leader sends them again.
  * - **No read barrier passes while the topics lack entries** (`lacksTopics`). A skipped entry may have
  *   deleted a topic or erased a record, and a read would return it without any error.
  *
  * ## A worked failure
  *
- * The voters are a, b and c. The leader a has the entries up to 150. The active segment of c has 101 to
- * 140, and its commit index is 130. The power of c fails, and destroys the entries 117 and 118.
+ * The voters are a, b and c. The leader a has the entries up to 150. The active segment of c has 101 to 140, and its
+ * commit index is 130. A power failure on c destroys entries 117 and 118.
  *
- * 1. The start of c finds the damage and stores `damaged`. `holdsAppends` and `lacksTopics` are true, so
- *    c is not ready, and refuses reads.
- * 2. c answers a heartbeat as a damaged replica. a appends the empty entry 151, and commits it with b
- *    alone. c drops the appends with 141 to 151.
- * 3. The first attempt asks a for entry 117. It is damaged there too, so a answers with no entries. c
- *    has written nothing, and logs `replica.repair-failed`.
+ * 1. On restart, c finds the damage and stores `damaged`. `holdsAppends` and `lacksTopics` are true, so c is not ready,
+ *    and rejects reads.
+ * 2. c responds to a heartbeat as a damaged replica. a appends the empty entry 151, and commits it with b alone. c
+ *    drops the appends with 141 to 151.
+ * 3. The first attempt asks a for entry 117. It is damaged there too, so a responds with no entries. c has written
+ *    nothing, and logs `replica.repair-failed`.
  * 4. 500 ms later, the second attempt gets 117 and 118 from b, and the log replaces the segment. c is
  *    repaired, but not cured.
- * 5. The power of c fails again. The start finds no damage, but `damaged` is still stored. So c does not
- *    vote, and counts as repaired at once.
+ * 5. c loses power again. Startup finds no damage, but `damaged` is still stored. So c does not vote, and counts as
+ *    repaired immediately.
  * 6. a sees that c has started again, and appends and commits the empty entry 152. c receives 141 to
  *    152 with that commit index, and is cured. It clears `damaged`, and votes again.
  *
  * ## After a crash
  *
- * Only the flag and the segment are durable. The known damage and the failed attempts are in memory, so
- * a start begins with the first source again.
+ * Only the flag and the segment are durable. The known damage and the failed attempts are in memory, so a restarted
+ * replica begins with the first source again.
  *
  * - A running replica has found damage, and not replaced the segment. No flag is stored. The next start
  *   scans the active segment: damage there now makes the replica `damaged`. Damage in an older segment
  *   stays unknown until a read or the scrub meets it again.
- * - A start has found damage, and not stored the flag. It has sent nothing, and the next start finds the
- *   same damage.
- * - The flag is stored, and the segment is not replaced. The replica is damaged, and the repair begins
- *   again. The start deletes a partial copy.
+ * - Startup has found damage, and not stored the flag. It has sent nothing, and the next start finds the same damage.
+ * - The flag is stored, and the segment is not replaced. The replica is damaged, and the repair begins again. Startup
+ *   deletes a partial copy.
  * - The segment is replaced, and the flag is not cleared. The replica is damaged, and needs only a cure.
  *   A cure from before the crash does not count, because it was only in memory.
- * - The flag is stored, and the log is not yet given up, or partly. The start completes a truncation that has
- *   begun. Otherwise the repair begins again.
+ * - The flag is stored, and the log is not yet given up, or partly. Startup completes a truncation that has begun.
+ *   Otherwise the repair begins again.
  * - The flag is cleared. The replica is whole.
  */
 import { BackgroundLoop, problemOf, ProglogError } from "#base";
@@ -142,15 +140,15 @@ export interface RepairDeps {
   readonly onTried: () => void;
 }
 
-/** What the failed attempts for one range have shown. */
+/** The history of failed repair attempts for one range. */
 interface Failures {
-  /** Each attempt uses the next source. */
+  /** The number of failed attempts, which also selects the next source. */
   count: number;
   /** The applied index when the leader last lacked entries of the range. */
   stuckAtIndex?: number | undefined;
 }
 
-/** Restores damaged entries from other copies of the log, and tells what must wait for that. */
+/** Restores damaged entries from other copies of the log, and reports which operations must wait for the repair. */
 export class Repair {
   readonly #deps: RepairDeps;
   readonly #loop: BackgroundLoop;
@@ -161,8 +159,8 @@ export class Repair {
   /** The source of the running attempt, if it has merged or deleted entries that it was asked for. */
   #lacking: ReplicaId | EntrySource | undefined;
   /**
-   * The start has skipped committed entries of the active segment, and a source may still have them. It
-   * never becomes true later: damage that is found then is in entries that the topics already include.
+   * True if startup skipped committed entries of the active segment, and a source may still have them. It never becomes
+   * true after startup, because damage found later affects only entries that the topic table already includes.
    */
   #awaitsSkippedEntries: boolean;
 
@@ -175,8 +173,8 @@ export class Repair {
   }
 
   /**
-   * Whether the committed topics lack damaged entries that can come back. A sole voter waits only until
-   * its archive has failed twice. It has no other source, so it then continues with what it has.
+   * Whether the committed topic table is missing damaged entries that may still be restored. A sole voter waits only
+   * until its archive has failed twice. It has no other source, so it then continues without those entries.
    */
   get lacksTopics(): boolean {
     return this.#awaitsSkippedEntries || this.#deps.log.committedTopics.lacksEntries;
@@ -216,7 +214,7 @@ export class Repair {
     return log.repairs.targets.filter(({ fromIndex }) => fromIndex <= commitIndex());
   }
 
-  /** Also forgets the failures of ranges that are gone. */
+  /** Picks the next range to repair, and discards the failure counts of ranges that no longer need repair. */
   #nextTarget(): DamagedRange | undefined {
     const targets = this.#targets();
     const indexes = new Set(targets.map(({ fromIndex }) => fromIndex));
@@ -320,8 +318,8 @@ export class Repair {
   }
 
   /**
-   * Asks the source of this attempt. Resolves with no entries after a timeout, and at once on `close`,
-   * which the timeouts of a source must not delay.
+   * Fetches entries from this attempt's source. Resolves with no entries after a timeout, or immediately on `close`, so
+   * that a slow source cannot delay shutdown.
    */
   #fetch(
     source: ReplicaId | EntrySource | undefined,

@@ -18,9 +18,9 @@ export interface ReplicaPartitionDeps {
 }
 
 /**
- * Reads the committed records of a partition on this replica: `PartitionReader` of the services,
- * which describes the members. To the reads of the log, it adds what only a replica knows: the
- * leader may be ahead of this disk, and other replicas may have what this disk has lost.
+ * Reads the committed records of a partition on this replica. Implements the services' `PartitionReader`, which
+ * documents the members. Unlike a plain log read, it accounts for replication: the leader may be ahead of this replica,
+ * and other replicas may have records that this disk has lost.
  */
 export class ReplicaPartition {
   readonly topic: string;

@@ -41,11 +41,11 @@ import { ReplicaTransactions } from "./transactions/replica-transactions.ts";
  * here does not become public API.
  */
 export class Replica implements AsyncDisposable {
-  /** This replica in the log's configuration. */
+  /** This replica's id in the Raft configuration. */
   readonly replicaId: ReplicaId;
-  /** What the log reports about itself. Only the parts of the replica change it. */
+  /** A view of the log for queries. Only the replica's own components modify the log. */
   readonly log: Pick<Log, "committedTopics" | "entries" | "records" | "retention" | "tiering">;
-  /** The input from other replicas and from operators, and the position of this replica. */
+  /** Accepts input from other replicas and from operators, and reports this replica's Raft state. */
   readonly consensus: Pick<
     Consensus,
     | "begin"
@@ -261,7 +261,7 @@ export class Replica implements AsyncDisposable {
     );
   }
 
-  /** The committed topics besides `default`. */
+  /** The committed topics other than `default`. */
   get topicTable(): TopicTable {
     return this.#options.log.committedTopics.table;
   }
@@ -275,9 +275,9 @@ export class Replica implements AsyncDisposable {
   }
 
   /**
-   * Resolves when this replica has everything that was committed before the call (ReadIndex).
-   * Rejects with `UNAVAILABLE` if no leader confirms it in time. Resolves at once if the replica is
-   * alone. See `ReadRounds.barrier` for `onConfirmed`.
+   * Resolves when this replica has everything that was committed before the call (ReadIndex). Rejects with
+   * `UNAVAILABLE` if no leader confirms it in time. Resolves immediately if the replica is alone. See
+   * `ReadRounds.barrier` for `onConfirmed`.
    */
   readBarrier(signal?: AbortSignal, onConfirmed?: () => void): Promise<void> {
     if (signal?.aborted === true) return Promise.reject(abortError(signal));
@@ -326,7 +326,7 @@ export class Replica implements AsyncDisposable {
     return { clusterId: own.clusterId, term: consensus.term, servers: [...servers.values()] };
   }
 
-  /** Refuses new appends, answers the accepted ones, and removes all listeners. */
+  /** Rejects new appends, completes the accepted ones, and removes all listeners. */
   async close(): Promise<void> {
     this.retention.stop();
     this.forgetter.stop();
@@ -381,7 +381,7 @@ export class Replica implements AsyncDisposable {
    */
   #reportIfRepaired(): void {
     if (!this.#consensus.damaged || this.repair.isNeeded()) return;
-    // The entry that moved the log start may have been among the lost ones.
+    // Reapply the log start, because the entry that moved it may have been among the lost ones.
     this.#consensus.trim();
     this.#consensus.repaired();
   }

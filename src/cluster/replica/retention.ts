@@ -48,7 +48,7 @@ export interface RetentionDeps extends Omit<TotalRetentionDeps, "remove" | "star
   readonly partitions: Partitions;
   readonly levels: Pick<FeatureLevels, "raise">;
   readonly readBarrier: (signal?: AbortSignal) => Promise<void>;
-  /** Continues to delete segments that an earlier log start left. */
+  /** Resumes deleting the segments that remain below an earlier log start. */
   readonly trimMore: () => void;
   readonly total: TotalRetentionOptions | undefined;
   readonly clock: Clock;
@@ -100,7 +100,10 @@ export class Retention {
     this.#loop.stop();
   }
 
-  /** The groups start after the replica. Until then, topics with `retention.unfinished=keep` keep all records. */
+  /**
+   * Connects the consumer groups, which start after the replica. Until this is called, topics with
+   * `retention.unfinished=keep` keep all records.
+   */
   guardBy(guard: RetentionGuard): void {
     this.#guard = guard;
   }
@@ -110,7 +113,7 @@ export class Retention {
     return this.#appends.isLeading ? this.#holds.byTopic : new Map();
   }
 
-  /** Applies the rules now, after a pass that is running. */
+  /** Runs a retention pass now, or as soon as the current pass finishes. */
   look(): Promise<void> {
     return this.#loop.run(() => this.#pass());
   }
@@ -130,7 +133,7 @@ export class Retention {
   async set(rule: RetentionRule): Promise<void> {
     const { retentionBytes, retentionMs } = rule;
     if (this.#hasCommitted(rule)) {
-      // A leader that was replaced would acknowledge a rule that its successor has changed.
+      // Without the barrier, a deposed leader would acknowledge a rule that its successor has changed.
       await this.#deps.readBarrier();
       if (this.#hasCommitted(rule)) return;
     }
@@ -173,7 +176,7 @@ export class Retention {
    * or rejects with `UNKNOWN_LOG`.
    */
   async truncateTopic(name: string, signal?: AbortSignal): Promise<number[]> {
-    // A leader that was replaced would find nothing to remove, and report success.
+    // Without the barrier, a deposed leader could find nothing to remove and report success.
     await this.#deps.readBarrier(signal);
     const { table } = this.#log.committedTopics;
     const topic = topicNamed(table, name);
@@ -198,7 +201,7 @@ export class Retention {
       : this.#log.retention.topics.removalBefore(row, end);
   }
 
-  /** `default` has no row in the table of topics: its lowest offset is a part of the log start. */
+  /** `default` has no row in the topic table: its lowest offset is a part of the log start. */
   async #startDefaultAt(offset: number): Promise<void> {
     const plan = (): LogStart => {
       const present = this.#log.control.logStart;
@@ -208,7 +211,7 @@ export class Retention {
     await this.#appends.propose({ kind: "logStart", plan }, {});
   }
 
-  /** Removes the records of topics that their settings do not keep, and then empty topics. */
+  /** Applies each topic's retention settings, then deletes the empty topics that `emptiedTopics` selects. */
   async #removeFromTopics(finished: FinishedOffsets): Promise<void> {
     if (this.#log.committedTopics.table.size === 0) return;
     const removals = await this.#log.retention.planTopicRemovals(this.#clock.now(), finished);
@@ -246,7 +249,7 @@ export class Retention {
     }
   }
 
-  /** Deletes the records of `default` that are too old in a segment that is still needed. */
+  /** Deletes expired records of `default` from a segment that cannot be deleted as a whole yet. */
   async #expire(): Promise<void> {
     const { retentionMs } = this.#log.control.logStart;
     const offset = await this.#log.retention.planExpiry(this.#clock.now());

@@ -15,7 +15,7 @@ export interface TableReportsDeps {
   readonly observer: Observer;
 }
 
-/** Reports how full the tables of the log are that all clients share. */
+/** Reports the usage of the log's tables that all clients share. */
 export class TableReports {
   readonly #deps: TableReportsDeps;
   readonly #partitions: TableUsage;
@@ -38,7 +38,9 @@ export class TableReports {
     this.#transactions = new TableUsage(observer, "open_transactions");
   }
 
-  /** Only the leader knows which batches are recent, and who created topics. */
+  /**
+   * Only the leader reports usage, because only it knows which batches are recent and which subject created each topic.
+   */
   report(isLeading: boolean): void {
     const { log, producers, creators } = this.#deps;
     this.#partitions.report(

@@ -6,7 +6,7 @@ import type { Partition, PartitionId } from "#storage/log";
 export type TargetPartition = Partition | DefaultPartition;
 
 /**
- * `default` has no row in the table of topics, and so no `Partition`. This type has the members of `Partition` that a
+ * `default` has no row in the topic table, and so no `Partition`. This type has the members of `Partition` that a
  * decision reads. Its offsets are in the headers of the entries: see `RoundEntries`.
  */
 export interface DefaultPartition extends PartitionId {

@@ -22,9 +22,9 @@ export interface TotalRetentionDeps {
   readonly remove: (removals: readonly Removal[]) => Promise<readonly Removal[]>;
   /** Proposes a log start. */
   readonly startAt: (plan: () => LogStart) => Promise<void>;
-  /** Whether a round of compaction is running on a partition. */
+  /** Whether a compaction round is running on a partition. */
   readonly isCompacting?: ((partition: PartitionId) => boolean) | undefined;
-  /** Asks for a round of compaction, which writes the records of a partition to the end of the log. */
+  /** Asks for a compaction round, which writes the records of a partition to the end of the log. */
   readonly relocate?: ((partition: PartitionId) => void) | undefined;
 }
 
@@ -37,9 +37,9 @@ interface Deleted {
 }
 
 /**
- * Keeps the log below a size by deleting the oldest records of all topics, whatever their own
- * retention is. Only topics that are compacted and have no `delete` in their policy lose none,
- * and topics with `retention.unfinished=keep` lose only finished records.
+ * Keeps the log below a size by deleting the oldest records of all topics, whatever their own retention is. Each such
+ * deletion is a *cut*. Only compacted topics without `delete` in their policy are exempt, and topics with
+ * `retention.unfinished=keep` lose only finished records.
  *
  * It appends only removals and log starts, which every replica with topics can apply.
  * Topics and producers are in the state before each segment, so they outlast their entries.
@@ -151,8 +151,8 @@ export class TotalRetention {
   }
 
   /**
-   * Frees the old segments that compacted topics keep. If all of them together are large, each move
-   * would cause the next cut. They stay then, and `Reclaim` shrinks their segments.
+   * Moves compacted partitions to the end of the log, to free the old segments that they pin. If their total size is
+   * large, each move would trigger the next cut, so they stay in place and `Reclaim` shrinks their segments instead.
    */
   #relocate(partitions: readonly Partition[]): void {
     if (partitions.length === 0) return;

@@ -11,8 +11,8 @@ export interface Committed {
 }
 
 /**
- * Decided proposals that cannot be answered yet. An append waits until its entry is committed, a
- * duplicate until its original is, and a sole voter's refusal until the entries that it depends on are.
+ * Decided proposals whose responses cannot be sent yet. An append waits until its entry is committed, a duplicate until
+ * its original is, and a sole voter's rejection until the entries that it depends on are.
  *
  * When leadership ends, pending proposals are *held*, because the next leader may still commit
  * them. Their outcome is known as soon as an entry of a later term is committed here. An entry of
@@ -22,7 +22,10 @@ export interface Committed {
 export class Answers {
   readonly #queue: ProposalQueue;
   readonly #waiting = new Deque<Proposal>();
-  /** The number of held proposals. They are the oldest, because none is decided without leadership. */
+  /**
+   * The number of held proposals. They are at the head of `#waiting`, because no proposal is decided without
+   * leadership.
+   */
   #heldCount = 0;
 
   constructor(queue: ProposalQueue) {
@@ -41,10 +44,7 @@ export class Answers {
     return this.#heldCount;
   }
 
-  /**
-   * Holds all pending proposals after leadership has ended. Later appends on the same streams are
-   * refused.
-   */
+  /** Holds all pending proposals after leadership has ended. Later appends on the same streams are rejected. */
   hold(refused: ProglogError): void {
     this.#heldCount = this.#waiting.length;
     for (const { stream } of this.#waiting) if (stream !== undefined) stream.failed ??= refused;
@@ -77,9 +77,9 @@ export class Answers {
   }
 
   /**
-   * Answers the proposals that waited for entries up to `index`, in the order of decision. This is
-   * usually also the order of indexes; only a repeated append may wait for a lower index than its
-   * predecessors, and then it waits for them too.
+   * Settles the proposals that waited for entries up to `index`, in the order of decision. This is usually also the
+   * order of indexes; only a retried append may wait for a lower index than its predecessors, and then it waits for
+   * them too.
    */
   commit(index: number): void {
     for (let head = this.#waiting.peek(); head !== undefined; head = this.#waiting.peek()) {
@@ -90,8 +90,8 @@ export class Answers {
   }
 
   /**
-   * Fails all pending proposals above `committedIndex`: appends with `error`, refused proposals
-   * with `refused`, because they appended nothing.
+   * Fails all pending proposals above `committedIndex`: appends with `error`, rejected proposals with `refused`,
+   * because they appended nothing.
    */
   fail(committedIndex: number, error: ProglogError, refused: ProglogError): void {
     this.#heldCount = 0;
@@ -107,7 +107,7 @@ function outcomeOf(
   { answer, waitIndex }: Proposal,
   { commitIndex, termAt }: Committed,
 ): "committed" | "dead" | "open" | "gone" {
-  // A refused proposal appended nothing.
+  // A rejected proposal appended nothing.
   if (answer === undefined) return "dead";
   // A leader writes one entry at each index, so index and term identify the entry of the proposal.
   if (waitIndex <= commitIndex) {

@@ -11,14 +11,11 @@ export interface DecisionRound {
   readonly committedIndex: number;
   /** Milliseconds since 1970; at least the previous entry's timestamp. */
   readonly appendedAt: number;
-  /** The reason to refuse new data: a voter's disk is nearly full. Undefined if there is none. */
+  /** The reason to reject new data: a voter's disk is nearly full. Undefined if there is none. */
   readonly admission: ProglogError | undefined;
   /** The state of groups is exempt from `admission`. */
   readonly admitsProgress?: boolean;
-  /**
-   * Another replica may already lead, so a refusal is sent only after a quorum has confirmed this
-   * leader.
-   */
+  /** Another replica may already lead, so a rejection is sent only after a quorum has confirmed this leader. */
   readonly confirmsRefusals: boolean;
 }
 
@@ -35,18 +32,15 @@ export type Decision =
    * offset.
    */
   | { readonly kind: "repeat"; readonly batch: ProducerBatch }
-  /**
-   * The caller is answered after the entry at `waitIndex` is committed, because the decision
-   * depends on it.
-   */
+  /** The rejection is sent after the entry at `waitIndex` is committed, because the decision depends on that entry. */
   | { readonly kind: "refuse"; readonly error: ProglogError; readonly waitIndex: number };
 
 const APPEND: Decision = { kind: "append" };
 
 /**
- * Decides one proposal. The stamp comes before the disk's space and the expected offset, because
- * those are conditions for appending, and a duplicate appends nothing. Its original has moved the
- * next offset, so the other order would refuse the repetition of an append that has succeeded.
+ * Decides one proposal. The producer stamp is checked before disk space and the expected offset, because those are
+ * conditions for appending, and a duplicate appends nothing. The original has advanced the next offset, so checking in
+ * the opposite order would reject the retry of a successful append.
  */
 export function decide(
   proposal: Proposal,
@@ -88,9 +82,10 @@ export function isExempt(
   return topic === CONSUMERS_TOPIC || topic === GROUPS_TOPIC;
 }
 
-/** False for the changes that free space. They may use the reserve, or a full disk would stay full. */
+/** False for changes that free space. They may use the disk reserve, because a full disk would otherwise stay full. */
 function isNewData(content: Content): boolean {
-  // Clients send a lower retention together with the topic's other settings and its partition count.
+  // Every topic update is exempt, because clients send a lower retention together with the topic's other settings and
+  // its partition count.
   if (content.kind === "topic") return content.request.kind === "create";
   if (content.kind === "compaction") return needsSpace(content);
   return content.kind !== "logStart" && content.kind !== "removal" && content.kind !== "level";

@@ -79,17 +79,17 @@ export interface AppendsDeps {
   readonly producers: ProducerTable;
   readonly clock: Clock;
   readonly observer: Observer;
-  /** If undefined, compressed batches are refused with `UNSUPPORTED_COMPRESSION`. */
+  /** If undefined, compressed batches are rejected with `UNSUPPORTED_COMPRESSION`. */
   readonly inflate: InflateInPieces | undefined;
-  /** The names of servers whose version does not know topics. */
+  /** Lists the servers that may not support a feature level. */
   readonly olderServers: OlderServers;
   /** Name and address of the leader, for clients that contacted another server. */
   readonly leader: () => { readonly name: string; readonly rpcAddress: string } | undefined;
 }
 
 /**
- * The appends of a replica. It checks each on arrival, queues it as a proposal, runs the rounds of `Decider`,
- * and passes commits and failures on to the proposals that wait. Every accepted append is answered exactly once.
+ * Handles a replica's appends. It checks each append on arrival, queues it as a proposal, runs the rounds of `Decider`,
+ * and passes commits and failures on to the proposals that wait. Every accepted append gets exactly one response.
  *
  * `decider.ts` explains the states of a proposal, the invariants, and what each failure does.
  */
@@ -107,10 +107,7 @@ export class Appends {
   readonly #leader: AppendsDeps["leader"];
   readonly #queue = new ProposalQueue();
   readonly #answers = new Answers(this.#queue);
-  /**
-   * Refusals that depend on the content of the log; they are sent only after leadership is
-   * confirmed.
-   */
+  /** Rejections that depend on the content of the log; they are sent only after leadership is confirmed. */
   readonly #refusals = new Refusals(this.#queue);
   readonly #decider: Decider;
   readonly #producers: ProducerTable;
@@ -212,8 +209,8 @@ export class Appends {
   }
 
   /**
-   * Appends single records that fit into one batch, as one proposal: all that fit their schema, or none.
-   * Each gets the outcome that `append` would give. Rejects like `append`.
+   * Appends single records that fit into one batch, as one proposal: either all records that match their schema are
+   * appended, or none. Each record gets the outcome that `append` would give. Rejects like `append`.
    */
   async appendRecords(
     records: readonly RecordInput[],
@@ -350,7 +347,7 @@ export class Appends {
       const subject = owner || undefined;
       this.#observer.log("warn", "transaction.timed-out", { transactionalId, subject, timeoutMs });
     } catch (error) {
-      // This leader tries again, or the next one does.
+      // The failure can be ignored, because this leader or the next one retries the abort.
       if (!(error instanceof ProglogError)) throw error;
     }
   }
@@ -372,7 +369,7 @@ export class Appends {
       : this.propose(content, options);
   }
 
-  /** Resolves when the proposal is committed; rejects when it is refused. */
+  /** Resolves when the proposal is committed; rejects when it is rejected. */
   propose(content: Content, options: AppendOptions): Promise<AppendAnswer> {
     const bytes = proposalBytes(content);
     const refusal = this.#refusal(content, bytes, options);
@@ -501,14 +498,14 @@ export class Appends {
     return result.kind === "started" ? result.readId : undefined;
   }
 
-  // --- answering -----------------------------------------------------------------------------------
+  // --- responding ----------------------------------------------------------------------------------
 
   /** A majority has the log up to `index`; this replica applies it next. */
   agreed(index: number): void {
     this.#traces.agreed(index);
   }
 
-  /** The commit index has advanced: answers the proposals that waited for it. */
+  /** Called when the commit index advances. Settles the proposals that were waiting for it. */
   committed(): void {
     const { commitIndex } = this.#consensus;
     if (this.#answers.heldCount > 0) this.#resolveHeld();
@@ -567,8 +564,8 @@ export class Appends {
   }
 
   /**
-   * The disk was full, and the log truncated its undurable end. Other replicas may still hold those
-   * entries, unless this one is alone. The new Raft core begins as a follower.
+   * The disk was full, and the log truncated its unsynced tail. Other replicas may still hold those entries, unless
+   * this one is alone. The new Raft core begins as a follower.
    */
   diskFull(error: ProglogError): void {
     const refused = notAppended(error);
@@ -579,8 +576,8 @@ export class Appends {
     this.#answers.fail(commitIndex, isAlone ? refused : leadershipLost(), refused);
     this.#refusals.fail(refused);
     this.#observer.log("error", "replica.append-failed", { code: error.code });
-    // A sole voter tries once more for the queued proposals. If it could not even write the first entry of its
-    // term, they are refused, or it would campaign for them without end.
+    // A sole voter tries once more for the queued proposals. If it could not even write the first entry of its term,
+    // they are rejected, because it would otherwise campaign forever.
     if (!isAlone || !this.#wasEstablished) this.#refuseAll(refused);
     this.#wasEstablished = false;
     if (this.#queue.length > 0) this.#consensus.campaign();
@@ -605,7 +602,7 @@ export class Appends {
     this.#consensus.campaign();
   }
 
-  /** Refuses new proposals and waits until the accepted ones are answered, with a timeout. */
+  /** Rejects new proposals and waits until the accepted ones are settled, with a timeout. */
   async close(): Promise<void> {
     this.#closed = true;
     this.#timeouts.stop();
@@ -639,7 +636,7 @@ export class Appends {
     return new ProglogError("NOT_LEADER", message, { details, notAppended: true });
   }
 
-  /** The outcome of proposed entries is unknown. Refused proposals appended nothing. */
+  /** Fails all decided proposals. Those with an entry have an unknown outcome; rejected ones get `notAppended`. */
   #abandon(error: ProglogError): void {
     const refused = notAppended(error);
     this.#answers.fail(this.#consensus.commitIndex, error, refused);
@@ -647,7 +644,7 @@ export class Appends {
     this.#resolveIdleWaiters();
   }
 
-  /** Refuses all proposals that are not decided yet. */
+  /** Rejects all proposals that are not decided yet. */
   #refuseAll(error: ProglogError): void {
     this.#queue.restoreAll();
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {

@@ -32,8 +32,8 @@ import { PRODUCER_EPOCH_MAX } from "../producers/codec.ts";
 const SEQUENCE_MAX = 2_147_483_647;
 
 /**
- * The target of an append as the leader gets it: none for `default`. Its records have entries of their
- * own, and a leader of 0.1.0 rejects a forwarded target.
+ * The append target to pass to the leader. It is undefined for `default`, whose records have their own entry type, and
+ * because a 0.1.0 leader rejects forwarded appends that have a target.
  */
 export function leaderTarget(to: AppendTarget | undefined): AppendTarget | undefined {
   return isForDefault(to) ? undefined : to;
@@ -74,9 +74,8 @@ const UNCHECKED_CODECS: ReadonlySet<number> = new Set([
 ]);
 
 /**
- * Whether the records of a batch must be decompressed and validated before it is appended. Topics
- * store batches with snappy, lz4 and zstd as they came; `default` refuses them, because released
- * clients cannot read them.
+ * Whether the records of a batch must be decompressed and validated before it is appended. Topics store batches with
+ * snappy, lz4 and zstd as they came; `default` rejects them, because released clients cannot read them.
  */
 function mustInflate(batch: Uint8Array, to: TopicPartition | undefined): boolean {
   const isTopic = !isForDefault(to);
@@ -159,7 +158,7 @@ export function partsBytes(batches: readonly TargetedBatch[]): number {
   return batches.reduce((sum, { batch }) => sum + PART_HEAD_BYTES + batch.length, 0);
 }
 
-/** A mirror stores gap batches, so that the records behind a transaction keep their offsets. */
+/** Validates a gap batch. A mirror stores these so that the records after a transaction keep their offsets. */
 function checkGap(batch: Uint8Array, expectedOffset: number | undefined): void {
   if (expectedOffset === undefined) throw invalid("a gap batch needs an expected offset");
   const count = readBatchHeader(batch).lastOffsetDelta + 1;
@@ -167,7 +166,7 @@ function checkGap(batch: Uint8Array, expectedOffset: number | undefined): void {
     throw invalid(`a gap batch has ${count} offsets; it needs 1 to ${baseLimits.batchRecordsMax}`);
   }
   const wanted = gapBatch(0, count);
-  // The leader writes the base offset and the leader epoch.
+  // Ignore the base offset and the leader epoch in the comparison, because the leader overwrites them.
   const stamped = new Uint8Array(batch);
   for (const each of [wanted, stamped]) stampBatch(each, 0, 0);
   if (Buffer.compare(wanted, stamped) === 0) return;
@@ -199,7 +198,7 @@ export function notAppended(error: ProglogError): ProglogError {
   return new ProglogError(code, message, { cause: error, details, notAppended: true });
 }
 
-/** Marks the error as not appended and refuses later appends on the same stream. */
+/** Marks the error as not appended and rejects later appends on the same stream. */
 export function refuseEarly(caught: unknown, { stream }: AppendOptions): ProglogError {
   const error = notAppended(ProglogError.from(caught));
   if (stream !== undefined) stream.failed ??= error;

@@ -1,4 +1,4 @@
-/** The leader's rules for the entries of a round of compaction. */
+/** The leader's rules for the entries of a compaction round. */
 import { ProglogError, withFields } from "#base";
 import { checkCompaction, encodeCompaction, ENTRY_TYPE } from "#storage/log";
 import type { CompactionStep, EntryType, PartitionId, TopicTable } from "#storage/log";
@@ -9,7 +9,7 @@ export interface CopyAppend {
   readonly copyId: number;
   /** The base offset of the first batch. */
   readonly offset: number;
-  /** As by `encodeParts`. */
+  /** Encoded by `encodeParts`. */
   readonly payload: Uint8Array;
 }
 
@@ -38,12 +38,12 @@ export function basisOf(topics: TopicTable, id: PartitionId): string | undefined
   return JSON.stringify([lowestOffset, ownLowestOffset, copy?.topicId, erased, settings]);
 }
 
-/** A switch and a cancel free space, so they may use the reserve. */
+/** False for the `switch` and `cancel` steps, which free space and may therefore use the disk reserve. */
 export function needsSpace({ step }: CompactionContent): boolean {
   return step.kind === "begin" || step.kind === "batches";
 }
 
-/** The entry for a proposal. Throws the reason to refuse it. The log must have all earlier entries. */
+/** Builds the entry for a proposal, or throws if it must be rejected. The log must have all earlier entries. */
 export function compactionEntry(
   content: CompactionContent,
   { term, appendedAt }: { readonly term: number; readonly appendedAt: number },

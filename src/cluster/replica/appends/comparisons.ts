@@ -31,8 +31,7 @@ export interface ComparisonsDeps {
 }
 
 /**
- * Compares repeated batches with the originals in the log, so that only true repetitions are
- * acknowledged as duplicates.
+ * Compares retried batches with the originals in the log, so that only true retries are acknowledged as duplicates.
  *
  * Usually both are in memory and have equal bytes. Comparisons that need the disk or decompression
  * run concurrently with other appends, for at most `limits.comparisonMsMax`.
@@ -124,7 +123,7 @@ export class Comparisons {
 
 /** Returns undefined if a batch must be decompressed first. */
 function compareNow(original: Uint8Array, repeated: Uint8Array): "same" | "other" | undefined {
-  // The headers can differ, because the log sets times in them.
+  // Compare only the record bytes: the headers can differ, because the log writes timestamps into them.
   const areEqual =
     batchCodec(original) === batchCodec(repeated) &&
     Buffer.compare(
@@ -146,7 +145,7 @@ function batchOf(content: Content): Uint8Array {
   });
 }
 
-/** Where the log has the original. */
+/** The location of the original batch in the log. */
 interface Location {
   readonly batch: ProducerBatch;
   readonly partition: TargetPartition;
@@ -229,7 +228,7 @@ class Originals {
   }
 }
 
-/** Index and term identify an entry in all logs of the cluster, also after truncation. */
+/** Index and term identify an entry in all logs of the cluster, even after truncation. */
 function keyOf({ batch, partition }: Location): string {
   const { topicId, partition: number } = partition;
   return `${batch.index}/${batch.term}/${topicId}/${number}/${batch.baseOffset}`;

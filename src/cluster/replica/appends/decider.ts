@@ -1,7 +1,7 @@
 /**
- * The decider runs on the leader, and makes entries from proposals. For each proposal it decides
- * whether it is appended, is a duplicate or is refused; at which offsets; and in which entry.
- * Followers decide nothing: an entry states the result, and every replica only applies it.
+ * The decider runs on the leader, and turns proposals into entries. For each proposal it decides whether it is
+ * appended, is a duplicate or is rejected; at which offsets; and in which entry. Followers decide nothing: an entry
+ * states the result, and every replica only applies it.
  *
  * It works in *rounds*. `Consensus` asks for one when the leader's disk has nothing to write, so
  * the proposals that arrive during one fsync share the next. A round is synchronous: no message,
@@ -14,11 +14,10 @@
  *     └─── in the log, and applied to its ────┘└─ in `RoundEntries` ─┘
  *          tables of topics and producers
  *
- * Against all three, because an entry that this leader appends is committed only with all entries
- * before it. The log applies an entry to those tables when it gets it, before the fsync, and undoes
- * that if the entry is truncated. To *hand over* is to give it the entries of the round so far.
- * That happens at the end of the round, and before any decision that needs more of them than next
- * offsets and next sequences.
+ * Each decision takes all three into account, because an entry that this leader appends is committed only with all
+ * entries before it. The log applies an entry to those tables when it gets it, before the fsync, and undoes that if the
+ * entry is truncated. To *hand over* is to pass the round's entries so far to the log. That happens at the end of the
+ * round, and before any decision that needs more from those entries than next offsets and next sequences.
  *
  * ## The states of a proposal
  *
@@ -26,48 +25,44 @@
  *                   │                      are compared, or behind another that is set aside
  *                   ▼ a round decides
  *        ┌──────────┴────────────┐
- *     appended, or duplicate   refused, or nothing to change
+ *     appended, or duplicate   rejected, or nothing to change
  *     waits in `Answers`       waits in `Refusals`
  *        │          │            │
  *        │          ▼ deposed    │ `waitIndex` is committed, and
  *        │        held           │ a quorum confirms the leader
  *        │          │            │
  *        ▼          ▼            ▼
- *                answered
+ *                settled
  *
- * `waitIndex` is the last entry on which the result depends: its own, or the original of a
- * duplicate. `Answers` sends the result when that entry is committed. A refusal that depends on no
- * entry, such as that for a nearly full disk, is sent at once. A sole voter needs no quorum, so its
- * refusals wait in `Answers`.
+ * `waitIndex` is the last entry on which the result depends: its own, or the original of a duplicate. `Answers` sends
+ * the result when that entry is committed. A rejection that depends on no entry, such as that for a nearly full disk,
+ * is sent immediately. A sole voter needs no quorum, so its rejections wait in `Answers`.
  *
  * ## Invariants
  *
  * 1. **No round runs before an entry of the leader's term is committed**
  *    (`Consensus.isEstablished`). All entries of earlier leaders in this log are then committed, so
  *    every uncommitted entry has this term.
- * 2. **A result is sent only when the entries that it depends on are committed.** Until then
- *    another leader can replace them, and the offset, the duplicate or the reason for a refusal
- *    would be gone with them.
- * 3. **A result without an entry also waits for a quorum:** a refusal because of the log's content,
- *    or the answer that nothing had to change. No commit proves that this replica still leads, and
- *    a deposed leader would report an offset or a topic that is out of date. A duplicate needs no
- *    quorum, because a committed original stays committed under every leader.
- * 4. **An error has `notAppended` only if this attempt can never be committed.** Clients repeat
- *    such an append even without a producer. From the hand-over on, followers may have the entry,
- *    whatever the leader's own disk does. So a later error says "unknown", unless the committed log
- *    disproves the entry, or there are no followers.
- * 5. **A batch is appended at most once, as long as `ProducerTable` remembers its producer.** The
- *    table is a function of the entries, so each leader whose log has the batch knows its sequence.
- *    It keeps the last 5 batches of a producer in a partition, and no sixth is accepted while the
- *    oldest is uncommitted. A repeated sequence is answered with the offsets of the original if the
- *    records are equal (`Comparisons`), and is refused otherwise.
+ * 2. **A result is sent only when the entries that it depends on are committed.** Until then another leader can replace
+ *    them, and the offset, the duplicate or the reason for a rejection would be gone with them.
+ * 3. **A result without an entry also waits for a quorum:** a rejection because of the log's content, or the response
+ *    that nothing had to change. No commit proves that this replica still leads, and a deposed leader would report an
+ *    offset or a topic that is out of date. A duplicate needs no quorum, because a committed original stays committed
+ *    under every leader.
+ * 4. **An error has `notAppended` only if this attempt can never be committed.** Clients retry such an append even
+ *    without a producer. From the hand-over on, followers may have the entry, whatever the leader's own disk does. So a
+ *    later error says "unknown", unless the committed log disproves the entry, or there are no followers.
+ * 5. **A batch is appended at most once, as long as `ProducerTable` remembers its producer.** The table is a function
+ *    of the entries, so each leader whose log has the batch knows its sequence. It keeps the last 5 batches of a
+ *    producer in a partition, and no sixth is accepted while the oldest is uncommitted. A repeated sequence gets the
+ *    offsets of the original if the records are equal (`Comparisons`), and is rejected otherwise.
  * 6. **What must be atomic is one entry:** an append to several topics, and the end of a
  *    transaction with its markers and offsets. The entries of a round are not atomic, and a failure
  *    can keep any prefix of them. So the entries that prepare an append come before it and are
  *    valid alone: a feature level, a new topic, an adopted producer, the abort of a transaction
  *    that is in the way.
- * 7. **A stream has no gaps.** A refusal sets `stream.failed`, and that refuses every later append
- *    of the stream, unless its owner clears the field to begin again.
+ * 7. **A stream has no gaps.** A rejection sets `stream.failed`, and that rejects every later append of the stream,
+ *    unless its owner clears the field to begin again.
  *
  * ## A failure: the leader is cut off
  *
@@ -80,46 +75,41 @@
  * 4. A hears from no quorum and steps down. It cannot know what became of 101, so it *holds* the
  *    proposal for `outcomeWaitMs`. Proposals that are still queued or in `Refusals` have no entry,
  *    and fail with `notAppended`.
- * 5. If A hears from B in that time, it commits 101, finds term 4 there, and answers with offset
- *    50. Otherwise it answers `UNAVAILABLE` without `notAppended`: the outcome is unknown.
- * 6. The producer repeats sequence 20 at B. B's table has it from entry 101 and the records are
- *    equal, so B answers with offset 50 as a duplicate. Without a producer, the repetition would be
- *    stored again, at 53 to 55.
+ * 5. If A hears from B in that time, it commits 101, finds term 4 there, and responds with offset 50. Otherwise it
+ *    returns `UNAVAILABLE` without `notAppended`: the outcome is unknown.
+ * 6. The producer repeats sequence 20 at B. B's table has it from entry 101 and the records are equal, so B responds
+ *    with offset 50 as a duplicate. Without a producer, the retry would be stored again, at 53 to 55.
  *
- * Had no follower stored 101 in step 2, B's first entry would be 101, of term 5. In step 5, A would
- * replace its own entry, find term 5 there, and answer with `notAppended`. In step 6, B would
- * append the records as new.
+ * Had no follower stored 101 in step 2, B's first entry would be 101, of term 5. In step 5, A would replace its own
+ * entry, find term 5 there, and respond with `notAppended`. In step 6, B would append the records as new.
  *
  * ## A full disk
  *
- * - **Below the reserve,** on the leader or another voter, `round.admission` refuses new data with
- *   `notAppended`. Duplicates are still answered, and what frees space is still appended:
- *   deletions, removals, topic settings, and the ends of open transactions.
- * - **If a write finds no space** all the same, the log truncates what is not durable, and Raft
- *   restarts from the rest as after a crash (`Appends.diskFull`). A sole voter had the only copy,
- *   so its decided appends fail with `notAppended`, and it campaigns again for the queued ones.
- *   With other replicas, the decided appends are reported as unknown at once, and the queued ones
- *   are refused.
- * - **After any other failure of the log,** decided appends are unknown, and all others are refused
+ * - **Below the reserve,** on the leader or another voter, `round.admission` rejects new data with `notAppended`.
+ *   Duplicates are still acknowledged, and changes that free space are still appended: deletions, removals, topic
+ *   settings, and the ends of open transactions.
+ * - **If a write finds no space** despite the reserve, the log truncates its unsynced entries, and Raft restarts from
+ *   the remaining log as after a crash (`Appends.diskFull`). A sole voter had the only copy, so its decided appends
+ *   fail with `notAppended`, and it campaigns again for the queued ones. With other replicas, the decided appends are
+ *   reported as unknown immediately, and the queued ones are rejected.
+ * - **After any other failure of the log,** decided appends are unknown, and all others are rejected
  *   (`Appends.logFailed`).
  *
  * ## After a crash of the leader
  *
- * The decider stores nothing of its own. Queued proposals and waiting results end with the process,
- * so their clients know no outcome. A restart rebuilds the tables from the entries that the log has
- * kept.
+ * The decider stores nothing of its own. Queued proposals and waiting results are lost with the process, so their
+ * clients never learn the outcome. A restart rebuilds the tables from the entries that the log has kept.
  *
  * | the crash comes                     | the entry afterwards                                    |
  * | ----------------------------------- | ------------------------------------------------------- |
  * | before the hand-over                | exists nowhere, and the next append gets its offsets    |
  * | after it, before a majority has it  | is committed if the next leader to commit has it        |
  * | when a majority has it durably      | is committed: no replica without it can win an election |
- * | after the commit, before the answer | is committed, although its client never learned that    |
+ * | after the commit, before responding | is committed, although its client never learned that    |
  *
- * The second row includes a crash before the leader's own fsync, because followers write at the
- * same time. If that next leader lacks the entry, it is truncated everywhere. A sole voter commits
- * all that the recovery of its log keeps. In each row, a producer that repeats its batch gets it
- * stored exactly once, by invariant 5.
+ * The second row includes a crash before the leader's own fsync, because followers write at the same time. If that next
+ * leader lacks the entry, it is truncated everywhere. A sole voter commits all that the recovery of its log keeps. In
+ * each row, a producer that retries its batch gets it stored exactly once, by invariant 5.
  */
 import {
   assert,
@@ -173,7 +163,10 @@ import { levelOf, partitionCountRefusal, TopicRules } from "./topic-rules.ts";
 import type { CleanupContent, NewTopics, OlderServers } from "./topic-rules.ts";
 import { missedValidation } from "./schema-validation.ts";
 
-/** Creating a topic takes as long as this number of proposals, and a round blocks the event loop. */
+/**
+ * The cost of creating a topic, in proposals. It counts toward the round's limit, because a round blocks the event
+ * loop.
+ */
 const PROPOSALS_PER_TOPIC = 32;
 /** How many later proposals of a stream are scanned, to create their topics together with the first proposal's. */
 const TOPICS_AHEAD_MAX = 127;
@@ -211,7 +204,7 @@ export class Decider {
 
   readonly #builder = new BatchBuilder();
   readonly #entries = new RoundEntries();
-  /** One of `#entries` changes a topic, so the log's table of topics is out of date. */
+  /** One of `#entries` changes a topic, so the log's topic table is out of date. */
   #hasTopicChange = false;
   /** The feature level to which this round has raised the log. The log may not have that entry yet. */
   #raisedLevel = 0;
@@ -268,7 +261,7 @@ export class Decider {
       if (created === undefined) return;
       count += created * PROPOSALS_PER_TOPIC;
       const isLarge = head.bytes > baseLimits.recordBytesMax && needsLargeEntry(head.content);
-      // The size was checked on arrival, but a server of an older version can have joined since.
+      // The size was checked on arrival, but a server of an older version may have joined since.
       const tooEarly = isLarge ? this.#topics.refusalOf(LARGE_RECORDS_LEVEL) : undefined;
       if (isLarge && (tooEarly ?? round.admission) === undefined) {
         if (!this.#handOver()) return;
@@ -311,9 +304,8 @@ export class Decider {
   }
 
   /**
-   * The partition of a proposal, or the reason to refuse it. Appends to `default` arrive without a
-   * target. So do proposals that are for no single partition, and their answers have the next
-   * offset of `default`.
+   * The partition of a proposal, or the reason to reject it. Appends to `default` arrive without a target. So do
+   * proposals that do not address a single partition, and their responses carry the next offset of `default`.
    */
   #partitionOf(
     { to, subject, stamp }: Proposal,
@@ -348,8 +340,8 @@ export class Decider {
     const { stamp, to } = proposal;
     if (stamp === undefined || decision.kind === "refuse") return decision;
     if (decision.kind === "append") {
-      // Only a new batch is refused for these reasons. A duplicate must get the offsets of its
-      // original, even if the topic has got more partitions since.
+      // Only a new batch is rejected for these reasons. A duplicate must get the offsets of its original, even if the
+      // topic has gained partitions since.
       const error =
         partitionCountRefusal(to, partition.topic.partitionCount) ??
         this.#producers.reserve(stamp, partition, round.appendedAt);
@@ -452,7 +444,7 @@ export class Decider {
     partition: TargetPartition,
   ): Pick<Proposal, "bytes" | "count"> {
     const { to, isChecked } = this.#queue.peek() as Proposal;
-    // The size of the batch is not known yet, so it joins an open entry that has any room.
+    // The size of the batch is not known yet, so it joins an open entry that is not full.
     const index = this.#entries.prepareBatch(partition, 0, undefined);
     const baseOffset = this.#entries.nextOffset(partition);
     const bytesMax = this.#entries.packedBytesMax(partition, roomBytes);
@@ -496,13 +488,14 @@ export class Decider {
     return true;
   }
 
-  /** Appends all batches in one entry, or refuses all of them. The log has all earlier entries. */
+  /** Appends all batches in one entry, or rejects all of them. The log has all earlier entries. */
   #appendBatches(proposal: Proposal, content: BatchesContent, round: DecisionRound): void {
     const offsets = new Map<Partition, number>();
     const appended: AppendedBatch[] = [];
     const parts: TopicPart[] = [];
     const hasGaps = content.batches.some(({ batch }) => isGapBatch(batch));
-    // Older versions would take a gap batch for one whose records were removed.
+    // Gap batches need a feature level, because older versions would mistake them for batches whose records were
+    // removed.
     const tooEarly = hasGaps ? this.#topics.refusalOf(TRANSACTIONS_LEVEL) : undefined;
     for (const { to, batch, expectedOffset } of content.batches) {
       const partition =
@@ -545,7 +538,10 @@ export class Decider {
     if (merged) this.#entries.add(ENTRY_TYPE.producerCreated, encodeProducerCreated(merged));
   }
 
-  /** Makes the producer of a batch known if Kafka's rule accepts it. Returns false if the log has failed. */
+  /**
+   * Registers a batch's producer if Kafka would accept it (`ProducerTable.adopted`). Returns false if the log has
+   * failed.
+   */
   #adoptProducer(proposal: Proposal, round: DecisionRound, partition: TargetPartition): boolean {
     if (round.admission !== undefined) return true;
     const created = this.#stamps.adopt(proposal, this.#entries.lastIndex + 1, partition);
@@ -558,10 +554,10 @@ export class Decider {
   // --- transactions --------------------------------------------------------------------------------
 
   /**
-   * Takes one step for the first proposal, and returns the size of its entry; undefined if the log
-   * has failed. It hands over twice. Before the step, because the markers of an end take the
-   * offsets behind all decided batches. After it, because a later batch must not be accepted for a
-   * transaction that has ended.
+   * Decides one step of the transaction request at the head of the queue. Returns the size of its entry, or undefined
+   * if the log has failed. Entries are passed to the log before the step, because end markers take the offsets after
+   * all decided batches, and again after it, because a later batch must not be accepted for a transaction that has
+   * ended.
    */
   #decideTransaction(
     proposal: Proposal,
@@ -617,9 +613,9 @@ export class Decider {
   // --- topics --------------------------------------------------------------------------------------
 
   /**
-   * Brings the log's table of topics up to date, and creates the missing topics of an append that asks for it. Returns
-   * the cost, in topic creations; undefined if the log has failed. If a topic cannot be created, `#partitionOf` finds
-   * the reason.
+   * Brings the log's topic table up to date, and creates the missing topics of an append that asks for it. Returns the
+   * cost, in topic creations; undefined if the log has failed. If a topic cannot be created, `#partitionOf` finds the
+   * reason.
    */
   #createMissingTopics(proposal: Proposal, round: DecisionRound): number | undefined {
     if (this.#hasTopicChange && !this.#handOver()) return undefined;
@@ -641,7 +637,7 @@ export class Decider {
     return this.#handOver() ? count : undefined;
   }
 
-  /** Appends the change of a topic or of the level, or an entry of background cleanup. The log has all earlier entries. */
+  /** Appends a topic change, a feature level or a background cleanup entry. The log must have all earlier entries. */
   #appendChange(
     proposal: Proposal,
     content: TopicContent | LevelContent | CleanupContent,
@@ -678,8 +674,8 @@ export class Decider {
   }
 
   /**
-   * Call this before the first entry that needs the level: an older version then refuses the log,
-   * and does not misread it.
+   * Call this before the first entry that needs the level: an older version then rejects the log, and does not misread
+   * it.
    */
   #raiseLevel(level: number): void {
     if (Math.max(this.#log.control.featureLevel, this.#raisedLevel) >= level) return;
@@ -692,8 +688,8 @@ export class Decider {
   // --- results -------------------------------------------------------------------------------------
 
   /**
-   * Lets a proposal wait for the entry at `index`. It is in `Answers` before the hand-over, because
-   * a failure of the log is reported to the proposals there, and can occur within the hand-over.
+   * Makes a proposal wait for the entry at `index`. The proposal must be in `Answers` before `#handOver`, because the
+   * log can fail during that call, and the failure is reported to the proposals in `Answers`.
    */
   #awaitBatch(
     proposal: Proposal,
@@ -723,10 +719,9 @@ export class Decider {
   }
 
   /**
-   * Answers a request that needs no entry, because the log already is as requested. It waits for a
-   * quorum like a refusal. A deposed leader would acknowledge a setting that its successor has
-   * changed, or take the commit of a transaction that it does not know for a repetition of the one
-   * before.
+   * Responds to a request that needs no entry, because the log is already in the requested state. Like a rejection, the
+   * response waits for a quorum. A deposed leader could otherwise acknowledge a setting that its successor has changed,
+   * or mistake the commit of an unknown transaction for a retry of the previous commit.
    */
   #answerConfirmed(proposal: Proposal, round: DecisionRound): void {
     this.#setEmptyAnswer(proposal, round, this.#entries.lastIndex);
@@ -787,7 +782,7 @@ function timeOf(
   appendedAt: number,
   { topic }: TargetPartition,
 ): number {
-  // The settings come last: most records have no timestamp, and this runs for each.
+  // Check the settings last, because this runs forevery record and most records have no timestamp.
   if (!record?.timestampMs || hasAppendTimes(topic.settings)) return appendedAt;
   return record.timestampMs;
 }

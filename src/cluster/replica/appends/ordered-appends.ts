@@ -26,7 +26,7 @@ import type { Content } from "./proposals.ts";
 
 export interface OrderedAppendsDeps {
   readonly observer: Observer;
-  /** If undefined, compressed batches are refused with `UNSUPPORTED_COMPRESSION`. */
+  /** If undefined, compressed batches are rejected with `UNSUPPORTED_COMPRESSION`. */
   readonly inflate: InflateInPieces | undefined;
   /** Whether the append's records must match a schema. If so, `validate` rejects when they do not. */
   readonly needsValidation: (content: Content, options: AppendOptions) => boolean;
@@ -40,7 +40,7 @@ type Source = string | AppendStream;
 /** The source of this process's own appends without a stream. */
 const THIS_PROCESS = "";
 
-/** An accepted append that is neither proposed nor refused yet. */
+/** An accepted append that is neither proposed nor rejected yet. */
 interface Waiting {
   readonly content: Content;
   readonly options: AppendOptions;
@@ -51,25 +51,24 @@ interface Waiting {
 }
 
 /**
- * Checks compressed batches and schemas off the event loop, and keeps the order of appends meanwhile.
- * A batch of 16 KB can inflate to 16 MB, and a few hundred of them on the event loop would cause an election.
- * An append waits for the latest earlier one of its connection or stream, and of its producer. Other
- * appends are not delayed; if no batch is being checked, all are proposed at once.
+ * Checks compressed batches and schemas off the event loop, and keeps the order of appends meanwhile. A batch of 16 KB
+ * can inflate to 16 MB, and a few hundred of them on the event loop would cause an election. An append waits for the
+ * latest earlier one of its connection or stream, and of its producer. Other appends are not delayed; if no batch is
+ * being checked, all are proposed immediately.
  *
- * - Each source is a chain: an append is validated and proposed after its predecessor was proposed
- *   or refused. A source therefore decompresses one batch at a time, and sources share the thread
- *   pool fairly.
- * - A refusal ends its stream: `stream.closed` refuses later arrivals, `#refused` refuses appends
- *   that are already waiting. Earlier appends of the stream are not affected.
- * - Appends refused here were never proposed, so their errors have `notAppended`.
+ * - Each source is a chain: an append is validated and proposed after its predecessor was proposed or rejected. A
+ *   source therefore decompresses one batch at a time, and sources share the thread pool fairly.
+ * - A rejection ends its stream: `stream.closed` rejects later arrivals, `#refused` rejects appends that are already
+ *   waiting. Earlier appends of the stream are not affected.
+ * - Appends rejected here were never proposed, so their errors have `notAppended`.
  * - `InflationBacklog` limits the waiting appends.
  */
 export class OrderedAppends {
   readonly #deps: OrderedAppendsDeps;
   readonly #waiting = new Set<Waiting>();
-  /** The last append of each chain; resolves when it was proposed or refused. */
+  /** The last append of each chain; resolves when it was proposed or rejected. */
   readonly #newest = new Map<Source, Promise<void>>();
-  /** Streams with a refused append that had waited. */
+  /** The error of each stream on which a waiting append was rejected. */
   readonly #refused = new WeakMap<AppendStream, ProglogError>();
   readonly #backlog = new InflationBacklog();
 
@@ -94,7 +93,8 @@ export class OrderedAppends {
   ): Promise<AppendAnswer> {
     const sources = sourcesOf(options);
     const subject = options.origin?.subject;
-    // A follower forwards the appends of one call separately, and without their connection.
+    // Keep the order per topic and subject, because a follower forwards the appends of one call separately and without
+    // identifying their connection.
     if (options.origin?.connection === undefined && this.#deps.needsValidation(content, options)) {
       sources.push(`topic ${options.to?.topic} ${subject}`);
     }
@@ -117,12 +117,12 @@ export class OrderedAppends {
     });
   }
 
-  /** Refuses an append on arrival, and all later ones on its stream. */
+  /** Rejects an append on arrival, and all later ones on its stream. */
   refuse(caught: unknown, { stream }: AppendOptions): Promise<never> {
     return Promise.reject(closeStream(stream, problemOf(caught)));
   }
 
-  /** Refuses all waiting appends, because another server leads or this one stops. */
+  /** Rejects all waiting appends, because another server leads or this one stops. */
   refuseAll(error: ProglogError): void {
     for (const waiting of this.#waiting) this.#refuse(waiting, error);
   }
@@ -179,7 +179,8 @@ export class OrderedAppends {
       if (waiting.refusal !== undefined) throw waiting.refusal;
       check.add(piece);
     };
-    // Other codecs than gzip are decompressed as a whole, and `InflationBacklog` does not count them.
+    // The limit is lower for codecs other than gzip, which are decompressed in one go and not counted by
+    // `InflationBacklog`.
     const bytesMax = isOnlyForTime
       ? baseLimits.smallInflatedBytesMax
       : Math.max(baseLimits.inflatedBatchBytesMax, batchLimitOf(recordLimit));
@@ -189,7 +190,7 @@ export class OrderedAppends {
     correctNewestTime(batch, header, newestMs);
   }
 
-  /** Rejects the caller, unless it was answered before. */
+  /** Rejects a waiting append, unless it was already rejected. */
   #refuse(waiting: Waiting, error: ProglogError): void {
     if (waiting.refusal !== undefined) return;
     const { stream } = waiting.options;
@@ -199,7 +200,7 @@ export class OrderedAppends {
   }
 }
 
-/** Returns the error for a refused append and closes its stream. */
+/** Returns the error for a rejected append and closes its stream. */
 function closeStream(stream: AppendStream | undefined, caught: ProglogError): ProglogError {
   const error = notAppended(caught);
   if (stream !== undefined) stream.closed ??= error;
@@ -224,17 +225,14 @@ function tooMuchWaits(): ProglogError {
  * its batch claims, and at least with `inflationChargePerHeldByte` for each byte that it holds in
  * memory.
  *
- * An owner may use at most as much as remains free after it, so that there is always room for
- * another owner. A subject can have many owners, so it has a share too.
+ * An owner may use at most as much as remains free after it, so that there is always capacity for another owner. A
+ * subject can have many owners, so it has a share too.
  */
 export class InflationBacklog {
   readonly #bytes = new Quota(limits.inflationBacklogBytesMax);
   readonly #bytesOf = new Map<unknown, number>();
 
-  /**
-   * Charges the owner. Returns a function that releases the charge, or undefined if there is no
-   * room.
-   */
+  /** Charges the owner. Returns a function that releases the charge, or undefined if there is no capacity. */
   enter(owner: unknown, content: Content, subject = ""): (() => void) | undefined {
     const bytes = chargeOf(content);
     const ownBytes = this.#bytesOf.get(owner) ?? 0;
@@ -254,7 +252,7 @@ export class InflationBacklog {
 
 function chargeOf(content: Content): number {
   const heldBytes = limits.inflationChargePerHeldByte * proposalBytes(content);
-  // Batches are decompressed one after the other.
+  // Charge only the largest batch, because batches are decompressed one at a time.
   return Math.max(heldBytes, ...batchesIn(content).map(claimedBytes));
 }
 

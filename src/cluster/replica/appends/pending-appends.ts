@@ -3,7 +3,7 @@ import { Quota } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
-/** The appends without an answer, by number and by bytes. */
+/** Tracks the number and total size of the appends that await a response. */
 export class PendingAppends {
   readonly #counts = new Quota(limits.proposalsMax);
   readonly #bytes = new Quota(baseLimits.proposalsBytesMax);

@@ -52,7 +52,7 @@ export class ProducerRules {
     this.#isDeleted = (topicId) => log.topics.withId(topicId) === undefined;
   }
 
-  /** Whether the log must get the entries of the round before `decide` is right for this proposal. */
+  /** Whether the round's entries must be passed to the log before `decide` can judge this proposal correctly. */
   needsHandOver({ stamp, subject }: Proposal, partition: TargetPartition): boolean {
     if (stamp === undefined) return false;
     const ahead = this.#ahead.get(aheadKey(stamp, partition));
@@ -93,7 +93,7 @@ export class ProducerRules {
       return { kind: "refuse", error };
     }
     if (isAhead) return APPEND;
-    // With version 2, each transaction has its own epoch, whose sequences begin with 0.
+    // In version 2 of the transaction protocol, each transaction has its own epoch, whose sequences start at 0.
     const isFirst = transaction.addsPartition && !row.open?.partitions.get(partition)?.records;
     const to = { partition, acceptsAnySequence: adoptsProducer && !isFirst };
     return this.#producers.decideTransactional(stamp, recordCount, committedIndex, row, to);
@@ -122,14 +122,14 @@ export class ProducerRules {
     return this.#producers.nextIdentity(name, index, subject);
   }
 
-  /** The content of an entry that makes room for a new producer with this name, if one is needed. */
+  /** The content of an entry that frees capacity for a new producer with this name, if one is needed. */
   roomFor(name: string): ProducerCreated | undefined {
     return name === TRANSIENT_PRODUCER_NAME ? undefined : this.#producers.makeRoom();
   }
 
   /**
-   * The content of the entry at `index` that makes the producer of a batch known by Kafka's rule;
-   * undefined if there is none to append. See `ProducerTable.adopted`.
+   * The content of the entry at `index` that registers a batch's producer, if Kafka would accept it; undefined if there
+   * is no entry to append. See `ProducerTable.adopted`.
    */
   adopt(
     { stamp, subject }: Proposal,
@@ -151,15 +151,15 @@ export class ProducerRules {
   }
 
   /**
-   * Refuses a batch outside of a transaction that has the id of a transactional producer. An idempotent
-   * producer that brought the same id from another cluster earlier keeps it.
+   * Rejects a non-transactional batch that uses a transactional producer's id. An idempotent producer that brought the
+   * same id from another cluster earlier may keep using it.
    */
   #transactionalIdRefusal({ id }: ProducerStamp): ProglogError | undefined {
     return this.#producers.get(id) === undefined ? this.#transactions.plainRefusal(id) : undefined;
   }
 }
 
-/** Identifies a producer in one partition. In `default` its id is enough, and costs no string. */
+/** Identifies a producer in one partition. For `default`, the id is enough, which avoids allocating a string. */
 function aheadKey({ id, epoch }: ProducerStamp, partition: TargetPartition): number | string {
   return isDefault(partition) ? id : keyOf(id, epoch, partition);
 }

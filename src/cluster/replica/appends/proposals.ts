@@ -97,7 +97,7 @@ export interface TopicContent {
 /** Removes the oldest records of partitions, or erases records. */
 export interface RemovalContent {
   readonly kind: "removal";
-  /** As by `encodeRemovals`. */
+  /** Encoded by `encodeRemovals`. */
   readonly payload: Uint8Array;
   /** Called when the proposal is decided. Throws if an earlier decision has outdated it. */
   readonly verify?: () => void;
@@ -136,26 +136,26 @@ export type Outcome = "same" | "other" | ProglogError;
 /** The overhead of a proposal in bytes: entry, batch and object. */
 const PROPOSAL_BYTES = 128;
 
-/** An append from its arrival until its answer. `decider.ts` describes its states. */
+/** An append from its arrival until its response. `decider.ts` describes its states. */
 export class Proposal {
   readonly content: Content;
   /** The stamp in the form that `ProducerTable` uses: a transactional epoch has `TRANSACTIONAL_EPOCHS` added. */
   readonly stamp: ProducerStamp | undefined;
   readonly expectedOffset: number | undefined;
-  /** Undefined for `default` (see `leaderTarget`), and if the content is for no single partition. */
+  /** Undefined for `default` (see `leaderTarget`), and if the content does not address a single partition. */
   readonly to: AppendTarget | undefined;
   readonly stream: AppendStream | undefined;
-  /** Its producer is accepted by Kafka's rule (`AppendOptions.adoptsProducer`). */
+  /** See `AppendOptions.adoptsProducer`. */
   readonly adoptsProducer: boolean;
   /** See `AppendOptions.isChecked`. */
   readonly isChecked: boolean;
-  /** The caller's subject, to which its producers and its new topics count. */
+  /** The caller's authenticated identity. Its producers and new topics count toward this subject's limits. */
   readonly subject: string | undefined;
-  /** The size as used by all limits. */
+  /** The size that counts toward all limits. */
   readonly bytes: number;
   /** How many appends this proposal counts as toward the limits. */
   readonly count: number;
-  /** Removed after the caller was answered because of an abort. */
+  /** Cleared once the abort has been reported to the caller. */
   signal: AbortSignal | undefined;
 
   /** The result. It is sent when the entry at `waitIndex` is committed. */
@@ -206,14 +206,14 @@ export class Proposal {
     );
   }
 
-  /** Refuses the proposal, and from now on all later ones on the same stream. */
+  /** Rejects the proposal, and from now on all later ones on the same stream. */
   refuse(error: ProglogError, waitIndex: number): void {
     this.refusal = error;
     this.waitIndex = waitIndex;
     if (this.stream !== undefined) this.stream.failed ??= error;
   }
 
-  /** Answers the caller with the decided result. */
+  /** Sends the decided result to the caller. */
   settle(): void {
     if (this.refusal !== undefined) this.#reject(this.refusal);
     else if (this.answer !== undefined) this.#resolve(this.answer);
@@ -257,7 +257,7 @@ export function isSameTarget(a: AppendTarget | undefined, b: AppendTarget | unde
   );
 }
 
-/** The size of a content as used by all limits. */
+/** The size of a proposal's content, as counted toward all limits. */
 export function proposalBytes(content: Content): number {
   switch (content.kind) {
     case "record":
@@ -290,8 +290,8 @@ function requestBytes({ kind, request }: TransactionRequest): number {
 }
 
 /**
- * Undecided appends. Subjects are served round robin, and the appends of each keep their order of
- * arrival. The queue also counts unanswered appends that were removed from it, in `PendingAppends`.
+ * Undecided appends. Subjects are served round robin, and the appends of each keep their order of arrival. The queue
+ * also counts pending appends that were removed from it, in `PendingAppends`.
  *
  * An append that cannot be decided yet is set aside, with the later appends that must not overtake
  * it: those of its stream, or without a stream, those of its producer. Two streams of one producer
@@ -301,7 +301,7 @@ export class ProposalQueue {
   readonly #waiting = new RoundRobinQueue<Proposal>();
   readonly #aside = new Map<AppendStream | number | undefined, Proposal[]>();
   readonly #pending = new PendingAppends();
-  /** The unanswered deletions of topics and changes of their partitions, by name. */
+  /** The number of pending topic deletions and partition count changes, by topic name. */
   readonly #changes = new UsageBySubject();
   /** The active holds, each with the proposals that it has set aside. */
   readonly #holds = new Map<Hold, Proposal[]>();
@@ -311,7 +311,7 @@ export class ProposalQueue {
     return this.#waiting.length;
   }
 
-  /** The number of appends without an answer, in the queue or not. */
+  /** The number of appends without a response, in the queue or not. */
   get unanswered(): number {
     return this.#pending.count;
   }
@@ -347,7 +347,7 @@ export class ProposalQueue {
     return found;
   }
 
-  /** Removes the first proposal. It counts as unanswered until `settle` or `fail`. */
+  /** Removes the first proposal. It counts as pending until `settle` or `fail`. */
   shift(): Proposal | undefined {
     const first = this.#waiting.peek();
     return first && this.#waiting.shift(quantaOfAppend(first.count, first.bytes));
@@ -388,8 +388,8 @@ export class ProposalQueue {
   }
 
   /**
-   * Returns a proposal and those behind it to the front of the queue. Ignored if it was answered
-   * meanwhile.
+   * Moves a proposal that was set aside, and its successors, back to the head of the queue. Does nothing if the
+   * proposal has been settled in the meantime.
    */
   restore(proposal: Proposal): void {
     const aside = this.#aside.get(orderKeyOf(proposal));
@@ -402,7 +402,7 @@ export class ProposalQueue {
     for (const [first] of [...this.#aside.values()]) if (first !== undefined) this.restore(first);
   }
 
-  /** Answers a removed proposal with its decided result. */
+  /** Sends the decided result of a dequeued proposal. */
   settle(proposal: Proposal): void {
     this.#count(proposal, -1);
     proposal.settle();
@@ -429,8 +429,8 @@ export class ProposalQueue {
 }
 
 /**
- * Rounds of compaction and the state of groups have limits of their own. A refusal would discard
- * all the work of such a round, or fail the groups of all subjects.
+ * Compaction and group state bypass the limit on pending appends, and have their own limits. A rejection would discard
+ * all the work of a compaction round, or fail the groups of all subjects.
  */
 function isOfServer(content: Content, { origin, to }: AppendOptions): boolean {
   if (content.kind === "compaction") return true;

@@ -1,7 +1,7 @@
 import type { ProglogError } from "#base";
 import type { Proposal, ProposalQueue } from "./proposals.ts";
 
-/** The refusals of one round of decisions, which one ReadIndex request confirms together. */
+/** The rejections of one round of decisions, which one ReadIndex request confirms together. */
 interface ConfirmationRound {
   /** The id of that request; undefined until it has started. */
   readId: number | undefined;
@@ -10,15 +10,14 @@ interface ConfirmationRound {
 }
 
 /**
- * Refusals that depend on the log's content, such as `OFFSET_MISMATCH`. They are sent when the
- * entries that they depend on are committed, and a quorum has confirmed that this replica was still
- * the leader after the request arrived. The same holds for answers about topics and transactions
- * that need no entry.
+ * Rejections that depend on the log's content, such as `OFFSET_MISMATCH`. They are sent when the entries that they
+ * depend on are committed, and a quorum has confirmed that this replica was still the leader after the request arrived.
+ * The same holds for responses about topics and transactions that need no entry.
  */
 export class Refusals {
   readonly #queue: ProposalQueue;
   #rounds: ConfirmationRound[] = [];
-  /** Refused since the last `seal`. */
+  /** The proposals added since the last `seal`. */
   #fresh: Proposal[] = [];
 
   constructor(queue: ProposalQueue) {
@@ -47,7 +46,7 @@ export class Refusals {
     this.commit(committedIndex);
   }
 
-  /** Sends the refusals that are confirmed and committed. */
+  /** Sends the rejections that are confirmed and committed. */
   commit(committedIndex: number): void {
     if (this.#rounds.length === 0) return;
     for (const { confirmed, proposals } of this.#rounds) {
@@ -61,9 +60,7 @@ export class Refusals {
     this.#rounds = this.#rounds.filter(({ proposals }) => proposals.length > 0);
   }
 
-  /**
-   * Leadership was lost: nothing was appended, and the reason for the refusal may no longer hold.
-   */
+  /** Leadership was lost: nothing was appended, and the reason for the rejection may no longer hold. */
   fail(error: ProglogError): void {
     const proposals = [...this.#rounds.flatMap((round) => round.proposals), ...this.#fresh];
     this.#rounds = [];

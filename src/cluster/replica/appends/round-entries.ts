@@ -12,9 +12,9 @@ import type { TargetPartition } from "../target-partition.ts";
  *
  * - A batch for `default` is an entry of the type `records`, as in release 0.1.0. The header of every
  *   entry, of whichever type, has the next offset of `default`.
- * - Batches for other topics are the parts of an entry of the type `topicRecords`. That entry stays
- *   *open* for further parts, because one entry for many small batches costs less than one for
- *   each. Any other entry closes it first, so the log has the order of the decisions.
+ * - Batches for other topics are the parts of an entry of the type `topicRecords`. That entry stays *open* for further
+ *   parts, because one entry for many small batches costs less than one for each. Any other entry closes it first, so
+ *   entries appear in the log in decision order.
  */
 export class RoundEntries {
   #appendedAt = 0;
@@ -39,7 +39,7 @@ export class RoundEntries {
   #payloads: Uint8Array[] = [];
   #firstIndex = 0;
 
-  /** Begins a round behind the entry at `lastIndex`. All its entries have the time `appendedAt`. */
+  /** Begins a round after the entry at `lastIndex`. All its entries have the time `appendedAt`. */
   begin(lastIndex: number, nextDefaultOffset: number, appendedAt: number): void {
     this.#lastClosedIndex = lastIndex;
     this.#firstIndex = lastIndex + 1;
@@ -106,8 +106,8 @@ export class RoundEntries {
   }
 
   /**
-   * Adds batches for several partitions as one entry, so that all are committed or none. `offsets`
-   * are the next offsets behind them.
+   * Adds batches for several partitions as one entry, so that all are committed or none. `offsets` are the partitions'
+   * next offsets after these batches.
    */
   addAtomic(parts: readonly TopicPart[], offsets: ReadonlyMap<Partition, number>): void {
     for (const [partition, nextOffset] of offsets) this.#nextOffsets.set(partition, nextOffset);

@@ -1,4 +1,4 @@
-/** Which appends must fit the schemas of their topics, and what an invalid record does to its append. */
+/** Decides which appends need schema validation, and how an invalid record affects its append. */
 import { isGapBatch, ProglogError, rejected, validatedParts } from "#base";
 import type { AppendTarget, RecordValidator, TopicLookup } from "#base";
 import type { Content, Proposal } from "./proposals.ts";
@@ -21,7 +21,7 @@ export function needsValidation(
   return false;
 }
 
-/** The refusal of a proposal whose topic got `schema.validation` while the proposal waited. */
+/** Returns an error if `schema.validation` was enabled on the topic while the proposal was queued. */
 export function missedValidation(
   topics: TopicLookup,
   proposal: Proposal,

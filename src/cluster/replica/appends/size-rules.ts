@@ -20,7 +20,10 @@ function storedLimit(to: TopicPartition | undefined, { log }: Deps): number {
   return recordLimitOf(to && log.topics.named(to.topic)?.settings);
 }
 
-/** Names the older servers in the refusal of a size that the topic allows. Other errors stay as they are. */
+/**
+ * If a size was rejected although the topic allows it, names the older servers that are the cause. Other errors are
+ * returned unchanged.
+ */
 export function withOlderServers(
   error: unknown,
   to: TopicPartition | undefined,
@@ -32,7 +35,7 @@ export function withOlderServers(
   const tooEarly =
     bytes <= storedLimit(to, deps) ? levelRefusal(LARGE_RECORDS_LEVEL, deps) : undefined;
   if (tooEarly === undefined) return error;
-  // A server that has not answered yet may only be starting.
+  // A server that has not responded yet may only be starting.
   if (tooEarly.retryable) return tooEarly;
   const message = `max.message.bytes allows these ${bytes} bytes, but needs a newer version of proglog on ${tooEarly.details["servers"] ?? ""}: upgrade all servers first`;
   return new ProglogError(code, message, { details });

@@ -8,7 +8,7 @@ const TOPIC_BYTES_MAX = 512;
 
 type TableSize = Pick<TopicTable, "partitionCount" | "encodedBytes">;
 
-/** The used part of the table of topics: of its partitions or of its bytes, whichever is larger. */
+/** The used fraction of the topic table, by partition count or by bytes, whichever is larger. */
 export function topicsUsedRatio({ partitionCount, encodedBytes }: TableSize): number {
   return Math.max(
     partitionCount / baseLimits.partitionsMax,

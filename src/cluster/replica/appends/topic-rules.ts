@@ -50,7 +50,7 @@ export interface OlderServer {
   readonly isHolding?: boolean;
 }
 
-/** The servers that have not said that their version supports a feature level, or that hold the log below it. */
+/** Lists the servers that have not confirmed support for a feature level, or whose `feature-level-max` is below it. */
 export type OlderServers = (level: number) => readonly OlderServer[];
 
 export type CleanupContent = RemovalContent | ExpiryContent | CompactionContent;
@@ -89,9 +89,9 @@ export class TopicRules {
   }
 
   /**
-   * The partition for an append, or the reason to refuse it. `admission` is the reason to refuse new
-   * data, if there is one. The number of partitions of a batch that `mayRepeat` an earlier one is
-   * not checked: call `partitionCountRefusal` once it is known to be new.
+   * The partition for an append, or the reason to reject it. `admission` is the reason to reject new data, if there is
+   * one. If the batch may be a retry (`mayRepeat`), the partition count is not checked: call `partitionCountRefusal`
+   * once the batch is known to be new.
    */
   partitionFor(
     to: AppendTarget,
@@ -112,7 +112,8 @@ export class TopicRules {
       if (created instanceof ProglogError) return created;
       if (to.partition !== 0) return needsPartitions(to);
     }
-    // A round can refuse thousands of appends, and looking for a similar name takes milliseconds.
+    // Suggest a similar name only once per round: the search takes milliseconds, and a round can reject thousands of
+    // appends.
     const names = this.#hasCompared ? [] : topics.names;
     this.#hasCompared = true;
     return unknownTopic(to.topic, names);
@@ -168,7 +169,10 @@ export class TopicRules {
     return change;
   }
 
-  /** The server's own topics may use the reserve. Only the server's requests change its notes in a topic's settings. */
+  /**
+   * Only the server's own requests may use the topic table's reserve, or change the internal values that the server
+   * keeps in a topic's settings.
+   */
   #planned(request: TopicRequest): TopicChange | undefined {
     const { topics } = this.#deps.log;
     if (request.kind === "delete") return planChange(request, topics);
@@ -194,7 +198,7 @@ export class TopicRules {
     return isExempt ? settings : withFields(this.#deps.newTopics().retention, settings);
   }
 
-  /** The entry for a proposal, and the feature level that it needs. Throws the reason to refuse it. */
+  /** Builds the entry for a proposal, with the feature level that it needs. Throws if the proposal must be rejected. */
   cleanupEntry(
     content: CleanupContent,
     round: DecisionRound,
@@ -204,7 +208,7 @@ export class TopicRules {
       const payload = encodeProducersExpired(content.throughIndex);
       return { level: PRODUCER_EXPIRY_LEVEL, type: ENTRY_TYPE.producersExpired, payload };
     }
-    // Records of `default` can be erased before there is a topic.
+    // Even a removal may have to raise the level, because records of `default` can be erased before any topic exists.
     const level = content.kind === "removal" ? TOPICS_LEVEL : COMPACTION_LEVEL;
     this.checkAllowed(level);
     if (content.kind === "removal") {
@@ -216,7 +220,7 @@ export class TopicRules {
 
   /** The change as it is stored. Throws unless all servers support it. */
   #allowed(change: TopicChange): TopicChange {
-    // Deleting must always be possible, because it makes room.
+    // Deleting must always be possible, because it frees capacity.
     if (change.kind === "delete") return change;
     this.checkAllowed(levelOf(change, this.#deps.log));
     if (change.kind === "create" && change.name === SCHEMAS_TOPIC) {
@@ -249,7 +253,7 @@ export class TopicRules {
     }
   }
 
-  /** Clients without an identity cannot be told apart, so they have no share. */
+  /** Anonymous clients cannot be told apart, so they get no share of the reserve. */
   #mayUseReserve(name: string, subject: string | undefined): boolean {
     if (isInternalName(name)) return true;
     const { creators, log } = this.#deps;
@@ -303,7 +307,7 @@ export function levelOf(change: TopicChange, { topics }: TopicRulesDeps["log"]):
   return isOfConsumers ? CONSUMERS_LEVEL : TOPICS_LEVEL;
 }
 
-/** Why the log cannot be raised to a feature level; undefined if it can, or has it. */
+/** The error that prevents raising the log to a feature level; undefined if the level is allowed or already reached. */
 export function levelRefusal(
   level: number,
   { log, olderServers }: Pick<TopicRulesDeps, "log" | "olderServers">,
@@ -358,7 +362,7 @@ function isHeld(level: number, names: readonly string[]): ProglogError {
   );
 }
 
-/** A feature is refused as long as a server would not understand it. */
+/** The error for a feature that some servers are too old to support. */
 export function needsUpgrade(level: number, names: readonly string[]): ProglogError {
   const servers = names.toSorted();
   return new ProglogError(

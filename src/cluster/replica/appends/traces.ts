@@ -16,7 +16,7 @@ interface Traced {
 export class AppendTraces {
   readonly #open = new Map<Proposal, Traced>();
 
-  /** Traces a proposal until it is answered; ignored if too many are traced. */
+  /** Traces a proposal until it is settled. Does nothing if too many proposals are being traced. */
   begin(proposal: Proposal, span: Span): void {
     if (this.#open.size >= limits.tracedAppendsMax) return;
     this.#open.set(proposal, { span, part: undefined, isAgreed: false });

@@ -1,6 +1,6 @@
 /**
- * Bounds what rounds copy. A copy goes through the log, so all servers and the archive get it, and the
- * settings of a topic could make each small change copy all its records.
+ * Limits how many bytes compaction copies. Copied records go through the log to all servers and the archive, and
+ * without a limit, a topic's settings could make every small change copy all its records.
  */
 import type { CommittedTopics, Partition } from "#storage/log";
 import * as limits from "../limits.ts";
@@ -13,7 +13,10 @@ const HOUR_MS = 3_600_000;
 
 type Topic = Partition["topic"];
 
-/** What unfinished rounds have copied since the last switch. A change of settings can cancel each round. */
+/**
+ * The bytes that unfinished rounds have copied since the last successful one. They count toward the allowance, because
+ * settings changes could cancel every round.
+ */
 interface Waste {
   readonly copyId: number | undefined;
   readonly sinceMs: number;
@@ -21,14 +24,17 @@ interface Waste {
   readonly bytes: number;
 }
 
-/** The time of the last switch is stored, so a new leader grants no second allowance. */
+/**
+ * The copy budget of each partition. It accrues from the stored time of the last switch to a compacted copy, so a
+ * leader change does not grant it again.
+ */
 export class Allowance {
   readonly #bytesPerHour: number;
   readonly #topics: Pick<CommittedTopics, "removals">;
   readonly #waste = new WeakMap<Partition, Waste>();
   readonly #copyBytes = new WeakMap<Topic, { readonly removals: number; readonly bytes: number }>();
 
-  /** `bytesPerHour`: what each topic's rounds may copy beyond `COPIED_PER_APPENDED`; 0: no limit. */
+  /** `bytesPerHour` is how much each topic's rounds may copy beyond `COPIED_PER_APPENDED`; 0 means no limit. */
   constructor(bytesPerHour: number, topics: Pick<CommittedTopics, "removals">) {
     this.#bytesPerHour = bytesPerHour;
     this.#topics = topics;
@@ -46,7 +52,7 @@ export class Allowance {
     if (topicBytes + (waste === undefined ? 0 : ownBytes) <= SMALL_BYTES) return 0;
     const fraction = copyBytes > 0 ? copyBytes / topicBytes : 1 / topic.partitions.length;
     const neededMs = (HOUR_MS * lackingBytes) / (fraction * bytesPerHour);
-    // The clock of the last leader may have been ahead.
+    // Use the absolute value, because the previous leader's clock may have been ahead.
     const passedMs = Math.abs(nowMs - (copy?.state.switchedAt ?? waste?.sinceMs ?? nowMs));
     // The wait is capped at `compactionWaitMsMax`, after which even the default settings give a topic a round.
     const restedMs = waste === undefined ? passedMs : Math.abs(nowMs - waste.lastMs);

@@ -16,7 +16,7 @@ export interface BacklogStatus {
   readonly cancellations: number;
 }
 
-/** Tracks how long each round has been due, and how often this process has cancelled it. Both outlast a term. */
+/** Tracks how long each round has been due, and how often this process has cancelled it. Both survive a term change. */
 export class Backlog {
   readonly #committed: Pick<CommittedTopics, "table">;
   readonly #clock: Pick<Clock, "monotonic">;
@@ -56,7 +56,7 @@ export class Backlog {
     this.#inherited = new WeakSet(topics.flatMap(({ topic }) => topic.partitions));
   }
 
-  /** Whether a round may have become due before this term, so that only the log shows since when. */
+  /** Whether the partition's round may have become due before this term, in which case only the log shows when. */
   isInherited(partition: Partition): boolean {
     return this.#inherited.has(partition);
   }

@@ -12,7 +12,7 @@ export interface BitmapState {
   count: number;
 }
 
-/** For numbers below `end`, which is at most 2^31. */
+/** Creates a bitmap for the numbers below `end`, which is at most 2^31. */
 export function emptyBitmap(end: number): BitmapState {
   return { memory: resizableWords(0, wordsFor(end - 1)), count: 0 };
 }
@@ -41,7 +41,7 @@ export class Bitmap {
     return (this.#wordWith(number) & (1 << (number & 31))) !== 0;
   }
 
-  /** Whether it has all numbers from `from` up to but not including `to`. */
+  /** Whether the set contains all numbers from `from` up to but not including `to`. */
   hasAll(from: number, to: number): boolean {
     for (let number = from; number < to;) {
       if (this.#wordWith(number) === -1) number = (number | 31) + 1;
@@ -55,7 +55,7 @@ export class Bitmap {
   }
 }
 
-/** The words of all pages up to the one with this number. */
+/** The number of words needed to store `number`, rounded up to whole pages. */
 function wordsFor(number: number): number {
   return ((number >>> PAGE_SHIFT) + 1) * PAGE_WORDS;
 }

@@ -2,7 +2,7 @@ import { compactionOf } from "#base";
 import type { TopicCompaction } from "#base";
 import type { CommittedTopics, StoredTopic } from "#storage/log";
 
-/** A topic whose compaction is enabled. The same object as long as its settings are the same. */
+/** A topic whose compaction is enabled. The object's identity is stable until the topic's settings change. */
 export interface CompactedTopic {
   readonly topic: StoredTopic;
   readonly compaction: Extract<TopicCompaction, { state: "enabled" | "invalid" }>;
@@ -13,7 +13,7 @@ interface Known {
   readonly compacted: CompactedTopic | "none" | "disabled";
 }
 
-/** Finds the compacted topics among up to 100,000. Settings are parsed once. */
+/** Finds the compacted topics. There can be 100,000 topics, so each topic's settings are parsed only once. */
 export class CompactedTopics {
   readonly #committed: Pick<CommittedTopics, "removals" | "table">;
   readonly #known = new WeakMap<StoredTopic, Known>();

@@ -3,10 +3,10 @@
  * others to a hidden copy, and switches all replicas to it with one entry. One round runs at a time.
  *
  *     due.ts, compactor.ts    which partitions are due
- *     backlog.ts, order.ts    since when, and which one is next
- *     allowance.ts            how often it may be copied
- *     marking.ts, copying.ts  functions of batches, without clock or disk
- *     jobs.ts, feeder.ts      these two as jobs, for a thread or for the event loop
+ *     backlog.ts, order.ts    how long each has been due, and which is next
+ *     allowance.ts            how often a partition may be copied
+ *     marking.ts, copying.ts  batch processing, without clock or disk access
+ *     jobs.ts, feeder.ts      marking and copying as jobs, for a thread or for the event loop
  *     round.ts, pace.ts       reading, appending and waiting
  */
 import { BackgroundLoop, compactionOf } from "#base";
@@ -19,7 +19,7 @@ import { limitsOf } from "./options.ts";
 import type { CompactionOptions } from "./options.ts";
 import { Pace } from "./pace.ts";
 
-/** The rounds of compaction on a replica. Without options, there are none. */
+/** Runs a replica's compaction rounds. Compaction is disabled if `options` is undefined. */
 export class Compaction {
   readonly #deps: CompactorDeps;
   readonly #topics: CompactedTopics;
@@ -64,7 +64,7 @@ export class Compaction {
     return this.#loop.run(() => this.#look());
   }
 
-  /** Runs a task after the running rounds. No other round begins before its end. */
+  /** Runs a task after the running rounds. No other round starts until the task has finished. */
   without<T>(task: () => Promise<T>): Promise<T> {
     return this.#loop.run(task);
   }
@@ -80,7 +80,7 @@ export class Compaction {
     if (this.#isOn) this.#relocations.add(keyOf(id));
   }
 
-  /** See `PartitionCompaction.deferredUntilMs`. It follows from the table, so every replica can answer. */
+  /** See `PartitionCompaction.deferredUntilMs`. It is derived from the topic table, so followers know it too. */
   deferredUntilMs(id: PartitionId): number | undefined {
     const partition = this.#deps.log.committedTopics.table.partition(id);
     if (partition === undefined || partition.ownBytes === 0) return undefined;
@@ -111,7 +111,7 @@ export class Compaction {
     );
   }
 
-  /** Ends the running round. Resolves after its last read, and after the answer to its last proposal. */
+  /** Ends the running round. Resolves after its last read, and after the response to its last proposal. */
   close(): Promise<void> {
     this.#isOn = false;
     this.#compactor.close();

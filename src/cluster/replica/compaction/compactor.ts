@@ -45,7 +45,7 @@ interface FirstBatch {
   readonly readAtMs: number;
 }
 
-/** What a leader knows about a partition. It is discarded after a change of settings or an erasure. */
+/** The leader's cached information about a partition. It is discarded after a settings change or an erasure. */
 interface Notes {
   readonly compacted: CompactedTopic;
   /** The index of its last erasure. */
@@ -67,7 +67,7 @@ interface Candidate {
 
 type Queued = Candidate & QueuedRound;
 
-/** How planning reads: `Pace` waits for cold records, and a search does not. */
+/** The read strategy for planning. `Pace` waits for records to be fetched from the archive; a search does not. */
 type Reads = Pick<Pace, "count" | "fetching">;
 
 type BatchTimes = (offset: number) => Promise<Pick<FirstBatch, "appendedAt">>;
@@ -79,7 +79,7 @@ interface Due {
 
 interface Plan extends RoundPlan {
   readonly waiting: Pick<Waiting, "bytes" | "endOffset">;
-  /** How long an inherited round has been due; 0 for others. */
+  /** How long the round has been due, if it was inherited from an earlier term; otherwise 0. */
   readonly overdueMs: number;
 }
 
@@ -89,7 +89,8 @@ export class Compactor {
   readonly #topics: CompactedTopics;
   readonly #allowance: Allowance;
   /**
-   * The ids of topics that their allowance keeps behind `max.compaction.lag.ms`, in the previous and current search.
+   * The ids of the topics that miss `max.compaction.lag.ms` because of their `Allowance`, in the previous and the
+   * current search.
    */
   #late = new Set<number>();
   #lateNow = new Set<number>();
@@ -97,7 +98,7 @@ export class Compactor {
   /** Invalid settings that were reported. */
   readonly #reported = new WeakSet<CompactedTopic>();
   readonly #backlog: Backlog;
-  /** The index of the last erasure of each topic, during one look. */
+  /** The index of each topic's last erasure, recomputed for each search. */
   #erasedAt = new Map<number, number>();
   #round: RunningCompactionRound | undefined;
   #isClosed = false;
@@ -118,7 +119,7 @@ export class Compactor {
     return this.#backlog.status;
   }
 
-  /** The topics whose allowance keeps them behind `max.compaction.lag.ms`. */
+  /** The number of topics that miss `max.compaction.lag.ms` because of their `Allowance`. */
   get lateTopics(): number {
     return this.#late.size;
   }
@@ -166,7 +167,7 @@ export class Compactor {
       const reason = "an earlier round has left its copy unfinished";
       observer.log("info", "compaction.cancelled", fieldsOf(copy.origin, { reason }));
     } catch (error) {
-      // The next look tries again.
+      // The next call of `look` retries.
       if (!(error instanceof ProglogError)) throw error;
     }
   }
@@ -243,7 +244,7 @@ export class Compactor {
     return due;
   }
 
-  /** Rules out most partitions at little cost. Planning decides on the others. */
+  /** A cheap filter that rules out most partitions before planning. */
   #mayBeDue(candidate: Candidate, firstReads: { left: number }): boolean {
     const { compacted, partition, relocates } = candidate;
     const { compaction } = compacted;
@@ -311,7 +312,8 @@ export class Compactor {
         : undefined;
       if (!isSame()) return undefined;
       if (plan === undefined) {
-        // After a start, an overdue round can wait until the clock is trusted. It stays inherited meanwhile.
+        // After startup, an overdue round may have to wait until the clock is trusted. Until then, the partition stays
+        // marked as inherited from an earlier term.
         if (!this.#mayBeDue(candidate, { left: 1 })) this.#backlog.examined(partition);
         this.#backlog.delete(partition);
         return undefined;
@@ -367,7 +369,7 @@ export class Compactor {
       agedOffset,
       keptTombstones: state === "kept" ? tombstones : undefined,
       expiredOffset: state === "expired" ? (tombstones?.offset ?? 0) : 0,
-      // Only the server reads its internal topics, and it waits for no record.
+      // An internal topic need not keep its last record: only the server reads it, and never waits for that record.
       lastOffset: isInternalTopic(partition.topic) ? Infinity : partition.visibleEnd - 1,
       waiting: due?.waiting ?? { bytes: 0, endOffset },
       overdueMs: this.#backlog.isInherited(partition)
@@ -379,8 +381,8 @@ export class Compactor {
   }
 
   /**
-   * Estimates from the times in the log how long a round has been due. The log does not show skipped rounds or the
-   * time of a change of settings, so the estimate is too high after these.
+   * Estimates from the times in the log how long a round has been due. The log does not show skipped rounds or the time
+   * of a settings change, so the estimate is too high after these.
    */
   async #overdueMsByLog(
     candidate: Candidate,

@@ -35,7 +35,7 @@ export class CopyEntries {
     this.#partsBytes = unfinished.reduce((sum, { batch }) => sum + batch.length, 0);
   }
 
-  /** The batches that are in no entry yet. */
+  /** The batches that are not part of an entry yet. */
   get unfinished(): readonly TopicPart[] {
     return this.#parts;
   }
@@ -52,7 +52,7 @@ export class CopyEntries {
     }
   }
 
-  /** Ends the present entry, if it has a batch. */
+  /** Ends the current entry, if it has a batch. */
   finish(): void {
     const [first] = this.#parts;
     if (first === undefined) return;
@@ -66,7 +66,7 @@ export class CopyEntries {
     this.#partsBytes = 0;
   }
 
-  /** Always with gzip, the only codec that all clients read and that has an encoder here. */
+  /** Compresses with gzip, the only codec that all clients can read and that the server can encode. */
   async #compressed(batch: Uint8Array): Promise<Uint8Array> {
     const records = batch.subarray(BATCH_OVERHEAD_BYTES);
     const block = (await this.#codecs?.gzip(records)) ?? records;

@@ -21,12 +21,13 @@ export class CopyWriter {
     this.#deps = deps;
   }
 
-  /** Rejects with the refusal of these or of earlier entries. */
+  /** Rejects with the rejection of these or of earlier entries. */
   async write(entries: readonly CopyAppend[]): Promise<void> {
     const { limits, pace, steps, propose } = this.#deps;
     for (let at = 0; at < entries.length;) {
-      // The appends of clients share their fsync with the copy, and wait longer for each further entry. Without clients,
-      // several entries share a write and an fsync, which cost the event loop more than their bytes.
+      // Client appends share their fsync with the copy, and each extra entry delays them, so write one entry at a time
+      // while clients are active. Otherwise, group entries, because a write and an fsync cost the event loop more than
+      // the bytes do.
       const { isBusy } = pace;
       const groupBytesMax = Math.min(pace.burstBytes, limits.uncommittedBytesMax / 2);
       const group = firstEntries(entries.slice(at), isBusy ? 0 : groupBytesMax);

@@ -23,8 +23,8 @@ export interface CopyBatch {
 export interface CopyingRules extends Pick<CompactionLimits, "batchBytesMax" | "stepBytes"> {
   readonly lowestOffset: number;
   /**
-   * Sources share a batch only if their append times are in the same period of this length. Retention
-   * sees only the newest time of a batch, and each round would give old records a newer one.
+   * Sources share a batch only if their append times are in the same period of this length. Retention sees only the
+   * newest time of a batch, so each round could otherwise make old records look newer.
    */
   readonly periodMs: number;
 }
@@ -58,7 +58,7 @@ export class Copying {
   #recordCount: number;
   #firstTombstone: number;
 
-  /** Without a state, it begins a copy. */
+  /** Starts a new copy if `state` is undefined. */
   constructor(rules: CopyingRules, removed: Bitmap, state: CopyingState | undefined) {
     this.#rules = rules;
     this.#removed = removed;
@@ -95,8 +95,7 @@ export class Copying {
   }
 
   /**
-   * Copies the survivors of a batch whose first record has the number `firstRecord`. Yields its work in
-   * bytes.
+   * Copies the survivors of a batch whose first record has the number `firstRecord`. Yields the work done, in bytes.
    */
   *take(cursor: RecordCursor, firstRecord: number, source: Source): Generator<number, void> {
     const { stepBytes } = this.#rules;
@@ -113,7 +112,7 @@ export class Copying {
     yield workBytes;
   }
 
-  /** Covers the rest of the offsets. `last` is the batch that ends at `endOffset`. */
+  /** Covers the remaining offsets with gap batches. `last` is the batch that ends at `endOffset`. */
   finish(endOffset: number, { leaderEpoch, appendedAt }: Source): void {
     if (this.#builder.count > 0) this.#close();
     for (const batch of gapBatches(this.#builder.nextOffset, endOffset, leaderEpoch)) {

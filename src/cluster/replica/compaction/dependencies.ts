@@ -5,12 +5,12 @@ import type { ProglogError } from "#base";
 import type { Log } from "#storage/log";
 import type { CompactionCodecs, CompactionLimits, CompactionMemory } from "./options.ts";
 
-/** What compaction uses of its replica. */
+/** The parts of the replica that compaction uses. */
 export interface ReplicaParts extends Omit<ReplicaPorts, "peers"> {
   readonly log: Log;
   readonly appends: Pick<Appends, "isLeading" | "propose">;
   readonly consensus: Pick<Consensus, "fullestVoter" | "term">;
-  /** Why the log cannot have entries of compaction yet. */
+  /** Returns an error if the log cannot be raised to the feature level for compaction yet. */
   readonly levelRefusal: () => ProglogError | undefined;
 }
 

@@ -1,4 +1,4 @@
-/** When a partition gets a round. These functions only decide; `Compactor` finds the facts. */
+/** Decides when a partition is due for compaction. `Compactor` gathers the inputs for these functions. */
 import type { CompactionRule } from "#base";
 import { memoryPlan } from "#memory";
 import * as logLimits from "../../../storage/log/limits.ts";
@@ -21,7 +21,7 @@ export interface Waiting {
   readonly endOffset: number;
   /** The age of the oldest record. */
   readonly ageMs: number;
-  /** The size of the present copy. */
+  /** The size of the current copy. */
   readonly copyBytes: number;
 }
 
@@ -33,14 +33,14 @@ export interface Skipped extends Pick<Waiting, "bytes" | "endOffset"> {
   readonly atMs: number;
 }
 
-/** Records of at most this age stay as they are. */
+/** Records up to this age are not compacted. */
 export function lagMsOf(rule: CompactionRule, recentMs: number): number {
   return Math.max(rule.lagMsMin, Math.min(recentMs, rule.segmentMs, rule.lagMsMax));
 }
 
 /**
- * After a leader's clock was ahead, all new records get its time until the other clocks reach it. Their age then
- * counts from a checkpoint: the end of their partition at a monotonic time.
+ * If a leader's clock was ahead, all new records get that future time until the other clocks catch up. Their age is
+ * then measured from a checkpoint: the partition's end offset at a known monotonic time.
  */
 export interface Checkpoint {
   readonly endOffset: number;
@@ -76,7 +76,10 @@ export function causeOf(
   return hasDoubled && isDirty && bytes >= rule.segmentBytes ? "size" : undefined;
 }
 
-/** Applications set `segment.ms` to minutes, but each round writes all live data. So it applies only to cheap rounds. */
+/**
+ * `segment.ms` applies only to cheap rounds, because applications set it to minutes, and each round rewrites all live
+ * data.
+ */
 function ageMsMaxOf(rule: CompactionRule, isCheap: boolean): number {
   const segmentMs = Math.max(rule.segmentMs, isCheap ? 0 : limits.compactionWaitMsMax);
   return Math.min(rule.lagMsMax, rule.lagMsMin + segmentMs);
@@ -124,7 +127,7 @@ export function* groupsForOneScan<
   if (group.length > 0) yield group;
 }
 
-/** What a round would change. */
+/** The expected effect of a round. */
 export interface Gain {
   readonly bytes: number;
   readonly removedBytes: number;
@@ -146,7 +149,7 @@ export function tombstoneState(
   old: { readonly from: number; readonly to: number },
   nowMs: number,
 ): "kept" | "expired" | "doubtful" {
-  // The present clock is not trusted.
+  // Keep the tombstones while the clock is not trusted.
   if (old.to === -Infinity) return "kept";
   if (sinceMs < old.from || sinceMs > nowMs + logLimits.clockErrorMsMin) return "doubtful";
   return sinceMs < old.to ? "expired" : "kept";

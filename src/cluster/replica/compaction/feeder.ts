@@ -10,9 +10,9 @@ import { BATCH_WORK_BYTES } from "./sources.ts";
 
 /** The sizes of a job, as multiples of `stepBytes`. */
 const JOB_STEPS = {
-  /** A smaller job saves the event loop too little to start a thread for it. */
+  /** Below this size, moving a job off the event loop is not worth starting a thread. */
   threadMin: 4,
-  /** The stored batches that are gathered for a job. */
+  /** The total size of the stored batches that are collected for one job. */
   full: 32,
   /** A job ends once it has decompressed this much, because compressed batches take longer to process. */
   inflated: 16,
@@ -41,7 +41,7 @@ export class Feeder {
     return this.#sources.bytes.length + this.#openedBytes;
   }
 
-  /** Whether jobs must take all batches before the next `add`. */
+  /** Whether jobs must drain the buffer before the next `add`. */
   get isFull(): boolean {
     return this.#sources.end >= this.#fullBytes;
   }
@@ -50,7 +50,7 @@ export class Feeder {
     return this.#sources.end === 0;
   }
 
-  /** Yields its work in bytes. */
+  /** Queues a batch for the next job. Yields the work done, in bytes. */
   add(source: SourceBatch): Generator<number, void> {
     this.#steps.count(BATCH_WORK_BYTES);
     return addSource(this.#sources, source, this.#fullBytes);
@@ -75,7 +75,7 @@ export class Feeder {
     const { start, end, bytes } = sources;
     const input = { sources, inflatedBytesMax: JOB_STEPS.inflated * limits.stepBytes, ...fields };
     let output: Output;
-    // On the event loop, a whole job would take too long.
+    // A large job goes to a worker thread, because it would take too long on the event loop.
     const isLarge = end >= JOB_STEPS.threadMin * limits.stepBytes;
     // A session that has begun on the event loop stays there.
     this.#usesThread ||= jobs !== sameThread && isLarge && session?.kept === undefined;
@@ -84,9 +84,10 @@ export class Feeder {
     } else {
       const options = { transfer: [bytes.buffer, ...transfer], session };
       output = await jobs.run(inThread(job, codecs), input, options);
-      // A buffer whose batches are all taken begins at 0 again.
+      // A drained buffer resets its positions to 0.
       const takenEnd = output.sources.end === 0 ? end : output.sources.start;
-      // The event loop has read the batches that the job took, and verified their checksums.
+      // Count the event loop's part of the work: reading the batches that the job consumed, and verifying their
+      // checksums.
       this.#steps.count(takenEnd - start);
     }
     this.#sources = output.sources;

@@ -1,6 +1,6 @@
 /**
- * The work on the records of a round. A round can run its jobs in a thread, or in steps on the event loop. The jobs
- * that mark keep their state in a session; those that copy get the progress so far, and return the new one.
+ * The jobs that process a compaction round's records, either in a worker thread or in steps on the event loop. Marking
+ * jobs keep their state in a session. Copying jobs receive the progress so far and return the updated progress.
  */
 import { assert, batchBaseOffset, isCompressed } from "#base";
 import type { ErrorCode, Job, JobSession } from "#base";
@@ -106,7 +106,7 @@ export interface Marks {
   readonly removed: BitmapState;
 }
 
-/** Frees the table of keys, and gives the marks to the caller. */
+/** Frees the key table, and gives the marks to the caller. */
 export const END_MARKING: RoundJob<
   MarkingInput & { readonly recordCount: number },
   RoundJobOutput & Marks
@@ -132,7 +132,7 @@ function stateIn(session: JobSession | undefined, initial: MarkingState | undefi
   return session.kept as MarkingState;
 }
 
-/** Frees the state of marking, if this thread has it. Yields its work in bytes. */
+/** Frees the state of marking, if this thread has it. Yields the work done, in bytes. */
 export function freeKept({ kept }: JobSession): Generator<number, void> {
   return freeWords(...(kept === undefined ? [] : buffersOf(kept as MarkingState)));
 }

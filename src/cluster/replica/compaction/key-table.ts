@@ -7,7 +7,7 @@ import type { Resizable } from "./resizable.ts";
 export const NO_EARLIER = -1;
 export const TABLE_FULL = -2;
 
-/** The hashes that divide the keys into ranges are below this. */
+/** The exclusive upper bound of the hashes that divide the keys into ranges. */
 const HASHES = 2 ** 30;
 /** An entry in words of 32 bits: the number of the record, its size, the size of the key, the key. */
 const ENTRY = { record: 0, recordBytes: 1, keyBytes: 2, key: 3 } as const;
@@ -16,9 +16,9 @@ const WORDS_FIRST = 4_096;
 /** The load factor at which the slot array grows, and the one at which a table of maximum size is full. */
 const LOAD_TO_GROW = 0.5;
 const LOAD_MAX = 0.75;
-/** A full table keeps this part of its range. */
+/** A full table shrinks its hash range to this fraction. */
 const KEPT_FRACTION = 0.75;
-/** A later range is chosen to fill the table this far. */
+/** The hash range of each later pass is sized to fill this fraction of the table. */
 const PLANNED_USE = 0.9;
 /** The cost of moving an entry, in equivalent bytes read. Clearing a slot counts as one byte. */
 const ENTRY_WORK_BYTES = 32;
@@ -151,8 +151,8 @@ export class KeyTable {
   }
 
   /**
-   * Grows, or drops a part of the range. Yields its work in bytes. Throws `RESOURCE_EXHAUSTED` if no
-   * range can have room for a key of this size.
+   * Grows the table, or shrinks its hash range. Yields the work done, in bytes. Throws `RESOURCE_EXHAUSTED` if a key of
+   * this size cannot fit with any range.
    */
   *makeRoom(keyBytes: number): Generator<number, void> {
     const state = this.#state;
@@ -174,7 +174,7 @@ export class KeyTable {
     yield* this.#insertAgain();
   }
 
-  /** Empties the table for the next pass. Yields its work in bytes. */
+  /** Empties the table for the next pass. Yields the work done, in bytes. */
   *nextHashRange(): Generator<number, void> {
     const state = this.#state;
     assert(!this.isLastHashRange, "keys are left");

@@ -7,7 +7,7 @@ import { buffersOf } from "./marking.ts";
 import type { MarkingRules, MarkingState } from "./marking.ts";
 
 /**
- * Runs the jobs of one `Marking`. The table of keys stays in their thread: V8 counts a buffer that a thread returns as new
+ * Runs the jobs of one `Marking`. The key table stays in their thread: V8 counts a buffer that a thread returns as new
  * memory, so a large table would cause a full collection on the event loop after nearly each job.
  */
 export class Marker {
@@ -45,7 +45,7 @@ export class Marker {
     return marks;
   }
 
-  /** Frees what the jobs have kept. Yields its work in bytes. */
+  /** Frees the state that the jobs have kept. Yields the work done, in bytes. */
   *close(): Generator<number, void> {
     yield* freeKept(this.#session);
     this.#session.end();

@@ -20,7 +20,7 @@ export interface MarkingRules extends Pick<CompactionLimits, "stepBytes"> {
   readonly erased: readonly OffsetRange[];
 }
 
-/** What marking has found. The sizes are those of records without compression. */
+/** The statistics from marking. Sizes are uncompressed record sizes. */
 export interface Tally {
   keptRecords: number;
   removedRecords: number;
@@ -66,10 +66,10 @@ export function buffersOf({ table, removed }: MarkingState): Resizable[] {
 }
 
 /**
- * Finds the records that a round removes: those with a later record of their key, erased ones, and
- * expired tombstones. Each pass must give it the same batches, in order.
+ * Finds the records that a round removes: those with a later record for the same key, erased ones, and expired
+ * tombstones. Each pass must give it the same batches, in order.
  *
- * A mark is right whatever the table of keys drops later, so a full table never repeats a pass.
+ * A mark stays valid even if the key table later drops that key, so a full table never forces a pass to restart.
  *
  * It changes its state in place. Between two batches, another instance can continue with that state.
  */
@@ -78,7 +78,7 @@ export class Marking {
   readonly #state: MarkingState;
   readonly #table: KeyTable;
   readonly #removed: Bitmap;
-  /** The first erased range that does not end before the present record. */
+  /** The first erased range that does not end before the current record. */
   #erasedAt = 0;
 
   constructor(rules: MarkingRules, state: MarkingState) {
@@ -97,7 +97,7 @@ export class Marking {
   }
 
   /**
-   * Takes the records of a batch whose first record has the number `firstRecord`, and yields its work in bytes.
+   * Takes the records of a batch whose first record has the number `firstRecord`, and yields the work done, in bytes.
    * After an error of the cursor, the marks must not be used.
    */
   *take(cursor: RecordCursor, firstRecord: number): Generator<number, void> {
@@ -117,7 +117,7 @@ export class Marking {
     yield workBytes;
   }
 
-  /** Begins the next pass, and yields its work in bytes. */
+  /** Begins the next pass, and yields the work done, in bytes. */
   *nextPass(): Generator<number, void> {
     const { tally, table } = this.#state;
     tally.keptBytes += table.recordBytes;
@@ -135,7 +135,7 @@ export class Marking {
     return tally;
   }
 
-  /** Returns false, and changes nothing, if the table needs room for the key. */
+  /** Returns false, and changes nothing, if the table needs capacity for the key. */
   #mark(cursor: RecordCursor, record: number, bytes: number): boolean {
     const { offset, keyStart } = cursor;
     const { lowestOffset, ownLowestOffset, expiredOffset, newTombstonesOffset } = this.#rules;

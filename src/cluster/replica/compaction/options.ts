@@ -1,6 +1,6 @@
 import * as limits from "../limits.ts";
 
-/** `limits.compaction` has the defaults, and their reasons. The table of keys needs 64 bytes or more. */
+/** `limits.compaction` has the defaults, and their reasons. The key table needs 64 bytes or more. */
 export type CompactionLimits = typeof limits.compaction;
 
 export interface CompactionCodecs {
@@ -17,7 +17,9 @@ export interface CompactionMemory {
 
 export interface CompactionOptions {
   readonly limits?: Partial<CompactionLimits> | undefined;
-  /** What the rounds of a topic may copy beyond a multiple of its appends. Default: 0, no limit. */
+  /**
+   * How many bytes per hour a topic's rounds may copy beyond a multiple of its appended bytes. Default: 0, no limit.
+   */
   readonly extraBytesPerHour?: number | undefined;
   /** Without codecs, a round ends before the first compressed batch. */
   readonly codecs?: CompactionCodecs | undefined;

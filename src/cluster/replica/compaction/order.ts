@@ -1,4 +1,7 @@
-/** The order of due rounds. A cancelled round keeps nothing, so cheap rounds must not wait behind one that may never end. */
+/**
+ * Orders the due rounds. A cancelled round loses all its work, so cheap rounds must not wait behind a round that may
+ * never finish.
+ */
 import * as limits from "../limits.ts";
 
 export interface QueuedRound {

@@ -7,17 +7,17 @@ import type { CompactionLimits } from "./options.ts";
 
 /** Reading, checksums and writing happen outside the measured work. This estimates their time. */
 const UNMEASURED_BYTES_PER_MS = 512 * 1024;
-/** Timers are no more exact than this. */
+/** The timer resolution. */
 const SLEEP_MS_MIN = 1;
 /** A copy that is behind its rate may catch up by at most this time, which is how long a job with gzip can take. */
 const CREDIT_MS_MAX = 50;
-/** The size of a read in steps, with and without clients. */
+/** The read size as a multiple of `stepBytes`, with and without active clients. */
 const READ_STEPS = { busy: 4, idle: 32 } as const;
 
 /** The part of `Pace` that a task needs in order to run in steps. */
 export type Steps = Pick<Pace, "count" | "isDue" | "advance" | "pause">;
 
-/** For work in a thread. */
+/** Steps that never pause, for use in a worker thread. */
 export const WITHOUT_PAUSES: Steps = {
   count: () => undefined,
   isDue: false,
@@ -28,7 +28,7 @@ export const WITHOUT_PAUSES: Steps = {
   pause: () => Promise.resolve(),
 };
 
-/** Runs a generator to completion, and pauses between steps. The generator yields its work in bytes. */
+/** Runs a generator to completion, and pauses between steps. The generator yields the work done, in bytes. */
 export async function complete(work: Iterator<number, void>, steps: Steps): Promise<void> {
   while (!steps.advance(work)) await steps.pause();
 }
@@ -39,8 +39,8 @@ export interface PaceDeps extends Pick<ReplicaPorts, "clock"> {
 }
 
 /**
- * Divides the work of compaction into short steps. Other tasks run after each. While clients append, a sleep follows
- * that keeps the work below its fraction of the event loop.
+ * Divides compaction into short steps, and lets other tasks run between them. While clients are appending, it also
+ * sleeps between steps, to keep compaction within its share of event loop time.
  */
 export class Pace {
   readonly #deps: PaceDeps;
@@ -84,7 +84,7 @@ export class Pace {
     this.#workBytes += bytes;
   }
 
-  /** Runs a generator that yields its work in bytes, until `isDue`. Returns true once the generator is done. */
+  /** Runs a generator that yields the work done, in bytes, until `isDue`. Returns true once the generator is done. */
   advance(work: Iterator<number, void>): boolean {
     const { clock } = this.#deps;
     const startedAt = clock.monotonic();
@@ -121,7 +121,7 @@ export class Pace {
     };
   }
 
-  /** The bytes of the copy that may be written at once. More would be a burst above the rate. */
+  /** The maximum size of one write to the copy. A larger write would be a burst above the rate limit. */
   get burstBytes(): number {
     return (this.#deps.limits.bytesPerSecond * CREDIT_MS_MAX) / 1_000 || Infinity;
   }

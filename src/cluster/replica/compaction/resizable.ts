@@ -28,7 +28,10 @@ export function growWords(buffer: Resizable, length: number): Int32Array {
   return wordsIn(buffer);
 }
 
-/** Yields its work in bytes. Views must not be used again. A buffer that a failed job has kept is empty already. */
+/**
+ * Frees the buffers, whose views must not be used again. Yields the work done, in bytes. A buffer that a failed job did
+ * not return is already empty.
+ */
 export function* freeWords(...buffers: readonly Resizable[]): Generator<number, void> {
   for (const buffer of buffers) {
     while (buffer.byteLength > 0) {

@@ -49,18 +49,20 @@ import type { Span } from "./spans.ts";
 const PERIOD_FRACTION = 1 / 16;
 
 export interface RoundPlan {
-  /** In the committed table. */
+  /** The partition's row in the committed topic table. */
   readonly partition: Partition;
   /** The result of `basisOf` when the plan was made. */
   readonly basis: string | undefined;
   readonly cause: Cause;
   /** A batch boundary from the partition's own lowest offset up to its stable offset. */
   readonly endOffset: number;
-  /** The round ends before the first own batch from `agedOffset` on that was not appended before this time. */
+  /**
+   * The round ends before the first uncompacted batch at or above `agedOffset` that was appended at or after this time.
+   */
   readonly appendedBefore: number;
   /** Batches below this offset are old enough, whatever their time. */
   readonly agedOffset: number;
-  /** The tombstones of the present copy, if they have not expired. */
+  /** The tombstones of the current copy, if they have not expired. */
   readonly keptTombstones: Tombstones | undefined;
   /** Tombstones below this offset are removed. */
   readonly expiredOffset: number;
@@ -82,7 +84,7 @@ export type RoundResult =
   | { readonly outcome: "cancelled"; readonly reason: string }
   | { readonly outcome: "stopped" };
 
-/** The result of marking, beside the marks. */
+/** The result of marking, apart from the bitmap of removed records. */
 interface Marked {
   readonly extent: Extent;
   /** The spans that together contain every surviving record. */
@@ -95,7 +97,7 @@ interface Extent {
   readonly spans: Spans;
   endOffset: number;
   last: Source | undefined;
-  /** The original size of the partition's own batches, and of those among them without a visible record. */
+  /** The original size of the batches not compacted before, and of the subset that has no visible record. */
   ownBytes: number;
   hiddenBytes: number;
   /** The size of all batches with records, as they are stored. */
@@ -105,8 +107,8 @@ interface Extent {
 }
 
 /**
- * One round for one partition: marks, begins a copy, fills it, and switches to it. Nothing changes for
- * readers before the last step, so a round can end anywhere else.
+ * One compaction round for one partition: it marks superseded records, creates a copy, fills it, and switches to it.
+ * Readers see no change before the switch, so the round can safely be aborted at any earlier point.
  */
 export class RunningCompactionRound {
   readonly of: PartitionId;
@@ -166,7 +168,10 @@ export class RunningCompactionRound {
     this.#isTrial = plan.cause === "size" && sourceIdOfDelayed(partition.topic.name) !== undefined;
   }
 
-  /** A copy raises the level of the log only for a topic that allows large records. */
+  /**
+   * Whether the copy may contain large records. Compaction raises the log's feature level for them only if the topic
+   * allows them.
+   */
   get #mayBeLarge(): boolean {
     if (this.#deps.log.control.featureLevel >= LARGE_RECORDS_LEVEL) return true;
     return recordLimitOf(this.#plan.partition.topic.settings) > recordBytesMax;
@@ -369,7 +374,7 @@ export class RunningCompactionRound {
     return this.#removed;
   }
 
-  /** Drops what marking has left. This also works in a round that has failed. */
+  /** Frees the memory used for marking. Safe to call after the round has failed. */
   async #free(): Promise<void> {
     const [marker, removed] = [this.#marker, this.#removed];
     this.#marker = this.#removed = undefined;
@@ -489,14 +494,15 @@ export class RunningCompactionRound {
         : Math.min(appendedBytes, partition.removedBytes + ownBytes);
     // A copy has only one tombstone timer. Newer tombstones start it when the older ones are gone.
     const tombstones = firstTombstone < (keptTombstones?.offset ?? 0) ? keptTombstones : undefined;
-    // The last record starts no timer, or a quiet partition would get a round after each expiry.
+    // A tombstone that is the last record starts no timer, because an idle partition would otherwise be compacted again
+    // after each expiry.
     const startsTombstones =
       tombstones === undefined && firstTombstone < Math.min(endOffset, lastOffset);
     const fields = { copyId, offset: endOffset, removedBytes, removedRecords, tombstones };
     await this.#propose({ step: { kind: "switch", ...this.of, ...fields }, startsTombstones });
   }
 
-  /** If this fails, the next search for rounds finds the copy. */
+  /** Deletes the unfinished copy. If that fails, the next search for due rounds cleans it up. */
   async #cancel(): Promise<void> {
     const copyId = this.#copyId;
     if (copyId === undefined || this.#isClosed) return;
@@ -547,7 +553,7 @@ export class RunningCompactionRound {
   /** The reason why the round is obsolete; undefined if the error is a real failure. */
   #whyObsolete({ code }: ProglogError): string | undefined {
     if (this.#isClosed) return "the server is stopping";
-    // A full disk also ends the term of a leader.
+    // A full disk also ends the leader's term, so check for it first to report it as a failure.
     if (code === "RESOURCE_EXHAUSTED") return undefined;
     if (!this.#leads) return "the term of the leader has ended";
     const isSame = basisOf(this.#deps.log.topics, this.of) === this.#plan.basis;

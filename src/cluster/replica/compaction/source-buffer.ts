@@ -24,7 +24,10 @@ export function emptySourceBuffer(): SourceBuffer {
   return { bytes: new Uint8Array(0), start: 0, end: 0 };
 }
 
-/** Yields its work in bytes. `usualBytes` is the size at which the caller empties the buffer. */
+/**
+ * Copies a batch into the buffer. Yields the work done, in bytes. `usualBytes` is the size at which the caller empties
+ * the buffer.
+ */
 export function* addSource(
   buffer: SourceBuffer,
   { batch, firstRecord, appendedAt }: SourceBatch,

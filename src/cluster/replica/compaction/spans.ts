@@ -4,7 +4,7 @@ import type { Bitmap } from "./bitmap.ts";
 /** The cost of checking one record's mark, in equivalent bytes read. */
 const MARK_WORK_BYTES = 1 / 8;
 
-/** Whole batches, with the numbers of their records. */
+/** A run of whole batches, with its range of record numbers. */
 export interface Span extends OffsetRange {
   readonly firstRecord: number;
   readonly endRecord: number;
@@ -36,8 +36,8 @@ export class Spans {
   }
 
   /**
-   * Adds the spans that contain surviving records to `spans`. `endOffset` is the end of the last batch. Yields its work
-   * in bytes.
+   * Adds the spans that contain surviving records to `spans`. `endOffset` is the end of the last batch. Yields the work
+   * done, in bytes.
    */
   *findSurvivors(removed: Bitmap, endOffset: number, spans: Span[]): Generator<number, void> {
     for (const [at, firstRecord] of this.#records.entries()) {

@@ -4,11 +4,11 @@ import * as limits from "../limits.ts";
 import type { ReplicaTiming } from "../options.ts";
 
 /**
- * Measures for how long this replica has listened to each other replica without a message.
+ * Measures how long each other replica has been silent while this replica was listening.
  *
- * Silence proves nothing while this process is paused, or while it does not lead, because followers
- * send only to the leader. Such time is subtracted. It does not start the measurement again: a
- * stall that repeats, and the elections that it causes, would hide a lost replica for ever.
+ * Silence proves nothing while this process is paused, or while it does not lead, because followers send only to the
+ * leader. Such periods are excluded but do not reset the measurement. Otherwise, a recurring stall and the elections
+ * that it causes would hide a lost replica forever.
  */
 export class Absences {
   readonly #clock: Pick<Clock, "monotonic">;

@@ -17,8 +17,8 @@ export interface LogProgress {
 }
 
 /**
- * Limits how fast old entries are read from disk for followers that catch up, to protect the
- * latency of appends. One pause follows each round, in which every follower gets one piece.
+ * Limits how fast old entries are read from disk for followers that catch up, to protect the latency of appends. One
+ * pause follows each round, in which every follower gets one chunk.
  *
  * There is no pause for uncommitted entries, nor if entries are pending and the commit index has
  * not moved for a while: the majority may then depend on that follower.
@@ -61,7 +61,7 @@ export class CatchUpPace {
     return now - this.#movedAtMs >= limits.catchUpStuckMs;
   }
 
-  /** Records that a piece was read. */
+  /** Records that a chunk was read. */
   read(bytes: number): void {
     if (this.#bytesPerSecond === 0) return;
     const now = this.#clock.monotonic();

@@ -56,11 +56,11 @@ export interface ConsensusDeps extends Omit<ReplicaPorts, "jobs"> {
 }
 
 /**
- * Drives the Raft core in turns that never block: input → step → persist ∥ send → apply → answer.
+ * Drives the Raft core in turns that never block: input → step → persist ∥ send → apply → respond.
  *
- * A turn passes pending messages and ticks to the core and then does the resulting work. Messages
- * that do not depend on durable state are sent at once; votes and acknowledgements are sent when
- * their storage task is durable. The disks of leader and followers therefore work in parallel.
+ * A turn passes pending messages and ticks to the core and then does the resulting work. Messages that do not depend on
+ * durable state are sent immediately; votes and acknowledgements are sent when their storage task is durable. The disks
+ * of leader and followers therefore work in parallel.
  *
  * Invariants: nothing is acknowledged before the fsync that covers it; a leader's entries have
  * their offset and timestamp before they are sent or persisted; after the log has failed, no
@@ -224,15 +224,15 @@ export class Consensus {
   get nextPosition(): NextPosition {
     return this.#core.nextPosition;
   }
-  /** The election timeout, as it has adapted to slow votes, commits and writes. Waits for a leader follow it. */
+  /** The election timeout, as it has adapted to slow votes, commits and writes. Waits for a leader scale with it. */
   get timeoutMs(): number {
     return this.#core.patienceTicks * this.timing.tickMs;
   }
-  /** For how long this leader's next commit has made no progress. */
+  /** How long this leader's next commit has made no progress. */
   get stalledMs(): number {
     return this.#core.stalledTicks * this.timing.tickMs;
   }
-  /** For how long the current write has waited for the disk. Counted in ticks, so a blocked event loop adds nothing. */
+  /** How long the current write has waited for the disk. Counted in ticks, so a blocked event loop adds nothing. */
   get writeWaitMs(): number {
     return this.#core.storageElapsedTicks * this.timing.tickMs;
   }
@@ -270,7 +270,7 @@ export class Consensus {
     if (matched >= this.#commitIndex) return this.#commitOffset;
     return this.#offsetAfter(matched);
   }
-  /** Reads for a follower that was sent a piece, at the catch-up rate; undefined for any other replica. */
+  /** Reads for a follower that was sent a sparse snapshot, at the catch-up rate; undefined for any other replica. */
   readForPiece(follower: ReplicaId, low: number, toIndex: number): Promise<Entry[]> | undefined {
     const isFetching = this.#core.progress.get(follower)?.state === "snapshot";
     return isFetching ? this.#storage.readForPiece(low, toIndex) : undefined;
@@ -288,12 +288,12 @@ export class Consensus {
     this.wake();
   }
 
-  /** Entries or calls to or from a replica did not arrive, although heartbeats did. */
+  /** Reports that entries or calls to or from a replica did not arrive, although heartbeats did. */
   hung(peer: ReplicaId): void {
     if (!this.#isStopped) this.#core.reportHung(peer);
   }
 
-  /** All damaged committed entries are restored. */
+  /** Reports that all damaged committed entries have been restored. */
   repaired(): void {
     if (!this.#isStopped) this.#core.reportRepaired();
     this.wake();
@@ -323,8 +323,9 @@ export class Consensus {
   }
 
   /**
-   * Runs work that changes the log's files, while nothing is appended, and reloads the terms. A leader corrects them
-   * when it reads entries instead, because it must never assume its own term for damaged ones (`contradictedIndex`).
+   * Runs work that changes the log's files, while nothing is appended, and reloads the terms. A leader corrects the
+   * terms when it reads entries instead, because it must never assume its own term for damaged entries
+   * (`contradictedIndex`).
    */
   readonly exclusively: Exclusively = (work) =>
     this.#persister.exclusively(() =>
@@ -437,7 +438,7 @@ export class Consensus {
     this.#inbox = [];
     if (this.#isStopped) return;
     for (const message of messages) this.#take(message);
-    // After the messages, so that a leader's message that arrived in time prevents an election.
+    // Tick after processing the messages, so that a leader's message that arrived in time prevents an election.
     if (this.#ticks.take()) this.#mail.tick();
     this.#handler?.turn();
     this.#advance();
@@ -516,7 +517,7 @@ export class Consensus {
         this.#pieces.release();
         const fields = { fromIndex: marker.piece.fromIndex, toIndex: snapshot.index };
         this.#deps.observer.log("info", "replica.piece-installed", fields);
-        // The entry that has moved the log start may be among the skipped ones.
+        // Apply the marker's log start, because the entry that moved it may have been skipped.
         this.trimmer.start(marker.logStart);
       }
     }
@@ -563,10 +564,7 @@ export class Consensus {
     this.fail(caught);
   }
 
-  /**
-   * Handles a log failure: either the log truncated its undurable end (full disk), or it accepts no
-   * more entries.
-   */
+  /** Handles a log failure: either the log truncated its unsynced tail (full disk), or it accepts no more entries. */
   fail(error: ProglogError): void {
     if (this.#isStopped) return;
     if (error.code === "RESOURCE_EXHAUSTED") {
@@ -595,7 +593,9 @@ export class Consensus {
     void this.#renew();
   }
 
-  /** The log rejected a piece that the core has accepted but not acknowledged. This is equivalent to a crash. */
+  /**
+   * The log rejected a sparse snapshot that the core has accepted but not acknowledged. This is equivalent to a crash.
+   */
   #pieceRefused(): void {
     if (this.#isStopped) return;
     this.#isStopped = true;
@@ -620,7 +620,8 @@ export class Consensus {
       return false;
     }
     if (this.isAlone) this.#commit(this.#log.lastIndex, this.#log.nextOffset);
-    // A piece may have been installed without `#durable` being called, and the new core could not apply its skips.
+    // A sparse snapshot may have been installed without `#durable` being called, and the new core could not apply its
+    // skips.
     const { commitIndex } = this.#log;
     if (commitIndex > this.#commitIndex)
       this.#commit(commitIndex, await offsetAfter(this.#log, commitIndex));
@@ -705,7 +706,7 @@ interface ConsensusHandler {
    * A new core has started. Its state includes the damage, but no earlier repairs.
    */
   coreRestarted(): void;
-  /** The log truncated its undurable end, and a new core started from the rest. */
+  /** The log truncated its unsynced tail, and a new core started from the remaining entries. */
   diskFull(error: ProglogError): void;
   /** The log has failed and accepts no more entries. */
   logFailed(error: ProglogError): void;
@@ -716,7 +717,7 @@ interface ConsensusHandler {
   readonly fetchPiece: FetchPiece;
 }
 
-/** The options of the core: the safe choice for each. */
+/** The options of the Raft core, each set to its safe value. */
 function coreOptions(parts: {
   readonly replicaId: ReplicaId;
   readonly random: Random;
@@ -733,7 +734,7 @@ function coreOptions(parts: {
     preVote: true,
     checkQuorum: true,
     stepDownOnRemoval: true,
-    // `Forwarder` forwards appends, because it needs their callers.
+    // `Forwarder` forwards appends instead of the core, because forwarding needs to know each append's caller.
     forwardProposals: false,
     messageBytesMax: baseLimits.raftMessageBytesMax,
     committedBytesMax: limits.raftApplyBytesMax,

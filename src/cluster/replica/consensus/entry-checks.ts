@@ -11,8 +11,8 @@ export interface LogEnd {
 }
 
 /**
- * Throws `UNAVAILABLE` unless the entries are consecutive and continue `before`, if it is known. They may
- * have skips, which the core refuses in an append. Throws `UNSUPPORTED_FORMAT` if a skip is malformed.
+ * Throws `UNAVAILABLE` unless the entries are consecutive and continue `before`, if it is known. They may have skips,
+ * which the core rejects in an append. Throws `UNSUPPORTED_FORMAT` if a skip is malformed.
  */
 export function checkReceived(entries: readonly Entry[], before: LogEnd | undefined): void {
   let index = before?.index;

@@ -26,7 +26,7 @@ export interface MailDeps extends Pick<ReplicaPorts, "peers" | "clock" | "observ
    * Called when the leader's commit index shows that this replica has lost acknowledged entries.
    */
   readonly onStateLost: () => void;
-  /** Called for each message that the core refuses because its log has diverged. */
+  /** Called for each message that the core rejects because its log has diverged. */
   readonly onDiverged: (index: number) => void;
 }
 
@@ -99,7 +99,7 @@ export class Mail {
     return this.#deps.clock.monotonic() - since;
   }
 
-  /** Time during which this leader has listened to another replica without a message. */
+  /** How long this replica has received no message from `replicaId`, counting only its time as leader. */
   missedMs(replicaId: ReplicaId): number {
     return replicaId === this.#deps.replicaId ? 0 : this.#absences.missedMs(replicaId);
   }
@@ -129,8 +129,8 @@ export class Mail {
   }
 
   /**
-   * Passes a tick to the core. A marker without confirmation is considered lost after four election
-   * timeouts. Other responses do not confirm it: they may answer appends that were sent before.
+   * Passes a tick to the core. An unacknowledged snapshot is considered lost after four election timeouts. Other
+   * responses do not confirm it: they may belong to earlier appends.
    */
   tick(): void {
     const core = this.#deps.core();

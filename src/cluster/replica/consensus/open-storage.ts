@@ -21,9 +21,9 @@ type StorageDeps = Omit<RaftStorageDeps, "log" | "onAvailable"> & {
 };
 
 /**
- * Determines the state after a start. The commit index comes from the last fence; on a sole voter,
- * all stored entries are committed, because no other replica can overrule it. The configuration is
- * that of the last committed configuration entry, even if a crash prevented saving it.
+ * Determines the state at startup. The commit index comes from the last fence; on a sole voter, all stored entries are
+ * committed, because no other replica can overrule it. The configuration is that of the last committed configuration
+ * entry, even if a crash prevented saving it.
  *
  * A replica of a cluster that has lost data is marked as `damaged`, durably, before anything is
  * truncated or sent. The core sees its log up to the first uncommitted loss; the leader's entries
@@ -112,11 +112,11 @@ export async function offsetAfter(log: Log, index: number): Promise<number> {
   if (index === log.lastIndex) return log.nextOffset;
   if (index < log.entries.firstIndex)
     return (await log.entries.prefixMarker())?.nextOffset ?? log.records.lowestOffset;
-  // A start must not need the archive. No segment after the commit index is cold.
+  // Use only local segments, because startup must not depend on the archive. No segment after the commit index is cold.
   const local = log.tiering.localFrom(index).start;
   if (local.index > index) return local.offset;
   const entry = await intactEntry(log, index);
-  // The `.side` file after a sparse segment commits all of it, so the index is never inside a skip.
+  // The `.side` file after a sparse segment commits that whole segment, so the index is never inside a skip.
   if (entry !== undefined && indexAfter(entry) === index + 1) return cursorAfter(entry).offset;
   return offsetInDamage(log.repairs.damage, index) ?? log.records.lowestOffset;
 }

@@ -16,11 +16,12 @@ export interface PersisterDeps {
   readonly quiesce: () => Promise<void>;
   /** Called when a task is durable, in the order of tasks. */
   readonly onDurable: (task: StorageAppend) => void;
-  /** The log has refused a piece, and is unchanged. All tasks were dropped, because they depend on the piece. */
-  readonly onRefused: () => void;
   /**
-   * `RESOURCE_EXHAUSTED`: the log truncated its undurable end. Any other error: the log has failed.
+   * The log has rejected a sparse snapshot, and is unchanged. All tasks were dropped, because they depend on the sparse
+   * snapshot.
    */
+  readonly onRefused: () => void;
+  /** `RESOURCE_EXHAUSTED`: the log truncated its unsynced tail. Any other error: the log has failed. */
   readonly onFailed: (error: ProglogError) => void;
 }
 
@@ -36,10 +37,10 @@ interface ExclusiveWork {
 }
 
 /**
- * Makes the core's storage tasks durable, in order. Tasks that only append are passed to the log at
- * once, so that those that arrive during an fsync share the next one. Tasks that change term or
- * vote, truncate, or install a marker or a piece run alone. Therefore an fsync of truncated entries can never
- * acknowledge the entries that replaced them.
+ * Makes the core's storage tasks durable, in order. Tasks that only append are passed to the log immediately, so that
+ * those that arrive during an fsync share the next one. Tasks that change term or vote, truncate, or install a marker
+ * or a sparse snapshot run alone. Therefore an fsync of truncated entries can never acknowledge the entries that
+ * replaced them.
  */
 export class Persister {
   readonly #log: PersisterLog;
@@ -107,9 +108,8 @@ export class Persister {
   }
 
   /**
-   * After `restart`: resolves when no earlier operation changes the log any more. A log that has
-   * refused an entry may still be truncating earlier ones. Resolves with the error if the log has
-   * failed.
+   * After `restart`: resolves when no earlier operation changes the log any more. A log that has rejected an entry may
+   * still be truncating earlier ones. Resolves with the error if the log has failed.
    */
   async settled(): Promise<ProglogError | undefined> {
     await this.#ranAlone;
@@ -161,7 +161,7 @@ export class Persister {
 
   #appendAndSync(task: StorageAppend): void {
     const { entries, responses } = task;
-    // A newer commit index alone is saved with the next entries.
+    // A task that only advances the commit index needs no write: the index is saved with the next entries.
     if (entries.length === 0 && responses.length === 0) return;
     const life = this.#life;
     const syncing: Syncing = { task, isDurable: false };
@@ -227,7 +227,7 @@ export class Persister {
     if (life === this.#life) this.#pump();
   }
 
-  /** Returns false if the log refuses a piece. */
+  /** Returns false if the log rejects a sparse snapshot. */
   async #install(marker: ReceivedMarker): Promise<boolean> {
     const { truncation } = this.#log;
     await this.#hard.idle();
@@ -240,7 +240,7 @@ export class Persister {
     }
     await this.#hard.idle();
     this.#hard.reload();
-    // A save during the installation has overwritten the configuration with the former one.
+    // Restore the snapshot's configuration if a save during the installation overwrote it with the previous one.
     const { configuration, configurationIndex } = marker;
     if (marker.piece !== undefined && configurationIndex > this.#hard.wanted.configurationIndex)
       await this.#hard.saveConfiguration(configurationIndex, configuration);

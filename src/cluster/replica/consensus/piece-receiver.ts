@@ -1,22 +1,25 @@
 /**
- * How a follower passes entries that its leader has skipped (`storage/log/sparse/merge.ts`). They cannot be appended,
- * so the leader sends `installSnapshot` with the state after their segment, marked as a *piece*.
+ * Lets a follower catch up across entries that its leader has replaced with skips (`storage/log/sparse/merge.ts`). They
+ * cannot be appended, so the leader sends `installSnapshot` with the state after their segment, marked as a *sparse
+ * snapshot*.
  *
- * 1. The receiver holds the message back. The core goes on, so heartbeats and votes are answered.
+ * 1. The receiver holds the message back. The core keeps running, and responds to heartbeats and vote requests.
  * 2. It fetches the entries and skips up to that state, and writes them to a file beside the log.
- * 3. If the piece still fits, it passes the message to the core, which takes it for a snapshot.
+ * 3. If the sparse snapshot still fits, it passes the message to the core, which treats it as an ordinary snapshot.
  * 4. The persister replaces the end of the log by the file. Only then does the core acknowledge it.
  *
  * ## Why this is safe
  *
- * - The piece and everything before it is committed. The entry before it has the leader's term, in the core and
- *   on the disk. So the disk has the committed entries up to there, and the piece can begin with a copy of some.
- * - The core installs a snapshot only if the log lacks its last entry. So no entry after the piece is committed,
- *   and each committed one that the piece replaces is in it. They are replaced in one step, never earlier.
+ * - The sparse snapshot and everything before it are committed. The entry before it has the leader's term, in the core
+ *   and on the disk. So the disk has the committed entries up to there, and the sparse snapshot can begin with a copy
+ *   of some of them.
+ * - The core installs a snapshot only if the log lacks its last entry. So no entry after the sparse snapshot is
+ *   committed, and each committed one that the sparse snapshot replaces is in it. They are replaced in one step, never
+ *   earlier.
  * - Before step 4, nothing has changed. After a crash or a failure, the leader sends the message again.
  *
- * The leader repeats the message after four election timeouts. That does not disturb a running transfer. The leader
- * may also merge again meanwhile: its skips then reach beyond the piece, and are clipped.
+ * The leader repeats the message after four election timeouts. That does not disturb a running transfer. The leader may
+ * also merge again meanwhile: its skips then reach beyond the sparse snapshot, and are clipped.
  */
 import { Deferred, problemOf, ProglogError, sleep, withFields } from "#base";
 import type { Clock, Entry, Observer } from "#base";
@@ -77,7 +80,8 @@ export class PieceReceiver {
   }
 
   /**
-   * Whether the message offers a piece that the core could install. If the log already has it, the core only commits.
+   * Whether the message offers a sparse snapshot that the core could install. If the log already has it, the core only
+   * commits.
    */
   mustFetch(envelope: RaftEnvelope): envelope is Offer {
     const { message } = envelope;
@@ -93,13 +97,13 @@ export class PieceReceiver {
     this.#running ??= this.#run();
   }
 
-  /** Call this when the persister has installed the piece, or has dropped its tasks and is idle. */
+  /** Call this when the persister has installed the sparse snapshot, or has dropped its tasks and is idle. */
   release(): void {
     this.#installing?.resolve();
     this.#installing = undefined;
   }
 
-  /** The persister must not use the piece any more, and requests must end at once. */
+  /** Before calling this, stop the persister from using the snapshot, and make sure that fetches return immediately. */
   async close(): Promise<void> {
     this.#closed.abort();
     this.release();
@@ -126,11 +130,12 @@ export class PieceReceiver {
     const marker = snapshot.data as PrefixMarker;
     // If an acknowledgement was lost, this replica may have committed more than the leader knows.
     const fromIndex = Math.max(snapshot.pieceAfter.index, core()?.commitIndex ?? 0) + 1;
-    // A new core can have a shorter log.
+    // Abandon the transfer if the core is replaced, because a new core can have a shorter log.
     const first = core();
     const fits = (): boolean => core() === first && this.#fits(offer, fromIndex);
     if (!fits() || log.entries.syncedIndex < fromIndex - 1) return;
-    // The core commits entries before they are written, so the disk can still have those that they replace.
+    // Check the term on disk too: the core commits entries before they are written, so the disk may still hold the
+    // entries that they replace.
     const writtenTerm = await log.entries.termAt(fromIndex - 1);
     if (!fits() || writtenTerm !== first?.termAt(fromIndex - 1)) return;
     if (marker.firstIndex !== snapshot.index + 1 || marker.previousTerm !== snapshot.term)
@@ -145,7 +150,7 @@ export class PieceReceiver {
       const installing = (this.#installing = new Deferred());
       const whole = withFields(message, { snapshot: withFields(snapshot, { data }) });
       step(withFields(offer, { message: whole }));
-      // The core has refused the message as malformed.
+      // If the commit index did not move to the snapshot, the core rejected the message as malformed.
       if (first?.commitIndex !== snapshot.index) this.release();
       await installing.promise;
     } finally {
@@ -153,7 +158,7 @@ export class PieceReceiver {
     }
   }
 
-  /** Whether the core would install the piece in place of its entries from `fromIndex` on. */
+  /** Whether the core would install the sparse snapshot in place of its entries from `fromIndex` on. */
   #fits(offer: Offer, fromIndex: number): boolean {
     const core = this.#deps.core();
     const { term, snapshot } = offer.message;
@@ -166,7 +171,7 @@ export class PieceReceiver {
     );
   }
 
-  /** Writes the leader's entries, one answer at a time. Undefined if the piece is no longer needed. */
+  /** Writes the leader's entries, one response at a time. Returns undefined if the snapshot is no longer needed. */
   async #fill(file: Piece, offer: Offer, fits: () => boolean): Promise<TermRun[] | undefined> {
     const { log, clock, fetch } = this.#deps;
     const end = cursorOfMarker(offer.message.snapshot.data as PrefixMarker);
@@ -175,7 +180,7 @@ export class PieceReceiver {
     while (file.cursor.index < end.index) {
       if (!fits()) return undefined;
       const next = file.cursor.index;
-      // The size of the answer is unknown, and a single entry can be large. So the timeout grows.
+      // The timeout grows with each failure, because the response size is unknown and a single entry can be large.
       const bytes = baseLimits.raftMessageBytesMax * 2 ** failures;
       const entries = (await fetch(offer.from, next, end.index - 1, bytes)) ?? [];
       if (entries.length === 0) {

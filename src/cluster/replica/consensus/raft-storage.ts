@@ -33,14 +33,13 @@ interface Chunk {
   readonly entries: readonly Entry[];
   readonly bytes: number;
   readonly hasLarge: boolean;
-  /** Set instead of `entries` if the entry at `low` can only be sent as part of a piece. */
+  /** Set instead of `entries` if the entry at `low` can only be sent as part of a sparse snapshot. */
   readonly pieceEnd?: Snapshot;
 }
 
 /**
- * The durable log as a synchronous interface for the core. Terms are answered from runs that cover
- * the whole log, recent entries from memory. Older entries and the marker are loaded from disk
- * while the core continues.
+ * The durable log as a synchronous interface for the core. Terms are served from runs that cover the whole log, recent
+ * entries from memory. Older entries and the marker are loaded from disk while the core continues.
  *
  * Invariants: only fsynced entries are visible; loaded entries are discarded if the log was
  * truncated meanwhile (`#generation`); the terms of the runs increase; the core never gets a skip.
@@ -61,7 +60,7 @@ export class RaftStorage implements Storage {
   #markerLoading = false;
   /** The reads that hit damage and wait for their retry. Otherwise each Raft message would repeat them. */
   readonly #damaged = new Set<number>();
-  /** What this storage has added to `heldEntries`. */
+  /** The bytes that this storage has added to `heldEntries`. */
   #largeBytes = 0;
   #cancelLargeDrop: (() => void) | undefined;
 
@@ -88,7 +87,7 @@ export class RaftStorage implements Storage {
     return storage;
   }
 
-  /** Prepares for a new core after all undurable entries were lost. */
+  /** Prepares for a new core after all unsynced entries were lost. */
   async restart(initial: InitialState, end: number): Promise<void> {
     this.#generation++;
     this.#initial = initial;
@@ -118,7 +117,7 @@ export class RaftStorage implements Storage {
     this.#lastIndex = (entries[entries.length - 1] as Entry).index;
   }
 
-  /** The log was replaced by a marker, or its end by a piece. */
+  /** The log was replaced by a marker, or its end by a sparse snapshot. */
   installed(marker: ReceivedMarker): void {
     this.#generation++;
     this.#tail.clear();
@@ -225,7 +224,8 @@ export class RaftStorage implements Storage {
 
   entries(low: number, high: number, bytesMax: number): Slice {
     if (low < this.#log.entries.firstIndex) return "compacted";
-    // Memory can still have merged entries, but the follower would have to write their removed records.
+    // Bypass the cache for a merged segment: it may still hold the original entries, and the follower would have to
+    // write records that were already removed.
     const isSparse = low <= this.#log.commitIndex && this.#log.entries.isSparseAt(low);
     const found = isSparse ? undefined : this.#inMemory(low, high, bytesMax);
     if (found !== undefined) return found;
@@ -259,8 +259,8 @@ export class RaftStorage implements Storage {
   }
 
   /**
-   * Entries and skips for a follower that fetches a piece, at the rate of followers that are behind. At a low rate
-   * there are fewer of them, because the follower waits only briefly for an answer.
+   * Reads entries and skips for a follower that is fetching a sparse snapshot, at the catch-up rate. A low rate makes
+   * the response smaller, because the follower waits only briefly for it.
    */
   async readForPiece(low: number, toIndex: number): Promise<Entry[]> {
     const pausedBytes = (this.#deps.catchUpBytesPerSecond * limits.piecePauseMsMax) / 1_000;
@@ -295,7 +295,7 @@ export class RaftStorage implements Storage {
     const misjudged = entries.find(({ index, term }) => term !== (this.term(index) ?? term));
     if (misjudged !== undefined && generation === this.#generation)
       await this.#correctTerms(misjudged);
-    // The segment can have been merged during the read, and the archive can have skips for a cold one.
+    // The segment may have been merged during the read, and the archive can have skips for a cold one.
     if (isSparse() || entries.some(isSkip)) return this.#readPieceEnd(low, generation);
     if (generation !== this.#generation || entries[0]?.index !== low) return;
     const bytes = payloadBytesOf(entries);
@@ -306,7 +306,7 @@ export class RaftStorage implements Storage {
   async #readPieceEnd(low: number, generation: number): Promise<void> {
     const marker = await this.#log.entries.markerAfter(low);
     if (generation !== this.#generation || marker === undefined) return;
-    // A large state must not displace every chunk, itself included.
+    // Cap the counted size, so that a large state does not evict every chunk, including its own.
     const bytes = Math.min(marker.state.length, memoryPlan().catchUpBytes / 2);
     this.#keep({ low, entries: [], bytes, hasLarge: false, pieceEnd: snapshotOf(marker) });
   }
@@ -315,7 +315,7 @@ export class RaftStorage implements Storage {
     const chunks = this.#chunks;
     chunks.push(chunk);
     const keptBytes = (): number => chunks.reduce((sum, { bytes }) => sum + bytes, 0);
-    // One entry can be larger than the budget.
+    // Always keep the new chunk, although a single entry can exceed the budget.
     const bytesMax = Math.max(memoryPlan().catchUpBytes, chunk.bytes);
     while (chunks.length > limits.raftChunksMax || keptBytes() > bytesMax) chunks.shift();
     this.#countLarge(chunk.entries);

@@ -50,7 +50,7 @@ export class Trimmer {
       for (let next = this.#wanted; next !== undefined; next = this.#wanted) {
         this.#wanted = undefined;
         this.#last = next;
-        // A call deletes only some segments. Fewer are left each time, unless the next one is in use.
+        // Each call deletes only some segments, so repeat while it makes progress. A segment in use stops the progress.
         for (let before = Infinity; ; before = this.#segmentsLeft) {
           this.#segmentsLeft = await this.#retention.startAt(next);
           if (this.#segmentsLeft === 0 || this.#segmentsLeft >= before || this.#waiting > 0) break;

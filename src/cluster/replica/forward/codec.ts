@@ -47,7 +47,7 @@ export interface ForwardedAppend {
   readonly subject: string;
   readonly expectedOffset: number | undefined;
   readonly stamp: ProducerStamp | undefined;
-  /** The partition of a topic. Servers without topics refuse a request with this field. */
+  /** The partition of a topic. Servers without topics reject a request with this field. */
   readonly to?: AppendTarget | undefined;
   /** The client stream and the append's position in it, from 0. */
   readonly stream: { readonly id: number; readonly position: number } | undefined;
@@ -57,7 +57,7 @@ export interface ForwardedAppend {
 }
 
 export interface ForwardRequest {
-  /** The receiver must be the leader of this term; otherwise it refuses the request. */
+  /** The receiver must be the leader of this term; otherwise it rejects the request. */
   readonly term: number;
   /** The time that the sender waits for the response. */
   readonly timeoutMs: number;
@@ -76,8 +76,8 @@ const APPEND_HEAD_BYTES_MAX = 105;
 const FLAG = { expectedOffset: 1, stamp: 2, stream: 4, trace: 8, to: 16 } as const;
 const TARGET_FLAG = { create: 1, partitionCount: 2 } as const;
 /**
- * Only the leader checks the name of a topic, so it can have any length here. With one character more than a name may
- * have, the leader rejects it as it would reject the whole name.
+ * Topic names are truncated to this length, because only the leader validates them. One character over the limit is
+ * enough for the leader to reject the name, as it would the full one.
  */
 const TOPIC_CHARS_SENT_MAX = baseLimits.topicNameCharsMax + 1;
 const APPENDED_BYTES = 38;
@@ -200,7 +200,7 @@ export function decodeForwardedRecord(body: Uint8Array): RecordInput {
   return { value, key, headers, timestampMs: timestampMs === 0 ? undefined : timestampMs };
 }
 
-/** The append as a leader without `PLACEMENT_LEVEL` can read it. */
+/** Removes the partition counts, so that a leader without `PLACEMENT_LEVEL` can decode the append. */
 export function withoutPartitionCounts(append: ForwardedAppend): ForwardedAppend {
   const plain = (to: AppendTarget): AppendTarget => withFields(to, { partitionCount: undefined });
   if (append.to?.partitionCount !== undefined) return withFields(append, { to: plain(append.to) });

@@ -6,7 +6,7 @@ import * as limits from "../limits.ts";
 export interface LeaderView {
   readonly decides: boolean;
   readonly leader: ConfigurationMember | undefined;
-  /** The current election timeout. Absent: the wait does not adapt. */
+  /** Provides the current election timeout. Without it, the wait has a fixed length. */
   readonly consensus?: { readonly timeoutMs: number };
   /** Registers a listener that is called when the leader changes, and on other changes. */
   onChange(listener: () => void): () => void;
@@ -38,9 +38,9 @@ export function changeOrTimeout(
 }
 
 /**
- * Retries appends during an election for a short time, so that clients need not retry. It retries
- * only appends that certainly were not appended, and none of a stream, because later appends of the
- * stream have been refused by then.
+ * Retries appends during an election for a short time, so that clients need not retry. It retries only appends that
+ * certainly were not appended, and never an append on a stream, because later appends of the stream have been rejected
+ * by then.
  */
 export class LeaderWait {
   readonly #view: LeaderView;
@@ -102,9 +102,7 @@ export class LeaderWait {
   }
 }
 
-/**
- * The append was refused because another server leads or no leader is known; nothing was appended.
- */
+/** The append was rejected because another server leads or no leader is known; nothing was appended. */
 function isElsewhere(error: unknown): boolean {
   return error instanceof ProglogError && error.code === "NOT_LEADER" && error.notAppended;
 }

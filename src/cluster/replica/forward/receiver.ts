@@ -38,11 +38,10 @@ interface FollowedStream {
 }
 
 /**
- * The leader's side of forwarding. Forwarded appends are decided here or refused; they are never
- * forwarded again.
+ * The leader's side of forwarding. Forwarded appends are decided here or rejected; they are never forwarded again.
  *
- * The appends of a stream may arrive in several requests, and the network may lose one. Each append
- * has a position, so that everything after a gap is refused.
+ * The appends of a stream may arrive in several requests, and the network may lose one. Each append has a position, so
+ * that everything after a gap is rejected.
  */
 export class ForwardedAppends {
   readonly #deps: ForwardedDeps;
@@ -61,8 +60,8 @@ export class ForwardedAppends {
   }
 
   /**
-   * Resolves with the results of all appends of a request. Rejects with `notAppended` if the whole
-   * request was refused.
+   * Resolves with the results of all appends of a request. Rejects with `notAppended` if the whole request was
+   * rejected.
    */
   async answer(payload: Uint8Array, from: ReplicaId): Promise<Uint8Array> {
     const request = this.#taken(payload);
@@ -172,7 +171,7 @@ export class ForwardedAppends {
       throw error;
     }
     known.next += 1;
-    // Later appends of a stream that the map has dropped are refused.
+    // Later appends of a stream that the map has dropped are rejected.
     this.#streams.set(key, subject, known);
     return known.stream;
   }

@@ -44,7 +44,7 @@ import {
 } from "./codec.ts";
 import type { ForwardedAppend, ForwardKind, ForwardResult } from "./codec.ts";
 
-/** What forwarding uses of the `Replica` on this server. */
+/** The parts of the local `Replica` that forwarding uses. */
 export interface LocalReplica {
   /** Whether this replica is the leader, or is alone and will be. */
   readonly decides: boolean;
@@ -60,8 +60,8 @@ export interface LocalReplica {
 }
 
 /**
- * Sends a request to another server, without retries. Rejects with `notAppended` if the request was
- * not sent or was refused as a whole.
+ * Sends a request to another server, without retries. Rejects with `notAppended` if the request was not sent or was
+ * rejected as a whole.
  */
 export type AskLeader = (
   leader: ConfigurationMember,
@@ -79,7 +79,7 @@ export interface ForwarderDeps {
   readonly schedule: (task: () => void) => void;
 }
 
-/** The leader that receives the unanswered appends of a stream. */
+/** The leader that receives the pending appends of a stream. */
 interface Route {
   readonly leader: number;
   readonly term: number;
@@ -89,9 +89,9 @@ interface Route {
 
 interface Session {
   route: Route | undefined;
-  /** Appends sent to the leader and not answered. */
+  /** The number of appends that were sent to the leader and await a response. */
   sent: number;
-  /** Appends sent or queued, and not answered. */
+  /** The number of appends, sent or still queued, that await a response. */
   unanswered: number;
 }
 
@@ -115,10 +115,10 @@ interface Waiting {
  * - Each append is sent at most once. The leader is determined when it is sent.
  * - An error has `notAppended` only if the append was not sent, or the leader reported that it was
  *   not appended.
- * - All unanswered appends of a stream go to the same leader, in order. Appends for a new leader
- *   are refused until the earlier ones are answered.
- * - The number and size of queued and unanswered appends are limited, and subjects are served round
- *   robin, as on the leader.
+ * - All pending appends of a stream go to the same leader, in order. Appends for a new leader are rejected until the
+ *   earlier ones have completed.
+ * - The number and size of queued and pending appends are limited, and subjects are served round robin, as on the
+ *   leader.
  */
 export class Forwarder {
   readonly #deps: ForwarderDeps;
@@ -138,10 +138,7 @@ export class Forwarder {
     this.#nextStream = below(deps.random, 2 ** 31) * 2 ** 16;
   }
 
-  /**
-   * Whether an append must be forwarded: another server leads, or has unanswered appends of the
-   * same stream.
-   */
+  /** Whether an append must be forwarded: another server leads, or has pending appends of the same stream. */
   isNeeded(options: AppendOptions): boolean {
     return !this.#local.decides || this.#isElsewhere(options);
   }
@@ -202,7 +199,7 @@ export class Forwarder {
     return this.#forward({ signal, origin }, "producer", body, { local }).then(identityOf);
   }
 
-  /** Whether another server has unanswered appends of the same stream. */
+  /** Whether another server has pending appends of the same stream. */
   #isElsewhere({ stream }: AppendOptions): boolean {
     if (!this.#hasSessions || stream === undefined) return false;
     return (this.#sessions.get(stream)?.unanswered ?? 0) > 0;
@@ -437,7 +434,10 @@ function timeoutOf({ origin }: AppendOptions, nowMs: number): number {
   return Math.max(1, Math.min(baseLimits.forwardTimeoutMs, Math.ceil(leftMs)));
 }
 
-/** The leader applies the limit of a topic, because this server may not have its latest settings. */
+/**
+ * The most permissive record size limit. The leader enforces the topic's own limit, because this server may not have
+ * the latest settings.
+ */
 function highestLimit(to: AppendTarget | undefined): number {
   return leaderTarget(to) === undefined
     ? baseLimits.recordBytesMax
@@ -451,8 +451,7 @@ function checkedBatch(batch: Uint8Array, to: AppendTarget | undefined): Uint8Arr
 }
 
 /**
- * The leader changed while earlier appends of the stream were unanswered, so later ones are refused
- * to keep the order.
+ * The leader changed while earlier appends of the stream were pending, so later ones are rejected to keep the order.
  */
 function otherWay(): ProglogError {
   const text = "the leader changed while earlier appends of the same stream were unanswered";

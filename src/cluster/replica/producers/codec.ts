@@ -10,7 +10,7 @@ import {
 } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 
-/** A batch in the producer table, kept so that a retry gets the same answer. */
+/** A batch in the producer table, kept so that a retry gets the same response. */
 export interface ProducerBatch {
   /** The sequence of its first record, 0..2^31−1. */
   readonly baseSequence: number;
@@ -22,7 +22,7 @@ export interface ProducerBatch {
   readonly appendedAt: number;
 }
 
-/** Sequences are below this number, and continue at 0. */
+/** Sequence numbers wrap around to 0 at this value. */
 export const SEQUENCES = 2_147_483_648;
 
 /** The next sequence of a producer; a new epoch starts at 0. */

@@ -23,13 +23,16 @@ const IDLE_STEPS = limits.transientIdleMs / limits.transientExpiryIntervalMs;
  * again, so a late retry is rejected. An early expiry only leaves the outcome of that retry unknown.
  *
  * Idle time counts by the wall clock, because the times of batches survive restarts and elections. It also counts in
- * steps of the loop, because a wrong clock can have put those times in the future. Followers count steps too, so that
+ * steps of the loop, because a wrong clock may have put those times in the future. Followers count steps too, so that
  * an election loses no progress.
  */
 export class ProducerExpiry {
   readonly #deps: ProducerExpiryDeps;
   readonly #loop: BackgroundLoop;
-  /** The commit index at the latest `IDLE_STEPS` steps since the last one without a leader, the newest last. */
+  /**
+   * The commit index at each of the last `IDLE_STEPS` steps, oldest first. A step without a known leader clears the
+   * list.
+   */
   #stepIndexes: number[] = [];
   /** The wall time at which `committed` last checked for a crowded table. */
   #checkedAtMs = -Infinity;
@@ -54,8 +57,8 @@ export class ProducerExpiry {
     this.#checkedAtMs = nowMs;
     const { usedRatio } = producers.transientUsage;
     if (usedRatio < limits.transientCrowdedRatio) return;
-    // New clients would lose idempotence while they wait for the next steps. As long as there is room, the time
-    // since the last check does not count as idle, because it can be a clock jump or an outage.
+    // Expire now, because new clients would lose idempotence while waiting for the next steps. Unless the table is
+    // full, the time since the last check does not count as idle, because it may be a clock jump or an outage.
     const asOfMs = usedRatio < limits.transientFullRatio ? Math.min(earlierMs, nowMs) : nowMs;
     void this.#loop.run(() => this.#expire(Infinity, 0, asOfMs));
   }
@@ -90,7 +93,8 @@ export class ProducerExpiry {
       if (lastIndex > indexMax) break;
       if (lastIndex <= idleIndex || usedAtMs <= idleSinceMs) throughIndex = lastIndex;
     }
-    // New clients can take over ids so quickly that no producer is ever idle for long.
+    // Clean up orphaned rows even if no producer is idle: new clients can take over ids so quickly that none stays idle
+    // for long.
     if (throughIndex === 0 && !producers.mayHaveOrphans) return;
     try {
       if (needsLevel && !(await levels.raise(PRODUCER_EXPIRY_LEVEL))) return;

@@ -30,10 +30,10 @@ const ROUND_BYTES_MAX = limits.roundProposalsMax * ROW_BYTES_MAX;
 interface Row extends Piece {
   readonly key: string;
   readonly owner: string;
-  /** Whether `RecentBatches` counts it. */
+  /** Whether `RecentBatches` counts this row. */
   isRecent: boolean;
   readonly isTransient: boolean;
-  /** What `TransientQuota` counts for it. */
+  /** The bytes that `TransientQuota` counts for this row. */
   transientBytes: number;
   older: Row | undefined;
   newer: Row | undefined;
@@ -54,10 +54,10 @@ export interface LastBatch extends ProducerIdentity {
 
 /**
  * The last batches of producers in topics; those in `default` are part of the producer. A full table evicts its least
- * recently used rows, which is also how the rows of deleted topics disappear. Like the producer table, what `encode`
- * returns is a pure function of the log's entries.
+ * recently used rows, which is also how the rows of deleted topics disappear. Like the producer table, the encoded form
+ * is a pure function of the log's entries.
  *
- * Rows are kept as `encode` returns them, because each new segment stores them.
+ * Rows are kept in encoded form, because each new segment stores them.
  */
 export class ProducerPartitions {
   /** Called when the full table evicts a row of a transient producer. `#dropped` does not keep these. */
@@ -183,7 +183,10 @@ export class ProducerPartitions {
     this.#isTight = !this.#recent.hasRoomForAll(ROUND_BYTES_MAX);
   }
 
-  /** Whether a transient producer has room for one more batch. Unlimited growth would evict the rows of quiet producers. */
+  /**
+   * Whether a transient producer has capacity for one more batch. Unlimited growth would evict the rows of quiet
+   * producers.
+   */
   admitsTransient(producer: OwnedProducer, partition: PartitionId): boolean {
     if (this.#transient.admits(producer, producer.owner)) return true;
     const own = this.#rows.get(keyOf(producer.id, producer.epoch, partition));
@@ -191,14 +194,15 @@ export class ProducerPartitions {
     return this.#epochOf(own) !== producer.epoch || own.length === ROW_BYTES_MAX;
   }
 
-  /** Reserves room for one more batch. Returns false if its subject has used up its share. */
+  /** Reserves capacity for one more batch. Returns false if its subject has used up its share. */
   reserve(
     { id: producerId, epoch, owner }: OwnedProducer,
     partition: PartitionId,
     { isAlone, nowMs }: Pick<RoomRequest, "isAlone" | "nowMs">,
   ): boolean {
     if (isTransientProducer(producerId) && this.#recent.hasUsedHalf(owner)) {
-      // Plain appends also work without a producer, so they leave the rest to the other producers.
+      // Transient producers leave the remaining capacity to other producers, because plain appends also work without a
+      // producer.
       const own = this.#rows.get(keyOf(producerId, epoch, partition));
       if (own?.isRecent !== true || own.length < ROW_BYTES_MAX) return false;
     }
@@ -222,8 +226,8 @@ export class ProducerPartitions {
   }
 
   /**
-   * Whether a batch continues those of its producer in a deleted topic: it is the next one, or repeats
-   * one whose answer was lost. Looks at all rows.
+   * Whether a batch continues those of its producer in a deleted topic: it is the next one, or repeats one whose
+   * response was lost. Looks at all rows.
    */
   continues(
     { id, epoch, sequence }: ProducerStamp,

@@ -59,14 +59,14 @@ export interface ProducerTarget {
 
 const TO_DEFAULT: ProducerTarget = { partition: PARTITION_OF_DEFAULT, isDeleted: () => false };
 
-/** The replica whose log has the table. */
+/** The replica that owns the producer table. */
 export interface ProducerTableUser {
   readonly log: { readonly topics: TopicTable };
   readonly observer: Observer;
   readonly isLeading: () => boolean;
 }
 
-/** What is to be done with a stamped batch. */
+/** The decision for a batch with a producer stamp (id, epoch and sequence). */
 export type ProducerDecision =
   | { readonly kind: "append" }
   /**
@@ -90,7 +90,7 @@ interface MutableProducer extends Producer {
  * so every replica has the same table at the same index. It covers the whole local log, including
  * uncommitted entries.
  *
- * - `apply` does not depend on time, and ignores entries that `decide` would have refused.
+ * - `apply` does not depend on time, and ignores entries that `decide` would have rejected.
  * - A producer keeps the last `producerBatchesMax` batches of its current epoch, in order.
  * - A producer belongs to the subject that created it. Other subjects can neither use it nor take
  *   its name. A producer without an owner (created without a certificate, or by a server version
@@ -105,8 +105,7 @@ interface MutableProducer extends Producer {
  *   recently used of all.
  * - Idle transient producers are removed by an entry (`ProducerExpiry`).
  * - Stored names (`storedName`) are unique.
- * - Of transactional producers, it has only the batches. Their stamps have `TRANSACTIONAL_EPOCHS`
- *   added.
+ * - For transactional producers, the table stores only the batches. Their stamps have `TRANSACTIONAL_EPOCHS` added.
  */
 export class ProducerTable implements SideState {
   /** Called when the full table has forgotten a producer, or its batches in a partition. See `register`. */
@@ -137,8 +136,8 @@ export class ProducerTable implements SideState {
   #evictionBound = 0;
   #mayHaveOrphans = false;
   /**
-   * The subject of a transactional producer. Only the shares depend on it, which are not
-   * replicated. See `register`.
+   * Looks up a transactional producer's subject. Only the quotas depend on it, and they are not replicated. See
+   * `register`.
    */
   transactionOwnerOf: (producerId: number) => string | undefined = () => undefined;
 
@@ -163,7 +162,7 @@ export class ProducerTable implements SideState {
   /**
    * A replica calls this when it starts. The constructor cannot take the replica: the log replays its entries into the
    * table while it opens, and offline commands have no replica at all. Without a replica, nothing is reported, and
-   * transactional batches count to no subject. What `encode` returns depends on neither.
+   * transactional batches are not charged to any subject. The encoded table depends on neither.
    */
   register({ log, observer, isLeading }: ProducerTableUser): void {
     this.transactionOwnerOf = (id) => log.topics.transactions.ofProducer(id)?.owner;
@@ -230,12 +229,11 @@ export class ProducerTable implements SideState {
   }
 
   /**
-   * Reserves the room to remember a batch, after `decide` has accepted it. Returns
-   * `RESOURCE_EXHAUSTED` if the owner of its producer has used up its share (`RecentBatches`,
-   * `TransientQuota`).
+   * Reserves capacity to remember a batch, after `decide` has accepted it. Returns `RESOURCE_EXHAUSTED` if the owner of
+   * its producer has used up its share (`RecentBatches`, `TransientQuota`).
    */
   reserve(stamp: ProducerStamp, partition: PartitionId, nowMs: number): ProglogError | undefined {
-    // The batches in `default` are a part of the producer, which has room for them.
+    // Batches in `default` need no reservation, because they are stored in the producer's own row.
     if (isDefault(partition)) return undefined;
     const isTransactional = stamp.epoch >= TRANSACTIONAL_EPOCHS;
     const producer = isTransactional ? this.#transactional(stamp) : this.#byId.get(stamp.id);
@@ -251,15 +249,14 @@ export class ProducerTable implements SideState {
     );
   }
 
-  /** Call this when the log gets the batches for which room was reserved. */
+  /** Call this when the log gets the batches for which capacity was reserved. */
   releaseAll(): void {
     this.#partitions.releaseAll();
   }
 
   /**
-   * Decides whether `subject` may append a batch of `recordCount` records; undefined is a client
-   * without a certificate. Batches above `committedIndex` count as unanswered. All errors except
-   * `DUPLICATE_SEQUENCE` have `notAppended`.
+   * Decides whether `subject` may append a batch of `recordCount` records; undefined is a client without a certificate.
+   * Batches above `committedIndex` count as pending. All errors except `DUPLICATE_SEQUENCE` have `notAppended`.
    *
    * - `UNKNOWN_PRODUCER`: the producer does not exist, was forgotten or belongs to another subject,
    *   or the epoch was never assigned. All cases have the same error, so that clients cannot probe
@@ -320,9 +317,9 @@ export class ProducerTable implements SideState {
   }
 
   /**
-   * Like `decide`, for a batch that the rules of transactions have accepted for `row`. Only a batch of
-   * the open transaction can be repeated: an earlier one may be aborted, and some clients use its
-   * sequence again. The error is never `DUPLICATE_SEQUENCE`, which clients take for success.
+   * Like `decide`, for a batch that `TransactionRules` has accepted for `row`. Only a batch of the open transaction can
+   * be repeated: an earlier one may be aborted, and some clients use its sequence again. The error is never
+   * `DUPLICATE_SEQUENCE`, which clients treat as success.
    */
   decideTransactional(
     stamp: ProducerStamp,
@@ -410,9 +407,8 @@ export class ProducerTable implements SideState {
   }
 
   /**
-   * The error for a repeated sequence with other records than those in the log: two clients use the
-   * same producer. The code is `SEQUENCE_GAP`, because clients may treat `DUPLICATE_SEQUENCE` as
-   * success.
+   * The error for a repeated sequence whose records differ from those in the log: two clients use the same producer.
+   * The code is `SEQUENCE_GAP`, because clients may treat `DUPLICATE_SEQUENCE` as success.
    */
   otherRecords(stamp: ProducerStamp, partition: PartitionId = PARTITION_OF_DEFAULT): ProglogError {
     const expected = nextSequence(this.#batchesBefore(stamp, partition));
@@ -459,12 +455,12 @@ export class ProducerTable implements SideState {
   }
 
   /**
-   * The payload of an entry that makes the producer of a batch known, by Kafka's rule; undefined if it
-   * is known, or cannot be accepted. Kafka's clients raise their epoch themselves, and go on with the
-   * identity that they got from a log that has forgotten it, or from another cluster.
+   * The payload of an entry that registers a batch's producer, if Kafka would accept it; undefined if the producer is
+   * already known or cannot be accepted. Kafka clients bump their epoch themselves, and keep using an identity that the
+   * log has evicted or that came from another cluster.
    *
-   * In `default`, a new producer must begin with sequence 0, because released servers ignore its
-   * batches otherwise. Its client then raises the epoch.
+   * In `default`, a new producer must start at sequence 0, because released servers otherwise ignore its batches. A
+   * client that is rejected for this bumps its epoch.
    */
   adopted(
     { id, epoch, sequence }: ProducerStamp,
@@ -530,7 +526,8 @@ export class ProducerTable implements SideState {
       this.#insert(withFields(producer, { batches: [...producer.batches] }));
       this.#transient.restoreUse(producer.id, producer.batches.at(-1));
     }
-    // Rows outlive their producers, and the owner with the most producers loses them first.
+    // Rows outlive their producers. Charge orphaned rows to the owner with the most producers, whose producers are
+    // evicted first.
     const largest = this.#shares.largestOwner();
     this.#partitions.restore(bytes.subarray(end), (id) => this.#byId.get(id)?.owner ?? largest);
     this.#mayHaveOrphans = false;
@@ -538,7 +535,7 @@ export class ProducerTable implements SideState {
       if (this.#hasEnded(producer)) this.#mayHaveOrphans = true;
       else this.#transient.restoreUse(producer.id, batch);
     }
-    // A producer that is marked needlessly only makes its client register again.
+    // Marking too many producers is safe: it only makes their clients register again.
     for (const producer of this.#transientBefore(this.#evictedIndexMax))
       this.#withEvictedRows.add(producer);
   }
@@ -663,7 +660,7 @@ const TOPICS_HEAD_BYTES = 8;
 const BOUND_VERSION = 3;
 const BOUND_HEAD_BYTES = 16;
 
-/** Whether another batch would remove an unanswered batch from the table. */
+/** Whether another batch would remove a pending batch from the table. */
 function isFull(batches: readonly ProducerBatch[], committedIndex: number): boolean {
   return (
     batches.length >= baseLimits.producerBatchesMax &&
@@ -732,7 +729,7 @@ function refuse(
 ): Extract<ProducerDecision, { kind: "refuse" }> {
   const details = detailsOf(stamp);
   if (expected !== undefined) details["expectedSequence"] = String(expected);
-  // A used sequence was probably used by an earlier attempt to append these records.
+  // A duplicate sequence probably comes from an earlier attempt to append these records, so they may be in the log.
   const notAppended = code !== "DUPLICATE_SEQUENCE";
   return { kind: "refuse", error: new ProglogError(code, message, { details, notAppended }) };
 }

@@ -9,8 +9,8 @@ const GROWS_UP_TO = 7 / 8;
 /** Replaces `GROWS_UP_TO` while no other subject has a producer. It leaves 128 KiB for the next subject. */
 const GROWS_ALONE_UP_TO = 79 / 80;
 /**
- * Rows stay recent as long as they are used. So that the largest subject makes room for others, its
- * newest producers beyond this part of the room are paused until their rows are no longer recent.
+ * Rows stay recent as long as they are used. To free capacity for other subjects, the largest subject's newest
+ * producers beyond this fraction of its available capacity are paused until their rows are no longer recent.
  */
 const KEEPS_UP_TO = 15 / 16;
 /** Choosing the producers to pause requires a sort, so the choice is cached for this long. */
@@ -21,7 +21,7 @@ interface Usage {
   readonly bytesByProducer: Map<number, number>;
 }
 
-/** A batch for a partition of a topic. */
+/** A request for the capacity to remember one batch in a partition. */
 export interface RoomRequest {
   readonly owner: string;
   readonly producerId: number;
@@ -44,7 +44,7 @@ export class RecentBatches {
   readonly #capacityBytes: number;
   readonly #byOwner = new Map<string, Usage>();
   #bytes = 0;
-  /** For batches that are decided, and are not in the table yet. */
+  /** The bytes reserved for batches that are decided but not in the table yet. */
   readonly #reserved = new UsageBySubject();
   #pause: { readonly owner: string; readonly fromId: number } | undefined;
   #pauseChosenAtMs = -Infinity;
@@ -57,7 +57,7 @@ export class RecentBatches {
     return this.#bytes / this.#capacityBytes;
   }
 
-  /** Whether no subject can be refused, even if all grow by `bytes` together. */
+  /** Whether no subject can be rejected, even if all grow by `bytes` together. */
   hasRoomForAll(bytes: number): boolean {
     return this.#bytes + this.#reserved.total + bytes <= this.#capacityBytes * GROWS_UP_TO;
   }
@@ -66,7 +66,7 @@ export class RecentBatches {
     return (this.#byOwner.get(owner)?.bytes ?? 0) / this.#capacityBytes;
   }
 
-  /** Whether a subject has half of the room that the others leave. */
+  /** Whether a subject uses at least half of the capacity that other subjects leave free. */
   hasUsedHalf(owner: string): boolean {
     return this.ratioOf(owner) >= 1 - this.usedRatio;
   }
@@ -90,7 +90,7 @@ export class RecentBatches {
     if (usage.bytes === 0) this.#byOwner.delete(owner);
   }
 
-  /** Reserves room until `releaseAll`. Returns false if the batch must be refused. */
+  /** Reserves capacity until `releaseAll`. Returns false if the batch must be rejected. */
   reserve({ owner, producerId, bytes, isAlone, nowMs }: RoomRequest): boolean {
     if (!isAlone && this.#isPaused(owner, producerId, nowMs)) return false;
     if (bytes <= 0) return true;

@@ -59,7 +59,7 @@ export class SharedMap<V> {
   }
 }
 
-/** The highest limit for each count with which all fit into `capacity` (max-min fairness). */
+/** The highest per-owner limit at which all counts together fit into `capacity` (max-min fairness). */
 function fairShare(counts: readonly number[], capacity: number): number {
   let left = capacity;
   for (const [at, count] of counts.toSorted((a, b) => a - b).entries()) {

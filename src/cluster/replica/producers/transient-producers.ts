@@ -16,9 +16,9 @@ export interface TransientUse {
 /**
  * Keeps the transient producers of a `ProducerTable` from evicting the others.
  *
- * The table's eviction rule must stay that of released servers, or the replicas of a mixed cluster would
- * differ. So the leader chooses entries that all releases apply alike: a new producer replaces the one
- * with its id, and the one with its stored name.
+ * The table's eviction rule must match that of released servers, or the replicas of a mixed cluster would diverge. So
+ * the leader chooses entries that all releases apply alike: a new producer replaces the one with its id, and the one
+ * with its stored name.
  */
 export class TransientProducers {
   readonly #table: ReadonlyMap<number, Producer>;

@@ -67,7 +67,7 @@ export async function openLogFixture(options: Partial<LogOptions> = {}): Promise
   return { log, disk, producers, logClock };
 }
 
-/** A leading replica on such a log. */
+/** Starts a leader on a log from `openLogFixture`. */
 export async function startFixture(
   logOptions: Partial<LogOptions> = {},
   options: Partial<ReplicaOptions> = {},

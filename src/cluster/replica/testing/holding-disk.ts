@@ -6,7 +6,7 @@ import { callsOf } from "../../../storage/log/disk/disk.ts";
 
 type CallKind = "read" | "write" | "sync";
 
-/** The simulated disk, on which a test can hold the calls to the stores of segments, and then end or fail them. */
+/** A simulated disk on which a test can block I/O to segment files, and later complete or fail it. */
 export class HoldingDisk extends FaultDisk implements Disk {
   /** Later calls of this kind wait for `release` or `fail`. */
   holds: CallKind | undefined;

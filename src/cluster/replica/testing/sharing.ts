@@ -56,7 +56,7 @@ export interface Sharing {
   readonly warnings: readonly Fields[];
   readonly writer: (subject: string) => Promise<Writer>;
   readonly usedRatio: (table: string) => number | undefined;
-  /** Time passes only by this. */
+  /** Advances the wall clock, which otherwise stands still. */
   readonly pass: (ms: number) => void;
 }
 

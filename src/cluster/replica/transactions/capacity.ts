@@ -12,7 +12,7 @@ export interface TransactionCapacity {
   readonly openTransactionsBytesMax: number;
 }
 
-/** What must happen before a row is stored. */
+/** The eviction that is needed before a row can be stored. */
 export type IdEviction =
   /** These idle rows are deleted; usually none. */
   | { readonly kind: "drop"; readonly producerIds: readonly number[] }
@@ -21,8 +21,8 @@ export type IdEviction =
   | { readonly kind: "full" };
 
 /**
- * A full table drops idle ids of the subject that has most, in the given order.
- * `replaced` is the present row of the id, whose owner changes.
+ * A full table evicts idle ids of the subject that has the most, in the given order. `replaced` is the id's current
+ * row, whose owner changes.
  */
 export function evictionFor(
   table: TransactionTable,
@@ -54,7 +54,7 @@ export function evictionFor(
     excessBytes -= sizeOf(row);
     if (excessIds <= 0 && excessBytes <= 0) return { kind: "drop", producerIds };
   }
-  // Otherwise a subject could keep all others out, by an open transaction for each of its ids.
+  // Abort if necessary, because a subject could otherwise lock out all others by keeping a transaction open on each id.
   const isAboveShare = shares.of(loser) > shares.of(owner) + added;
   return open !== undefined && isAboveShare ? { kind: "abort", row: open } : { kind: "full" };
 }
@@ -64,8 +64,8 @@ function sizeOf({ transactionalId, owner }: TransactionRow): number {
 }
 
 /**
- * Limits the state of open transactions. A subject can grow up to a part of what the others leave, as in
- * `RecentBatches`. It also counts what decided batches will add, until the table has them.
+ * Limits the state of open transactions. As in `RecentBatches`, a subject can use a fraction of the capacity that other
+ * subjects leave free. The quota includes decided batches that are not in the table yet.
  */
 export class OpenTransactionQuota {
   readonly #bytesMax: number;

@@ -1,6 +1,6 @@
 import type { TransactionRow } from "#storage/log";
 
-/** Clients send offsets to the coordinator of the group, perhaps on another connection than the rest. */
+/** Clients send offsets to the group coordinator, possibly on a different connection from their other requests. */
 export type RequestPath = "transaction" | "offsets";
 
 /**

@@ -3,7 +3,10 @@ import type { ProducerIdentity } from "#base";
 import type { TransactionRow, TransactionTable } from "#storage/log";
 import * as limits from "../limits.ts";
 
-/** Flink appends a subtask and a checkpoint. In other ids, the variable part is the first word with a digit, or the last word. */
+/**
+ * Matches the fixed prefix of a generated transactional id. Flink appends a subtask and a checkpoint number. In other
+ * ids, the variable part starts at the first word with a digit, or is the last word.
+ */
 const PREFIX = /^.*(?=-\d+-\d+$)|^\D*[^a-z\d]|^\D*/is;
 
 /** A planned eviction. Each use of the row replaces its `producer` object, which cancels the eviction. */

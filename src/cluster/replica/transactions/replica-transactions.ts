@@ -33,7 +33,7 @@ export interface ReplicaTransactionsDeps {
 
 const STATES = { commit: "committed", abort: "aborted" } as const;
 
-/** The transactions of a replica's log: `Transactions` of the services, which describes the methods. */
+/** Implements the services' `Transactions` interface, which documents the methods, for a replica's log. */
 export class ReplicaTransactions {
   readonly #deps: ReplicaTransactionsDeps;
 
@@ -79,7 +79,8 @@ export class ReplicaTransactions {
   }
 
   *allPendingOffsets(): Generator<Uint8Array, void> {
-    // An uncommitted end entry can still be lost, and the next leader can end the transaction with another result.
+    // Include the committed table, because an uncommitted end entry can still be lost, and the next leader can end the
+    // transaction with a different result.
     for (const { transactions } of [this.#deps.log.topics, this.#committed]) {
       for (const { open } of transactions.open) yield* open?.offsets ?? [];
     }

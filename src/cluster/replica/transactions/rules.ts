@@ -63,7 +63,7 @@ export interface NextEntry {
 
 /** `producer` is the identity of the transactional id afterwards. */
 export type TransactionStep =
-  /** The log already is as requested. */
+  /** The log is already in the requested state, so no entry is needed. */
   | { readonly kind: "answer"; readonly producer: ProducerIdentity | undefined }
   /**
    * `ends` is set if the entry ends an open transaction. That unblocks readers and retention, so the entry may use the
@@ -106,7 +106,7 @@ export interface TransactionRulesDeps {
  * - It reads the appended view of the table. Before `decide`, the table must have all decided entries,
  *   and after it, the entry of the step.
  * - Each step is one entry or none, so a request can be repeated at another leader.
- * - Methods throw a `ProglogError` with `notAppended` to refuse.
+ * - Methods throw a `ProglogError` with `notAppended` to reject.
  */
 export class TransactionRules {
   readonly #log: { readonly topics: TopicTable };
@@ -183,11 +183,11 @@ export class TransactionRules {
     this.#quota.releaseAll();
   }
 
-  /** Why a batch outside of a transaction must not have this producer id; undefined if it may. */
+  /** The error for a non-transactional batch that uses a transactional producer's id; otherwise undefined. */
   plainRefusal(producerId: number): ProglogError | undefined {
     if (this.#table.ofProducer(producerId) === undefined) return undefined;
     const message = `producer ${producerId} can append only in transactions`;
-    // With this code, a client of gRPC or HTTP creates another producer.
+    // This error code makes gRPC and HTTP clients create a new producer.
     return refusal("invalid-state", message, "UNKNOWN_PRODUCER");
   }
 
@@ -198,7 +198,7 @@ export class TransactionRules {
     const isOwn = row === undefined || row.owner === ownerOf(subject);
     if (row !== undefined && !isOperator) checkOwner(row, subject);
     const owner = isOwn || !isOperator ? ownerOf(subject) : "";
-    // Without a row, nothing is known that the client's identity could contradict.
+    // Without a row, there is nothing to check the client's identity against, so it is ignored.
     const previous = row && request.producer;
     if (row !== undefined && previous !== undefined && !isSame(previous, row.producer)) {
       if (isSame(previous, row.previous)) return { kind: "answer", producer: row.producer };
@@ -292,7 +292,8 @@ export class TransactionRules {
     }
     const row = this.#current(request, subject, "transaction");
     if (row.open === undefined && !raisesEpoch) return repeatedEnd(row, result);
-    // With version 2, a client aborts even if none of its batches has arrived, to fence them.
+    // Only a commit needs an open transaction. In transaction version 2, a client aborts even if none of its batches
+    // has arrived, in order to fence them.
     if (row.open === undefined && commit) throw notOpen(row);
     const next = raisesEpoch ? successorOf(producer) : producer;
     const { term, appendedAt } = at;
@@ -332,7 +333,7 @@ export class TransactionRules {
     return { kind: "append", payload, producer: resolved(next, at), ends: "abort" };
   }
 
-  /** The pending offsets as records of the groups. If their topic was deleted, so were the groups. */
+  /** Encodes the pending offsets as records for the groups topic. If that topic was deleted, so were the groups. */
   #offsetParts({ open }: TransactionRow, { term, appendedAt }: NextEntry): TopicPart[] {
     const to = this.#log.topics.named(GROUPS_TOPIC)?.partitions[0];
     if (to === undefined || open === undefined || open.offsets.length === 0) return [];

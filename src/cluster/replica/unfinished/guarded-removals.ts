@@ -1,5 +1,5 @@
 /**
- * Proposes the removals of age and size limits, so that none deletes an unfinished record of a topic with
+ * Proposes removals for age and size limits, so that none deletes an unfinished record of a topic with
  * `retention.unfinished=keep`.
  *
  * A pass plans with an estimate of the groups' progress, and planning takes time. So each removal is checked against
@@ -112,14 +112,14 @@ export class GuardedRemovals {
     return keepsUnfinished(partition?.topic.settings) ? partition : undefined;
   }
 
-  /** A damaged table of topics may lack the topics that store the groups. */
+  /** Undefined while the topic table is damaged, because it may lack the topics that store group state. */
   get #guard(): RetentionGuard | undefined {
     const { log, appends, guard } = this.#deps;
     const { table, lacksEntries } = log.committedTopics;
     return appends.isLeading && !table.isIncomplete && !lacksEntries ? guard() : undefined;
   }
 
-  /** A problem of the groups must not stop the retention of other topics. */
+  /** Only logs the error, because a problem with the groups must not stop retention in other topics. */
   #report(error: unknown): undefined {
     if (!(error instanceof ProglogError)) throw error;
     const reason = `topics with retention.unfinished=keep keep all records for now: ${error.message}`;

@@ -58,7 +58,7 @@ export class Holds {
   async #read({ partition, group, offset }: Backlog): Promise<RetentionHold | undefined> {
     const { log, partitions } = this.#deps;
     try {
-      // Some Kafka clients never commit the offset of a final transaction marker.
+      // Check that real records remain, because some Kafka clients never commit past a final transaction marker.
       if (partitions.countRecords(partition, offset, Infinity) === 0) return undefined;
       const sinceMs = await log.retention.appendTimeOf(partition, offset);
       if (sinceMs === undefined) return undefined;
@@ -70,7 +70,7 @@ export class Holds {
         sinceMs,
       };
     } catch (error) {
-      // The record was just deleted, or is damaged, which has its own reports.
+      // The record was just deleted, or is damaged. Damage is reported elsewhere.
       if (error instanceof ProglogError) return undefined;
       throw error;
     }
