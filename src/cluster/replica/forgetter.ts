@@ -146,9 +146,9 @@ function withReason(
   if (waitsFor === undefined) return refusal;
   const until =
     waitsFor === "archive"
-      ? "the archive has erased them: see its status"
+      ? "the archive has erased them; check the archive status"
       : `the log has feature level ${SPARSE_LEVEL} (${levelRefusal?.message ?? "this server no longer leads"})`;
   const { code, details, notAppended } = refusal;
-  const message = `${refusal.message}. The records of ${waiting} ranges are removed, but these count until ${until}`;
+  const message = `${refusal.message}. The records of ${waiting} ranges have been removed, but those ranges count toward the limit until ${until}`;
   return new ProglogError(code, message, { details, notAppended });
 }

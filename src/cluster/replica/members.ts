@@ -175,7 +175,7 @@ export class Members {
     const joint = { voters, votersOutgoing: voters, learners: [], learnersNext: [] };
     const { length } = encodeConfiguration(withFields(joint, { autoLeave: false }));
     if (voters.length > raftLimits.raftMembersMax) {
-      throw refused(`${voters.length} members are more than a cluster can have`);
+      throw refused(`${voters.length} members are more than a cluster can have; the limit is ${raftLimits.raftMembersMax}`);
     }
     if (length <= logLimits.configurationBytesMax) return;
     throw refused(

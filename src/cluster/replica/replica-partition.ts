@@ -171,7 +171,7 @@ export class ReplicaPartition {
     return read().catch((error: unknown) => {
       if (!awaitsCopy(error)) throw this.#temporaryIfRepairable(error);
       if (erasures === this.erasures) throw error;
-      const message = "this server is behind a further round of compaction: try again";
+      const message = "this server has not caught up with the latest compaction round; try again";
       throw new ProglogError("UNAVAILABLE", message, { cause: error });
     });
   }

@@ -82,7 +82,7 @@ export class TotalRetention {
     }
     if (cut === undefined) return;
     if (cut.removals === undefined) {
-      const reason = `the side file of the segment at index ${cut.index} is damaged: a later segment is used`;
+      const reason = `the side file of the segment at index ${cut.index} is damaged; using a later segment instead`;
       observer.log("warn", "replica.retention-failed", { code: "DATA_LOSS", reason });
     }
     const removals = cut.removals && [...cut.removals, ...(await this.#finishedIn(cut, finished))];

@@ -96,7 +96,7 @@ export function offsetMismatch(expected: number, next: number, to?: TopicPartiti
   const which = to && { topic: to.topic, partition: String(to.partition) };
   return new ProglogError(
     "OFFSET_MISMATCH",
-    `the next offset${where} is ${next}, and the append was for ${expected}`,
+    `the next offset${where} is ${next}, but the append expected ${expected}`,
     { details: { expected: String(expected), next: String(next), ...which }, notAppended: true },
   );
 }

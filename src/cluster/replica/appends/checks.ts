@@ -52,7 +52,7 @@ export function checkConditions({ to, stamp, expectedOffset }: AppendOptions): v
     throw unknownPartition(to, 1);
   }
   if (expectedOffset !== undefined && !isWhole(expectedOffset, Number.MAX_SAFE_INTEGER)) {
-    throw invalid(`expected offset ${expectedOffset} is invalid: an offset is an integer from 0`);
+    throw invalid(`expected offset ${expectedOffset} is invalid: an offset must be a non-negative integer`);
   }
   if (stamp === undefined) return;
   const { id, epoch, sequence } = stamp;
@@ -129,7 +129,7 @@ export function checkBatches(
     const check = isCompressed(batch) ? validateBatchHeader : admitBatch;
     const header = check(batch, false, recordLimit);
     if (batchCodec(batch) > BATCH_CODEC.zstd) throw unsupportedCompression(batchCodec(batch));
-    if (header.producerId >= 0) throw invalid("an append to several topics has no producer stamps");
+    if (header.producerId >= 0) throw invalid("an append to several topics cannot have producer stamps");
     unchecked.push(...uncheckedOf(batch, header, to, recordLimit));
   }
   const bytes = partsBytes(batches);
@@ -170,7 +170,7 @@ function checkGap(batch: Uint8Array, expectedOffset: number | undefined): void {
   const stamped = new Uint8Array(batch);
   for (const each of [wanted, stamped]) stampBatch(each, 0, 0);
   if (Buffer.compare(wanted, stamped) === 0) return;
-  throw new ProglogError("CORRUPT_BATCH", "a batch without records is no valid gap batch");
+  throw new ProglogError("CORRUPT_BATCH", "the batch has no records and is not a valid gap batch");
 }
 
 /** The stamp from the batch header. A stamp in the request must be the same. */
@@ -188,7 +188,7 @@ export function batchStamp(
 
 export function checkOffset(offset: number): void {
   if (!isWhole(offset, Number.MAX_SAFE_INTEGER))
-    throw invalid(`offset ${offset} is invalid: an offset is an integer from 0`);
+    throw invalid(`offset ${offset} is invalid: an offset must be a non-negative integer`);
 }
 
 /** The same error, marked as not appended. */

@@ -54,7 +54,7 @@ export function compactionEntry(
   if (step.kind === "batches") {
     const copy = topics.unfinishedCopy;
     if (copy?.topicId !== step.copyId) throw stale("the copy was deleted");
-    if (copy.nextOffset !== step.offset) throw stale("earlier batches of the copy were refused");
+    if (copy.nextOffset !== step.offset) throw stale("earlier batches of the copy were rejected");
     return { type: ENTRY_TYPE.topicRecords, payload: step.payload };
   }
   checkCompaction(step, topics);
@@ -68,6 +68,6 @@ export function compactionEntry(
 }
 
 function stale(why: string): ProglogError {
-  const message = `a round of compaction cannot continue: ${why}`;
+  const message = `the compaction round cannot continue: ${why}`;
   return new ProglogError("CANCELLED", message, { notAppended: true });
 }

@@ -333,7 +333,7 @@ const FEATURES: Readonly<Record<number, string>> = {
   [TOPICS_LEVEL]: "topics",
   [CONSUMERS_LEVEL]: "consumers",
   [TRANSACTIONS_LEVEL]: "transactions and gaps between offsets",
-  [COMPACTION_LEVEL]: "rounds of compaction",
+  [COMPACTION_LEVEL]: "compaction rounds",
   [CONTROLS_LEVEL]: "the features of release 0.4.0",
   [SPARSE_LEVEL]: "the features of release 0.5.0",
   [PRODUCER_EXPIRY_LEVEL]: "the features of release 0.7.0",
@@ -348,7 +348,7 @@ function needsAnswer(level: number, names: readonly string[]): ProglogError {
   const servers = names.toSorted();
   return new ProglogError(
     "UNAVAILABLE",
-    `the first use of ${featureOf(level)} needs the version of every server, and there is no answer from ${servers.join(", ")}: start or remove the absent servers`,
+    `the first use of ${featureOf(level)} needs the version of every server, but there is no response from ${servers.join(", ")}: start or remove the absent servers`,
     { details: { servers: servers.join(",") }, notAppended: true },
   );
 }
@@ -357,7 +357,7 @@ function isHeld(level: number, names: readonly string[]): ProglogError {
   const servers = names.toSorted();
   return new ProglogError(
     "UNAVAILABLE",
-    `${featureOf(level)} need feature level ${level}, and --feature-level-max is lower on ${servers.join(", ")}: remove that setting when you no longer need to go back to an older release`,
+    `${featureOf(level)} need feature level ${level}, but --feature-level-max is lower on ${servers.join(", ")}: remove that setting when you no longer need to roll back to an older release`,
     { details: { servers: servers.join(","), retryable: "false" }, notAppended: true },
   );
 }

@@ -164,7 +164,7 @@ export class Compactor {
     const step = { kind: "cancel", topicId, partition, copyId: copy.topicId } as const;
     try {
       await appends.propose({ kind: "compaction", term: consensus.term, step }, {});
-      const reason = "an earlier round has left its copy unfinished";
+      const reason = "an earlier round left its copy unfinished";
       observer.log("info", "compaction.cancelled", fieldsOf(copy.origin, { reason }));
     } catch (error) {
       // The next call of `look` retries.

@@ -275,6 +275,6 @@ function entryWords(keyBytes: number): number {
 function noRoomFor(keyBytes: number): ProglogError {
   return new ProglogError(
     "RESOURCE_EXHAUSTED",
-    `a key of ${keyBytes} bytes does not fit into the table of keys: raise --compaction-key-table-bytes`,
+    `a key of ${keyBytes} bytes does not fit into the compaction key table: raise --compaction-key-table-bytes`,
   );
 }

@@ -393,7 +393,7 @@ export class RunningCompactionRound {
     if (freeBytes >= neededBytes) return;
     throw new ProglogError(
       "RESOURCE_EXHAUSTED",
-      `the round needs ${neededBytes} free bytes on every voter, and one has ${freeBytes}: free disk space`,
+      `the round needs ${neededBytes} free bytes on every voter, but one has only ${freeBytes}: free disk space`,
     );
   }
 
@@ -541,7 +541,7 @@ export class RunningCompactionRound {
     if (this.#isCutOff) {
       throw new ProglogError(
         "RESOURCE_EXHAUSTED",
-        "the memory of the round was needed for clients",
+        "the compaction round was stopped because its memory was needed for clients",
       );
     }
   }
@@ -555,7 +555,7 @@ export class RunningCompactionRound {
     if (this.#isClosed) return "the server is stopping";
     // A full disk also ends the leader's term, so check for it first to report it as a failure.
     if (code === "RESOURCE_EXHAUSTED") return undefined;
-    if (!this.#leads) return "the term of the leader has ended";
+    if (!this.#leads) return "the leader's term has ended";
     const isSame = basisOf(this.#deps.log.topics, this.of) === this.#plan.basis;
     const isDeleted =
       this.#copyId !== undefined && this.#deps.log.topics.unfinishedCopy === undefined;
@@ -565,18 +565,18 @@ export class RunningCompactionRound {
 }
 
 function endedEarly(offset: number, cause: ProglogError): ProglogError {
-  const message = `rounds end before the batch at offset ${offset}, until it is erased: ${cause.message}`;
+  const message = `compaction cannot proceed past the batch at offset ${offset} until that batch is erased: ${cause.message}`;
   return new ProglogError(cause.code, message, { cause });
 }
 
 function tooManyRecords(recordsMax: number): ProglogError {
   return new ProglogError(
     "RESOURCE_EXHAUSTED",
-    `the first ${recordsMax} records all survive, and a round takes no more: use more partitions`,
+    `the first ${recordsMax} records must all be kept, and a compaction round cannot process more than that: use more partitions`,
   );
 }
 
 /** Marks identify records by their number, so after a differing read they would remove the wrong records. */
 function otherRecords(): ProglogError {
-  return new ProglogError("DATA_LOSS", "a second read of the partition has returned other records");
+  return new ProglogError("DATA_LOSS", "a second read of the partition returned different records");
 }

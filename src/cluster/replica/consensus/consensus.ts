@@ -368,7 +368,7 @@ export class Consensus {
     const result = this.#core.proposeConfiguration(change);
     if (result.kind !== "appended") {
       const reason = result.kind === "refused" ? result.reason : result.kind;
-      throw new ProglogError("CONFIGURATION", `the membership change was refused: ${reason}`);
+      throw new ProglogError("CONFIGURATION", `the membership change was rejected: ${reason}`);
     }
     this.wake();
     return result.index;

@@ -258,7 +258,7 @@ export class Persister {
       }
       const conflict = this.#log.entries.conflictWith(entry);
       if (conflict !== undefined) {
-        throw new ProglogError("DATA_LOSS", `entry ${entry.index} does not fit here: ${conflict}`);
+        throw new ProglogError("DATA_LOSS", `entry ${entry.index} conflicts with this server's log: ${conflict}`);
       }
       this.#log.append(entry);
     }

@@ -139,7 +139,7 @@ export class PieceReceiver {
     const writtenTerm = await log.entries.termAt(fromIndex - 1);
     if (!fits() || writtenTerm !== first?.termAt(fromIndex - 1)) return;
     if (marker.firstIndex !== snapshot.index + 1 || marker.previousTerm !== snapshot.term)
-      throw new ProglogError("UNAVAILABLE", "the leader's piece does not end at its marker");
+      throw new ProglogError("UNAVAILABLE", "the leader's sparse snapshot does not end at its marker");
     const file = await log.truncation.beginPiece(fromIndex);
     try {
       const termRuns = await this.#fill(file, offer, fits);

@@ -391,7 +391,7 @@ export class Forwarder {
       const text = `this server is not the leader and cannot connect to the leader, ${leader.name}`;
       return new ProglogError("NOT_LEADER", text, { details, notAppended: true, cause: error });
     }
-    const text = `the connection to the leader, ${leader.name}, was lost before it answered; the append may or may not be in the log`;
+    const text = `the connection to the leader, ${leader.name}, was lost before it responded; the append may or may not be in the log`;
     return new ProglogError("UNAVAILABLE", text, { cause: error });
   }
 
@@ -454,7 +454,7 @@ function checkedBatch(batch: Uint8Array, to: AppendTarget | undefined): Uint8Arr
  * The leader changed while earlier appends of the stream were pending, so later ones are rejected to keep the order.
  */
 function otherWay(): ProglogError {
-  const text = "the leader changed while earlier appends of the same stream were unanswered";
+  const text = "the leader changed while earlier appends of the same stream were still pending";
   return new ProglogError("UNAVAILABLE", text);
 }
 

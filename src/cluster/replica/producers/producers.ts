@@ -383,7 +383,7 @@ export class ProducerTable implements SideState {
     }
     const searches = this.#searches.get(producer.owner) ?? 0;
     if (searches >= SEARCHES_PER_ROUND_MAX) {
-      const text = "too many batches continue sequences that their topics do not have; retry later";
+      const text = "too many batches continue producer sequences that are unknown in their topics; retry later";
       return { kind: "refuse", error: exhausted(text) };
     }
     this.#searches.set(producer.owner, searches + 1);
@@ -708,7 +708,7 @@ function exhausted(message: string): ProglogError {
 /** Released clients continue without a stamp only if the limit is `producer_batches`. */
 function transientExhausted(): ProglogError {
   const message =
-    "the servers remember too many partitions for the produce() calls of Node clients; append without a producer, or retry later";
+    "the servers are tracking too many partitions for the produce() calls of Node clients; append without a producer, or retry later";
   const details = { sublimit: "transient_batches" satisfies SharedLimit };
   return limitError("producer_batches", message, { details, notAppended: true });
 }
@@ -716,7 +716,7 @@ function transientExhausted(): ProglogError {
 function tooManyInFlight(stamp: ProducerStamp): ProducerDecision {
   return refuse(
     "TOO_MANY_IN_FLIGHT",
-    `producer ${stamp.id} already has ${baseLimits.producerBatchesMax} unanswered batches; wait for an answer before sending more`,
+    `producer ${stamp.id} already has ${baseLimits.producerBatchesMax} batches in flight; wait for a response before sending more`,
     stamp,
   );
 }

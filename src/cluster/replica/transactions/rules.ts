@@ -222,7 +222,7 @@ export class TransactionRules {
     }
     if (eviction.kind === "full") {
       const message =
-        "the cluster has no room for another transactional id of this client, and its others have open transactions; retry later, or use fewer ids";
+        "the cluster has reached its limit of transactional ids, and this client's other ids all have open transactions; retry later, or use fewer ids";
       throw noRoom("transactional_ids", message);
     }
     const producer = row ? successorOf(row.producer) : { id: NEW_PRODUCER_ID, epoch: 0 };
@@ -265,7 +265,7 @@ export class TransactionRules {
     const countMax = limits.transactionOffsetEntriesMax;
     const isTooLarge = (open?.offsetBytes ?? 0) + offsets.length > bytesMax;
     if (isTooLarge || (open?.offsets.length ?? 0) >= countMax) {
-      const message = `the transaction of ${nameOf(row)} can commit offsets at most ${countMax} times, with ${bytesMax} bytes in all; end it sooner`;
+      const message = `the transaction of ${nameOf(row)} can commit offsets at most ${countMax} times, with ${bytesMax} bytes in total; end it sooner`;
       throw refusal("too-many-offsets", message);
     }
     this.#checkRoom(row, OPEN_BYTES.offsets + offsets.length);
@@ -435,7 +435,7 @@ function nameOf({ transactionalId }: Pick<TransactionRow, "transactionalId">): s
 }
 
 function fenced(row: TransactionRow, { id, epoch }: ProducerIdentity): ProglogError {
-  const message = `producer ${id} with epoch ${epoch} is not the present one of ${nameOf(row)}: another producer has started with this transactional id, or its transaction has ended`;
+  const message = `producer ${id} with epoch ${epoch} is not the current producer of ${nameOf(row)}: another producer has started with this transactional id, or its transaction has ended`;
   return refusal("fenced", message);
 }
 
@@ -444,5 +444,5 @@ function notOpen(row: TransactionRow): ProglogError {
 }
 
 function invalidTopic(name: string): ProglogError {
-  return refusal("invalid-topic", `the topic "${name}" cannot be written in a transaction`);
+  return refusal("invalid-topic", `the topic "${name}" cannot be written to in a transaction`);
 }

@@ -82,7 +82,7 @@ export class GuardedRemovals {
     const { appends, losses } = this.#deps;
     const verify = (): void => {
       if (removals.every((removal) => this.#keeping(removal) === undefined)) return;
-      const message = "a topic has just got retention.unfinished=keep";
+      const message = "retention.unfinished=keep was set on a topic while the removal was pending";
       throw new ProglogError("UNAVAILABLE", message, { notAppended: true });
     };
     const logLosses = losses.prepare(removals);
