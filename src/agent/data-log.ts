@@ -146,8 +146,8 @@ async function warnOfLostNames(directory: string, observer: Observer | undefined
 
 function warnOfNoLock(directory: string, observer: Observer | undefined): void {
   const reason =
-    "nothing can be written there. No server has the directory open now, but if one starts before this command " +
-    "has ended, the output may be incomplete";
+    "the directory is not writable, so it cannot be locked. No server has the directory open now, but if one starts before this command " +
+    "finishes, the output may be incomplete";
   observer?.log("warn", "log.read-without-lock", { directory, reason });
 }
 

@@ -237,7 +237,7 @@ export class Security implements Disposable {
     // A standalone server needs no peer certificate.
     if (isPeer ? [name, ANY_PEER].includes(identity.name) : !hasOthers) return;
     const problem = isPeer
-      ? `it is that of ${identity.name}, and this server is ${name}`
+      ? `it belongs to ${identity.name}, but this server is ${name}`
       : `it does not identify a server of this cluster: ${this.remedyFor(name)}`;
     const reason = `other servers will reject the certificate of this server, because ${problem}`;
     observer.log("warn", "peer.names-another", { reason });

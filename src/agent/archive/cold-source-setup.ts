@@ -64,8 +64,8 @@ export async function checkColdArchive(
   if (archiveId === undefined) return;
   if (store === undefined) {
     throw misconfigured(
-      `the older records of ${data.directory.path} are only in its archive: start with the former --archive. ` +
-        "To do without one, first run with --local-bytes 0 until the server has no cold bytes",
+      `the older records of ${data.directory.path} are only in its archive: start with the original --archive. ` +
+        "To stop using an archive, first run with --local-bytes 0 until the server has no cold bytes",
     );
   }
   const head = await headAtStart(store, observer);
@@ -87,7 +87,7 @@ async function headAtStart(
     head = await peekHead({ store, signal });
   }).finally(release);
   if (failure === undefined) return head;
-  const reason = `the server starts without having read ${store.location}: ${failure.message}`;
+  const reason = `the server is starting although it could not read ${store.location}: ${failure.message}`;
   observer.log("warn", "archive.failed", { task: "head", code: failure.code, reason });
   return undefined;
 }

@@ -61,7 +61,7 @@ export async function hasUnreadablePacks({ store, observer }: StartOptions): Pro
     hasLosses = (await planJoin({ store, signal }))?.hasLosses === true;
   }).finally(keepAlive());
   if (failure === undefined) return hasLosses;
-  const reason = `the server joins without having read ${store.location}: ${failure.message}`;
+  const reason = `the server is joining although it could not read ${store.location}: ${failure.message}`;
   observer.log("warn", "archive.failed", { task: "head", code: failure.code, reason });
   return false;
 }
@@ -80,8 +80,8 @@ export async function checkNewCluster(options: StartOptions): Promise<void> {
   throw misconfigured(
     `the data directory is empty, and ${store.location} has the only copy of a cluster's older records. ` +
       `${single}To join a running cluster, add --start-join-addrs. ` +
-      `If the former servers have lost all their disks, run ${commandText("restore", store, "--data-dir DIRECTORY --take-over --force")}. ` +
-      "To begin a new log, use another --archive",
+      `If the original servers have lost all their disks, run ${commandText("restore", store, "--data-dir DIRECTORY --take-over --force")}. ` +
+      "To start a new log, use another --archive",
   );
 }
 
@@ -94,7 +94,7 @@ async function headOf(options: StartOptions): Promise<HeadSummary | undefined> {
     return await peekHead(accessTo(options)).finally(keepAlive());
   } catch (error) {
     if (!hasCode(error, "UNAVAILABLE")) throw error;
-    const message = `an empty server with --local-bytes must read ${options.store.location} first: ${error.message}. Start it again when the store answers`;
+    const message = `an empty server with --local-bytes must read ${options.store.location} first: ${error.message}. Start it again when the store is reachable`;
     throw new ProglogError("UNAVAILABLE", message, { cause: error });
   }
 }

@@ -73,14 +73,14 @@ export class LossGuard {
     if (failure === undefined) return former === "" ? undefined : this.#store("");
     const why =
       failure.code === "CANCELLED"
-        ? `no answer within ${limits.archiveAdmissionMsMax} ms`
+        ? `no response within ${limits.archiveAdmissionMsMax} ms`
         : failure.message;
     if (former === "") {
-      const reason = `the server starts without knowing whether another one has taken over ${location}: ${why}`;
+      const reason = `the server is starting without knowing whether another server has taken over ${location}: ${why}`;
       observer.log("warn", "archive.failed", { task: "claim", code: failure.code, reason });
       return;
     }
-    const text = `${location} cannot be read (${why}), and this server has ended before because ${former}`;
+    const text = `${location} cannot be read (${why}), and this server previously exited because ${former}`;
     throw new ProglogError("CONFIGURATION", text, { cause: failure });
   }
 

@@ -107,7 +107,7 @@ export async function restoreDataDirectory(
   const { allowLostPacks = false } = options;
   const access = accessTo(options);
   if (options.takeOver === true && target.kind !== "end") {
-    const text = `an archive can be taken over only at its end, because ${store.location} has the entries after an earlier target: restore without a take-over, and give the new cluster another location`;
+    const text = `an archive can be taken over only at its end, because ${store.location} already has entries after the restore target: restore without a take-over, and give the new cluster another location`;
     throw invalid(text);
   }
   await checkAllowances(options, access);
@@ -188,7 +188,7 @@ async function checkAllowances(
   const { takeOver = false, allowLostPacks = false, allowLostErasures = false } = options;
   if (allowLostPacks && !takeOver) {
     throw invalid(
-      "--allow-lost-packs needs --take-over, because the restored server keeps the place of the lost records in that archive",
+      "--allow-lost-packs needs --take-over, because the restored server keeps referring to the lost records in that archive",
     );
   }
   if (!takeOver || !allowLostErasures) return;
@@ -294,7 +294,7 @@ export function accessTo(
 
 function warnIfUnfinished(plan: RestorePlan, observer: Observer | undefined): void {
   if (!plan.isUnfinished) return;
-  const reason = `the archive ends at index ${plan.index}, and its last leader began with ${plan.view.head.goalIndex} entries: the rest was never uploaded`;
+  const reason = `the archive ends at index ${plan.index}, but its last leader started with ${plan.view.head.goalIndex} entries: the rest was never uploaded`;
   observer?.log("warn", "archive.unfinished", { reason });
 }
 
@@ -306,7 +306,7 @@ function isBackup({ kind, owner }: Head): boolean {
 function severalVoters(store: ObjectStore, { isOnlyCopy }: Head, count: number): ProglogError {
   const flags = `--data-dir DIRECTORY --take-over${isOnlyCopy ? " --force" : ""}`;
   return misconfigured(
-    `${store.location} is the archive of a cluster with ${count} voters, which may still run, and --archive-restore is ` +
+    `${store.location} is the archive of a cluster with ${count} voters, which may still be running, and --archive-restore is ` +
       `for a single server: if the cluster is lost, run ${commandText("restore", store, flags)}`,
   );
 }

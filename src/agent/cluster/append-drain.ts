@@ -25,7 +25,7 @@ export class AppendDrain implements AppendGate {
   begin(): Promise<void> {
     this.#refusal ??= new ProglogError(
       "UNAVAILABLE",
-      "the server is being removed from its cluster: use another one",
+      "the server is being removed from its cluster: use another server",
       { notAppended: true },
     );
     this.#cancelReturn();

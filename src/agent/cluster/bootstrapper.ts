@@ -144,7 +144,7 @@ export class Bootstrapper {
     const plan = planBootstrap({ member: own, expect, hasState: false }, known);
     if (plan.kind === "wait") this.#logWaiting(plan.reason);
     else if (silent > 0)
-      this.#logWaiting(`${silent} servers are known to gossip but do not answer`);
+      this.#logWaiting(`${silent} servers are known to gossip but do not respond`);
     else if (plan.kind === "propose") await this.#propose(plan.members);
     else this.#logWaiting(`${plan.members[0]?.name ?? "another server"} should create the cluster`);
   }
@@ -194,7 +194,7 @@ export class Bootstrapper {
     );
     const outcome = outcomes.find((each) => each !== "open");
     if (outcome === undefined)
-      this.#logWaiting(`${proposer.name} has not decided about the cluster yet`);
+      this.#logWaiting(`${proposer.name} has not yet decided whether to create the cluster`);
     else await this.#decide(clusterId, outcome);
   }
 

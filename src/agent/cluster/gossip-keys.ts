@@ -80,7 +80,7 @@ export class GossipKeyring implements GossipKeys {
       syncDirectorySync(path.dirname(this.#file));
     } catch (cause) {
       const sentence =
-        "the gossip keys have changed, but cannot be written: after a restart, the server uses the old ones";
+        "the gossip keys have changed, but cannot be written: after a restart, the server will use the old keys";
       throw new ProglogError("STORAGE_FAILED", sentence, { cause });
     }
   }
@@ -109,7 +109,7 @@ export class GossipKeyring implements GossipKeys {
     const areTexts = Array.isArray(keys) && keys.every((key) => typeof key === "string");
     if (!areTexts || format !== FORMAT || keys.length === 0) {
       throw misconfigured(
-        `${this.#file} contains no valid keys: delete it to use those of --gossip-key`,
+        `${this.#file} contains no valid keys: delete it to use the keys from --gossip-key`,
       );
     }
     if (by === this.#configuredBy) return keys;

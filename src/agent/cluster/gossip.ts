@@ -148,7 +148,7 @@ async function openSocket(
   if (isNarrowed) {
     observer.log("warn", "gossip.on-loopback", {
       reason:
-        "without --gossip-key, gossip is not encrypted and accepts only servers of this machine",
+        "without --gossip-key, gossip is not encrypted and accepts only servers on this machine",
     });
   }
   const boundHost = isNarrowed ? (host.includes(":") ? "::1" : "127.0.0.1") : host;
@@ -164,7 +164,7 @@ async function advertised(config: AgentConfig, bound: Address): Promise<Address>
   if (said !== undefined) {
     const [ip] = await resolveHost(said.host).catch(() => []);
     if (ip !== undefined) return { ip, port: said.port };
-    const sentence = `--advertise-gossip-addr ${config.advertiseGossipAddr}: the name of the host cannot be resolved`;
+    const sentence = `--advertise-gossip-addr ${config.advertiseGossipAddr}: the host name cannot be resolved`;
     throw new ProglogError("CONFIGURATION", sentence);
   }
   if (bound.ip.some((byte) => byte !== 0)) return bound;

@@ -36,7 +36,7 @@ export class HistoryCheck {
     this.#calls = calls;
     this.#clock = clock;
     calls.handle("fingerprint", async (payload) => {
-      if (!replica.isLeading) throw new ProglogError("UNAVAILABLE", "this server does not lead");
+      if (!replica.isLeading) throw new ProglogError("UNAVAILABLE", "this server is not the leader");
       const index = Math.min(Number(decode(payload)), replica.status.commitIndex);
       return encode((await this.#fingerprintAt(index)) ?? null);
     });

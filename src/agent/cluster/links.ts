@@ -161,7 +161,7 @@ export class Links {
     const { supportedLevel = level } = this.releaseOf(replicaId) ?? {};
     if (supportedLevel >= level) return;
     throw misconfigured(
-      `the log has feature level ${level}, and the version of ${name} supports ${supportedLevel}: upgrade proglog on ${name}`,
+      `the log has feature level ${level}, but the version on ${name} supports only level ${supportedLevel}: upgrade proglog on ${name}`,
     );
   }
 
@@ -222,7 +222,7 @@ export class Links {
   #tooOld({ from }: Hello): Refused | undefined {
     const level = this.#replica?.levels.current ?? 0;
     if (from.featureLevelMax >= level) return undefined;
-    const text = `the log has feature level ${level}, and your version supports ${from.featureLevelMax}: upgrade proglog`;
+    const text = `the log has feature level ${level}, but your version supports only level ${from.featureLevelMax}: upgrade proglog`;
     return { refusal: "featureLevel", text };
   }
 
@@ -294,7 +294,7 @@ async function checkPrepared(directory: DataDirectory, clusterId: string): Promi
   const owner = new TextDecoder().decode(await directory.readSmallFile(PREPARED_FOR_FILE));
   if (owner === clusterId) return;
   throw misconfigured(
-    `this server has taken its log from the archive of the cluster ${owner}, and the cluster ${clusterId} has added it: ` +
+    `this server copied its log from the archive of the cluster ${owner}, but was added to the cluster ${clusterId}: ` +
       `empty ${directory.path}, and start with the --archive of the other servers`,
   );
 }

@@ -13,7 +13,7 @@ export type PeerSecurity = Pick<
 >;
 
 /** The reason why all peers are rejected if an ACL is configured without TLS. */
-export const PEERS_REJECTED = "an access list without TLS cannot identify other servers";
+export const PEERS_REJECTED = "an ACL is configured without TLS, so other servers cannot be authenticated";
 
 /** Opens connections to other servers. With TLS, the peer's certificate must contain the peer's name. */
 export function peerDial(security: PeerSecurity): PeerDial {
@@ -83,5 +83,5 @@ export function whyNotTrusted(
     return `its certificate does not identify a server of this cluster: ${security.remedyFor(name)}`;
   }
   if (found === "any" || found.name === name) return undefined;
-  return `its certificate is that of ${found.name}`;
+  return `its certificate belongs to ${found.name}`;
 }

@@ -12,7 +12,7 @@ const REPAIRING =
   "the server is repairing damaged entries, without which its topics are incomplete";
 
 const DIVERGED =
-  "the server has committed entries that differ from those of the leader, so it serves nothing";
+  "the server has committed entries that differ from those of the leader, so it serves no requests";
 
 type WatchedReplica = Pick<
   Replica,
@@ -175,7 +175,7 @@ export class ClusterReadiness {
     if (refusal !== undefined) this.#dismissReads(refusal);
     else if (leader === 0 && this.#leaderlessMs % limits.leaderlessWaitMsMax === 0) {
       const message =
-        "this server knows no leader: read from another one, which may have newer records";
+        "this server knows no leader: read from another server, which may have newer records";
       this.#dismissReads(new ProglogError("NOT_LEADER", message));
     }
   }

@@ -6,7 +6,7 @@ import * as transportLimits from "../../cluster/transport/limits.ts";
 import * as limits from "../limits.ts";
 
 const REMOVED = "this server was removed from its cluster";
-const OLD_DISK = "this server lacks what its cluster has committed since it was alone";
+const OLD_DISK = "this server lacks entries that its cluster has committed since this server was the only voter";
 
 export interface RemovalsDeps {
   readonly replica: Replica;
@@ -55,7 +55,7 @@ export class Removals {
     }
     if (this.#isOldDisk(from.committedIndex)) this.#reportOwnRemoval(OLD_DISK);
     else void this.#ask(replicaId);
-    return { refusal: "busy", text: `the leader checks whether ${name} is a member: try again` };
+    return { refusal: "busy", text: `the leader is checking whether ${name} is a member: try again` };
   }
 
   /** Called when another server has responded to our hello. */
@@ -174,7 +174,7 @@ export class OwnRemoval {
 
   async #neverTold(cause: unknown): Promise<never> {
     const { code, message } = ProglogError.from(cause);
-    const text = `${message}. The server may have been removed before it could answer: check with another server`;
+    const text = `${message}. The server may have been removed before it could respond: check with another server`;
     await sleep(this.#clock, limits.ownRemovalToldMsMax);
     throw new ProglogError(code, text, { cause });
   }

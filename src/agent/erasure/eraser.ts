@@ -211,7 +211,7 @@ export class Eraser {
     const whyNot = async (work: Promise<void>): Promise<string> => {
       try {
         await work;
-        return tombstones.pendingKeys === 0 ? "" : "an open transaction has a record of the key";
+        return tombstones.pendingKeys === 0 ? "" : "an open transaction has a record with the same key";
       } catch (error) {
         if (!(error instanceof ProglogError)) throw error;
         return error.message;
@@ -226,9 +226,9 @@ export class Eraser {
     const unread = await whyNot(tombstones.readKeys());
     const reason =
       (await within(this.#deps.clock, limits.tombstonesWaitMsMax, append())) ??
-      "the leader is still reading the topic, and appends it afterwards";
+      "the leader is still reading the topic, and will append the tombstone afterwards";
     if (reason !== "")
-      problems.push(`A former value may be current again, for lack of a tombstone (${reason}).`);
+      problems.push(`A previous value may be current again, because no tombstone was appended (${reason}).`);
     return tombstones.count;
   }
 
@@ -456,7 +456,7 @@ export class Eraser {
       const problems = await this.#eraseErrorsNow(topic, stateId, next.archiveFromIndex).catch(
         (error: unknown) => {
           if (!(error instanceof ProglogError)) throw error;
-          return [`The errors that consumers have reported are not erased (${error.message}).`];
+          return [`The errors that consumers have reported were not erased (${error.message}).`];
         },
       );
       for (const reason of problems)
@@ -497,7 +497,7 @@ export class Eraser {
     // records first. A rewrite that is already running may have begun before them, so two rewrites may be needed.
     for (let rewrites = 0; (state?.lowestOffset ?? end) < end; rewrites++) {
       if (rewrites === 2 || !(await consumers.rewrite()))
-        throw new ProglogError("UNAVAILABLE", "the state of consumers cannot be written");
+        throw new ProglogError("UNAVAILABLE", "the consumer state cannot be written");
     }
     await replica.eraser.eraseAll(search.found.all);
     return [...search.problems];

@@ -86,7 +86,7 @@ export class Search {
   static async answer(deps: SearchDeps, payload: Uint8Array): Promise<Uint8Array> {
     const sought = parseBoundedJson(Buffer.from(payload).toString()) as { readonly kind: string };
     if (sought.kind !== "key" && sought.kind !== "errors")
-      throw new ProglogError("UNKNOWN_METHOD", "this version does not know that kind of search");
+      throw new ProglogError("UNKNOWN_METHOD", "this version does not support that kind of search");
     // The leader's search of readable records has skipped those that it knows to be removed. This server finds them
     // only once it has applied the same removals.
     await deps.replica.readBarrier(deps.signal);
@@ -212,7 +212,7 @@ export class Search {
       if (!(error instanceof ProglogError)) throw error;
       if (this.#isDiskComplete) return;
       const isOlder = error.code === "UNKNOWN_METHOD";
-      const why = isOlder ? "its version cannot do that: upgrade it" : error.message;
+      const why = isOlder ? "its version does not support this search: upgrade it" : error.message;
       this.#note(
         `The disk of ${name} was not searched for deleted and compacted records (${why}).`,
       );
@@ -310,7 +310,7 @@ export class Search {
       if (from < left.to) this.readable.add({ ...left, from, index: 0 });
     }
     if (!this.#isFull) return;
-    const message = `the records are in more than ${logLimits.erasedRangesMax} ranges of offsets, and a log cannot remember so many: erase wider ranges by their offsets`;
+    const message = `the records are in more than ${logLimits.erasedRangesMax} ranges of offsets, which is more than a log can track: erase wider ranges by their offsets`;
     throw limitError("erased_ranges", message, { details: { retryable: "false" } });
   }
 
@@ -325,7 +325,7 @@ export class Search {
 
   #note(problem: string): void {
     const { problems } = this;
-    problems.add(problems.size < limits.problemsShownMax ? problem : "There are more such places.");
+    problems.add(problems.size < limits.problemsShownMax ? problem : "Further problems are not listed.");
   }
 
   #exists(topicId: number): boolean {

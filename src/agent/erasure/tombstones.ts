@@ -129,7 +129,7 @@ export class Tombstones {
       cancelTimer?.();
       release?.();
     }
-    throw new ProglogError("UNAVAILABLE", "other records always came before the tombstones");
+    throw new ProglogError("UNAVAILABLE", "every attempt to append the tombstones conflicted with another append");
   }
 
   #dropPending(partition: Partition): void {
@@ -192,7 +192,7 @@ export class Tombstones {
     if (!this.#keys.has(name)) this.#keysBytes += name.length;
     this.#keys.set(name, { erased, staying: new Map(), isPending: false });
     if (this.#keysBytes <= limits.erasedKeysBytesMax) return;
-    const message = `the keys of these records have more than ${limits.erasedKeysBytesMax} bytes`;
+    const message = `the keys of these records total more than ${limits.erasedKeysBytesMax} bytes`;
     throw new ProglogError("INVALID_ARGUMENT", message);
   }
 

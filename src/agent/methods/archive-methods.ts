@@ -16,12 +16,12 @@ export function archiveMethods(replica: Replica, log: Log): SomeHandlers {
     if (recordsMax === 0) return false;
     if (records > recordsMax) {
       throw invalid(
-        `${records} records are lost, which is more than the confirmed ${recordsMax}. Nothing was given up: look at them again`,
+        `${records} records are lost, which is more than the confirmed ${recordsMax}. Nothing was given up: review the lost records, and confirm again`,
       );
     }
     if (isArchiveAbsent && !archiveIsGone) {
       throw invalid(
-        "the leader finds none of its archive, which a wrong --archive or a missing mount can cause too. " +
+        "the leader cannot find its archive at all, possibly because of a wrong --archive or a missing mount. " +
           "Nothing was given up. If no copy of the archive exists, add --archive-is-gone",
       );
     }

@@ -56,6 +56,6 @@ export class CommandSender {
 }
 
 function busy(): ProglogError {
-  const message = "too many commands wait for the leader: retry later, or call the leader";
+  const message = "too many commands are waiting for the leader: retry later, or call the leader";
   return limitError("forwarded_commands", message, { notAppended: true });
 }

@@ -219,7 +219,7 @@ export class LeaderMethods implements ClusterControl {
         const error = ProglogError.from(caught);
         if (error.code !== "UNKNOWN_METHOD") throw error;
         // No upgrade hint is needed here, because the client adds one.
-        const text = `the leader ${leader.name} does not know ${name}`;
+        const text = `the leader ${leader.name} does not support ${name}`;
         throw new ProglogError(error.code, text, { cause: error, notAppended: true });
       }),
     );
@@ -236,7 +236,7 @@ export class LeaderMethods implements ClusterControl {
     if (!this.#polls.admits(subject, 1)) {
       throw reported(
         observer,
-        limitError("job_waits", "this client has too many requests that wait for jobs"),
+        limitError("job_waits", "this client has too many requests waiting for jobs"),
         subject,
       );
     }

@@ -52,7 +52,7 @@ export class MemberMethods {
       return { member: clusterMemberOf(this.#cluster, replica.leader) };
     const member = servers.alive().find((seen) => seen.name === name);
     if (member === undefined) {
-      const text = `gossip knows no running server ${name}: start it with --start-join-addrs`;
+      const text = `gossip has found no running server named ${name}: start it with --start-join-addrs`;
       throw new ProglogError("CONFIGURATION", text);
     }
     links.links.learn(member);
@@ -109,7 +109,7 @@ export class MemberMethods {
     if (left.length === 0) {
       throw new ProglogError(
         "CONFIGURATION",
-        "it is the only voter, and a cluster needs at least one",
+        "cannot remove the only voter: a cluster needs at least one",
       );
     }
     const isHeard = ({ replicaId }: ConfigurationMember): boolean =>
@@ -117,7 +117,7 @@ export class MemberMethods {
       replica.members.silentMs(replicaId) < limits.promotedSilentMs;
     const heard = left.filter(isHeard).length;
     if (heard > left.length / 2) return;
-    const text = `only ${heard} of the ${left.length} remaining voters are reachable, which is no majority`;
+    const text = `only ${heard} of the ${left.length} remaining voters are reachable, which is not a majority`;
     throw new ProglogError("CONFIGURATION", `${text}: start the others first, or use --force`);
   }
 
@@ -130,5 +130,5 @@ export class MemberMethods {
 }
 
 function unknownMember(name: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", `no voter or learner is called ${name}`);
+  return new ProglogError("INVALID_ARGUMENT", `no voter or learner is called ${name}: proglog cluster status lists the members`);
 }

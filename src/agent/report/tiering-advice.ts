@@ -27,7 +27,7 @@ export function isTiered({ own, leader }: Views): boolean {
 export function roomAdvice(views: Views, { mayReclaim }: { readonly mayReclaim: boolean }): string {
   const { tiering } = views.own.storage ?? {};
   if (tiering === undefined) {
-    if (isTiered(views)) return "Give it --local-bytes as the leader has, or enlarge the disk.";
+    if (isTiered(views)) return "Set --local-bytes as on the leader, or enlarge the disk.";
     // Do not suggest `--retention-total-bytes`: another server may have cold segments, which the leader's total
     // retention would delete.
     if (views.own.archive !== undefined)
@@ -42,7 +42,7 @@ export function roomAdvice(views: Views, { mayReclaim }: { readonly mayReclaim: 
   const advice =
     hasFailingArchive(views) || isAboveLimit(views.own)
       ? `${evictionAdvice(views)} Until then, only a larger disk helps.`
-      : "The disk is too small for its local-bytes. Lower --local-bytes to about half of the disk, or enlarge the disk. Segments leave it only while the archive works.";
+      : "The disk is too small for its local-bytes. Lower --local-bytes to about half of the disk, or enlarge the disk. Segments are evicted from the disk only while the archive works.";
   const isHistoryCold = tiering.coldBytes > 0;
   return isHistoryCold ? `${advice} ${KEEP_HISTORY}` : advice;
 }
@@ -54,9 +54,9 @@ export function isAboveLimit({ storage }: Seen): boolean {
 
 /** The advice for a server whose segments stay on its disk. */
 export function evictionAdvice(views: Views): string {
-  const rule = "Only archived segments leave the disk";
+  const rule = "Only archived segments are evicted from the disk";
   if (hasFailingArchive(views))
-    return `${rule}, and the leader cannot write to the archive: make its store work again.`;
+    return `${rule}, and the leader cannot write to the archive: restore access to the object store.`;
   if (views.leader !== undefined && views.leader.archive === undefined)
     return `${rule}, and the leader has no archive: give it the same --archive as this server.`;
   return `${rule}. Check the archive in the leader's status, and look for log.tiering-failed in this server's log.`;

@@ -53,17 +53,17 @@ type Warnings = Generator<StatusWarning, void>;
 
 const DAY_MS = 86_400_000;
 const KEEP_DISKS =
-  "Until then, empty or replace no server's disk, because it may have the last copy.";
+  "Until then, do not empty or replace any server's disk, because it may have the last copy.";
 
 /** Every server detects these conditions, so one warning per cluster is enough. */
 const CLUSTER_WIDE_CODES: ReadonlySet<string> = new Set(["no-leader", "elections-frequent"]);
 
 /** The files that a server reloads, keyed by the prefix of their metrics and log events. */
 const RELOADED: Readonly<Record<string, string>> = {
-  policy: "access list",
+  policy: "ACL",
   server_tls: "certificates for clients",
   peer_tls: "certificates for other servers",
-  kafka_users: "file of Kafka users",
+  kafka_users: "Kafka users file",
 };
 
 export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWarning[] {
@@ -156,14 +156,14 @@ function* ofMembers(status: ClusterStatus, { readiness, divergedIndex }: ServerF
   if (divergedIndex !== undefined) {
     yield critical(
       "diverged",
-      `The committed entry ${divergedIndex} of ${answeredBy} differs from the leader's, so that server serves nothing. A disk was probably reverted to a snapshot, and acknowledged records may exist only on ${answeredBy} now.`,
+      `The committed entry ${divergedIndex} of ${answeredBy} differs from the leader's, so that server serves no requests. A disk was probably reverted to a snapshot, and acknowledged records may exist only on ${answeredBy} now.`,
       `Stop ${answeredBy}, and save its records with proglog log export --all-topics on its data directory. Then replace it.`,
     );
   } else if (leader === "" && members.length > 0) {
     yield critical(
       "no-leader",
       `${answeredBy} knows no leader, so it cannot append records.`,
-      "An election takes about a second. If this persists, start servers until a majority of the voters runs and is connected.",
+      "An election takes about a second. If this persists, start servers until a majority of the voters is running and connected.",
     );
   } else if (!readiness.ready) {
     yield warning(
@@ -175,11 +175,11 @@ function* ofMembers(status: ClusterStatus, { readiness, divergedIndex }: ServerF
   if (leader !== answeredBy) return;
   for (const { name, role, silentMs = 0, matchedIndex = commitIndex } of members) {
     if (silentMs >= limits.memberSilentMs) {
-      const effect = role === "voter" ? ", so the cluster tolerates one failure less" : "";
+      const effect = role === "voter" ? ", so the cluster tolerates one fewer failure" : "";
       yield warning(
         "member-silent",
-        `${name} has not answered the leader for ${duration(silentMs)}${effect}.`,
-        `Start it, or check its network. If it is lost for good, run proglog cluster remove ${name}.`,
+        `${name} has not responded to the leader for ${duration(silentMs)}${effect}.`,
+        `Start it, or check its network. If it is permanently lost, run proglog cluster remove ${name}.`,
       );
     } else if (commitIndex - matchedIndex > limits.memberBehindEntries) {
       yield warning(
@@ -232,7 +232,7 @@ function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warni
     const before = isTiered(views) ? ` ${LAST_COPY_ADVICE}.` : "";
     yield critical(
       "damage",
-      `${name} has found ${counted(ranges, "damaged range")} on its disk since its start.${unrepaired}`,
+      `${name} has found ${counted(ranges, "damaged range")} on its disk since it started.${unrepaired}`,
       `The disk has corrupted data, so replace it. proglog log verify lists the damage that is not repaired yet.${before}`,
     );
   }
@@ -273,7 +273,7 @@ function* ofSystem(name: string, { system = {} }: ServerFacts): Warnings {
     yield (descriptors.free === 0 ? critical : warning)(
       "descriptors-low",
       `${name} has ${descriptors.free} of its ${counted(descriptors.total, "file descriptor")} left. Without any, it cannot accept connections or open segments.`,
-      "Raise its limit of open files (ulimit -n, LimitNOFILE), or let clients reuse their connections.",
+      "Raise its open file limit (ulimit -n, LimitNOFILE), or have clients reuse their connections.",
     );
   }
 }
@@ -284,7 +284,7 @@ function* ofListeners({ withoutListener }: ServerFacts): Warnings {
     if (missing.length === 0) continue;
     yield warning(
       "listeners-differ",
-      `Only some servers have --${flag}. It is missing on ${missing.join(", ")}, and its clients cannot work while such a server leads.`,
+      `Only some servers have --${flag}. It is missing on ${missing.join(", ")}, and clients of that port cannot work while such a server is the leader.`,
       "Give all servers the same listeners.",
     );
   }
@@ -319,7 +319,7 @@ function* ofLevel(status: ClusterStatus, { config, levelRefusal }: ServerFacts):
     yield warning(
       "level-above-setting",
       `The log has feature level ${featureLevel}, although ${name} has --feature-level-max ${config.featureLevelMax}. Releases below that level cannot open it.`,
-      "The setting only prevents a raise. Remove it, or restore a backup from before the raise.",
+      "The setting only prevents the level from being raised. Remove it, or restore a backup from before the level was raised.",
     );
   }
   if (levelRefusal === undefined || leader !== name) return;
@@ -340,7 +340,7 @@ function* ofTiering({ answeredBy: name, storage }: ClusterStatus, views: Views):
     yield critical(
       "cold-records-lost",
       `The archive has lost records of ${counted(lostSegments, "cold segment")} of ${name}.`,
-      `proglog archive verify names the object. Put it back from a copy or an earlier version of the bucket. Otherwise run proglog archive give-up. If it names none, a restore has passed that pack: this warning then stays until the log begins after it. ${KEEP_DISKS}`,
+      `proglog archive verify names the object. Restore it from a copy or an earlier version of the bucket. Otherwise run proglog archive give-up. If verify names no object, a restore has skipped that pack: this warning then stays until the log begins after it. ${KEEP_DISKS}`,
     );
   }
   if (isAboveLimit(views.own)) {
@@ -361,7 +361,7 @@ function* ofProgress(status: ClusterStatus, { readings, ofLeader }: ServerFacts)
       .map((member) => member.name);
     yield critical(
       "commit-stalled",
-      `The leader ${name} has committed nothing for ${duration(stalledMs)}, and waits for ${awaited.join(", ") || "its own disk"}.`,
+      `The leader ${name} has committed nothing for ${duration(stalledMs)}, and is waiting for ${awaited.join(", ") || "its own disk"}.`,
       "Unless another warning names a slow or silent server, check that large packets pass between the servers (MTU).",
     );
   }
@@ -371,8 +371,8 @@ function* ofProgress(status: ClusterStatus, { readings, ofLeader }: ServerFacts)
   if (elections >= limits.frequentElections && !isTold) {
     yield warning(
       "elections-frequent",
-      `${name} has seen ${elections} elections in the last minutes, and appends wait during each.`,
-      "Unless servers were restarted, check their processors and the network. If these cannot be improved, raise --election-timeout.",
+      `${name} has seen ${elections} elections in the last few minutes, and each election delays appends.`,
+      "Unless servers were restarted, check their CPU load and the network. If these cannot be improved, raise --election-timeout.",
     );
   }
 }
@@ -382,7 +382,7 @@ function* ofSpeed(name: string, leads: boolean, { readings, followers }: ServerF
   if (refusedAppends > 0) {
     yield warning(
       "appends-refused",
-      `${name} has rejected ${counted(refusedAppends, "append")} in the last minutes, because a disk or a table is full, or too many wait.`,
+      `${name} has rejected ${counted(refusedAppends, "append")} in the last few minutes, because a disk or a table is full, or too many appends are queued.`,
       "Check the free space of all servers, or append more slowly. No acknowledged record is lost.",
     );
   }
@@ -392,7 +392,7 @@ function* ofSpeed(name: string, leads: boolean, { readings, followers }: ServerF
     yield warning(
       "appends-slow",
       `${slowAppends} of the last ${counted(appends, "append")} at ${name} took longer than ${limits.slowAppendMs} ms.`,
-      "Check the disks and the processors of all servers, and the network between them.",
+      "Check the disks and the CPU load of all servers, and the network between them.",
     );
   }
   if (leads)
@@ -405,7 +405,7 @@ export function* ofSlowness(name: string, speed: Speed, prefix: string): Warning
   const texts: Record<Slowness, [message: string, advice: string]> = {
     "disk-hangs": [
       `A write of ${name} has waited ${duration(writeWaitMs)} for the disk.`,
-      "Check the disk and the kernel's log of that machine.",
+      "Check the disk and the kernel log on that machine.",
     ],
     "fsync-slow": [
       `${slowFsyncs} of the last ${counted(fsyncs, "fsync")} of ${name} took longer than ${limits.slowFsyncMs} ms.`,
@@ -426,11 +426,11 @@ export function* ofSlowness(name: string, speed: Speed, prefix: string): Warning
 function* ofLimits(name: string, { reached }: ServerFacts): Warnings {
   for (const { limit, count, isDrop, subject } of reached) {
     const what = isDrop
-      ? `dropped ${counted(count, "item")} in the last hours`
-      : `rejected ${counted(count, "request")} in the last minutes`;
+      ? `dropped ${counted(count, "item")} in recent hours`
+      : `rejected ${counted(count, "request")} in the last few minutes`;
     yield warning(
       "limit-reached",
-      `${name} has ${what} at the limit ${limit}, most recently of the client ${subject}.`,
+      `${name} has ${what} at the limit ${limit}, most recently for the client ${subject}.`,
       `${remedyFor(limit)} The event limit.reached in its log has the details.`,
     );
   }
@@ -444,7 +444,7 @@ function* ofFiles(name: string, { readings, nowMs }: ServerFacts): Warnings {
     const isAuthority = labels["kind"] === "authority";
     const own =
       labels["kind"] === "intermediate" ? "An intermediate certificate" : "The certificate";
-    const what = `${isAuthority ? "An authority" : own} in --${role}-tls-${isAuthority ? "ca" : "cert"}-file of ${name}`;
+    const what = `${isAuthority ? "A CA certificate" : own} in --${role}-tls-${isAuthority ? "ca" : "cert"}-file of ${name}`;
     const advice = "Replace the file. The server loads it without a restart.";
     yield leftMs > 0
       ? warning("certificate-expires", `${what} expires in ${duration(leftMs)}.`, advice)
@@ -465,7 +465,7 @@ function* ofFiles(name: string, { readings, nowMs }: ServerFacts): Warnings {
     if (readings.sum(`${files}_reload_failed`) === 0) continue;
     yield (files.endsWith("_tls") ? critical : warning)(
       "reload-failed",
-      `${name} has rejected a change of its ${what}, and uses the previous version.`,
+      `${name} has rejected a change to its ${what}, and still uses the previous version.`,
       `The event ${files}.refused in its log names the file and the reason. The server cannot restart until that is fixed.`,
     );
   }
@@ -479,8 +479,8 @@ function* ofOrigins(name: string, { config }: ServerFacts): Warnings {
   if (config.serverTlsCaFile === "" || !config.httpAllowOrigin.includes("*")) return;
   yield warning(
     "any-origin",
-    `${name} allows web pages of every origin, so any page in a browser with a client certificate can act as that client.`,
-    "Replace * in --http-allow-origin by the origins of your pages.",
+    `${name} allows web pages from any origin, so any page in a browser with a client certificate can act as that client.`,
+    "Replace * in --http-allow-origin with the origins of your pages.",
   );
 }
 
@@ -501,7 +501,7 @@ function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts, views: 
       "archive-stopped",
       `The archive has a problem that retries do not solve${reason}`,
       isTiered(views)
-        ? "Correct the cause, but keep the location and its objects: they are the only copy of the older records. Until then, no segment leaves the disks."
+        ? "Correct the cause, but keep the location and its objects: they are the only copy of the older records. Until then, no segments are evicted from the disks."
         : "Correct the cause. Until then, new records may have no copy outside of the cluster.",
     );
   } else if (state === "retrying") {
@@ -520,7 +520,7 @@ function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts, views: 
     yield warning(
       "archive-behind",
       `The archive lacks the records of the last ${duration(lagMs)}.`,
-      "If it does not catch up, the connection to the store is slower than the appends.",
+      "If it does not catch up, the connection to the store is too slow for the append rate.",
     );
   }
 }
@@ -557,25 +557,25 @@ function* ofClients({ readings }: ServerFacts, views: Views): Warnings {
     yield warning(
       "compaction-behind",
       `A partition has waited ${duration(dueMs)} for compaction, and keeps growing.`,
-      "Search the leader's log for compaction.stopped and compaction.cancelled. Without those, raise --compaction-bytes-per-second.",
+      "Search the leader's log for compaction.stopped and compaction.cancelled. If neither appears, raise --compaction-bytes-per-second.",
     );
   }
   if (readings.sum("consumer_state_damaged") > 0) {
     const first = isTiered(views)
-      ? "A server that joined after the loss of a pack lacks state that the older ones have: first make one of those the leader with proglog cluster transfer-leader. "
+      ? "A server that joined after the loss of a pack lacks state that the older servers have: first make an older server the leader with proglog cluster transfer-leader. "
       : "";
     yield critical(
       "consumer-state-damaged",
-      `The state of consumers in the topic ${CONSUMERS_TOPIC} cannot be read, so no consumer gets records.`,
-      `${first}If no other server repairs it, restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force. All consumers then begin as new groups, and the dead letters of those that do not return can expire. Before that, remove the limits of topics with retention.unfinished=keep, which forget their groups too.`,
+      `The consumer state in the topic ${CONSUMERS_TOPIC} cannot be read, so no consumer gets records.`,
+      `${first}If no other server repairs it, restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force. All consumers then begin as new groups, and the dead letters of groups that do not return can expire. Before that, remove the limits of topics with retention.unfinished=keep, which forget their groups too.`,
     );
   }
   const deferred = readings.sum("compaction_deferred_topics");
   if (deferred > 0) {
     yield warning(
       "compaction-deferred",
-      `${deferred === 1 ? "A topic is" : `${deferred} topics are`} behind max.compaction.lag.ms, because rounds copy much more than clients append.`,
-      "The leader's log names each in compaction.deferred. Raise that setting, or --compaction-extra-bytes-per-hour.",
+      `${deferred === 1 ? "A topic is" : `${deferred} topics are`} behind max.compaction.lag.ms, because compaction rounds copy much more than clients append.`,
+      "The leader's log names each topic in compaction.deferred. Raise that setting, or --compaction-extra-bytes-per-hour.",
     );
   }
   yield* ofGroups(readings);
@@ -615,7 +615,7 @@ function* ofGroups(readings: ServerFacts["readings"]): Warnings {
   if (slow !== undefined) {
     yield warning(
       "handler-slow",
-      `A handler of the group ${slow.group} has not returned from a record of ${slow.topic} for a long time.${slow.others}`,
+      `A handler of the group ${slow.group} has been processing a record from ${slow.topic} for a long time.${slow.others}`,
       "proglog group describe shows the record. If the handler hangs, give it a time limit, or skip the record.",
     );
   }
@@ -623,7 +623,7 @@ function* ofGroups(readings: ServerFacts["readings"]): Warnings {
   if (dead !== undefined) {
     yield warning(
       "dead-letters",
-      `The group ${dead.group} has ${counted(dead.value, "dead letter")} of ${dead.topic}.${dead.others}`,
+      `The group ${dead.group} has ${counted(dead.value, "dead letter")} from ${dead.topic}.${dead.others}`,
       "Read them, correct the cause, and send them again with proglog group redrive.",
     );
   }

@@ -212,5 +212,5 @@ class Thread implements JobRunner {
 }
 
 function threadEnded(jobName: string): ProglogError {
-  return new ProglogError("UNAVAILABLE", `the thread that ran ${jobName} has ended`);
+  return new ProglogError("UNAVAILABLE", `the thread that ran ${jobName} has exited`);
 }

@@ -39,7 +39,7 @@ const WHOLE = 0;
 const IN_PIECES = 1;
 
 function busy(): ProglogError {
-  const message = "too many calls of workers wait for the leader: retry later, or call the leader";
+  const message = "too many worker calls are waiting for the leader: retry later, or call the leader";
   return limitError("consumer_calls", message, { notAppended: true });
 }
 
@@ -144,7 +144,7 @@ export class WorkSender {
       if (!signal.aborted || ProglogError.from(caught).code !== "CANCELLED") throw caught;
       throw new ProglogError(
         "UNAVAILABLE",
-        `${member.name} lost the leadership before it answered`,
+        `${member.name} lost the leadership before it responded`,
       );
     }
   }
@@ -209,7 +209,7 @@ export class WorkReceiver {
     if (keptBytes > limits.forwardedWorkKeptBytesMax) {
       throw limitError(
         "read_memory",
-        "too many large records wait for this server: repeat the call, or call the leader",
+        "too many large records are waiting to be sent to this server: retry the call, or call the leader",
       );
     }
     const cancelExpiry = this.#clock.after(baseLimits.forwardTimeoutMs, () =>
@@ -228,7 +228,7 @@ export class WorkReceiver {
     const start = asked.readUInt32LE(4);
     const bytes = this.#kept.get(from)?.get(ticket)?.bytes;
     if (bytes === undefined) {
-      throw new ProglogError("UNAVAILABLE", "the leader no longer has the answer: repeat the call");
+      throw new ProglogError("UNAVAILABLE", "the leader no longer has the response: retry the call");
     }
     const end = start + limits.forwardedWorkPieceBytes;
     if (end >= bytes.length) this.#drop(from, ticket);
