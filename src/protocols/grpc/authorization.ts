@@ -16,7 +16,7 @@ export function authorizing(gate: Gate, connections: GrpcConnections): Intercept
     const { beginning } = connections;
     const permission = permissionOfMethod(path);
     const access = gate.accessOf(beginning?.caller, permission, path);
-    // Headers name no topic or group, so the handlers check those.
+    // Topics and groups are not in the headers, so the handlers check the permissions for them.
     const refusal = access.refusalAtStart();
     if (refusal !== undefined) return new RefusedCall(call, refusal);
     if (beginning !== undefined) beginning.access = access;
@@ -30,7 +30,7 @@ export function authorizing(gate: Gate, connections: GrpcConnections): Intercept
   };
 }
 
-/** The request has arrived, or its answer is ready. */
+/** When the permission is rechecked: after the request has arrived, or when its response is ready. */
 type Stage = "asked" | "answered";
 
 /** Converts the code to the enum of grpc-js, which has the same values. */
@@ -39,7 +39,7 @@ function statusOf(error: ProglogError): Status {
   return withFields(rest, { code: status[status[code] as keyof typeof status] });
 }
 
-/** Rejects the call at once, without calling its handler. */
+/** Rejects the call immediately, without calling its handler. */
 class RefusedCall extends InterceptedCall {
   readonly #refusal: ProglogError;
 
@@ -55,8 +55,8 @@ class RefusedCall extends InterceptedCall {
 }
 
 /**
- * A call with one request. Its permission may be revoked before the request has arrived, or before
- * the record that it waits for is there. After an append the answer is sent in any case.
+ * A unary call whose permission is rechecked, because it may be revoked while the call waits for its request or for a
+ * record. The response to an append is always sent.
  */
 class RecheckedCall extends InterceptedCall {
   readonly #access: CallAccess;
@@ -91,8 +91,8 @@ class RecheckedCall extends InterceptedCall {
     const refusal = this.#access.refusalAfterWait();
     if (refusal === undefined) return false;
     this.#isRefused = true;
-    // When the answer is ready, the request has been carried out. An operator's request may have
-    // changed something, so `notAppended` must not be set.
+    // When the response is ready, the request has been carried out. An operator's request may have changed something,
+    // so `notAppended` must not be set.
     const { code, message } = refusal;
     const reported = stage === "asked" ? refusal : new ProglogError(code, message);
     super.sendStatus(statusOf(reported));

@@ -132,7 +132,7 @@ async function* requestsOf(call: Call, signal: AbortSignal): AsyncGenerator<Buff
   }
 }
 
-/** Resolves when the connection has taken the message, so a call holds one message at a time. */
+/** Resolves when the message has been written to the connection, so a call buffers only one message at a time. */
 async function send(call: Call, response: BackupResponse, signal: AbortSignal): Promise<void> {
   const open = openCallOf(call);
   const message = await inAnswerSlot(

@@ -32,7 +32,7 @@ export function statusWith(observer: Observer): StatusOf {
 
 type Answer = (request: Buffer, call: UnaryCall) => Promise<Buffer> | Buffer;
 
-/** A method with one request and one answer. A thrown error becomes the status of the call. */
+/** Creates the handler of a unary method. A thrown error becomes the status of the call. */
 export function unary(statusOf: StatusOf, answer: Answer): handleUnaryCall<Buffer, Buffer> {
   return unaryCounted(statusOf, async (request, call) =>
     counted(call, await answer(request, call)),

@@ -27,7 +27,7 @@ export class ClusterService {
     return mapMethods((name) => this.#answering(name));
   }
 
-  /** Rejects further changes. `GetStatus` is still answered. */
+  /** Rejects further changes. `GetStatus` is still served. */
   stop(error: ProglogError): void {
     this.#stopped = error;
   }

@@ -7,13 +7,13 @@ import { explainRefusals, limitMessages } from "./message-size.ts";
 import type { OpenCall } from "./open-call.ts";
 
 /**
- * Sends several messages of a stream in one write. grpc-js passes the next message to HTTP/2 only
- * after the previous one was sent, which costs a turn of the event loop and a system call for each.
- * Here the next message follows at once while fewer than `limits.streamWindowBytes` are unsent.
+ * Sends several messages of a stream in one write. grpc-js passes the next message to HTTP/2 only after the previous
+ * one was sent, which costs a turn of the event loop and a system call for each. Here the next message follows
+ * immediately while fewer than `limits.streamWindowBytes` are unsent.
  */
 class CoalescingCall extends InterceptedCall {
   readonly #open: OpenCall | undefined;
-  /** Bytes that were passed to HTTP/2 and are not sent. */
+  /** Bytes that were passed to HTTP/2 and have not been sent yet. */
   #bytes = 0;
   #held: (() => void) | undefined;
 
@@ -24,8 +24,8 @@ class CoalescingCall extends InterceptedCall {
 
   override sendMessage(message: Buffer, callback: () => void): void {
     const { length } = message;
-    // The handler counts a message until its callback is called. If the callback is called early,
-    // the message is counted here.
+    // The handler charges a message to the memory meter until its callback runs. If the callback runs before the
+    // message is sent, this class takes over the charge.
     let isAhead = false;
     this.#bytes += length;
     super.sendMessage(message, () => {
@@ -51,7 +51,7 @@ const STREAMS = new Set(
     .map(({ path }) => path),
 );
 
-/** Coalesces the streams of `log.v1.Log`, and limits the messages of all calls. */
+/** Coalesces the writes of `log.v1.Log` streams, and limits the message size of all calls. */
 export function coalescing(connections: GrpcConnections): Interceptor {
   return (method, call) => {
     // Has an effect only if this is the first interceptor.

@@ -6,7 +6,7 @@ import type { Account, Caller } from "#server/service";
 import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
 
-/** Totals of a connection: bytes, chunks of requests, and calls. */
+/** The cumulative counts of a connection's bytes, request chunks and calls. */
 interface Traffic {
   readonly read: number;
   readonly written: number;
@@ -31,13 +31,10 @@ interface Handle {
 /** The header of a frame (RFC 9113, section 4.1), and some padding. */
 const FRAME_ALLOWANCE_BYTES = 32;
 /**
- * The headers of a call. HTTP/2's default limit is 64 KiB; clients send about a tenth of this
- * value.
+ * The allowance for a call's headers. HTTP/2's default limit is 64 KiB; clients send about a tenth of this allowance.
  */
 const CALL_ALLOWANCE_BYTES = 16 * 1024;
-/**
- * The share of the sent bytes that may come back as window updates, settings and answers to pings.
- */
+/** The allowance for received window updates, settings and ping acknowledgements, as a fraction of the bytes sent. */
 const ACKNOWLEDGED_FRACTION = 0.25;
 
 /**
@@ -58,7 +55,7 @@ export class GrpcConnection {
   #openCalls = 0;
   /** Consecutive checks without an open call. */
   #unusedChecks = 0;
-  /** Open calls that must be answered before the connection is closed. */
+  /** Open calls that must get their response before the connection is closed. */
   #awaited = 0;
   #isDismissed = false;
   #resets = 0;
@@ -70,7 +67,7 @@ export class GrpcConnection {
   #isSilent = true;
   /** Consecutive checks in which nothing was sent. */
   #stillChecks = 0;
-  /** The ping that is not answered yet. */
+  /** The ping that has not been acknowledged yet. */
   #pinged: { readonly atMs: number } | undefined;
   /** A ping was sent since data was last received. */
   #asked = true;
@@ -83,7 +80,7 @@ export class GrpcConnection {
     this.answers = new AnswerSlots(account);
   }
 
-  /** The client for which the connection counts; undefined without a gate. */
+  /** The client that the connection is charged to, or undefined without access control. */
   get subject(): string | undefined {
     return this.caller && this.account.subject;
   }
@@ -113,9 +110,8 @@ export class GrpcConnection {
   }
 
   /**
-   * Sends GOAWAY as soon as no call is open that must be answered. An earlier GOAWAY would break
-   * the client: Node's client then refuses to send pings, and grpc-js treats that as a lost
-   * connection and drops its calls.
+   * Sends GOAWAY once all awaited calls have finished. An earlier GOAWAY would break the client: Node's client then no
+   * longer sends pings, and grpc-js treats that as a lost connection and drops its calls.
    */
   dismiss(): void {
     this.#isDismissed = true;
@@ -131,8 +127,8 @@ export class GrpcConnection {
   }
 
   /**
-   * `isAwaited`: the result of `begin`. `isReset`: reset by the client. Returns true if too many
-   * calls were reset.
+   * Counts the end of a call, and returns true if the client has reset too many calls. `isAwaited` is the result of
+   * `begin`, and `isReset` is true if the client reset this call.
    */
   end(isAwaited: boolean, isReset: boolean): boolean {
     this.#openCalls -= 1;
@@ -158,8 +154,7 @@ export class GrpcConnection {
     const last = this.#last;
     const traffic = this.#traffic();
     this.#last = traffic;
-    // Received data that is not read yet counts as waste until it is read. The limit exceeds a
-    // window.
+    // Buffered request data counts as waste until it is read, so the limit is larger than a flow-control window.
     const waste = this.#waste + wasteOf(last, traffic) - limits.wasteBytesPerCheck;
     this.#waste = Math.max(0, waste);
     if (this.#waste > limits.wasteBytesMax)
@@ -171,8 +166,8 @@ export class GrpcConnection {
   }
 
   /**
-   * Sends one ping when a client stops sending. Without an answer the connection is gone: after
-   * HTTP/2 has closed a session, it reads nothing more, and the socket would stay open.
+   * Sends one ping when a client goes silent, and returns true if the ping times out. This also detects sessions that
+   * HTTP/2 has closed: it stops reading them, but leaves their sockets open.
    */
   isGone(nowMs: number): boolean {
     if (!this.#isSilent) {
@@ -225,7 +220,7 @@ export class GrpcConnection {
     this.#pinged = asked;
     const answered = (): void => {
       if (this.#pinged === asked) this.#pinged = undefined;
-      // The answer to the ping must not count as activity, or another ping would follow.
+      // The ping acknowledgement must not count as activity, or another ping would follow.
       this.#last = this.#traffic();
     };
     if (!session.ping(answered)) this.#pinged = undefined;
@@ -233,13 +228,13 @@ export class GrpcConnection {
 }
 
 /**
- * Makes `session.destroy` wait until the current callback has returned. Deno 2.9.6 needs this from
- * the moment that a client sends GOAWAY, as every client does that closes its connection properly.
+ * Makes `session.destroy` wait until the current callback has returned. Deno 2.9.6 needs this from the moment that a
+ * client sends GOAWAY, as every client does that closes its connection properly.
  *
- * nghttp2 reports the frame while it is still processing it. The module `node:http2` emits `goaway`
- * and then destroys the session, if no stream is open or the frame has an error code. Node frees
- * nghttp2's state later, but Deno frees it at once. nghttp2 then continues in freed memory, and the
- * process can crash. By the next tick nghttp2 has returned. A repeated `destroy` does nothing.
+ * nghttp2 reports the frame while it is still processing it. The module `node:http2` emits `goaway` and then destroys
+ * the session, if no stream is open or the frame has an error code. Node frees nghttp2's state later, but Deno frees it
+ * immediately. nghttp2 then continues in freed memory, and the process can crash. By the next tick nghttp2 has
+ * returned. A repeated `destroy` does nothing.
  */
 function deferDestroy(session: Http2Session): void {
   const destroy = session.destroy.bind(session);
@@ -257,10 +252,7 @@ function wasteOf(from: Traffic, to: Traffic): number {
   );
 }
 
-/**
- * Whether a call changes something. If such a call is cut off, its client does not know the
- * outcome.
- */
+/** Whether a method changes state. If such a call is interrupted, its client does not know the outcome. */
 export function isUnrepeatable(path: string): boolean {
   return UNREPEATABLE.has(path);
 }

@@ -27,7 +27,7 @@ export interface GrpcConnectionsOptions {
   readonly clock?: Clock | undefined;
   /** Counts the memory held for callers. Default: the meter of the process. */
   readonly meter?: Meter | undefined;
-  /** Answers requests that are not gRPC. Default: grpc-js rejects them. */
+  /** Handles non-gRPC requests. By default, grpc-js rejects them. */
   readonly http?: StreamReceiver | undefined;
 }
 
@@ -54,7 +54,7 @@ export class GrpcConnections {
   readonly #bySession = new WeakMap<Http2Session, GrpcConnection>();
   #accepting: GrpcConnection | undefined;
   #beginning: OpenCall | undefined;
-  /** The time of the last log line about a refused call. */
+  /** The time of the last log line about a rejected call. */
   #refusedAtMs = -Infinity;
   #injector: ConnectionInjector | undefined;
   #cancelTimer: (() => void) | undefined;
@@ -124,10 +124,7 @@ export class GrpcConnections {
     }
   }
 
-  /**
-   * Closes each connection once its calls that change something are answered. Resolves when all are
-   * closed.
-   */
+  /** Closes each connection once its mutating calls have finished. Resolves when all connections are closed. */
   async dismiss(): Promise<void> {
     const connections = [...this.#connections];
     const closed = connections.map(({ socket }) => new Promise((end) => socket.once("close", end)));
@@ -135,7 +132,7 @@ export class GrpcConnections {
     await Promise.all(closed);
   }
 
-  /** Closes every connection at once. */
+  /** Closes every connection immediately. */
   cut(): void {
     for (const { socket } of this.#connections) socket.destroy();
   }
@@ -146,9 +143,9 @@ export class GrpcConnections {
   }
 
   /**
-   * Wraps the stream listener of grpc-js. grpc-js answers an unknown method at once, even on a
-   * stream that the client has reset, and with text that a header must not contain. It then throws
-   * from an event handler, which would end the process.
+   * Wraps the stream listener of grpc-js. grpc-js responds to an unknown method immediately, even on a stream that the
+   * client has reset, and with text that a header must not contain. It then throws from an event handler, which would
+   * crash the process.
    */
   #wrapStreamListener(http2: Http2Server): void {
     const library = http2.listeners("stream") as StreamListener[];
@@ -188,7 +185,7 @@ export class GrpcConnections {
     http2.on("stream", guard);
   }
 
-  /** Interceptors cannot wait, so grpc-js gets a call only when its password is checked. */
+  /** Interceptors are synchronous, so a call is passed to grpc-js only after its password has been checked. */
   #afterLogin(call: OpenCall, login: Caller | Promise<Caller>, dispatch: () => void): void {
     const { stream } = call;
     if (login instanceof Promise) {
@@ -200,7 +197,7 @@ export class GrpcConnections {
     call.caller = login;
     this.#beginning = call;
     dispatch();
-    // A request without a message ends even while its stream is paused.
+    // A request without a message emits `end` even while paused, so repeat the event for grpc-js.
     if (stream.readableEnded) stream.emit("end");
   }
 
@@ -219,7 +216,7 @@ export class GrpcConnections {
     return session === undefined ? undefined : this.#bySession.get(session);
   }
 
-  /** Returns false if the call has already ended, or is refused. */
+  /** Returns false if the call has already ended, or is rejected. */
   #begin(
     stream: ServerHttp2Stream,
     headers: IncomingHttpHeaders,
@@ -260,7 +257,10 @@ export class GrpcConnections {
     this.#refuse(connection, "the client reset too many calls");
   }
 
-  /** Refused calls never reach an interceptor, so metrics and access log do not contain them. */
+  /**
+   * Logs a call that was rejected for lack of memory. Such calls never reach an interceptor, so they are missing from
+   * the call metrics and the access log.
+   */
   #logRefused({ account, subject }: GrpcConnection): void {
     if (!account.isClosed) reportLimit(this.#observer, "calls", subject);
     const nowMs = this.#clock.monotonic();
@@ -302,10 +302,9 @@ export class GrpcConnections {
 type StreamListener = (this: Http2Server, ...event: StreamEvent) => void;
 
 /**
- * Makes grpc-js reject compressed messages. It would decompress a message as soon as it is
- * received: two kilobytes become two megabytes that no limit counts. grpc-js answers an unknown
- * encoding with `UNIMPLEMENTED`, so the header is replaced by one. Compressed record batches are
- * still accepted.
+ * Makes grpc-js reject compressed messages. It would decompress a message as soon as it is received: two kilobytes
+ * become two megabytes that no limit counts. grpc-js responds to an unknown encoding with `UNIMPLEMENTED`, so the
+ * header is replaced with an unknown encoding. Compressed record batches are still accepted.
  */
 function refuseCompression(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
   stream.respond = respondWithEncodings;
@@ -314,7 +313,7 @@ function refuseCompression(stream: ServerHttp2Stream, headers: IncomingHttpHeade
     headers["grpc-encoding"] = "any: compress the record batch, not the message";
 }
 
-/** grpc-js advertises encodings that are rejected here, and clients would use them. */
+/** Overrides `grpc-accept-encoding`, because grpc-js advertises encodings that this server rejects. */
 function respondWithEncodings(
   this: ServerHttp2Stream,
   headers?: OutgoingHttpHeaders,
@@ -331,8 +330,8 @@ function respondWithEncodings(
 const MS_BY_UNIT: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000, m: 1 };
 
 /**
- * Removes a deadline that exceeds the range of a timer. grpc-js counts milliseconds in 32 bits, so
- * a deadline of 25 to 49 days would pass at once. The client still ends the call at its deadline.
+ * Removes a deadline that exceeds the range of a timer. grpc-js counts milliseconds in 32 bits, so a deadline of 25 to
+ * 49 days would expire immediately. The client still ends the call at its deadline.
  */
 function limitDeadline(headers: IncomingHttpHeaders): void {
   const { "grpc-timeout": timeout } = headers;
@@ -346,8 +345,5 @@ function ignore(): void {
   // grpc-js has its own listener.
 }
 
-/**
- * Errors of HTTP/2 for a closed stream or a header with invalid characters, which the client
- * caused.
- */
+/** The codes of HTTP/2 errors that a client can cause: a closed stream, or invalid characters in a header. */
 const LIBRARY_FAILURES = /^ERR_(HTTP2_|INVALID_CHAR$|INVALID_HTTP_TOKEN$)/;

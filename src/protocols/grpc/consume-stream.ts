@@ -65,7 +65,7 @@ export class CallSink implements TailSink {
     this.#statusOf = statusOf;
   }
 
-  /** Resumes the stream when there is room, and closes it with the call. */
+  /** Resumes the stream when the call has capacity, and closes it with the call. */
   follow(stream: Source): void {
     this.#stream = stream;
     this.#call.on("cancelled", () => {
@@ -93,7 +93,7 @@ export class CallSink implements TailSink {
     return hasRoom;
   }
 
-  /** Like `write`, but the stream keeps the room that it has reserved. */
+  /** Like `write`, but the stream keeps the response slot that it has reserved. */
   protected send(chunk: Buffer): boolean {
     // The call's buffer limits the number of messages, not their bytes.
     if (this.#call.writableLength === 0) this.#bytes = 0;

@@ -38,7 +38,10 @@ export async function consumeTopic(tails: Tails, call: Call, statusOf: StatusOf)
   }
 }
 
-/** Puts the small chunks of many partitions into one message: a message costs a client as much as 100 records. */
+/**
+ * Puts the small chunks of many partitions into one message, because each message costs a client as much as 100
+ * records.
+ */
 class GatheringSink extends CallSink implements TopicSink {
   readonly #open: OpenCall | undefined;
   #parts: Buffer[] = [];

@@ -23,9 +23,12 @@ const LIVENESS = "liveness";
 export interface HealthServerOptions {
   /** For `/readyz`. */
   readonly readiness: () => Readiness;
-  /** For `/metrics`, which is 404 without it. */
+  /** Serves `/metrics`. If unset, that path returns 404. */
   readonly metrics?: (() => string | Promise<string>) | undefined;
-  /** Metrics name topics and groups, so web pages are kept out. Default: only loopback and the server's own address. */
+  /**
+   * Blocks web pages, because metrics reveal topic and group names. By default, only loopback and the server's own
+   * address are accepted as the host.
+   */
   readonly origins?: OriginOptions | undefined;
   /** Idle connections are closed after this time. Default: `baseLimits.handshakeTimeoutMs`. */
   readonly silenceMsMax?: number | undefined;
@@ -56,7 +59,7 @@ export class HealthServer {
     this.#grpc = new Server({
       "grpc.max_receive_message_length": limits.healthMessageBytesMax,
       "grpc.max_concurrent_streams": limits.healthStreamsMax,
-      // The number of connections is small, so dead ones must not block a kubelet.
+      // The port allows few connections, so dead ones must be closed before they lock out a kubelet.
       "grpc.keepalive_time_ms": silenceMsMax,
       "grpc.keepalive_timeout_ms": silenceMsMax,
       "grpc.enable_channelz": 0,
@@ -105,7 +108,7 @@ export class HealthServer {
     this.#health.setServing(isReady, READINESS);
   }
 
-  /** Closes all connections at once. */
+  /** Closes all connections immediately. */
   close(): void {
     this.#health.close();
     this.#connections.close();

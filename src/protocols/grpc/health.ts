@@ -29,7 +29,7 @@ export class Health {
     this.setServing(serving, names);
   }
 
-  /** Default: all services. */
+  /** Sets the status of the named services, or of all services by default. */
   setServing(serving: boolean, names: readonly string[] = [...this.#statuses.keys()]): void {
     for (const name of names) this.#statuses.set(name, serving ? "SERVING" : "NOT_SERVING");
     for (const call of this.#watchers) this.#sendStatus(call);
@@ -60,7 +60,7 @@ export class Health {
   }
 
   #watch(call: WatchCall): void {
-    // Clients without permissions can watch, for any length of time. Unknown names are not stored.
+    // Unauthorized clients can watch indefinitely, so an unknown service name is not kept in memory.
     if (!this.#statuses.has(call.request.service)) call.request = UNKNOWN;
     this.#sendStatus(call);
     if (this.#isClosed) {

@@ -1,6 +1,6 @@
 import type { Metadata, ServerInterceptingCallInterface, ServerInterceptor } from "@grpc/grpc-js";
 
-/** The call one step nearer to the client. */
+/** The next call object in the interceptor chain, towards the client. */
 export type Next = ServerInterceptingCallInterface;
 export type Listener = Parameters<Next["start"]>[0];
 export type Status = Parameters<Next["sendStatus"]>[0];

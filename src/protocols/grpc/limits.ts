@@ -17,7 +17,7 @@ export const topicMessageDelayMsMax = 20;
 export const streamInFlightMax = 1_024;
 /** In-flight request bytes per stream. Large enough for the next group to fill while the previous one is written. */
 export const streamInFlightBytesMax: number = 8 * MiB;
-/** Unread data of a client (HTTP/2 window), per stream and per connection. */
+/** The HTTP/2 flow-control window for received data, per stream and per connection. */
 export const serverWindowBytes: number = 1 * MiB;
 /** Concurrent calls per connection (HTTP/2 `MAX_CONCURRENT_STREAMS`). */
 export const connectionStreamsMax = 10_000;
@@ -33,7 +33,7 @@ export const callsRefusedLogIntervalMs = 60_000;
 export const stillChecksMin = 4;
 /** After this many checks without a call (10 s), a gRPC connection may be closed to admit a new connection. */
 export const unusedChecksMin = 20;
-/** The interval of checks of gRPC connections. */
+/** How often each gRPC connection is checked against its limits. */
 export const connectionCheckIntervalMs = 500;
 /** The waste (received bytes that belong to no call) that a gRPC connection is allowed per check interval. */
 export const wasteBytesPerCheck: number = 512 * KiB;
@@ -49,7 +49,7 @@ export const resetsPerCheck = 100;
 export const healthStreamsMax = 16;
 /** The health port's memory limit. It applies once to the calls themselves, and once to the data that they hold. */
 export const healthBytesMax: number = 16 * MiB;
-/** A health check request, which contains only a name. */
+/** The maximum size of a health check request, which contains only a service name. */
 export const healthMessageBytesMax = 4_096;
 /** Concurrent backups per server, and per subject. Each backup reads the disk at full speed. */
 export const backupsMax = 4;

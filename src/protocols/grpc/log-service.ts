@@ -152,8 +152,8 @@ export class LogService {
   }
 
   /**
-   * Ends each stream of requests once those that have begun are answered, and rejects new calls.
-   * `GetServers` is still answered, so that clients find the other servers.
+   * Rejects new calls, and ends each request stream once its in-flight requests have their responses. `GetServers` is
+   * still served, so that clients can find the other servers.
    */
   stop(error: ProglogError): void {
     this.#stopped = error;
@@ -190,7 +190,7 @@ export class LogService {
     return encodeProduceAllResponse(answers);
   }
 
-  /** The producer can write to all topics. */
+  /** Creates a producer id that is valid for all topics. */
   async #createProducer(bytes: Buffer, call: UnaryCall): Promise<Buffer> {
     const { topics } = this.#tails;
     const signal = lazySignalOf(call);

@@ -15,9 +15,9 @@ const RECORDS: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Returns the same error for a message that is too long to be received as for a received message
- * that is too large. grpc-js sends this status in its own call object, which only the first
- * interceptor gets; later ones do not see the status. `onRefused` is called with it.
+ * Replaces the status that grpc-js sends for an oversized message with proglog's own size error. grpc-js sends that
+ * status through its own call object, which only the first interceptor gets, so later interceptors never see it.
+ * `onRefused` receives the replacement status.
  */
 export function explainRefusals(
   call: Next,
@@ -51,7 +51,10 @@ function tooLarge(path: string, bytes: string): ProglogError {
   );
 }
 
-/** The methods with records. `Consume` is frequent, and its request has no lists that could be long. */
+/**
+ * The methods whose requests carry records. `Consume` also skips the size check, because it is frequent and its request
+ * has no lists that could be long.
+ */
 const MAY_BE_LARGE: ReadonlySet<string> = new Set(
   Object.entries(LOG_METHODS)
     .filter(([name]) => /^(Produce|Work|Consume$)/.test(name))

@@ -7,8 +7,8 @@ import { isUnrepeatable } from "./connection.ts";
 import type { GrpcConnection } from "./connection.ts";
 
 /**
- * The heap memory of the objects of HTTP/2, grpc-js and this server for one call, without headers.
- * Measured with typical headers: 5.7 KB, and 4.5 KB outside of the heap.
+ * The heap memory that HTTP/2, grpc-js and this server use per call, excluding headers. With typical headers, a call
+ * was measured at 5.7 KB, plus 4.5 KB off the heap.
  */
 const CALL_BYTES = 3_700;
 
@@ -60,20 +60,20 @@ export function attachCall(headers: IncomingHttpHeaders, call: OpenCall): void {
 }
 
 /**
- * Undefined if a later version of grpc-js no longer passes the header. The call is then not
- * counted.
+ * Returns the call stored by `attachCall`, or undefined if a later version of grpc-js no longer passes the header on.
+ * The call's memory is then not tracked.
  */
 export function openCallOf(call: Call): OpenCall | undefined {
   const attached = call.getHost() as unknown;
   return attached instanceof OpenCall ? attached : undefined;
 }
 
-/** The name of the call's client; empty without a gate. */
+/** The name of the call's client; empty without access control. */
 export function subjectOf(call: Call): string {
   return openCallOf(call)?.caller?.subject ?? "";
 }
 
-/** Runs `make` when the call's connection has room for the answer. */
+/** Runs `make` when the call's connection has capacity for the response. */
 export async function inAnswerSlot<T>(
   call: Call,
   signal: () => AbortSignal,
@@ -101,8 +101,8 @@ const FED: ReadonlySet<string> = new Set(
 );
 
 /**
- * A short request to the reflection service has a long answer, which grpc-js keeps until it is
- * sent. So each byte of such a request counts this many times. Measured: 1.5 KB for 13 bytes.
+ * A short request to the reflection service has a long response, which grpc-js keeps until it is sent. So each byte of
+ * such a request counts this many times. Measured: 1.5 KB for 13 bytes.
  */
 const REFLECTION = "/grpc.reflection.";
 const REFLECTION_WEIGHT = 128;

@@ -9,7 +9,7 @@ import type { AppendCaller, ReadStream } from "./produce.ts";
 
 export type DuplexCall = ServerDuplexStream<Buffer, Buffer>;
 
-/** The bytes of unanswered requests in all streams of a server. Each subject has a share of them. */
+/** The bytes of in-flight requests in all streams of a server. Each subject has a share of them. */
 export class InFlightBytes {
   readonly #bytes = new Quota(memoryPlan().grpcAppendingBytes);
   /** The streams that are paused until their subject has capacity again, by subject. */
@@ -47,7 +47,7 @@ export interface ProduceCallOptions {
   readonly statusOf: StatusOf;
 }
 
-/** The side of a stream that decides about the order of the answers, and about failures. */
+/** The part of an append stream that orders the responses and handles failures. */
 interface Receiver {
   /** Tells the log which appends belong together, so that none is appended after a failed one. */
   readonly stream?: ReadStream;
@@ -58,8 +58,8 @@ interface Receiver {
 }
 
 /**
- * The flow control and the end of a stream of appends. Reading pauses while too many messages are
- * unanswered, or while the client does not read its answers.
+ * Handles flow control and termination for an append stream. Reading pauses while too many messages await a response,
+ * or while the client does not read its responses.
  */
 export class ProduceCall {
   readonly caller: AppendCaller;
@@ -71,7 +71,7 @@ export class ProduceCall {
   #unansweredBytes = 0;
   #isReading = true;
   #peerReads = true;
-  /** `draining`: no more messages are read, and the received ones are still answered. */
+  /** `draining`: no more messages are read, and the received ones still get responses. */
   #state: "open" | "draining" | "closed" = "open";
 
   constructor(call: DuplexCall, options: ProduceCallOptions, receiver: Receiver) {
@@ -142,8 +142,7 @@ export class ProduceCall {
     const { inFlight } = this.#options;
     const isHeld = inFlight.isFullFor(this.#subject);
     if (isHeld) inFlight.hold(this.#subject, this);
-    // Reading resumes only after half of the limit is answered, so that it does not stop and start
-    // for each message.
+    // Reading resumes only below half of the limits, so that it does not stop and start for each message.
     const share = this.#isReading ? 1 : 0.5;
     const hasRoom =
       this.#unanswered < share * limits.streamInFlightMax &&
@@ -162,7 +161,7 @@ export class ProduceCall {
     this.#call.pause();
   }
 
-  /** Ends the stream. `notAppended`: no message after the last answer is in the log. */
+  /** Ends the stream. `notAppended` guarantees that no request without a response was appended. */
   end(error: ProglogError | undefined, notAppended: boolean): void {
     if (this.isClosed) return;
     this.#close();

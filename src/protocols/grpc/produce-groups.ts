@@ -14,12 +14,11 @@ export interface ProduceGroupsOptions extends ProduceCallOptions {
 }
 
 /**
- * One stream of groups of appends. Every request is a separate append: it has no order relative to
- * the others, and its failure does not end the stream. A group is answered when all of its requests
- * are.
+ * A `ProduceGroups` stream. Every request is a separate append: it is unordered relative to the others, and its failure
+ * does not end the stream. A group's response is sent when all of its requests have settled.
  *
- * The stream ends only after every received group is answered. So when the stream ends, the client
- * knows that nothing else was appended.
+ * The stream ends only after every received group has its response, so the client then knows that nothing else was
+ * appended.
  */
 export class ProduceGroupsCall {
   readonly #grpcCall: DuplexCall;
@@ -38,7 +37,7 @@ export class ProduceGroupsCall {
     });
   }
 
-  /** Stops reading groups. Received groups are still answered. */
+  /** Stops reading groups. Received groups still get responses. */
   stop(error: ProglogError): void {
     if (!this.#call.isOpen) return;
     this.#error = error;

@@ -10,7 +10,7 @@ export interface ProduceStreamOptions extends ProduceCallOptions {
   readonly onClose: (stream: ProduceStream) => void;
 }
 
-/** One request of a stream, from its arrival to its answer. */
+/** One request of a stream, from its arrival to its response. */
 interface Slot {
   readonly bytes: number;
   answer: AppendAnswer | undefined;
@@ -19,24 +19,23 @@ interface Slot {
 }
 
 /**
- * One stream of appends. Requests are proposed as they arrive, and answered in order.
+ * One stream of appends. Requests are proposed as they arrive, and responses are sent in order.
  *
- * After a failure no further request is proposed. The stream ends only when all proposed requests
- * have an outcome, because only then is it known whether anything after the last answer is in the
- * log. It ends with the error of the first unanswered request. `notAppended` is set if that request
- * and all later ones were rejected.
+ * After a failure no further request is proposed. The stream ends only when all proposed requests have an outcome,
+ * because only then is it known whether anything after the last response is in the log. It ends with the error of the
+ * first request without a response. `notAppended` is set if that request and all later ones were rejected.
  *
  * Requests that share a message are treated exactly like those that do not.
  */
 export class ProduceStream {
   readonly #call: ProduceCall;
   readonly #appends: AppendMethod;
-  /** The unanswered requests, in order. */
+  /** A linked list of the requests that await a response, in arrival order. */
   #first: Slot | undefined;
   #last: Slot | undefined;
   #unsettled = 0;
   #hasAnswered = false;
-  /** The client has sent several requests in a message, so it can read several answers in one. */
+  /** The client has sent several requests in a message, so it can read several responses in one message. */
   #joinsAnswers = false;
   #willAnswer = false;
 
@@ -54,7 +53,7 @@ export class ProduceStream {
     });
   }
 
-  /** Stops proposing requests. Proposed ones are still answered. */
+  /** Stops proposing requests. Requests that were already proposed still get responses. */
   stop(error: ProglogError): void {
     if (this.#call.isOpen) this.#refuse(error, 0);
   }
@@ -115,7 +114,7 @@ export class ProduceStream {
     return slot;
   }
 
-  /** Adds a request that was never proposed at its position in the order. */
+  /** Rejects a request without proposing it. Its error is queued behind the earlier requests. */
   #refuse(error: ProglogError, bytes: number): void {
     this.#enter(bytes).error = error;
     this.#call.release(bytes);
@@ -131,7 +130,7 @@ export class ProduceStream {
     else this.#answer();
   }
 
-  /** Answers after all requests of the same commit have their outcome. */
+  /** Responds on the next tick, when all requests of the same commit have settled. */
   #answerSoon(): void {
     if (this.#willAnswer) return;
     this.#willAnswer = true;
@@ -141,7 +140,7 @@ export class ProduceStream {
     });
   }
 
-  /** Sends the answers that are next in order. Ends the stream if all requests have an outcome. */
+  /** Sends the responses that are next in order. Ends the stream if all requests have an outcome. */
   #answer(): void {
     if (this.#call.isClosed) return;
     const joined: Buffer[] = [];

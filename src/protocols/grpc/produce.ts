@@ -12,17 +12,17 @@ import * as baseLimits from "../../base/limits.ts";
 
 /** A stream of appends, with the state of its reader. */
 export interface ReadStream extends AppendStream {
-  /** The decompressed size of its unanswered compressed batches, as their gzip trailers claim. */
+  /** The decompressed size of the stream's in-flight compressed batches, as their gzip trailers claim. */
   inflatedBytes: number;
 }
 
-/** The context of an append from its call. */
+/** The context that an append inherits from its gRPC call. */
 export interface AppendCaller extends Pick<AppendOptions, "span" | "origin"> {
   readonly stream?: ReadStream | undefined;
   readonly access?: Access;
 }
 
-/** One kind of append request: how to decode and propose it, and how to encode its answer. */
+/** One kind of append request: how to decode and propose it, and how to encode its response. */
 export interface AppendMethod {
   /**
    * Rejects or throws with `notAppended` if the request is invalid. There is no signal, because a
@@ -30,7 +30,7 @@ export interface AppendMethod {
    */
   propose(request: Buffer, caller: AppendCaller): Promise<AppendAnswer>;
   encode(answer: AppendAnswer): Buffer;
-  /** Whether a message of a stream can have `several` requests or answers. */
+  /** Whether a message of a stream can have `several` requests or responses. */
   readonly hasSeveral?: boolean;
 }
 
@@ -47,7 +47,7 @@ export function recordAppends(topics: Topics): AppendMethod {
   };
 }
 
-/** The append that a ProduceRequest asks for, or the reason to refuse it. */
+/** The append that a ProduceRequest asks for, or the reason to reject it. */
 export function recordAppendOf(
   request: Uint8Array,
   access: Access,
@@ -85,8 +85,8 @@ export function batchAppends(topics: Topics): AppendMethod {
 }
 
 /**
- * Counts the batch while it is decompressed. Reading pauses at a limit; otherwise the log would
- * reject batches.
+ * Adds the batch's decompressed size to the stream's total until the append settles. Reading pauses when that total
+ * reaches its limit, so that the log does not have to reject batches.
  */
 async function countingInflated(
   batch: Uint8Array,

@@ -42,23 +42,23 @@ export interface GrpcServerOptions {
   readonly name?: string | undefined;
   /** The operator's operations. Default: the service `cluster.v1.Cluster` is not offered. */
   readonly control?: ClusterControl | undefined;
-  /** The answer to `GetServerStatus`. Default: it fails with `UNKNOWN_METHOD`. */
+  /** Handles `GetServerStatus`. Default: it fails with `UNKNOWN_METHOD`. */
   readonly status?: (() => Promise<ServerStatus>) | undefined;
-  /** Answers `CallSchemaRegistry`. Default: it fails with `UNKNOWN_METHOD`. */
+  /** Handles `CallSchemaRegistry`. Default: it fails with `UNKNOWN_METHOD`. */
   readonly registry?: RegistryControl | undefined;
   /** The entries for backups. Default: the service `cluster.v1.Backups` is not offered. */
   readonly backups?: BackupControl | undefined;
-  /** Answers the calls of workers. Default: they get `UNKNOWN_METHOD`. */
+  /** Handles worker calls. Default: they get `UNKNOWN_METHOD`. */
   readonly work?: WorkControl | undefined;
   /** Checks permissions. Default: every caller may call everything. */
   readonly gate?: Gate | undefined;
   /** The port for clients outside the network. Default: all clients are inside. */
   readonly external?: ExternalPort | undefined;
-  /** Whether this server has a connection to another one. Default: to all. */
+  /** Whether this server is connected to the named server. Default: always true. */
   readonly isConnected?: ((name: string) => boolean) | undefined;
   /** Counts the memory held for callers. Default: the meter of the process. */
   readonly meter?: Meter | undefined;
-  /** Answers requests that are not gRPC, on the same connections. Default: they get status 415. */
+  /** Handles non-gRPC requests on the same connections. Default: they get status 415. */
   readonly http?: StreamReceiver | undefined;
 }
 
@@ -129,7 +129,7 @@ export class GrpcServer implements AsyncDisposable {
   /** Serves a connection whose first bytes are HTTP/2's preface. */
   accept(socket: Duplex): void {
     if (this.#closing !== undefined) {
-      // After its shutdown grpc-js would accept the connection and never answer.
+      // After its shutdown grpc-js would accept the connection and never respond.
       socket.destroy();
       return;
     }
@@ -147,15 +147,15 @@ export class GrpcServer implements AsyncDisposable {
   }
 
   /**
-   * Shuts down: rejects new calls, ends streams that follow the log, and answers open requests.
-   * After `timeoutMs` it closes the remaining connections.
+   * Shuts down: rejects new calls, ends streams that follow the log, and finishes in-flight requests. After `timeoutMs`
+   * it closes the remaining connections.
    */
   drain(timeoutMs: number = serviceLimits.drainTimeoutMs): Promise<void> {
     this.#closing ??= this.#drain(timeoutMs);
     return this.#closing;
   }
 
-  /** Closes all connections at once. */
+  /** Closes all connections immediately. */
   async close(): Promise<void> {
     const drained = this.drain(0);
     this.#cut();
@@ -176,7 +176,7 @@ export class GrpcServer implements AsyncDisposable {
     };
   }
 
-  /** Without channelz, `forceShutdown` of grpc-js does not know the sessions. */
+  /** Closes the sockets directly, because without channelz, grpc-js's `forceShutdown` does not know the sessions. */
   #cut(): void {
     this.#connections.cut();
   }

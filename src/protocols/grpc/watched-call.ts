@@ -7,9 +7,7 @@ import type { Interceptor, Next, Status } from "./intercepted-call.ts";
 import { explainRefusals } from "./message-size.ts";
 import { openCallOf } from "./open-call.ts";
 
-/**
- * The spans of sampled calls. A handler and this interceptor share only the metadata of the call.
- */
+/** The spans of sampled calls, keyed by call metadata, the only object that a handler and this interceptor share. */
 const spans = new WeakMap<Metadata, Span>();
 
 /** The client address of each connection. */
@@ -47,7 +45,7 @@ class WatchedCall extends InterceptedCall implements CallFacts {
   override onReceiveMetadata(metadata: Metadata): void {
     this.#metadata = metadata;
     this.#socket = openCallOf(this)?.connection.socket;
-    // grpc-js no longer knows the address after the client has closed the connection.
+    // Cache the address, because grpc-js loses it when the client closes the connection.
     if (this.#socket && !peers.has(this.#socket)) peers.set(this.#socket, this.getPeer());
     const observed = this.#begun();
     if (observed.span !== undefined) spans.set(metadata, observed.span);
@@ -60,7 +58,7 @@ class WatchedCall extends InterceptedCall implements CallFacts {
   }
 
   override onCancel(): void {
-    // grpc-js also calls this for calls that were answered, when their stream is closed.
+    // grpc-js also calls this for completed calls, when their stream is closed.
     if (!this.#ended) {
       const deadline = Number(this.getDeadline());
       this.#end(deadline <= Date.now() ? "DEADLINE_EXCEEDED" : "CANCELLED");

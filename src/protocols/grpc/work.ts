@@ -41,8 +41,8 @@ export interface WorkStreamOptions {
 }
 
 /**
- * Calls of `Work`, one after the other. The next request is read when the answer is sent, so a stream
- * holds as much memory as one call. An error ends the stream.
+ * A sequence of `Work` calls. The next request is read only after the previous response is sent, so a stream holds as
+ * much memory as one call. An error ends the stream.
  */
 export class WorkStream {
   readonly #call: DuplexCall;
@@ -64,7 +64,7 @@ export class WorkStream {
     call.on("cancelled", () => this.#close());
   }
 
-  /** A request that has begun is still answered. */
+  /** Ends the stream. A request in progress still gets its response. */
   stop(error: ProglogError): void {
     this.#end({ error });
   }

@@ -1,4 +1,4 @@
-/** Reads the JSON of a request by the shape of its message. Null is the same as a missing field. */
+/** Reads a JSON request according to its protobuf message definition. Null is treated as a missing field. */
 import {
   asObject,
   asWholeNumber,
@@ -23,11 +23,11 @@ const BODY = "the body";
  */
 type Path = string | undefined;
 
-/** Gets a value of the field, or an item of its list. `path` is that of the value. */
+/** Reads a field's value, or one item of a list field. `path` is the location of that value. */
 type FieldReader<Value> = (json: unknown, path: string, reader: BodyReader) => Value;
 
 export interface BodyRules {
-  /** For records and converted fields, by their keys. */
+  /** Custom readers for records and converted fields, by field key. */
   readonly readers?: { readonly [Key in keyof ValueOf]?: FieldReader<ValueOf[Key]> };
   readonly limits?: ListLimits;
 }
@@ -36,7 +36,7 @@ export interface BodyRules {
 export class BodyReader {
   readonly #readers: Readonly<Record<string, FieldReader<unknown> | undefined>>;
   readonly #limits: ListLimits;
-  /** The items so far, for limits with `isTotal`. */
+  /** The number of list items read so far, for each limit with `isTotal`. */
   readonly #totals = new Map<ListLimit, number>();
 
   constructor({ readers = {}, limits = {} }: BodyRules) {
@@ -44,7 +44,7 @@ export class BodyReader {
     this.#limits = limits;
   }
 
-  /** A whole body. `others` are the fields that are not in JSON. */
+  /** Reads a whole body. `others` supplies the fields that do not come from the JSON. */
   body<Name extends keyof Messages>(
     message: Name,
     json: unknown,
@@ -93,7 +93,7 @@ export class BodyReader {
     return value.map((item, at) => this.#value(field, item, path, `[${at}]`));
   }
 
-  /** `path` is that of the object with the field, and `item` the position in its list, if it has one. */
+  /** `path` locates the object that contains the field. `item` is a list index such as `[2]`, or empty. */
   #value(field: Field, value: unknown, path: Path, item: string): unknown {
     const { json, type } = field;
     const hasRule = field.isConverted === true || type === "message" || type === "newRecord";
@@ -107,7 +107,8 @@ export class BodyReader {
     }
     if (type === "string") return textOf(value, json, path) || (field.fallback ?? "");
     if (type === "uint32" || type === "uint64") {
-      // This error says "from 0", so a range with a higher minimum is left to the check that gRPC requests also pass.
+      // The error of `asWholeNumber` says "from 0", so a range with a higher minimum is checked later, by the
+      // validation shared with gRPC.
       const max = field.min === undefined ? field.max : undefined;
       return asWholeNumber(value, json, max ?? highestOf(field), path);
     }

@@ -9,8 +9,8 @@ import type { Holding } from "#server/service";
 type TooLargeCode = Extract<ErrorCode, "RECORD_TOO_LARGE" | "BATCH_TOO_LARGE">;
 
 /**
- * The error code of a body that is too large: for one record, or for several. If the code depends
- * on the body, its start is received up to the limit and passed to the function.
+ * The error code for an oversized body, which differs between one record and a batch. To choose the code by content,
+ * pass a function: it receives the start of the body, up to the limit.
  */
 export type TooLarge = TooLargeCode | ((start: Buffer) => TooLargeCode);
 

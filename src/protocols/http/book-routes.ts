@@ -36,8 +36,8 @@ const RECORD_FIELDS: ReadonlySet<string> = new Set([
 const HEADER_FIELDS: ReadonlySet<string> = new Set(["key", "value"]);
 
 /**
- * `{"record":{"value":"…"}}` → `{"offset":0}`, with any content type. The book's server ignores
- * unknown fields, so they are only named, in `warnings`.
+ * `{"record":{"value":"…"}}` → `{"offset":0}`, with any content type. The book's server ignores unknown fields, so they
+ * are only reported in `warnings`.
  */
 export async function produceOne(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   readQuery(exchange.search, []);

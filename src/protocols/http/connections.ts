@@ -7,17 +7,14 @@ import { AnswerSlots, headersCost, Holding, processMeter } from "#server/service
 import type { Account, Gate, Meter } from "#server/service";
 import * as limits from "./limits.ts";
 
-/** The objects of Node and of this server for one request and its response. */
+/** The memory that Node and this server use for the objects of one request and its response. */
 const REQUEST_BYTES = 8 * 1024;
 
 export interface HttpConnectionsOptions {
-  /**
-   * Requests that a connection may send before earlier ones are answered. Default:
-   * `limits.httpRequestsAheadMax`.
-   */
+  /** The maximum number of pipelined requests per connection. Default: `limits.httpRequestsAheadMax`. */
   readonly requestsAheadMax?: number | undefined;
   readonly observer?: Observer | undefined;
-  /** Knows the subject for which a connection counts. */
+  /** Identifies the subject that a connection is charged to. */
   readonly gate?: Gate | undefined;
   /** Counts the memory held for callers. Default: the meter of the process. */
   readonly meter?: Meter | undefined;
@@ -52,10 +49,10 @@ interface Connection {
 }
 
 /**
- * The connections of an HTTP server: the memory held for each, and the order of its requests.
- * Pipelined requests are processed one after the other, as HTTP requires for requests that change
- * something (RFC 9112, section 9.3.2). Node would start all of them at once, keep each answer until
- * the earlier ones are sent, and report a disconnected client only to the first.
+ * The connections of an HTTP server: the memory held for each, and the order of its requests. Pipelined requests are
+ * processed one after the other, as HTTP requires for requests that change something (RFC 9112, section 9.3.2). Node
+ * would start all of them concurrently, buffer each response until the earlier ones are sent, and report a disconnected
+ * client only to the first.
  */
 export class HttpConnections {
   readonly #requestsAheadMax: number;
@@ -72,9 +69,9 @@ export class HttpConnections {
   }
 
   /**
-   * Starts a request when the earlier ones are answered; never if the connection is closed before.
-   * If there is no memory for the request, `open.isRefused` is set. A pipelined request without
-   * memory closes the connection, because it could only be answered in its order.
+   * Starts a request after the earlier responses are sent, unless the connection closes first. If there is no memory
+   * for the request, `open.isRefused` is set. If such a request is pipelined, the connection is closed, because the
+   * rejection would have to wait for the earlier responses.
    */
   take(
     request: IncomingMessage,
@@ -82,17 +79,17 @@ export class HttpConnections {
     begin: (open: OpenRequest) => void,
   ): void {
     const { socket } = request;
-    // One read of the socket may contain more requests after the one for which it was closed.
+    // A single socket read may contain more requests after the request that caused the socket to be closed.
     if (socket.destroyed) return;
     const connection = this.#bySocket.get(socket) ?? this.#open(socket);
     const { account, answers, last } = connection;
     connection.last = response;
     const open = new OpenRequest(account, answers, request);
-    // The headers may have exceeded the limit.
+    // Charging the headers may have exceeded the memory limit, which closes the account.
     if (account.isClosed) return;
     response.once("close", () => open.end());
-    // Node assigns the connection to one response at a time. It answers some invalid requests
-    // itself, without an event.
+    // Node assigns the connection to one response at a time. It responds to some invalid requests itself, without an
+    // event.
     if (response.socket !== null || last === undefined || last.closed) {
       begin(open);
     } else if (open.isRefused || connection.waiting === this.#requestsAheadMax) {

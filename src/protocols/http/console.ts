@@ -51,7 +51,7 @@ interface ConsoleFile {
   readonly etag: string;
 }
 
-/** By path below the folder. Requests only look names up here, so none can reach another file. */
+/** The console's files by relative path. Requests only look up names in this map, so they cannot reach other files. */
 type Files = ReadonlyMap<string, ConsoleFile>;
 
 export function isConsolePath(path: string): boolean {
@@ -59,8 +59,8 @@ export function isConsolePath(path: string): boolean {
 }
 
 /**
- * Whether a person has opened `/` in a browser. Programs read records there, and Java's HTTP clients send
- * `Accept: text/html` by default.
+ * Whether a person has opened `/` in a browser. Programs read records there, and Java's HTTP clients send `Accept:
+ * text/html` by default, so the check uses the XHTML type.
  */
 export function isPlainVisit({ path, search, request }: HttpExchange): boolean {
   if (path !== "/" || search !== "" || !isRead(request)) return false;
@@ -76,7 +76,7 @@ export class ConsoleFiles {
   readonly #directory: string | undefined;
   #files: Promise<Files> | undefined;
 
-  /** Default: the console of this package. */
+  /** `directory` defaults to the console that ships with this package. */
   constructor(directory?: string) {
     this.#directory = directory;
   }

@@ -1,4 +1,4 @@
-/** `GET /v1/records?partition=all`: all partitions of a topic in one answer. */
+/** `GET /v1/records?partition=all`: all partitions of a topic in one response. */
 import { asWholeNumber, quote } from "#api/codecs";
 import { invalid, offsetOutOfRange, withFields } from "#base";
 import { endOfRead, inPartition, isBehind } from "#server/service";
@@ -28,8 +28,8 @@ export interface TopicRead {
 type Start = Position | readonly number[];
 
 /**
- * `offset`, `min_offset` and event ids have one offset for each partition, joined by dots. A list can
- * be shorter, because partitions may have been added since: these begin at their start.
+ * `offset`, `min_offset` and event ids have one offset for each partition, joined by dots. A list can be shorter,
+ * because partitions may have been added since. Missing partitions are read from their start.
  */
 export async function consumeTopic(
   context: GatewayContext,
@@ -54,7 +54,7 @@ export async function consumeTopic(
     endOfRead(log, withFields(topic, { minOffset: minOffsets[log.partition] }));
   const offsets = await offsetsAt(partitions, resumeAt ?? start, endOf, exchange);
   let maxRecords = limit;
-  // For a client that resumes, the end of the log at its first request is unknown.
+  // With `from=end`, a resuming client's original start is unknown, so the remaining limit cannot be computed.
   if (limit > 0 && resumeAt !== undefined && start !== "end") {
     const first = await offsetsAt(partitions, start, endOf, exchange);
     for (const [at, offset] of offsets.entries()) {
@@ -139,7 +139,7 @@ function readStart(query: Query): Start {
   return isList ? readOffsets(text, name) : readPosition(text, name);
 }
 
-/** −1 stands for a partition of which the client needs no record. */
+/** −1 means that the client requires no minimum offset in that partition. */
 function readMinOffsets(query: Query): readonly number[] {
   const text = query.get("min_offset");
   if (text === undefined) return [];
@@ -165,7 +165,7 @@ function split(text: string, name: string): string[] {
   );
 }
 
-/** One search at a time, so that a request holds the memory of one read. */
+/** Resolves the start offsets one partition at a time, so that a request holds the memory of only one read. */
 async function offsetsAt(
   partitions: readonly PartitionReader[],
   start: Start,

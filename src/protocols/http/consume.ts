@@ -56,7 +56,7 @@ export async function consumeRecords(
   if (minOffset !== undefined && isBehind(log, freshness)) {
     await tails.waitFor(minOffset, exchange.signal, exchange.subject);
   }
-  // For a client that resumes, the end of the log at its first request is unknown.
+  // With `from=end`, a resuming client's original start is unknown, so the remaining limit cannot be computed.
   const isFromEnd = query.get("from") === "end";
   const needsStart = resumeAt === undefined || (limit > 0 && !isFromEnd);
   const start = needsStart ? await readStart(log, query, endOfRead(log, freshness), exchange) : 0;
@@ -124,7 +124,10 @@ async function readStart(
   return offsetAt(log, readPosition(text, name), end, exchange);
 }
 
-/** Catches up if there is nothing to read: this server may be behind. */
+/**
+ * Throws if the offset is beyond the end. If there is nothing to read, this server may be behind, so it catches up
+ * first.
+ */
 async function checkNotBeyondEnd(
   { log, all }: PartitionTails,
   offset: number,

@@ -37,11 +37,11 @@ export interface ExchangeHost {
   readonly calls: CallObserver;
   readonly acceptsPasswords: boolean;
   kindOf(method: string, path: string): CallKind;
-  /** The server is shutting down: each connection closes after its current answer. */
+  /** The server is shutting down: each connection closes after its current response. */
   readonly closing: boolean;
 }
 
-/** One request and its answer. */
+/** One request and its response. */
 export class HttpExchange {
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
@@ -57,11 +57,11 @@ export class HttpExchange {
   origin: AppendOrigin = ANONYMOUS;
   /** Replaces the caller of the connection, if the server accepts passwords. */
   caller: Caller | undefined;
-  /** What the caller may use; undefined without a gate. */
+  /** The caller's permissions, or undefined without access control. */
   access: CallAccess | undefined;
-  /** Headers of every answer. */
+  /** Headers that are added to any response. */
   headers: Headers = {};
-  /** The JSON of a failure. */
+  /** Builds the JSON body of an error response. */
   errorBody: (failure: ProglogError) => unknown = errorBody;
   /** Telemetry of this request. */
   readonly call: ObservedCall;
@@ -72,7 +72,7 @@ export class HttpExchange {
   /** The client waits for `100 Continue` before it sends its body. */
   #awaitsContinue: boolean;
   #bodyRefused = false;
-  /** Set if the answer is a stream. */
+  /** Set if the response is a stream. */
   #stream: OpenStream | undefined;
   /** Set if the caller's permission was revoked. */
   #revoked: ProglogError | undefined;
@@ -97,7 +97,7 @@ export class HttpExchange {
     response.once("close", () => this.#ended());
   }
 
-  /** The name of the caller; empty without a gate. */
+  /** The name of the caller; empty without access control. */
   get subject(): string {
     return this.origin.subject;
   }
@@ -152,22 +152,22 @@ export class HttpExchange {
     else response.end(text);
   }
 
-  /** Sends an answer without a body. */
+  /** Sends a response without a body. */
   empty(status: number, headers?: Headers): void {
     this.response.writeHead(status, this.#completed({}, headers));
     this.response.end();
   }
 
-  /** Adds the headers of every answer and those of the caller. */
+  /** Adds the common response headers and `headers` to `own`. */
   #completed(own: OutgoingHttpHeaders, headers: Headers | undefined): OutgoingHttpHeaders {
     Object.assign(own, this.headers, headers);
     if (this.#lastOfConnection) own.connection = "close";
     return own;
   }
 
-  /** Starts an answer of unknown length. The caller writes the rest to the response. */
+  /** Starts a response of unknown length. The caller writes the body. */
   startStream(contentType: string): void {
-    // Node reports a disconnected client only after the request was read to its end.
+    // Drain the request, because Node reports a client disconnect only after the request has been fully read.
     this.request.resume();
     this.response.writeHead(200, {
       "content-type": contentType,
@@ -179,7 +179,7 @@ export class HttpExchange {
     this.response.flushHeaders();
   }
 
-  /** Registers the stream that continues this answer, so that `revoke` can end it. */
+  /** Registers the stream that continues this response, so that `revoke` can end it. */
   follows(stream: OpenStream): void {
     this.#stream = stream;
   }
@@ -223,12 +223,12 @@ export class HttpExchange {
 
   #ended(): void {
     const { writableFinished, statusCode } = this.response;
-    // 499 is nginx's status for a client that disconnected before the answer.
+    // 499 is nginx's status for a client that disconnected before the response.
     this.call.end(writableFinished ? String(statusCode) : "499", this.#error);
   }
 
   get #lastOfConnection(): boolean {
-    // HTTP/2 has no such header: its connections end with GOAWAY.
+    // HTTP/2 has no `Connection: close` header: its connections end with GOAWAY.
     if (this.request.httpVersionMajor > 1) return false;
     return this.#host.closing || this.#receivesBody;
   }
@@ -248,8 +248,8 @@ export class HttpExchange {
 }
 
 /**
- * An answer with status 401 must name a scheme (RFC 9110, section 11.6.1); none is registered for certificates.
- * A browser is never asked for Basic: it would keep the password, and add it to the requests of other pages.
+ * A response with status 401 must name a scheme (RFC 9110, section 11.6.1); none is registered for certificates. A
+ * browser is never asked for Basic: it would keep the password, and add it to the requests of other pages.
  */
 function challengeOf({ headers }: IncomingMessage, { acceptsPasswords }: ExchangeHost): string {
   if (!acceptsPasswords) return 'ClientCertificate realm="proglog"';
@@ -276,7 +276,7 @@ function signalOf(socket: Socket): AbortSignal {
   return controller.signal;
 }
 
-/** The JSON form of an error, in an answer and within a stream. */
+/** The JSON form of an error, in a response and within a stream. */
 export function errorBody(failure: ProglogError): unknown {
   return { error: { code: failure.code, message: messageOf(failure), details: failure.details } };
 }
@@ -322,14 +322,14 @@ export function readFlag(query: Query, name: string): boolean | undefined {
 }
 
 /**
- * Answers a client that is still sending its body.
+ * Responds to a client that is still sending its body.
  *
- * Over HTTP/2 the answer is complete at once. If the rest of the body is too long, the stream is
- * then closed without an error (RFC 9113, section 8.1).
+ * Over HTTP/2 the response is complete immediately. If the rest of the body is too long, the stream is then closed
+ * without an error (RFC 9113, section 8.1).
  *
- * Over HTTP/1.1 the connection is closed after the answer. Closing it at once would reset the
- * connection, and the reset may arrive before the answer. So the complete answer is sent first, and
- * received data is discarded for a short time.
+ * Over HTTP/1.1 the connection is closed after the response. Closing it immediately would reset the connection, and the
+ * reset may arrive before the response. So the complete response is sent first, and received data is discarded for a
+ * short time.
  */
 function linger(
   request: IncomingMessage,
@@ -366,7 +366,7 @@ class RequestFacts implements CallFacts {
 
   constructor(request: IncomingMessage) {
     this.#request = request;
-    // A closed socket no longer has its address.
+    // Read the address now, because a closed socket no longer has one.
     const { remoteAddress = "", remotePort = 0 } = request.socket;
     this.#peer = formatAddress(remoteAddress, remotePort);
   }

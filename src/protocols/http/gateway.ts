@@ -56,13 +56,13 @@ export interface HttpGatewayOptions extends Partial<OriginOptions> {
   readonly status?: (() => Promise<ServerStatus>) | undefined;
   /** The port for clients outside the network. Default: all clients are inside. */
   readonly external?: ExternalPort | undefined;
-  /** Changes topics, and answers the requests about consumer groups. Default: their paths return 404. */
+  /** Handles topic changes and consumer group requests. Default: their paths return 404. */
   readonly control?: ClusterControl | undefined;
-  /** Answers the calls of workers. Default: their path returns 404. */
+  /** Handles worker calls. Default: their path returns 404. */
   readonly work?: WorkControl | undefined;
-  /** Answers the paths of the schema registry. Default: they return 404. */
+  /** Serves the paths of the schema registry. Default: they return 404. */
   readonly registry?: RegistryControl | undefined;
-  /** All other paths return 404. */
+  /** Serves only the schema registry. All other paths return 404. */
   readonly isRegistryOnly?: boolean | undefined;
   /** Serves the console, from the package or from a directory. Default: its paths return 404. */
   readonly console?: boolean | { readonly directory: string } | undefined;
@@ -77,11 +77,11 @@ export interface HttpGatewayOptions extends Partial<OriginOptions> {
   readonly meter?: Meter | undefined;
 }
 
-/** The log over HTTP/1.1 and HTTP/2, with JSON. */
+/** Serves the JSON API over HTTP/1.1 and HTTP/2. */
 export class HttpGateway implements ExchangeHost {
   /** Call `listen`, pass sockets with `server.emit("connection", socket)`, or both. */
   readonly server: Server;
-  /** Answers requests over HTTP/2, on connections that a gRPC server has accepted. */
+  /** Handles requests over HTTP/2, on connections that a gRPC server has accepted. */
   readonly receiveStream: StreamReceiver;
   readonly limits: HttpLimits;
   readonly observer: Observer;
@@ -148,8 +148,8 @@ export class HttpGateway implements ExchangeHost {
   }
 
   /**
-   * Shuts down: accepts no new connections, ends streams that follow the log, and answers open
-   * requests. After `timeoutMs` it closes the remaining connections.
+   * Shuts down: accepts no new connections, ends streams that follow the log, and finishes in-flight requests. After
+   * `timeoutMs` it closes the remaining connections.
    */
   close(timeoutMs: number = serviceLimits.drainTimeoutMs): Promise<void> {
     this.#closing ??= this.#close(timeoutMs);
@@ -172,7 +172,7 @@ export class HttpGateway implements ExchangeHost {
     server.maxConnections = baseLimits.connectionsMax;
     server.on("request", (request, response) => this.#receive(request, response, false));
     server.on("checkContinue", (request, response) => this.#receive(request, response, true));
-    // Node starts its check of timeouts at this event, and this server may never listen.
+    // Node starts checking timeouts on this event. Emit it explicitly, because this server may never listen.
     server.emit("listening");
     return server;
   }
@@ -239,7 +239,7 @@ export class HttpGateway implements ExchangeHost {
       }
       const handler = handlerOf(route, method);
       if (handler !== undefined) {
-        // After the preflight and with the CORS headers, so that the page can read the reason.
+        // This check runs after the preflight, with the CORS headers set, so that the page can read the error.
         if (NEED_NAMED_ORIGIN.has(`${method} ${path}`)) this.#originCheck.requireNamed(request);
         if (this.#gate !== undefined) this.#enter(this.#gate, exchange, method);
         await handler(this.#context, exchange);
@@ -297,7 +297,7 @@ export class HttpGateway implements ExchangeHost {
       ? OPERATIONS[METHODS.CallSchemaRegistry.permission]
       : permissionOfRoute(method, path);
     const access = gate.accessOf(caller, permission, `${method} ${path}`);
-    // The handlers check groups, and the topics of a list.
+    // Permissions for groups, and for the topics in a listing, are checked by the handlers.
     const refusal =
       permission?.scope === "topic"
         ? access.refusal(topicIn(exchange.search))
@@ -324,7 +324,7 @@ export class HttpGateway implements ExchangeHost {
     await closed;
   }
 
-  /** Resolves when every request is answered, or after the time limit. */
+  /** Resolves when every request has finished, or after the time limit. */
   #idle(timeoutMs: number): Promise<void> {
     if (this.#unanswered === 0) return Promise.resolve();
     return new Promise((resolve) => {

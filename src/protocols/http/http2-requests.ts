@@ -28,12 +28,12 @@ export type StreamEvent = readonly [
   rawHeaders: readonly string[],
 ];
 
-/** Answers a request that is not gRPC, on a connection that a gRPC server has accepted. */
+/** Handles a non-gRPC request on a connection that a gRPC server has accepted. */
 export type StreamReceiver = (connection: Http2Connection, ...event: StreamEvent) => void;
 
 /**
- * The same function serves HTTP/1.1. Node's types of the two versions differ, but its compatibility
- * API has everything that is used here.
+ * Handles HTTP/2 and HTTP/1.1 requests alike. Node's types for the two differ, but its compatibility API has everything
+ * that is used here.
  */
 export type RequestReceiver = (
   request: IncomingMessage,
@@ -42,7 +42,7 @@ export type RequestReceiver = (
   awaitsContinue: boolean,
 ) => void;
 
-/** The connection of each stream that is answered here. */
+/** The connection of each stream that is handled here. */
 const connections = new WeakMap<ServerHttp2Stream, Http2Connection>();
 
 /** Counts the body as received data, so that the connection does not treat it as waste. */
@@ -96,7 +96,7 @@ export class Http2Requests {
     const { account, answers, socket } = connection;
     const open = new OpenRequest(account, answers, request, socket);
     response.once("close", () => open.end());
-    // The headers may have exceeded the limit.
+    // Charging the headers may have exceeded the memory limit, which closes the account.
     if (connection.account.isClosed) return;
     if (!stream.endAfterHeaders) this.#limitTime(incoming);
     this.#receive(request, asResponse(response), open, awaitsContinue);
@@ -123,7 +123,7 @@ function asResponse(response: Http2ServerResponse): ServerResponse {
     destroyed: { get: () => stream.destroyed || stream.closed },
     // Node also finishes the response when the client resets the stream.
     writableFinished: { get: () => stream.writableFinished && !stream.aborted },
-    // Closing the stream without an error would make a truncated answer look complete.
+    // Closing the stream without an error would make a truncated response look complete.
     destroy: { value: () => stream.close(constants.NGHTTP2_INTERNAL_ERROR) },
   });
 }

@@ -1,12 +1,12 @@
 /**
  * # protocols/http: the HTTP API
  *
- * JSON for single requests, and NDJSON or server-sent events for streams. The gateway serves HTTP/1.1
- * on connections of its own. Over HTTP/2, the connections belong to the gRPC server, which passes on
- * the requests that are not gRPC. It also serves the files of the console.
+ * JSON for single requests, and NDJSON or server-sent events for streams. The gateway serves HTTP/1.1 on connections of
+ * its own. Over HTTP/2, the connections belong to the gRPC server, which passes on the requests that are not gRPC. It
+ * also serves the files of the console.
  *
- * Invariants: each route of the API has a permission in the table of `service`, and each request and unsent answer
- * counts in the memory meter.
+ * Invariants: each route of the API has a permission in the table of `service`, and each request and unsent response is
+ * charged to the memory meter.
  */
 export { HttpConnections, type OpenRequest } from "./connections.ts";
 export { CONSOLE_PATH } from "./console.ts";

@@ -42,8 +42,8 @@ export function isLargeJson(bytes: Uint8Array): boolean {
 const largeSteps = new Semaphore(1);
 
 /**
- * Runs one pass over large JSON, after a pause. All passes over 16 MiB together, or those of several requests,
- * take longer than an election timeout.
+ * Runs one pass over large JSON, after a pause. Without pauses, the passes over a 16 MiB body, or over several bodies,
+ * would block the event loop for longer than an election timeout.
  */
 export function largeStep<T>(step: () => T): Promise<T> {
   return largeSteps.run(() => sleep(systemClock, limits.largeJsonPauseMs).then(step));
@@ -63,7 +63,7 @@ export function readLargeJson<T>(
   caller: Caller | undefined,
 ): Promise<T> {
   return largeParses.run(async () => {
-    // The meter no longer counts the body of a client that has left.
+    // Stop if the client has disconnected, because its body is no longer charged to the memory meter.
     caller?.signal.throwIfAborted();
     const bytes = await largeStep(scan);
     const text = await largeStep(() => bytes.toString());

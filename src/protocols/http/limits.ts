@@ -3,16 +3,16 @@ import { recordBytesMax } from "../../base/limits.ts";
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** Headers of an HTTP/1.1 request. */
+/** The time limit for receiving the headers of an HTTP/1.1 request. */
 export const httpHeadersTimeoutMs = 10_000;
 export const httpHeaderBytesMax: number = 16 * KiB;
-/** A JSON body. Base64 adds a third, and there are field names. */
+/** The maximum size of a JSON body. It exceeds the record limit to allow for base64 (a third more) and field names. */
 export const httpBodyBytesMax: number = 1.5 * recordBytesMax;
 /** The pause before each step of parsing a body above `httpBodyBytesMax`, so that the server can send heartbeats. */
 export const largeJsonPauseMs = 10;
-/** A whole HTTP/1.1 request, including its body. */
+/** The time limit for receiving a whole HTTP/1.1 request, including its body. */
 export const httpRequestTimeoutMs = 60_000;
-/** A connection without a request. Longer than the idle timeout of common load balancers (60 s). */
+/** Idle connections are closed after this time. It is longer than the idle timeout of common load balancers (60 s). */
 export const httpIdleTimeoutMs = 75_000;
 /** The interval at which these timeouts are checked. */
 export const httpTimeoutsCheckIntervalMs = 1_000;
@@ -22,7 +22,7 @@ export const httpTimeoutsCheckIntervalMs = 1_000;
  */
 export const httpLingerMs = 5_000;
 export const httpLingerBytesMax: number = 64 * MiB;
-/** Records of one `POST /v1/records`. */
+/** The maximum number of records in one `POST /v1/records`. */
 export const httpRecordsMax = 10_000;
 /** Pipelined requests that an HTTP/1.1 client may send before it reads the responses. */
 export const httpRequestsAheadMax = 1_000;
@@ -33,5 +33,5 @@ export const httpRequestsAheadMax = 1_000;
 export const eventIdPartitionsMax = 128;
 /** Topic settings per request that are checked for warnings. Kafka has fewer settings than this. */
 export const settingsWarnedMax = 100;
-/** Brackets and commas in the call of a worker: enough for all outputs with a key and two headers. */
+/** The most JSON brackets and commas in a worker's request: enough for every output to have a key and two headers. */
 export const workMarksMax = 250_000;

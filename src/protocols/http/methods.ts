@@ -58,7 +58,7 @@ export function topicNameIn({ search }: HttpExchange, others: readonly string[] 
   return name;
 }
 
-/** An empty body has no fields. */
+/** Reads the body as a JSON object, and rejects unknown fields. An empty body is treated as `{}`. */
 export async function readFields(
   { limits }: GatewayContext,
   exchange: HttpExchange,
@@ -89,7 +89,7 @@ async function readRequest(
   return Object.assign(request, new BodyReader(RULES).fields(fields, given));
 }
 
-/** The query as if it were a body. A list is separated by commas. */
+/** Converts the query parameters to the equivalent JSON body. Lists are comma-separated. */
 function parametersOf(
   fields: readonly Field[],
   { search }: HttpExchange,

@@ -46,7 +46,7 @@ export async function getOffsets(context: GatewayContext, exchange: HttpExchange
   exchange.json(200, { partitions, topic_epoch: topicEpochOf(topicId) });
 }
 
-/** Succeeds whenever the process answers. */
+/** Succeeds whenever the process is responsive. */
 export function getHealth(_context: GatewayContext, exchange: HttpExchange): void {
   exchange.json(200, { status: "ok" }, NOT_CACHED);
 }

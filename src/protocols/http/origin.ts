@@ -34,8 +34,8 @@ const EXPOSED_HEADERS = `${NOT_APPENDED_HEADER}, ${PARTITIONS_HEADER}, ${HELD_BA
 const PREFLIGHT_SECONDS = "600";
 
 /**
- * Load balancers send health checks with any `Host`, so these accept all names. A search is a POST that
- * only reads, so it is admitted wherever a GET of the same page is.
+ * Selects the origin rules for a request. Health checks accept any `Host`, because load balancers send arbitrary names.
+ * A search is a read-only POST, so it is allowed wherever a GET from the same page is.
  */
 export type RequestPurpose = "health-check" | "search" | "other";
 
@@ -67,9 +67,8 @@ export class OriginCheck {
   }
 
   /**
-   * Returns the CORS headers of the answer. Throws `PERMISSION_DENIED` for a request that is not
-   * allowed, and `INVALID_ARGUMENT` for one with two `Host` headers, because a proxy may have
-   * checked the other one.
+   * Returns the CORS headers of the response. Throws `PERMISSION_DENIED` for a request that is not allowed, and
+   * `INVALID_ARGUMENT` for one with two `Host` headers, because a proxy may have checked the other one.
    */
   admit(request: IncomingMessage, purpose: RequestPurpose, socket: Duplex): Headers {
     if (purpose !== "health-check") this.checkHost(request);
@@ -121,7 +120,7 @@ export class OriginCheck {
     );
   }
 
-  /** Whether the page has the origin to which it sends the request. */
+  /** Whether the page's origin matches the host that the request is addressed to. */
   #isOfHost(request: IncomingMessage, origin: string): boolean {
     const host = hostOf(request)?.toLowerCase();
     const site = request.headers["sec-fetch-site"];
@@ -161,9 +160,9 @@ function isAmong(
 }
 
 /**
- * Whether a page of another origin has caused a request without `Origin`, as for an image or a frame. A
- * page of the same site, such as one on another port, may embed answers, which it cannot read. With the
- * user's credentials it may only link here, because it can tell whether an embedded answer was an error.
+ * Whether a request without `Origin`, such as for an image or a frame, comes from a page of another origin. A same-site
+ * page, such as one on another port, may embed responses, which it cannot read. If the request has the user's
+ * credentials, such a page may only link here, because it can tell whether an embedded response was an error.
  */
 function isOfOtherPage(
   { headers }: IncomingMessage,
@@ -190,7 +189,7 @@ export const PREFLIGHT_HEADERS: Headers = Object.freeze({
 });
 
 /**
- * The local address of the connection, in the form of a `Host`. An address cannot be a page's
+ * The local address of the connection, in the form of a `Host`. It is safe to accept, because DNS rebinding needs a
  * domain name.
  */
 function addressOf({ socket }: IncomingMessage): string | undefined {

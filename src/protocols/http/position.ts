@@ -10,8 +10,8 @@ export type Position = "start" | "end" | number | Date;
 const DATE_OR_ZONE = /^\d{4}-\d\d-\d\d$|(?:Z|UTC|[+-]\d\d(?::?\d\d)?)$/;
 
 /**
- * Reads a position in a partition, in the words of the command line: `start`, `end`, an offset or a
- * time. `name` is the field or the parameter.
+ * Reads a position in a partition, in the CLI's syntax: `start`, `end`, an offset or a time. `name` is the field or the
+ * parameter.
  */
 export function readPosition(value: unknown, name: string): Position {
   if (value === "start" || value === "end") return value;

@@ -56,7 +56,7 @@ interface ProduceRequest extends Conditions {
 }
 
 const NEWLINE = 0x0a;
-/** The objects of one batch while it is built and appended. An estimate. */
+/** The estimated memory of one batch's objects while the batch is built and appended. */
 const BATCH_OBJECTS_BYTES = 512;
 const SEQUENCE_MAX = 2 ** 31 - 1;
 const EPOCH_MAX = 2 ** 15 - 1;
@@ -72,9 +72,9 @@ const NDJSON_PARAMETERS: readonly string[] = [
 ];
 
 /**
- * `POST /v1/records` → `{"offsets":[…]}`. The records of one request are one batch: they get
- * consecutive offsets in their order, and either all of them are appended or none. With
- * `partition=all`, the answer also has the `partitions` of the records.
+ * `POST /v1/records` → `{"offsets":[…]}`. The records of one request are one batch: they get consecutive offsets in
+ * their order, and either all of them are appended or none. With `partition=all`, the response also has the
+ * `partitions` of the records.
  */
 export async function produceRecords(
   context: GatewayContext,
@@ -85,7 +85,8 @@ export async function produceRecords(
   const query = readQuery(exchange.search, [...parameters, ...TARGET_PARAMETERS]);
   const to = targetIn(context, query);
   const { topics } = context;
-  // This server may not have the latest settings of the topic. Without a leader, the append fails anyway.
+  // Catch up first, because this server may not have the topic's latest size limit. Errors are ignored: without a
+  // leader, the append fails anyway.
   if ((declaredLength(exchange.request) ?? 0) > context.limits.bodyBytesMax && !topics.isLeading) {
     await topics.readBarrier(exchange.signal).catch(() => undefined);
     exchange.signal.throwIfAborted();
@@ -125,7 +126,7 @@ export async function produceRecords(
   exchange.answer(200, JSON_TYPE, `{"offsets":[${offsets.join(",")}]${duplicate}${epoch}}\n`);
 }
 
-/** The same request, whose large records are read in advance, in steps. */
+/** Returns the same request with its large records already parsed. Yields to the event loop between steps. */
 async function withLargeRecords(
   request: ProduceRequest,
   depthMax: number,
@@ -145,10 +146,10 @@ async function withLargeRecords(
   return largeStep(() => withFields(request, { recordAt }));
 }
 
-/** Matches the conditions of an append before its first other field, and the name of that field. */
+/** Captures the name of the body's first field, skipping the append conditions `expected_offset` and `producer`. */
 const FIRST_FIELD =
   /^\s*\{\s*(?:"(?:expected_offset|producer)"\s*:\s*(?:\{[^{}]*\}|[^\s,{}[\]]+)\s*,\s*)*"(\w*)"/;
-/** The conditions are shorter than this. */
+/** How much of the body is searched for `FIRST_FIELD`. The append conditions always fit. */
 const FIRST_FIELD_BYTES_MAX = 1_024;
 
 /** Whether a body that is too long has only one record, judged by its start. */
@@ -262,7 +263,7 @@ async function placeAndAppend(
   exchange.proposed = true;
   const [first] = batches;
   assert(first !== undefined, "a request has records");
-  // `default` has one partition, and cannot be a part of `appendAll`.
+  // A single batch uses `appendBatch`, because `appendAll` does not accept `default`, which has one partition.
   const appended: readonly Pick<AppendAnswer, keyof AppendedBatch>[] =
     batches.length === 1
       ? [await topics.appendBatch(first.batch, { to: first.to, signal, span, origin })]

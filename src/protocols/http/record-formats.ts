@@ -6,8 +6,8 @@ import type { PartitionReader, RecordFormat } from "#server/service";
 export type StreamKind = "ndjson" | "sse";
 
 /**
- * For a stream of one partition. Its records do not name their source, because released programs
- * compare them, or append them to servers that reject these fields.
+ * The formats for single-partition streams. Records omit their topic and partition, because released programs compare
+ * records, or append them to servers that reject these fields.
  */
 export const FORMATS: Readonly<Record<StreamKind, RecordFormat>> = {
   ndjson: lineFormat(undefined),
@@ -22,7 +22,7 @@ export const FORMATS: Readonly<Record<StreamKind, RecordFormat>> = {
 };
 const withSource = new WeakMap<PartitionReader, RecordFormat>();
 
-/** For a stream of a whole topic: lines that name their source. */
+/** The format for whole-topic streams, in which each line includes its topic and partition. */
 export function lineFormatOf(log: PartitionReader): RecordFormat {
   let format = withSource.get(log);
   if (format === undefined) {

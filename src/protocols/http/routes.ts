@@ -24,7 +24,7 @@ import { work } from "./work.ts";
 
 export type Handler = (context: GatewayContext, exchange: HttpExchange) => Promise<void> | void;
 
-/** The handlers of a path. `HEAD` is answered like `GET`, without the body. */
+/** The handlers of a path. `HEAD` is handled like `GET`, without the body. */
 type Route = Readonly<Partial<Record<"GET" | "POST", Handler>>>;
 
 /** The routes with a handler of their own. */

@@ -35,7 +35,7 @@ export async function schedule(context: GatewayContext, exchange: HttpExchange):
   exchange.answer(200, JSON_TYPE, `${toJson("ScheduleResponse", { results })}\n`);
 }
 
-/** Reads an object with these fields of a change. The reader needs a rule for `ScheduleChange.record`. */
+/** Reads a schedule change that may have the given fields. `reader` needs a rule for `ScheduleChange.record`. */
 export function readChange(
   fields: readonly Field[],
   json: unknown,

@@ -1,4 +1,4 @@
-/** The paths of Confluent's API for schemas. The registry has their routes, because gRPC uses them too. */
+/** The paths of Confluent's Schema Registry API. Routing is left to the registry, because gRPC uses the same routes. */
 import { messageOf, WIRE_STATUS } from "#api/codecs";
 import type { ProglogError } from "#base";
 import type { RegistryControl } from "#server/service";
@@ -29,7 +29,7 @@ export async function answerRegistry(
   exchange.answer(answer.status, CONTENT_TYPE, answer.body);
 }
 
-/** An error of the server in the form that the registry's clients read, such as 40301 for the status 403. */
+/** Converts a server error to the format that registry clients expect, such as error code 40301 for status 403. */
 export function registryErrorBody(failure: ProglogError): unknown {
   return { error_code: 100 * WIRE_STATUS[failure.code].http + 1, message: messageOf(failure) };
 }

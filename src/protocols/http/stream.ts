@@ -32,12 +32,11 @@ type StreamExchange = Pick<
 export const LAST_OF_ALL = "end";
 
 /**
- * Writes a stream of the log to an HTTP response. Records of the same turn of the event loop are
- * sent as one chunk. The unsent bytes are limited: beyond the limit, the log is not read for this
- * client.
+ * Writes a stream of the log to an HTTP response. Records of the same turn of the event loop are sent as one chunk. The
+ * unsent bytes are limited: beyond the limit, the log is not read for this client.
  *
  * The headers wait for the first record, for the end, or until the stream has caught up with the log. A failure before
- * that has an error status, so that no client takes it for an empty answer.
+ * that has an error status, so that no client mistakes it for an empty response.
  */
 export class HttpRecordStream implements TopicSink {
   readonly #exchange: StreamExchange;
@@ -121,12 +120,12 @@ export class HttpRecordStream implements TopicSink {
   }
 
   #watchResponse(): void {
-    // Node reports a disconnected client only after the request was read to its end.
+    // Drain the request, because Node reports a client disconnect only after the request has been fully read.
     this.#exchange.request.resume();
     this.#response.once("close", () => this.#close());
   }
 
-  /** Begins the answer with status 200, unless it has begun. */
+  /** Starts the response with status 200, unless the headers were already sent. */
   sendHeaders(): void {
     if (this.#hasHeaders || this.#ended) return;
     this.#hasHeaders = true;
@@ -150,7 +149,10 @@ export class HttpRecordStream implements TopicSink {
     else if (this.#kind === "sse") this.#push(Buffer.from(`id: ${id}\n\n`));
   }
 
-  /** Without this id, a client could not tell that it has reached an end whose offset has no record. */
+  /**
+   * Sends an event id for skipped offsets, so that a client can tell that it has reached the end even if the last
+   * offset has no record.
+   */
   skipped(nextOffset: number): boolean {
     this.tellPosition(String(nextOffset - 1));
     return !this.#held;

@@ -19,7 +19,7 @@ export const TOPIC_PARAMETERS: readonly string[] = [
 ];
 export const TARGET_PARAMETERS: readonly string[] = ["topic", "partition", "create"];
 
-/** The topic that a request names, for access control; empty: `default`. */
+/** The topic that a request names, for access control. An empty name means `default`. */
 export function topicIn(search: string): string {
   return new URLSearchParams(search).get("topic") ?? "";
 }
@@ -54,7 +54,10 @@ export async function partitionsIn(
   return readFlag(query, "decode") ? logs.map((log) => tails.decoded(log, exchange.access)) : logs;
 }
 
-/** A request without `partition` uses partition 0. If the topic has others, the answer says so. */
+/**
+ * A request without `partition` uses partition 0. If the topic has others, a response header reports the partition
+ * count.
+ */
 export function tellOfOtherPartitions(
   { topics }: GatewayContext,
   query: Query,

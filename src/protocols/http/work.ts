@@ -1,4 +1,4 @@
-/** `POST /v1/work`: the call of a worker as JSON. */
+/** `POST /v1/work`: the JSON form of the `Work` call. */
 import {
   asWholeNumber,
   delayedOutput,
@@ -24,7 +24,7 @@ import { readPosition } from "./position.ts";
 import { readChange } from "./schedule.ts";
 import { readTopic } from "./topics.ts";
 
-/** In JSON, an output is its topic and a change of `Schedule` without cron and deduplication, in one object. */
+/** In JSON, an output is one flat object: its topic, and the `ScheduleChange` fields except cron and deduplication. */
 export const OUTPUT_FIELDS: readonly Field[] = [
   ...fieldsOf("WorkOutput").filter(({ name }) => name === "topic"),
   ...fieldsOf("ScheduleChange").filter(({ name }) => !/^(cron|timeZone|dedupe)/.test(name)),
@@ -50,7 +50,7 @@ const WRITERS: JsonWriters = {
 /** `POST /v1/work?topic=&group=` → `{"leases":[…],"refused":[…],"lag_records":0}`, with any content type. */
 export async function work(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const query = readQuery(exchange.search, ["topic", "group", "topic_epoch"]);
-  // The topics of the outputs are not known before the body is read.
+  // Use the largest record limit, because the outputs' topics are unknown until the body is read.
   const body = await exchange.readBody("BATCH_TOO_LARGE", baseLimits.largeRecordBytesMax);
   // The decoded outputs take about as much memory again.
   exchange.open.hold(body.length);

@@ -105,7 +105,7 @@ class MessageCodecs {
     const codec = this.codec(version);
     try {
       const message = codec.read(reader);
-      // Kafka ignores what follows a request, and librdkafka relies on that when it lists all topics.
+      // Kafka ignores trailing bytes in a request, and librdkafka relies on that when it lists all topics.
       if (this.#kind === "response") reader.finish();
       return message;
     } catch (error) {

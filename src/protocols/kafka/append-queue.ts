@@ -19,11 +19,12 @@ interface Waiting {
 }
 
 /**
- * Passes the batches of a connection to the log in their order, as fast as the log commits them. The log rejects
- * appends beyond a limit that one request can exceed several times, and the client would send the rest again.
+ * Passes a connection's batches to the log in order, as fast as the log commits them. One request can be several times
+ * the log's limit on pending appends, so without this queue the log would reject batches and the client would resend
+ * them.
  *
- * Only the first batch of the queue waits in the pool, so connections are served round robin, and a small
- * request does not wait for the whole of a large one. The memory of requests limits the queue.
+ * Only the head of the queue waits in the pool, so connections are served round robin, and a small request does not
+ * wait for all of a large one. The request memory limit bounds the queue.
  */
 export class AppendQueue {
   readonly #pool: Pool;
@@ -45,7 +46,7 @@ export class AppendQueue {
     timeout: AbortSignal,
     append: () => Promise<T>,
   ): Promise<T> {
-    // With a cost for each batch, the pool limits their number too.
+    // The fixed cost per batch makes the pool limit the number of batches too.
     const cost = bytes + limits.kafkaElementBytes;
     if (this.#waiting.length === 0) {
       const allocation = new Allocation();

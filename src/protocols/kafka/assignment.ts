@@ -3,8 +3,8 @@ import type { TopicPartition } from "#base";
 import { WireReader } from "./wire.ts";
 
 /**
- * Reads an assignment of Kafka's consumers: version i16 · topics i32, then for each its name and its
- * partitions · bytes of the client. The members write it themselves, so it can be anything.
+ * Reads a Kafka consumer assignment: version i16 · topic count i32, then each topic's name and partitions · user data.
+ * Group members write it themselves, so it may be malformed.
  */
 export function* decodeAssignment(assignment: Uint8Array): Generator<TopicPartition, void> {
   if (assignment.length === 0) return;

@@ -12,23 +12,24 @@ export interface Broker extends HostPort {
   readonly nodeId: number;
 }
 
-/** What a server knows about the state of the others. */
+/** A server's view of the availability of the other servers. */
 export interface Availability {
   /** Whether this server has a connection to another one. */
   readonly isConnected: (name: string) => boolean;
-  /** Whether another server is connected and serves clients. One that is catching up does not. */
+  /** Whether another server is connected and serves clients. A server that is catching up does not. */
   readonly isAvailable: (name: string) => boolean;
   /** Brings `isAvailable` up to date, and waits only briefly. */
   readonly refresh: () => Promise<void>;
-  /** Whether this server has known no leader for longer than an election takes. */
+  /** Whether this server has had no known leader for longer than an election takes. */
   readonly isCutOff: () => boolean;
 }
 
 /**
- * The one view of the cluster that all responses use. Each id occurs once.
+ * The view of the cluster that all responses use. Broker ids are unique.
  *
- * The servers with an address for the client's port, and the leader, which leads all partitions. As in Kafka, the
- * others are left out: in the client's network, an address of another network may lead to another cluster.
+ * It lists the servers that have an address for the client's listener, and identifies the leader, which leads all
+ * partitions. As in Kafka, other servers are omitted: from the client's network, an address meant for another network
+ * may lead to a different cluster.
  */
 export interface Brokers {
   readonly all: readonly Broker[];
@@ -53,15 +54,12 @@ export interface Brokers {
   readonly clusterId: string;
 }
 
-/**
- * Ids are int32, and Java's clients count down from 2^31−1 for connections of their own, so ours are
- * lower.
- */
+/** Keeps broker ids below 2^30, because Java clients number their extra connections down from 2^31−1. */
 const ID_MASK = 0x3fff_ffff;
 
 /**
- * The id of a server, made from its name: a replaced server keeps it. Two servers of a cluster get the
- * same one with a probability of one in a billion.
+ * Derives a broker id from the server's name, so that a replacement server keeps the id. Two names collide with a
+ * probability of one in a billion.
  */
 export function brokerId(name: string): number {
   return crc32c(new TextEncoder().encode(name), 0) & ID_MASK;
@@ -83,7 +81,7 @@ export function brokersOf(
   { servers, term, clusterId }: ServersInfo,
   { name: ownName, addressOf, availability }: BrokerSources,
 ): Brokers {
-  // While a replaced server catches up, it is a learner beside the voter with its name.
+  // Deduplicate by id: while a replacement server catches up, its name is listed as both a learner and a voter.
   const all = new Map<number, Broker>();
   const voters = new Set<number>();
   const unavailable = new Set<number>();

@@ -29,14 +29,14 @@ import type { Timeouts } from "./timeouts.ts";
 
 export type Interceptor = InterceptorOf<KafkaCall>;
 
-/** What the requests need of this server. */
+/** The server components and settings that request handlers use. */
 export interface KafkaServices {
   readonly topics: Topics;
   /** For lookups. Changes go through `coordinator.transactions`. */
   readonly transactions: Transactions;
   /** The name of this server. */
   readonly name: string;
-  /** Where the clients of this port reach a server; undefined if it has no such port. */
+  /** A server's address for the clients of this listener, or undefined if that server has no such listener. */
   readonly addressOf: (name: string) => HostPort | undefined;
   /** Default: all servers are available. */
   readonly availability?: Availability | undefined;
@@ -49,11 +49,11 @@ export interface KafkaServices {
   /** The bounds of the session and transaction timeouts that clients may request. */
   readonly timeoutsMs: Readonly<Record<"sessionMin" | "sessionMax" | "transactionMax", number>>;
   readonly coordinator: Coordinator;
-  /** Undefined: every client has all permissions. */
+  /** Checks permissions. If undefined, every client has all permissions. */
   readonly gate: Gate | undefined;
-  /** Undefined: clients need not authenticate, except as TLS and the gate require. */
+  /** If undefined, clients need not authenticate, except as TLS and the gate require. */
   readonly authentication: Authentication | undefined;
-  /** The lines of the access list: subject, object and action. Undefined unless it has the built-in model. */
+  /** Returns the ACL rules as subject, object and action, or undefined unless the ACL uses the built-in model. */
   readonly accessLines?: (() => readonly (readonly string[])[] | undefined) | undefined;
   readonly observer: Observer;
   readonly intercept?: Interceptor | undefined;
@@ -61,13 +61,13 @@ export interface KafkaServices {
   readonly admit?: ((socket: Duplex, subject: string) => boolean) | undefined;
 }
 
-/** What the requests of one connection share. */
+/** The state shared by the requests of one connection. */
 export interface ConnectionState {
   /** The client's `address:port`. */
   readonly name: string;
-  /** From 1, in the order in which this server has accepted its connections. */
+  /** The connection's sequence number on this server, starting at 1. */
   readonly number: number;
-  /** A small object, because transactional ids keep it after the connection has closed. */
+  /** A separate small object, because the state of a transactional id references it after the connection closes. */
   readonly client: { isConnected: boolean };
   readonly appends: AppendQueue;
   readonly order: ProducerOrder;
@@ -82,7 +82,7 @@ export interface ConnectionState {
   handshakeVersion?: number | undefined;
   /** Shared by all connections of the server. */
   readonly knownClients: KnownClients;
-  /** The client sends nothing more. */
+  /** The client has closed its side of the connection. */
   hasEnded: boolean;
 }
 
@@ -98,10 +98,10 @@ export class KafkaCall {
   #barrier: Promise<void> | undefined;
   /** The name that the client gives itself. */
   readonly clientId: string;
-  /** Its address, as Kafka shows it. */
+  /** The client's address, in Kafka's display format. */
   readonly clientHost: string;
   readonly connection: ConnectionState;
-  /** Aborted when the answer must not wait any longer: the connection or the server closes. */
+  /** Aborted when the connection closes or the server shuts down, so that the request stops waiting. */
   readonly ending: AbortSignal;
   /** The size of this request, including its length prefix. A buffer of exactly this size holds no other request. */
   readonly frameBytes: number;
@@ -169,7 +169,7 @@ export class KafkaCall {
     return api === this.api ? (this.#access ??= open()) : open();
   }
 
-  /** Whether the client may use some topic or group in the way that this request needs. Logs a denial. */
+  /** Whether the client has this request's permission for at least one topic or group. A denial is logged. */
   get isAllowedSomewhere(): boolean {
     return this.access()?.refusalAtStart() === undefined;
   }
@@ -235,7 +235,7 @@ export class KafkaCall {
     return number === undefined ? undefined : this.topics.withId(number)?.name;
   }
 
-  /** The reverse of `topicIdOf`, also for deleted topics; undefined if the id is of another cluster. */
+  /** The reverse of `topicIdOf`, even for deleted topics; undefined if the id belongs to another cluster. */
   topicNumberIn(id: string): number | undefined {
     return this.#ids.numberIn(id);
   }
@@ -245,7 +245,7 @@ export class KafkaCall {
   }
 }
 
-/** Also logs a denial. Without access control, `access` is undefined. */
+/** Whether the client may use the topic. A denial is logged. `access` is undefined without access control. */
 export function isAllowed(access: CallAccess | undefined, topic: string): boolean {
   return access?.refusal(topic) === undefined;
 }

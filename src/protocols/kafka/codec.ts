@@ -1,4 +1,4 @@
-/** Codecs of messages, built from their tables for one version each. */
+/** Builds a codec for each version of a message from its field table. */
 import { assert } from "#base";
 import type { Field, Fields, Scalar } from "./fields.ts";
 import * as limits from "./limits.ts";
@@ -172,7 +172,7 @@ function arrayCodec(
       if (length < 0) return null;
       if (hasNumbers) reader.countNumbers(length);
       else reader.countElements(length);
-      // With `push`, even an array of one element would have room for 17.
+      // With `push`, even an array of one element would allocate 17 slots.
       const elements = new Array<unknown>(length);
       for (let i = 0; i < length; i++) elements[i] = element.read(reader);
       return elements;

@@ -47,12 +47,12 @@ export interface ConnectionOptions {
   readonly onRefused: (reason: string, client: string) => void;
 }
 
-/** A request from its arrival until its answer is in the outbox. */
+/** A request from its arrival until its response is in the outbox. */
 interface KafkaExchange {
   /** Empty once the work has begun. */
   frame: Buffer;
   readonly bytes: number;
-  /** Undefined: a message of SASL without a header. */
+  /** Undefined for a raw SASL token, which has no Kafka header. */
   readonly header: RequestHeader | undefined;
   readonly handler: Handler;
   readonly memory: RequestMemory;
@@ -78,12 +78,12 @@ const kinds = new Map<Handler, CallKind>(
 );
 
 /**
- * One connection of a Kafka client. Requests are answered in their order. As in Kafka, one is
- * processed at a time, apart from consecutive Produce or OffsetCommit requests, which share an fsync.
- * The two kinds do not overlap, because a commit must not overtake the records that its client has sent before.
+ * One connection of a Kafka client. Responses are sent in request order. As in Kafka, one request is processed at a
+ * time, apart from consecutive Produce or OffsetCommit requests, which share an fsync. The two kinds do not overlap,
+ * because a commit must not overtake the records that its client has sent before.
  *
- * The server takes a request from the socket only when it could begin, and when there is room for it
- * (`request-memory.ts`). It takes none while the client does not read its answers.
+ * The server takes a request from the socket only when it could begin, and when there is memory for it
+ * (`request-memory.ts`). It takes none while the client does not read its responses.
  */
 export class KafkaConnection {
   readonly #socket: Socket;
@@ -95,7 +95,7 @@ export class KafkaConnection {
   readonly #outbox: AnswerOutbox;
   /** The memory of a large request that has not arrived completely. */
   #arriving: RequestMemory | undefined;
-  /** The bytes of unanswered requests. */
+  /** The total size of the requests that await a response. */
   #bytes = 0;
   #timeoutMs: number = limits.kafkaIdleMs;
   /**
@@ -137,7 +137,7 @@ export class KafkaConnection {
     };
     this.#outbox = new AnswerOutbox(socket, () => this.#proceed());
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
-    // Requests that have arrived before the client's end are still processed.
+    // Requests that arrived before the client's FIN are still processed.
     socket.allowHalfOpen = true;
     socket.on("end", () => {
       this.#state.hasEnded = true;
@@ -160,7 +160,7 @@ export class KafkaConnection {
     this.#countForSubject();
   }
 
-  /** From its login on, the connection counts for its subject. */
+  /** Once the client has authenticated, counts the connection against its subject's limits. */
   #countForSubject(): void {
     const { isOpen, caller } = this.#login;
     if (!isOpen || caller === undefined || this.#account.subject === caller.subject) return;
@@ -179,7 +179,7 @@ export class KafkaConnection {
     else this.#socket.destroy();
   }
 
-  /** Answers the requests that are being processed, then closes the connection, at the latest after a time. */
+  /** Finishes the running requests and then closes the connection, after `timeoutMs` at the latest. */
   drain(timeoutMs: number): void {
     this.#ending.abort();
     this.#proceed();
@@ -201,7 +201,7 @@ export class KafkaConnection {
     this.#proceed();
   }
 
-  /** Sends finished answers, starts the next requests, and decides whether to read more. */
+  /** Sends finished responses, starts the next requests, and decides whether to read more. */
   #proceed(): void {
     const socket = this.#socket;
     try {
@@ -280,7 +280,7 @@ export class KafkaConnection {
     return last.handler.isPipelined && hasBegun && !isFull;
   }
 
-  /** Takes the next request if it has arrived, and returns true. Asks for the memory of a large one. */
+  /** Takes the next request if it has arrived, and returns true. Reserves memory for a large incomplete request. */
   #takeNext(): boolean {
     if (!this.#frames.isPartial || !this.#mayTake) return false;
     const { requestBytesMax } = this.#login;
@@ -319,7 +319,8 @@ export class KafkaConnection {
   #checkFits(length: number): void {
     const { bytesMax } = this.#options.memory.meter;
     if (length <= bytesMax) return;
-    // Without the length, which differs in each attempt: the server logs only a limited number of different texts.
+    // The message omits the length, which varies per attempt, because the server logs only a limited number of distinct
+    // messages.
     throw invalid(
       `a request exceeds the ${Math.floor(bytesMax)} bytes that this server has for requests: give it more memory, or limit the size of the client's requests`,
     );
@@ -365,7 +366,7 @@ export class KafkaConnection {
     if (this.#exchanges.peek()?.handler !== handler) return false;
     const refusal = this.#refusalOf(header);
     if (refusal !== undefined) {
-      // Earlier appends get their outcome first.
+      // Wait until earlier appends have their responses.
       if (this.#exchanges.length > 1) return false;
       // Metadata has no error that makes all clients ask another server, and kafkajs tries its next
       // bootstrap server only after a reset.
@@ -391,7 +392,7 @@ export class KafkaConnection {
     return true;
   }
 
-  /** Why the client should use another server. */
+  /** Returns the reason why the client should use another server, if there is one. */
   #refusalOf(header: RequestHeader | undefined): string | undefined {
     const { topics, availability } = this.#options.services;
     if (availability?.isCutOff() === true) return NO_LEADER;
@@ -418,7 +419,7 @@ export class KafkaConnection {
     } catch (caught) {
       const error = ProglogError.from(caught);
       observed.end(error.code, error.message);
-      // The server may have begun to close while the request waited for room.
+      // The server may have begun to close while the request waited for memory.
       const isDropped = error.code === "CANCELLED" && exchange.frame !== NO_BYTES;
       if (!isDropped) this.#refuse(error.message);
       memory.end();
@@ -449,7 +450,7 @@ export class KafkaConnection {
 
   async #answer(exchange: KafkaExchange, header: RequestHeader): Promise<Buffer[] | undefined> {
     const { subject } = this.#account;
-    // Decoding a large request is a long step.
+    // Decoding a large request is slow, so it queues behind other long steps (see `long-steps.ts`).
     const isLarge = exchange.bytes > limits.kafkaReadAheadBytes;
     let hasWaited = false;
     if (isLarge && areStepsWaiting()) {
@@ -574,7 +575,7 @@ export class KafkaConnection {
   }
 }
 
-/** Returns the size of the answer. */
+/** Marks the request as done, and returns the size of its response. */
 function finish(exchange: KafkaExchange, answer: Buffer[] | undefined): number {
   const bytes = answer?.reduce((sum, { length }) => sum + length, 0) ?? 0;
   exchange.frame = NO_BYTES;

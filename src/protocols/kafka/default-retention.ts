@@ -8,7 +8,7 @@ import type { TopicSettings } from "#base";
 
 const RETENTION = ["retention.ms", "retention.bytes"] as const;
 
-/** The settings that a request gives a topic. Null removes one. */
+/** The topic settings in a request. A null value removes the setting. */
 export type GivenSettings = Readonly<Record<string, string | null>>;
 
 /**
@@ -44,8 +44,8 @@ export interface RetentionChange {
 }
 
 /**
- * What a change does to the retention. A limit that is reset gets the default, unless that deletes more
- * records: then it keeps its value.
+ * Computes the effect of a settings change on retention. A limit that is reset gets the default, but keeps its value if
+ * the default would delete more records.
  */
 export function retentionChange(
   changed: GivenSettings,
@@ -53,7 +53,7 @@ export function retentionChange(
   defaults: TopicSettings,
 ): RetentionChange {
   const policy = changed["cleanup.policy"];
-  // The limits of a topic that is only compacted had no effect, so any limit deletes more.
+  // Retention limits have no effect on a compact-only topic, so once deletion is enabled, any limit deletes more.
   const beginsToDelete =
     policy !== undefined &&
     !allowsDeletion(present) &&

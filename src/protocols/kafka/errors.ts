@@ -68,9 +68,8 @@ export const KAFKA_ERROR = {
 } as const;
 
 /**
- * The code for an error of a partition; see also `batchErrorOf`. Clients repeat the request after codes
- * 2, 3, 5, 6, 7 and 56; after `outOfOrderSequence`, a producer raises its epoch and sends the batch
- * again.
+ * Kafka's error codes for partition errors; see also `batchErrorOf`. Clients retry the request after codes 2, 3, 5, 6,
+ * 7 and 56; after `outOfOrderSequence`, a producer raises its epoch and sends the batch again.
  */
 const OF_DATA: Partial<Record<ErrorCode, number>> = {
   RECORD_TOO_LARGE: KAFKA_ERROR.messageTooLarge,
@@ -107,7 +106,7 @@ const OF_BATCHES: Partial<Record<ErrorCode, number>> = {
 /** The code for a batch that is not appended. */
 export function batchErrorOf(error: ProglogError): number {
   const refusal = transactionRefusalOf(error);
-  // Not all clients repeat a Produce request after `concurrentTransactions`.
+  // Not all clients retry a Produce request after `concurrentTransactions`.
   if (refusal === "no-room") return KAFKA_ERROR.requestTimedOut;
   return (refusal && OF_TRANSACTIONS[refusal]) ?? OF_BATCHES[error.code] ?? dataErrorOf(error);
 }

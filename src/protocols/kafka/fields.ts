@@ -56,7 +56,7 @@ interface StructField extends Marks {
   readonly struct: Fields;
 }
 
-/** A scalar without marks is written as its name. */
+/** A scalar field without attributes is written as just its type name. */
 export type Field = Scalar | ScalarField | ArrayField | StructField;
 
 /** The fields of a message or a part of it, in the order of the protocol. */
@@ -78,7 +78,7 @@ export type Decoded<Table> = MessageOrAny<Table, DecodedValues, Tagged>;
 /** A message as it is written. Fields with a default can be omitted. */
 export type Encodable<Table> = MessageOrAny<Table, EncodedValues, Tagged | Defaulted>;
 
-/** Nothing is known about the message of an unknown table, as in a list of all APIs. */
+/** Falls back to an untyped message if the table is not statically known, as in the list of all APIs. */
 type MessageOrAny<Table, Values, Optional> = string extends keyof Table
   ? Readonly<Record<string, unknown>>
   : Message<Table, Values, Optional>;

@@ -47,8 +47,8 @@ export class Frames {
   }
 
   /**
-   * Copies the first message into one buffer while it arrives. Joining its chunks at the end would take its
-   * memory twice, and be one long step. Call it only after `nextLength` has accepted the length.
+   * Copies the first message into one buffer while it arrives. Joining its chunks at the end would need twice the
+   * memory, and block the event loop. Call it only after `nextLength` has accepted the length.
    */
   gather(): void {
     if (this.#whole !== undefined || this.hasMessage) return;
@@ -58,7 +58,7 @@ export class Frames {
     for (const chunk of chunks) this.add(chunk);
   }
 
-  /** Removes the first message; undefined if it is not complete. Throws as `nextLength`. */
+  /** Removes the first message; undefined if it is not complete. Throws like `nextLength`. */
   next(bytesMax: number): Buffer | undefined {
     const length = this.nextLength(bytesMax);
     if (length === undefined) return undefined;

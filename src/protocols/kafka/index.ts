@@ -1,23 +1,21 @@
 /**
  * # protocols/kafka: the port for Kafka's clients
  *
- * Kafka's clients produce to the topics of this cluster, and read them. The leader of the Raft group is
- * the leader of all partitions, so clients send to it everything about records; each server answers
- * which one it is.
+ * Kafka's clients produce to the topics of this cluster, and read them. The leader of the Raft group is the leader of
+ * all partitions, so clients send all record requests to it. Any server can tell them which server leads.
  *
- * Messages are described as tables, from which their codecs follow. Each family of requests has a file
- * of tables in `messages`, and a file of handlers in `requests`. The folder `fetch` holds what a Fetch keeps
- * between requests, and how it reads.
+ * Messages are described as tables, from which their codecs are derived. Each family of requests has a file of tables
+ * in `messages`, and a file of handlers in `requests`. The folder `fetch` holds fetch sessions and the read path.
  *
  * Invariants:
  *
  * - Record batches go from the socket to the log and back as bytes.
- * - Every limit is in `limits`. A request that cannot be understood closes its connection, because
- *   the protocol has no other answer, and others are not affected.
+ * - Every limit is in `limits`. A request that cannot be understood closes its connection, because the protocol has no
+ *   other way to reject it. Other connections are not affected.
  * - A batch is acknowledged when it is committed, whatever `acks` says.
  *
- * Not in this folder: the port itself (`transport`), permissions (`service`), passwords (`auth`), consumer
- * groups (`groups/kafka`), and Kafka's rule for producers (`AppendOptions.adoptsProducer`).
+ * Not in this folder: the port itself (`transport`), permissions (`service`), passwords (`auth`), consumer groups
+ * (`groups/kafka`), and Kafka's rule for producers (`AppendOptions.adoptsProducer`).
  */
 import * as limits from "./limits.ts";
 

@@ -22,7 +22,7 @@ export interface KafkaServerOptions extends KafkaServices {
   readonly external?: ExternalPort<HostPort> | undefined;
 }
 
-/** Answers Kafka's clients. It does not listen itself: `accept` receives the connections of all their ports. */
+/** Serves Kafka clients. It does not listen itself: `accept` receives the connections of all Kafka ports. */
 export class KafkaServer {
   readonly #options: KafkaServerOptions;
   readonly #connections = new Map<Socket, KafkaConnection>();
@@ -74,7 +74,10 @@ export class KafkaServer {
     socket.on("close", () => this.#connections.delete(socket));
   }
 
-  /** Answers running requests and closes all connections. Close the coordinator first, because members wait in it. */
+  /**
+   * Finishes running requests and closes all connections. Close the coordinator first, because group requests wait in
+   * it.
+   */
   async drain(timeoutMs: number = serviceLimits.drainTimeoutMs): Promise<void> {
     this.#isDraining = true;
     const closed = [...this.#connections].map(

@@ -1,7 +1,10 @@
 import type { ClientSoftware } from "#server/service";
 import * as limits from "./limits.ts";
 
-/** The software of clients by source (such as the host) and client id. Some libraries name themselves only on their first connection. */
+/**
+ * Remembers each client's software by source (such as the host) and client id, because some libraries identify
+ * themselves only on their first connection.
+ */
 export class KnownClients {
   /** The least recently used entry is the first. */
   readonly #software = new Map<string, ClientSoftware>();

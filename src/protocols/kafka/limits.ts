@@ -1,7 +1,9 @@
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** The size of a Kafka request. This is Kafka's default, and franz-go and sarama fill their requests up to it. */
+/**
+ * The maximum size of a Kafka request. This is Kafka's default, and franz-go and sarama fill their requests up to it.
+ */
 export const kafkaRequestBytesMax: number = 100 * MiB;
 /** The bytes of strings and numbers in one request. Unlike batches, they grow several times when decoded. */
 export const kafkaConvertedBytesMax: number = 32 * MiB;
@@ -34,7 +36,9 @@ export const kafkaAbortedReadBytesMin: number = 256 * KiB;
 export const kafkaGapReadsMax = 16;
 /** Batches before a gap that are searched for a visible record, for `coverGapWithPreviousBatch`. */
 export const kafkaLookBackBatchesMax = 64;
-/** The shares of the meter's limit for the pools of `request-memory.ts`. The rest is for the other ports. */
+/**
+ * The fractions of the memory meter's limit for the pools in `request-memory.ts`. The remainder is for other protocols.
+ */
 export const kafkaRequestsFraction: number = 3 / 16;
 export const kafkaWorkFraction: number = 4 / 16;
 export const kafkaAnswersFraction: number = 4 / 16;
@@ -45,16 +49,21 @@ export const kafkaAheadFraction: number = 1 / 16;
 export const kafkaSessionsFraction: number = 2 / 16;
 /** Fetch sessions are evicted while less than this fraction of the meter's limit is free. */
 export const kafkaLowMemoryFraction: number = 4 / 16;
-/** A fetched partition with its subscription. Measured: 800 bytes while it is idle, and 1,100 in a running fetch. */
+/**
+ * The estimated memory of a fetched partition and its subscription. Measured: 800 bytes while it is idle, and 1,100 in
+ * a running fetch.
+ */
 export const kafkaSessionPartitionBytes: number = 1.25 * KiB;
 /** As in Kafka, a fetch session that is unused for this long is evicted if another one needs its memory. */
 export const kafkaSessionIdleMs = 120_000;
 /** How long `listDeadBrokersAfterFailover` applies. It covers several heartbeats, and is shorter than a session. */
 export const kafkaDeadBrokerGraceMs = 15_000;
-/** Clients whose software is remembered, and the total length of the host, id and software of each. */
+/**
+ * The most clients whose software is remembered, and the maximum combined length of a client's host, id and software.
+ */
 export const kafkaKnownClientsMax = 4_096;
 export const kafkaKnownClientCharsMax = 512;
-/** Topic ids whose text is cached. Each takes about 300 bytes. */
+/** The most topic ids whose text form is cached. Each takes about 300 bytes. */
 export const kafkaCachedUuidsMax = 10_000;
 /** The read-ahead limits of one connection. */
 export const kafkaAheadBytesMax: number = 2 * kafkaFetchBytesMax;
@@ -74,7 +83,7 @@ export const kafkaAheadCheckMs = 250;
 export const kafkaAheadChecksMax = 8;
 /** Bytes read from a socket without a memory allocation. Only larger requests need one before they are received. */
 export const kafkaReadAheadBytes: number = 16 * KiB;
-/** The memory of a request without elements. */
+/** The fixed memory cost of a request, excluding its array elements. */
 export const kafkaRequestCostBytes: number = 2 * KiB;
 /** The estimated memory of one request element, including its state and its response, and of one batch to append. */
 export const kafkaElementBytes = 512;
@@ -102,11 +111,11 @@ export const kafkaLeaderCheckMs = 50;
 export const kafkaChangeWaitMsMax = 10_000;
 /** The longest time that a fetch waits for new records. Also the timeout of a Produce request that states none. */
 export const kafkaWaitMsMax = 60_000;
-/** Different causes of closed connections that are logged; each is logged once. */
+/** The most distinct reasons for closing a connection that are logged. Each is logged once. */
 export const kafkaRefusalsLoggedMax = 100;
-/** Reserved names of topics that are logged when clients ask for their creation; each is logged once. */
+/** The most reserved topic names that are logged when clients try to auto-create them. Each is logged once. */
 export const kafkaReservedNamesLoggedMax = 100;
-/** The size of the requests of a Kafka client until it has authenticated. */
+/** The maximum request size before a client has authenticated. */
 export const kafkaLoginBytesMax: number = 64 * KiB;
 
 /** Pairs of idempotent producer and partition that a connection tracks, each with in-flight or rejected batches. */

@@ -23,7 +23,7 @@ export interface SaslExchange {
   isCurrent(): boolean;
 }
 
-/** What operators may see of a user. */
+/** The user details that operators may see. */
 interface ListedUser {
   readonly name: string;
   readonly keys: Readonly<Record<`SCRAM-SHA-${256 | 512}`, { readonly iterations: number }>>;
@@ -44,7 +44,7 @@ export interface Authentication {
 
 export interface LoginOptions {
   readonly gate: Gate | undefined;
-  /** Undefined: clients need not authenticate. */
+  /** If undefined, clients need not authenticate. */
   readonly authentication: Authentication | undefined;
   readonly observer: Observer;
 }
@@ -52,8 +52,8 @@ export interface LoginOptions {
 const NOTHING: Uint8Array = new Uint8Array(0);
 
 /**
- * Who the client of a connection is, and whether it must still authenticate: SaslHandshake chooses a
- * mechanism, and SaslAuthenticate carries its messages.
+ * The identity and authentication state of a connection's client. SaslHandshake chooses a mechanism, and
+ * SaslAuthenticate carries its messages.
  */
 export class KafkaLogin {
   readonly #socket: Socket;
@@ -102,7 +102,7 @@ export class KafkaLogin {
     return this.isOpen ? limits.kafkaRequestBytesMax : limits.kafkaLoginBytesMax;
   }
 
-  /** Calls back when the user was removed or has another password. The result unsubscribes. */
+  /** Calls `listener` when the user is removed or the password changes. Returns a function that unsubscribes. */
   onRevoked(listener: () => void): () => void {
     const { authentication } = this.#options;
     const check = (): void => {
@@ -145,7 +145,7 @@ export class KafkaLogin {
     } catch (caught) {
       this.#state = "failed";
       this.#report(ProglogError.from(caught), this.#exchange.claimed);
-      // The reason would show whether the user exists.
+      // Send a generic message, because the real reason would reveal whether the user exists.
       const errorMessage = "authentication failed: the user or the password is wrong";
       const errorCode = KAFKA_ERROR.authenticationFailed;
       return { errorCode, errorMessage, authBytes: NOTHING };

@@ -1,6 +1,6 @@
 /**
- * Long steps of requests take turns, one in each turn of the event loop. With `setImmediate` alone, the
- * steps of hundreds of requests would run in the same turn, and delay small requests and Raft's heartbeats.
+ * Runs the CPU-heavy parts of requests ("long steps") one per event loop turn. With `setImmediate` alone, the steps of
+ * hundreds of requests would run in the same turn, and delay small requests and Raft's heartbeats.
  */
 import { RoundRobinQueue } from "#base";
 import * as limits from "./limits.ts";

@@ -49,8 +49,8 @@ export class Pool {
   }
 
   /**
-   * What the meter is charged for an allocation. The estimate for one request can exceed the limit of the
-   * meter, which would close the connection although the request runs alone.
+   * The bytes charged to the meter for an allocation. They are capped, because the estimate for one request can exceed
+   * the limit of the meter, which would close the connection although the request runs alone.
    */
   chargeFor({ bytes }: Allocation): number {
     return Math.min(bytes, this.#main.bytesMax);
@@ -90,7 +90,9 @@ export class Pool {
     return Math.max(allocation.bytes, Math.floor(FREE_FRACTION * free));
   }
 
-  /** Never waits: for growth within `allowance`, and for memory that is in use already. */
+  /**
+   * Resizes an allocation without waiting. Use it for growth within `allowance`, or for memory that is already in use.
+   */
   resize(allocation: Allocation, bytes: number): void {
     const change = bytes - allocation.bytes;
     if (change === 0) return;
@@ -104,7 +106,7 @@ export class Pool {
     if (change < 0) this.admit();
   }
 
-  /** Returns the bytes of an allocation, or ends its wait. */
+  /** Returns an allocation's bytes to the pool, or cancels its wait. */
   release(allocation: Allocation): void {
     if (allocation.wanted === undefined) {
       this.resize(allocation, 0);
@@ -172,11 +174,11 @@ export class Pool {
   }
 }
 
-/** Bytes of a pool. Only the pool changes the fields. */
+/** A reservation of bytes in a pool. Only the pool changes the fields. */
 export class Allocation extends Linked {
   bytes = 0;
-  /** Undefined while it has no bytes. */
+  /** The pool part that holds the bytes, or undefined while the allocation is empty. */
   part: Part | undefined;
-  /** Defined while it waits. */
+  /** Set while the allocation waits for memory. */
   wanted: { readonly bytes: number; readonly resolve: (isGranted: boolean) => void } | undefined;
 }

@@ -22,9 +22,9 @@ export class AnswerOutbox {
   readonly #onEmpty: () => void;
   /** Responses that are not yet completely written to the socket. */
   readonly #queued = new Deque<Answer>();
-  /** The memory of all answers that are not sent, in their order. */
+  /** The memory of each unsent response, in order. */
   readonly #unsent = new Deque<RequestMemory>();
-  /** The bytes that the operating system has taken. */
+  /** The bytes that the operating system has accepted. */
   sentBytes = 0;
   #wasBehind = false;
 
@@ -34,7 +34,7 @@ export class AnswerOutbox {
     this.#onEmpty = onEmpty;
   }
 
-  /** Whether the operating system has not taken all answers. */
+  /** Whether some response bytes have not yet been passed to the operating system. */
   get isBehind(): boolean {
     return this.#queued.length > 0 || this.#socket.writableLength > 0;
   }
@@ -45,7 +45,7 @@ export class AnswerOutbox {
     return false;
   }
 
-  /** Call `flush` afterwards. The memory is released when the answer is sent. */
+  /** Queues a response; call `flush` afterwards. Its memory is released when it has been sent. */
   add(chunks: Buffer[], memory: RequestMemory): void {
     // Free buffers only for a real socket: other streams can keep a chunk after its write callback.
     const buffers = chunks.length > 1 && this.#socket instanceof Socket ? handedOverIn(chunks) : [];
@@ -76,7 +76,7 @@ export class AnswerOutbox {
     this.#wasBehind ||= this.isBehind;
   }
 
-  /** Returns the memory of all answers, because the connection is closed. */
+  /** Releases the memory of all unsent responses. Call it when the connection closes. */
   close(): void {
     this.#queued.clear();
     while (this.#unsent.length > 0) this.#unsent.shift()?.end();

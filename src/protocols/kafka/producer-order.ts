@@ -5,7 +5,7 @@ import * as limits from "./limits.ts";
 interface Row {
   stream: AppendStream;
   readonly epoch: number;
-  /** The first refused batch. */
+  /** The first rejected batch. */
   refused: { readonly sequence: number; readonly error: ProglogError } | undefined;
   inFlight: number;
 }
@@ -21,7 +21,7 @@ export interface BatchOrder {
   readonly refusal: ProglogError | undefined;
 }
 
-/** Sequences continue with 0 after 2^31−1. */
+/** Sequence numbers wrap to 0 after 2^31−1. */
 const SEQUENCE_MASK = 0x7fff_ffff;
 const HALF_OF_SEQUENCES = 0x4000_0000;
 
@@ -52,7 +52,7 @@ export class ProducerOrder {
     return { stream: row.stream, refusal: row.refused?.error };
   }
 
-  /** The outcome of a batch. Without an error, it is in the log. */
+  /** Records the outcome of a batch. No `error` means that it was appended. */
   end(
     partition: string,
     header: BatchHeader,

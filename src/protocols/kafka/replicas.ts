@@ -7,7 +7,10 @@ import type { TopicSettings } from "#base";
 import { absentBrokerId } from "./brokers.ts";
 import type { Brokers } from "./brokers.ts";
 
-/** The factors of the partitions from 0 on, such as `3,3,2`. The last one also applies to all later partitions. */
+/**
+ * The note (hidden setting) with each partition's replication factor, such as `3,3,2`. The last factor also applies to
+ * all later partitions.
+ */
 const FACTORS = `${KAFKA_NOTE}replicas`;
 
 /**
@@ -15,7 +18,7 @@ const FACTORS = `${KAFKA_NOTE}replicas`;
  */
 const FACTORS_PATTERN = /^[1-9]\d?(?:,[1-9]\d?)*$/;
 
-/** The factor of each partition of a topic. If no client has stated one, it is the number of voters. */
+/** The replication factor of each partition of a topic. Defaults to the number of voters. */
 export function factorsOf(
   { settings, partitionCount }: { settings: TopicSettings; partitionCount: number },
   votersCount: number,
@@ -45,8 +48,8 @@ export interface Replicas {
 }
 
 /**
- * The leader is the first replica, which Kafka calls the preferred one. If the cluster has fewer voters
- * than the factor, the rest is offline, as after the loss of a broker in Kafka.
+ * The leader is the first replica, which Kafka calls the preferred one. If the cluster has fewer voters than the
+ * replication factor, the missing replicas are reported as offline, as after the loss of a broker in Kafka.
  */
 export function replicasOf(factor: number, brokers: Brokers): Replicas {
   const { leaderId, voters, unavailable } = brokers;

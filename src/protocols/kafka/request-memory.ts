@@ -1,16 +1,16 @@
 /**
- * The memory of Kafka's requests, from their first byte until their answer is sent. A request allocates it
- * from four pools, and waits if a pool is full:
+ * The memory of Kafka's requests, from their first byte until their response is sent. A request allocates it from four
+ * pools, and waits if a pool is full:
  *
  * 1. `requests`: the bytes of a large request, before the server reads them from the socket.
- * 2. `work`: the decoded request, and all that grows with it: the state of a waiting fetch, and an
- *    element of the answer for each element of the request.
- * 3. `answers`: what the size of the request does not show, such as records, or the partitions of a topic.
+ * 2. `work`: the decoded request, and all that grows with it: the state of a waiting fetch, and an element of the
+ *    response for each element of the request.
+ * 3. `answers`: response data that the request's size does not predict, such as records, or the partitions of a topic.
  * 4. `reads`: the buffers of one read from the disk.
  *
  * A request waits only for a pool that comes later in this list than every pool in which it holds bytes, so there is no
  * deadlock. Two kinds of holders depend on their client, and give way while others wait: fetches that wait for records
- * are answered early, and connections that neither read nor send are closed.
+ * return early, and connections that neither read nor send are closed.
  *
  * The batches of a Produce request also wait for capacity in the log (`append-queue.ts`). Only appends hold that
  * capacity, and they wait for none of these pools.
@@ -50,7 +50,7 @@ export class KafkaMemory {
   readonly work: Pool;
   readonly answers: Pool;
   readonly reads: Pool;
-  /** What all connections have read ahead. */
+  /** The bytes that all connections have read ahead. */
   aheadBytes = 0;
   /** The bytes of all fetch sessions, by subject. */
   readonly sessions: Quota;
@@ -134,7 +134,7 @@ export class KafkaMemory {
   #check(): void {
     this.#timer = undefined;
     const pools = [this.requests, this.work, this.answers, this.reads];
-    // The pools are not notified when other ports return memory to the meter.
+    // Retry waiting allocations, because the pools are not notified when other protocols release memory.
     for (const pool of pools) pool.admit();
     if (!this.#isCrowded) return;
     for (const listener of this.#watchers) listener();
@@ -237,7 +237,7 @@ export class RequestMemory {
     if (!this.tryToAnswer(bytes)) await this.#wait(this.#memory.answers, this.#answer, bytes);
   }
 
-  /** The size to which the answer may grow without waiting. It shrinks as the pool fills. */
+  /** The size to which the response may grow without waiting. It shrinks as the pool fills. */
   get answerBytesMax(): number {
     return this.#memory.answers.allowance(this.#answer);
   }

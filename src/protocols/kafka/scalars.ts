@@ -1,4 +1,4 @@
-/** Codecs of values without parts. */
+/** Codecs for scalar values. */
 import type { Scalar } from "./fields.ts";
 import type { Records, WireReader, WireWriter } from "./wire.ts";
 

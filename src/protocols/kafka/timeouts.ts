@@ -14,7 +14,7 @@ export class Timeout {
   #requests = 0;
 
   constructor() {
-    // Each append listens while it waits for a leader.
+    // Remove the listener limit, because every append that waits for a leader listens to this signal.
     setMaxListeners(0, this.signal);
   }
 

@@ -17,7 +17,7 @@ interface TopicConfig {
   readonly type: number;
   /** The default value. */
   readonly value: string;
-  /** What is wrong with a value; undefined if nothing is. */
+  /** Returns why a value is invalid, or undefined if it is valid. */
   readonly problem: (value: string) => string | undefined;
 }
 
@@ -56,7 +56,7 @@ function missing(reason: string): TopicConfig {
 
 const CODECS = ["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
 
-/** The settings without an effect, with the values that describe this server. */
+/** The settings that are stored but have no effect. Their defaults describe this server's behaviour. */
 const STORED: Readonly<Record<StoredSettingName, TopicConfig>> = {
   "compression.gzip.level": config("int", -1),
   "compression.lz4.level": config("int", 9),
@@ -124,7 +124,7 @@ function isStored(name: string): name is StoredSettingName {
   return Object.hasOwn(STORED, name);
 }
 
-/** The settings that are shown for every topic. Of those with an effect, only the type is checked here. */
+/** The settings that are shown for every topic. For settings that have an effect, only the type is checked here. */
 export const TOPIC_CONFIGS: ReadonlyMap<string, TopicConfig> = new Map(
   topicSettingNames()
     .filter((name) => !UNLISTED.has(name))
@@ -140,7 +140,7 @@ export function isListConfig(name: string): boolean {
   return TOPIC_CONFIGS.get(name)?.type === TYPE.list;
 }
 
-/** Why a topic cannot have a setting; undefined if it can. The log checks the values of some others. */
+/** Returns why a topic setting is invalid, or undefined if it is valid. The log validates some values further. */
 export function configProblem(
   name: string,
   value: string,

@@ -42,12 +42,12 @@ export class WireReader {
     return this.#bytes.length - this.#at;
   }
 
-  /** The elements of arrays that were read, as the budget counts them. */
+  /** The number of array elements read so far, as the budget counts them. */
   get elements(): number {
     return this.#budget.spent;
   }
 
-  /** The bytes that were read as texts and numbers, and not as views. */
+  /** The bytes that were decoded into strings and numbers, rather than returned as views. */
   get convertedBytes(): number {
     return this.#at - this.#viewedBytes;
   }
@@ -162,9 +162,8 @@ export class WireReader {
   }
 
   /**
-   * Reads tagged fields. `read` reads the field and returns true, or returns false for an unknown tag,
-   * whose field is skipped. Kafka does not check the size of a field that it knows, so a wrong one is
-   * no error here either.
+   * Reads tagged fields. `read` reads the field and returns true, or returns false for an unknown tag, whose field is
+   * skipped. Kafka does not check the size of a field that it knows, so a wrong size is not an error here either.
    */
   taggedFields(read: (tag: number) => boolean): void {
     const count = this.varint();
@@ -228,7 +227,7 @@ export class WireWriter {
   #start = 0;
   #at = 0;
   #listedBytes = 0;
-  /** The elements of the arrays that were begun. */
+  /** The total length of all arrays started so far. */
   elements = 0;
 
   /** The number of bytes that were written. */

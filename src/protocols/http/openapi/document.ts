@@ -24,7 +24,7 @@ import { TOPIC_PATHS, TOPIC_SCHEMAS } from "./topics.ts";
 import { WORK_PATHS, WORK_SCHEMAS } from "./work.ts";
 import { PARTITIONS_HEADER } from "../origin.ts";
 
-/* The shapes of requests and answers, as JSON Schema 2020-12. */
+/** JSON Schemas (2020-12) of the requests and responses. */
 
 const offset = {
   description: "The position of a record in the log: 0, 1, 2, …",

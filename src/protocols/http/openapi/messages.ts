@@ -1,4 +1,4 @@
-/** The JSON Schemas of messages, which follow from their shapes and the comments of the proto files. */
+/** The JSON Schemas of messages, derived from their shapes and the comments of the proto files. */
 import { isAlwaysSent, jsonFieldsOf } from "#api/methods";
 import type { Field } from "#api/methods";
 import { COMMENTS } from "./gen/comments.ts";
@@ -12,7 +12,7 @@ const RELEASED_AS_NUMBER: readonly string[] = [
   "TopicTotals.size_bytes",
 ];
 
-/** The names of schemas to which other schemas refer, by their messages. */
+/** The schemas that other schemas reference by name, keyed by message. */
 const REFERRED: Readonly<Record<string, string>> = {
   Bound: "SearchBound",
   DurationCounts: "DurationCounts",
@@ -21,7 +21,7 @@ const REFERRED: Readonly<Record<string, string>> = {
   Topic: "Topic",
 };
 
-/** Numbers in a body can also be digits in a string. */
+/** Where a value appears. In a request body, numbers can also be decimal strings. */
 type Usage = "query" | "body" | "answer";
 
 /**

@@ -1,4 +1,4 @@
-/** The part of the OpenAPI document that follows from the table of methods and the proto file. */
+/** The part of the OpenAPI document that is derived from the method table and the proto file. */
 import {
   httpFieldsOf,
   METHOD_NAMES,
@@ -13,7 +13,7 @@ import { answerOf, bodyOf, valueOf } from "./messages.ts";
 import { inQuery, NOT_APPENDED, operation, ref, TEXT } from "./parts.ts";
 import type { Json } from "./parts.ts";
 
-/** Generated clients depend on these names of operations and schemas. Empty: the schema has no name. */
+/** Generated clients depend on these operation and schema names. An empty name means that the schema is inlined. */
 const RELEASED_NAMES: Readonly<Record<string, string>> = {
   GetServerStatus: "getStatus",
   ListReaders: "getTopicReaders",

@@ -1,4 +1,4 @@
-/** What the parts of the OpenAPI document share. */
+/** Helpers shared by the parts of the OpenAPI document. */
 import { NOT_APPENDED_HEADER } from "#api/codecs";
 
 interface WholeSchema extends Json {
@@ -30,7 +30,7 @@ export function complete(properties: Json): Json {
   return { type: "object", required: Object.keys(properties), properties };
 }
 
-/** The header of errors that changed nothing. */
+/** The response header that marks a failed request as having changed nothing. */
 export const NOT_APPENDED: Json = {
   [NOT_APPENDED_HEADER]: { $ref: "#/components/headers/NotAppended" },
 };

@@ -6,7 +6,7 @@ import type { Json } from "./parts.ts";
 
 const SHORT_TEXT = { minLength: 1, maxLength: baseLimits.scheduleTextBytesMax };
 
-/** For the fields that outputs of workers have too. */
+/** Schema refinements for the fields that schedule changes share with worker outputs. */
 export const OF_DELAY: Readonly<Record<string, Json>> = { partition: WHOLE, id: SHORT_TEXT };
 
 const change = bodyOf("ScheduleChange", {

@@ -1,4 +1,4 @@
-/** The part of the OpenAPI document about the call of workers. */
+/** The part of the OpenAPI document for `POST /v1/work`. */
 import * as baseLimits from "../../../base/limits.ts";
 import { OUTPUT_FIELDS } from "../work.ts";
 import { answerOf, bodyOf } from "./messages.ts";

@@ -33,7 +33,7 @@ export type Batches = readonly Uint8Array[];
 
 const NONE: readonly never[] = [];
 
-/** What all reads of a request share. */
+/** The state shared by all partition reads of one Fetch request. */
 export interface ReadContext {
   readonly topics: Pick<Topics, "withId">;
   readonly ahead: ReadAhead;
@@ -52,7 +52,7 @@ interface UncoveredGap {
 /** Gaps that the client could not be moved past. It fetches at `from` again, and the read then resumes at `to`. */
 const uncoveredGaps = new WeakMap<WatchedPartition, UncoveredGap>();
 
-/** What one request reads of one partition. */
+/** The read of one partition within a Fetch request. */
 export class PartitionRead {
   readonly #partition: WatchedPartition;
   readonly #log: PartitionReader | undefined;
@@ -121,7 +121,7 @@ export class PartitionRead {
     return this.#bytes === 0 ? 0 : this.#next - this.#from;
   }
 
-  /** What is left of the client's limit for this partition. */
+  /** The unused part of the client's byte limit for this partition. */
   get freeBytes(): number {
     return this.#bytesMax - this.#bytes;
   }
@@ -139,7 +139,7 @@ export class PartitionRead {
     return this.#isAtLimit ? Math.max(this.#bytes, this.#bytesMax) : this.#bytes;
   }
 
-  /** Whether there are records that the request has room for. */
+  /** Whether the partition has more records, and its byte limit leaves space for them. */
   get hasMore(): boolean {
     if (this.#log === undefined || this.#isOver || this.cold !== undefined) return false;
     const hasRoom = this.#bytes === 0 || this.#bytes < this.#bytesMax;
@@ -147,7 +147,7 @@ export class PartitionRead {
     return !this.#isAtEnd;
   }
 
-  /** Whether the client asked for the high watermark, so that only a commit can give it more. */
+  /** Whether the client fetches at the high watermark, so that only a new commit can produce more records. */
   get isCaughtUp(): boolean {
     if (this.errorCode !== KAFKA_ERROR.none || !this.#isAtEnd) return false;
     return this.#from === this.#log?.highWatermark;
@@ -224,7 +224,8 @@ export class PartitionRead {
         return [];
       }
       const batches = read.some(isGapBatch) ? await this.#coverGaps(read) : read;
-      // A gap batch does not tell the size of its aborted batch, and a read returns at least one.
+      // Estimate the skipped bytes: a gap batch does not record the size of the aborted batch that it replaces, and a
+      // read returns at least one batch.
       if (batches !== read && this.#isFromDisk && isolation === "committed") {
         const readBytes = Math.max(wanted, limits.kafkaAbortedReadBytesMin);
         this.skippedBytes = Math.max(
@@ -251,7 +252,10 @@ export class PartitionRead {
     return this.#mustSkip(batches) ? this.#skipErased(batches, offset) : batches;
   }
 
-  /** Drops the gap batches. A trailing gap batch is replaced by the cover that suits the client. */
+  /**
+   * Drops the gap batches. A trailing gap batch is replaced by a batch that moves the client past the gap (see
+   * `GapCover`).
+   */
   async #coverGaps(read: Batches): Promise<Batches> {
     const kept = read.filter((batch) => !isGapBatch(batch));
     const last = read.at(-1) as Uint8Array;
@@ -281,7 +285,7 @@ export class PartitionRead {
 
   /** The last batch with visible records before the fetch offset, if there is one nearby. */
   async #previousBatch(): Promise<Uint8Array | undefined> {
-    // An earlier search has found none.
+    // An earlier search from this fetch offset found no such batch.
     if (this.#next !== this.#from) return undefined;
     const { lowestOffset } = this.#log as PartitionReader;
     let end = this.#from;
@@ -332,7 +336,7 @@ export class PartitionRead {
       this.cold = undefined;
     } catch (caught) {
       const error = failureOf(caught);
-      // Consumers repeat a Fetch after this code.
+      // Consumers retry a Fetch after `storageError`.
       this.archiveErrorCode = error.retryable ? KAFKA_ERROR.storageError : dataErrorOf(error);
     }
   }
@@ -371,7 +375,10 @@ export class PartitionRead {
     this.#isAtLimit = true;
   }
 
-  /** Reads ahead what this fetch or the next one will ask for, and returns its size. `bytesMax` is the limit of the request. */
+  /**
+   * Reads ahead the range that this fetch or the next will need, and returns its size. `bytesMax` is the request's
+   * limit.
+   */
   expectNext(bytesMax: number): number {
     if (this.#log === undefined || this.errorCode !== KAFKA_ERROR.none) return 0;
     if (this.#ends === undefined || this.#isAtEnd) return 0;
@@ -397,7 +404,7 @@ export class PartitionRead {
     const isDeleted = this.#log !== undefined && ends === undefined;
     const errorCode = isDeleted ? KAFKA_ERROR.unknownTopicOrPartition : this.errorCode;
     if (ends === undefined || errorCode !== KAFKA_ERROR.none) {
-      // The client may have lost its permission, or this server the leadership.
+      // Drop the read-ahead, because the client may have lost its permission, or this server its leadership.
       this.#context.ahead.clear();
       return { partitionIndex, errorCode, highWatermark: -1, abortedTransactions, records: NONE };
     }
@@ -432,7 +439,7 @@ function compacted(batches: Batches, bytes: number): Batches {
   return keptBytesOf(views) > 2 * bytes ? [Buffer.concat(views, bytes)] : views;
 }
 
-/** One view for each sequence of adjacent batches. The encoder would copy small ones. */
+/** Merges adjacent batches into one view, because the encoder would copy small views. */
 function joined(batches: Batches): Batches {
   const views: Uint8Array[] = [];
   for (let at = 0; at < batches.length;) {

@@ -31,15 +31,15 @@ interface Range {
 }
 
 /**
- * Reads the next batches of a connection's partitions from the disk while the client works on the
- * last ones. Kafka's clients have one fetch in flight, so the disk and the client would wait for each other.
+ * Reads the next batches of a connection's partitions from the disk while the client works on the last ones. Kafka's
+ * clients have one fetch in flight, so the disk and the client would wait for each other.
  *
- * - A read begins after each response from the disk. Once a read has gone unused, the connection
- *   gets further ones only after two consecutive fetches, or after a full response.
+ * - A read begins after each response from the disk. Once a read has gone unused, the connection reads ahead again only
+ *   after two consecutive fetches, or after a full response.
  * - Reads use only spare memory, and never wait for it. The partitions of one topic are read concurrently, so that they
  *   share disk calls. Topics are read one at a time, because the disk scheduler gives each topic its own share.
- * - Batches are returned only if the partition has lost no records since. The fetch that takes the batches checks the
- *   permissions.
+ * - Batches are returned only if the partition has lost no records since the read. The fetch that takes the batches
+ *   checks the permissions.
  */
 export class ReadAhead {
   readonly #memory: KafkaMemory;
@@ -141,7 +141,7 @@ export class ReadAhead {
     return isCurrent(range) ? batches : undefined;
   }
 
-  /** The size of the batches that `take` would return at once. */
+  /** The size of the batches that `take` would return immediately. */
   readyBytes(log: PartitionReader, offset: number): number {
     const range = this.#ranges.get(log);
     if (range?.offset !== offset) return 0;
@@ -167,14 +167,14 @@ export class ReadAhead {
   async #readWaiting(): Promise<void> {
     this.#isReading = true;
     while (this.#waiting.size > 0) {
-      // The response is sent first.
+      // Yield, so that the current response is sent first.
       await nextTurn();
       await Promise.all(this.#beginReads());
     }
     this.#isReading = false;
   }
 
-  /** Begins the reads of the next topic that fit into the memory, in the order of their runs on the disk. */
+  /** Starts as many reads of the next topic as fit into memory, in partition order, which is their order on disk. */
   #beginReads(): Promise<void>[] {
     const ranges: Range[] = [];
     let reserved = 0;
@@ -208,7 +208,7 @@ export class ReadAhead {
     this.#hold(-reserved);
     if (this.#ranges.get(log) !== range || read.length === 0) return;
     this.#hasLargeBatches = (read[0] as Uint8Array).length > reserved;
-    // The buffers can have the bytes of other partitions too.
+    // Copy the batches if their buffers hold too much data of other partitions.
     const batches =
       keptBytesOf(read) > 2 * reserved ? read.map((batch) => new Uint8Array(batch)) : read;
     const bytes = keptBytesOf(batches);

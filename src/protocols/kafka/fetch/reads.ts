@@ -31,7 +31,7 @@ export class FetchReads {
   readonly #conditions: FetchConditions;
   readonly #context: ReadContext;
   readonly #byPartition = new Map<WatchedPartition, PartitionRead>();
-  /** In the order in which they are served. */
+  /** All partition reads, in the order in which they are served. */
   #all: PartitionRead[] = [];
   readonly #minBytes: number;
   readonly #maxBytes: number;
@@ -79,7 +79,7 @@ export class FetchReads {
     const { connection, services, subject } = this.#call;
     const watched = this.#watched;
     connection.fetchSession.revalidate(this.#conditions);
-    // The audit log has a line for each topic of each request.
+    // Resolve all partitions again, because the audit log needs a line for each topic of each request.
     if (services.gate?.auditsAll === true) watched.invalidate();
     const pacer = new Pacer(subject);
     // A full fetch is served in the order of the request (KIP-74).
@@ -141,7 +141,7 @@ export class FetchReads {
     return bytes >= this.#minBytes;
   }
 
-  /** Reads what has been committed since the last call. */
+  /** Reads the records committed since the last call. */
   async advance(): Promise<void> {
     const endMs = performance.now() + limits.kafkaFetchReadsMs;
     const pacer = new Pacer(this.#call.subject);
@@ -162,7 +162,7 @@ export class FetchReads {
       const batches = this.#next(read, this.#bytes === 0 ? Infinity : endMs, beforeDiskRead);
       const missingBytes = this.#add(read, batches instanceof Promise ? await batches : batches);
       if (missingBytes === 0) continue;
-      // The batch is read again, because a request holds no records while it waits for room.
+      // The batch is read again, because a request holds no records while it waits for memory.
       await this.#memory.waitToAnswer(missingBytes);
       this.#add(read, await this.#next(read, Infinity));
     }
@@ -239,7 +239,8 @@ export class FetchReads {
       if (bytes + leftOut.length > ownBytes) read.close();
       else this.#isFull = true;
     }
-    // Only a read shows the size of a batch, and thousands of partitions can have one that is too large.
+    // Dropped bytes are limited too: only a read reveals a batch's size, and thousands of partitions may each have a
+    // batch that is too large.
     this.#isFull ||= this.#freeBytes <= 0 || this.#droppedBytes >= limits.kafkaFetchBytesMax;
     return 0;
   }
@@ -305,7 +306,10 @@ export class FetchReads {
     return responses;
   }
 
-  /** After a full response, the next one has the partitions that were left out, and then those that were served. */
+  /**
+   * Plans the read-ahead. If this response is full, the next starts with the omitted partitions, followed by the served
+   * ones.
+   */
   #readAhead(): void {
     const maxBytes = this.#maxBytes;
     const served = this.#all.filter(({ isFromDisk }) => isFromDisk);

@@ -29,7 +29,7 @@ const TOPIC_IDS_SINCE = 13;
 
 interface FetchCall {
   readonly version: number;
-  /** The connection's account still has the previous subject if the request directly follows a login. */
+  /** Passed explicitly, because right after a login the connection's account still has the previous subject. */
   readonly subject: string;
 }
 
@@ -37,7 +37,7 @@ interface FetchCall {
 export interface FetchContext {
   readonly sessionId: number;
   readonly watched: WatchedPartitions;
-  /** What a full fetch lists. Undefined for an incremental fetch. */
+  /** The partitions listed by a full fetch. Undefined for an incremental fetch. */
   readonly listing: Listing | undefined;
 }
 
@@ -88,7 +88,7 @@ export class FetchSession {
     return this.#reservedBytes;
   }
 
-  /** Whether it holds memory that requests need. */
+  /** Whether the session holds memory that requests need. */
   get isInTheWay(): boolean {
     return this.#reservedBytes > 0 && this.#memory.isLow;
   }
@@ -126,7 +126,7 @@ export class FetchSession {
     else this.#idleTimer = setTimeout(() => this.#markIdle(), limits.kafkaSessionIdleMs).unref();
   }
 
-  /** Does nothing during a fetch, which needs the partitions. `end` then decides. */
+  /** Drops the session, unless a running fetch needs its partitions. In that case, `end` decides whether to keep it. */
   evict(): void {
     if (!this.#isFetching) this.#clear();
   }

@@ -28,13 +28,13 @@ export interface WatchedTopic extends TopicRef {
 export interface WatchedPartition {
   readonly topic: WatchedTopic;
   readonly index: number;
-  /** These three are what the client last asked for. */
+  /** These three fields hold the values from the client's latest request. */
   fetchOffset: number;
   currentLeaderEpoch: number;
   partitionMaxBytes: number;
-  /** Whether it is in `WatchedPartitions.pending`. Full fetches ask that for each partition. */
+  /** Caches membership in `WatchedPartitions.pending`, because a full fetch checks it for every partition. */
   isPending: boolean;
-  /** Undefined until it is resolved, and if that failed. */
+  /** Undefined until the partition is resolved, or if resolving it failed. */
   log: PartitionReader | undefined;
   unsubscribe: (() => void) | undefined;
   /** The offsets that the client last received, without the records. */
@@ -146,7 +146,7 @@ export class WatchedPartitions {
     }
   }
 
-  /** Subscribes to the log that the partition resolves to now. A recreated topic has a different one. */
+  /** Subscribes to the log that the partition resolves to now. A recreated topic has a different log. */
   attach(partition: WatchedPartition, log: PartitionReader | undefined): void {
     if (partition.log === log) return;
     partition.unsubscribe?.();
@@ -165,7 +165,7 @@ export class WatchedPartitions {
   }
 
   markIdle(partition: WatchedPartition): void {
-    // Retention moves the start of `default` without notifying its subscribers.
+    // `default` always stays pending, because retention moves its log start without notifying subscribers.
     if (partition.log?.topicId === DEFAULT_TOPIC_ID) return;
     partition.isPending = false;
     this.#pending.delete(partition);
@@ -189,8 +189,8 @@ export class WatchedPartitions {
   }
 
   /**
-   * Queues the new partitions by topic and index, so that one response gets neighbouring runs of sorted segments. Java's
-   * client lists them in the order of a hash table.
+   * Queues the new partitions by topic and index, so that one response reads adjacent data in sorted segments. Java's
+   * client lists them in hash table order.
    */
   #sortAdded(): void {
     if (this.#added.length === 0) return;

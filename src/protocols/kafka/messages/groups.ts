@@ -184,7 +184,7 @@ const offsetCommit = {
   },
 } as const;
 
-/** Up to version 7, a request is about one group, and later about several. */
+/** Up to version 7, a request covers one group. Later versions cover several. */
 const offsetFetch = {
   key: 9,
   name: "OffsetFetch",

@@ -1,10 +1,10 @@
-/** Produce and InitProducerId: append record batches, with producer ids against duplicates. */
+/** Produce and InitProducerId: append record batches, with producer ids for deduplication. */
 import { api } from "../api.ts";
 import type { Api } from "../api.ts";
 
 /**
- * Versions 0 to 2 carry a record format that no current client uses. They can be decoded so that
- * they can be refused: librdkafka needs a server that lists them.
+ * Versions 0 to 2 carry a record format that no current client uses. They can be decoded so that they can be rejected.
+ * They must be advertised, because librdkafka requires that.
  */
 const produce = {
   key: 0,

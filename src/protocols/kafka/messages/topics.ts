@@ -12,7 +12,7 @@ const createTopics = {
     topics: {
       array: {
         name: "string",
-        /** −1 means the default of the server, also for the replication factor. */
+        /** −1 selects the server's default, here and in `replicationFactor`. */
         numPartitions: "int32",
         replicationFactor: "int16",
         assignments: {

@@ -1,4 +1,4 @@
-/** The APIs of transactions: those of producers after InitProducerId, and those of tools. */
+/** The transaction APIs that producers use after InitProducerId, and the ones for admin tools. */
 import { api } from "../api.ts";
 import type { Api } from "../api.ts";
 
@@ -56,7 +56,7 @@ const endTxn = {
   response: {
     throttleTimeMs: { type: "int32", default: 0 },
     errorCode: "int16",
-    /** For the next transaction. */
+    /** The producer id and epoch for the next transaction. */
     producerId: { type: "int64", since: 5, default: -1 },
     producerEpoch: { type: "int16", since: 5, default: -1 },
   },
@@ -171,7 +171,7 @@ const listTransactions = {
   request: {
     stateFilters: { array: "string" },
     producerIdFilters: { array: "int64" },
-    /** Only transactions that began longer ago, in milliseconds. Negative: all. */
+    /** Lists only transactions older than this many milliseconds. A negative value lists all. */
     durationFilter: { type: "int64", since: 1, default: -1 },
     transactionalIdPattern: { type: "string", since: 2, nullableSince: 2, default: null },
   },

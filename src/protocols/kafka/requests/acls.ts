@@ -9,7 +9,7 @@ import { answerEach } from "./elements.ts";
 
 type Filter = RequestOf<typeof DESCRIBE_ACLS>;
 
-/** In a filter, for the type of a resource, a pattern, an operation or a permission. */
+/** The filter value that matches any resource type, pattern type, operation or permission type. */
 const ANY = 1;
 const RESOURCE = { topic: 2, cluster: 4 } as const;
 /** `match` asks for all bindings that apply to a name. */
@@ -18,7 +18,10 @@ const ALLOW = 3;
 const WILDCARD = "*";
 const CLUSTER = "kafka-cluster";
 
-/** What each action allows. `administer` is not Kafka's `ALL`, which includes reading and writing. */
+/**
+ * The Kafka topic operations that each ACL action allows. `administer` is not Kafka's `ALL`, which includes reading and
+ * writing.
+ */
 const OF_TOPICS: ReadonlyMap<string, readonly number[]> = new Map<string, number[]>([
   ["produce", [OPERATION.write]],
   ["consume", [OPERATION.read]],

@@ -31,13 +31,13 @@ import { statedFactors } from "../replicas.ts";
 import { TOPIC_CONFIGS } from "../topic-configs.ts";
 import { answerPartitions, checkElementCount, sumEach } from "./elements.ts";
 
-/** An object with a few numbers, its position in a list, and its encoding. */
+/** The estimated memory of a response row: an object with a few numbers, its array slot and its encoding. */
 const ROW_BYTES = 160;
 /** A replica id appears in two of a partition's lists. */
 const REPLICA_BYTES = 8;
 /** The most bindings that one ACL line produces, which is the case for `administer` on the cluster. */
 const LINE_BINDINGS_MAX = 5;
-/** A character of a text has at most three bytes of UTF-8. */
+/** A UTF-16 code unit takes at most three bytes in UTF-8. */
 const CHAR_BYTES = 3;
 /** Each setting of a topic is shown with its synonyms, which repeat the value. */
 const TOPIC_SETTINGS_BYTES =
@@ -70,7 +70,7 @@ export function describeLogDirs(
   return sumEach(call, topics, ({ topic }) => partitionsOf(call, topic));
 }
 
-/** A page can have any of the topics. */
+/** Assumes a full page, because a page can contain any of the topics. */
 export function describeTopicPartitions(): number {
   return limits.kafkaPagePartitionsMax * (limits.kafkaElementBytes + ROW_BYTES);
 }
@@ -146,7 +146,7 @@ export async function offsetFetch(
     if (topics !== null) return topics.reduce((sum, each) => sum + each.partitionIndexes.length, 0);
     if (counted.has(groupId)) return 0;
     counted.add(groupId);
-    // A new leader may finish loading the group table before the response is built.
+    // Without a group table, still reserve memory: a new leader may load the table before the response is built.
     const offsets = call.coordinator.offsetsOf(groupId);
     return offsets === undefined ? baseLimits.topicPartitionsMax : [...offsets.all()].length;
   });

@@ -1,6 +1,6 @@
 /**
- * The operations that a client may use, as Kafka's tools show them (KIP-430): a bit for each. An operation
- * is allowed if the request that stands for it is.
+ * The operations that a client may use, as Kafka's tools show them (KIP-430): a bit for each. An operation is allowed
+ * if a representative request is allowed.
  */
 import { DEFAULT_TOPIC } from "#base";
 import { permissionOfKafka } from "#server/service";
@@ -50,7 +50,7 @@ const OF_CLUSTER_USERS: Requests = {
   idempotentWrite: "InitProducerId",
 };
 
-/** Allowed for the topic `default`, which stands for the whole cluster. */
+/** Cluster operations that need the permission for the topic `default`, which stands for the whole cluster. */
 const OF_CLUSTER_OPERATORS: Requests = {
   create: "CreateTopics",
   alter: "AlterConfigs",
@@ -58,7 +58,7 @@ const OF_CLUSTER_OPERATORS: Requests = {
   alterConfigs: "AlterConfigs",
 };
 
-/** The operations that need one permission. */
+/** The operations that need the same permission. */
 interface Check {
   /** Undefined if every client has all permissions. */
   readonly access: CallAccess | undefined;

@@ -9,7 +9,7 @@ import * as limits from "../limits.ts";
 import { answerEach } from "./elements.ts";
 
 const OWN_PREFIX = "__proglog_";
-/** Tools would take a topic with such a name for the state of a Kafka broker. */
+/** Kafka's internal topics. Tools would mistake a topic with such a name for broker state. */
 const KAFKA_INTERNAL: ReadonlySet<string> = new Set([
   "__cluster_metadata",
   "__consumer_offsets",
@@ -43,8 +43,9 @@ export async function createMissing(names: ReadonlySet<string>, call: KafkaCall)
 }
 
 /**
- * A client may have closed after its request, and then deleted the topic. Node reports the end of a socket one poll
- * after its last data. The first turn completes the current poll, and the second one the next.
+ * Whether the client has closed the connection since its request. It may then have deleted the topic, which must not be
+ * recreated. Node reports EOF one poll phase after the last data, so this waits two turns: one to finish the current
+ * poll, and one for the next.
  */
 async function hasEnded(call: KafkaCall): Promise<boolean> {
   await nextTurn();
@@ -64,14 +65,14 @@ async function create(name: string, call: KafkaCall): Promise<void> {
     await control
       .ask("CreateTopic", { ...request, creator: call.subject })
       .catch((error: unknown) => {
-        // A leader of 0.2.0 does not count topics.
+        // Retry without `creator`, because a 0.2.0 leader does not count topics per creator.
         if (ProglogError.from(error).code !== "UNKNOWN_METHOD") throw error;
         return control.ask("CreateTopic", request, call.access());
       });
   } catch (caught) {
     const error = ProglogError.from(caught);
     if (error.code !== "RESOURCE_EXHAUSTED") throw error;
-    // The reserve of a full table has room only for topics with one partition and no settings.
+    // The topic table is full, and its reserve accepts only topics with one partition and no settings.
     await createByAppend(call.topics, name, call.origin);
     const reason = `"${name}" has one partition and no retention: ${error.message}`;
     call.services.observer.log("warn", "kafka.topic-not-created", { code: error.code, reason });
@@ -83,7 +84,7 @@ function report({ code, message }: ProglogError, call: KafkaCall): void {
   call.services.observer.log("warn", "kafka.topic-not-created", { code, reason: message });
 }
 
-/** Clients retry without end, so each name is logged only once. */
+/** Clients retry forever, so each name is logged only once. */
 function reportReserved(name: string, observer: Observer): void {
   const logged = loggedNames.get(observer) ?? new Set();
   if (logged.has(name) || logged.size >= limits.kafkaReservedNamesLoggedMax) return;

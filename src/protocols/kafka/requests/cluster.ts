@@ -12,7 +12,7 @@ import { controllerOf } from "./controller.ts";
 import { answerEach, answerPartitions } from "./elements.ts";
 
 const ENDPOINT = { brokers: 1, controllers: 2 } as const;
-/** Stands for the data directory, whose path clients do not get. */
+/** A placeholder for the data directory, whose real path is not revealed to clients. */
 const LOG_DIRECTORY = "/proglog";
 
 export async function describeCluster(
@@ -74,7 +74,9 @@ export async function describeLogDirs(
   return { results: [log] };
 }
 
-/** A server has one directory. The answer has no field for a text, so the reason is logged. */
+/**
+ * Rejects moves, because a server has one data directory. The response has no message field, so the reason is logged.
+ */
 export async function alterReplicaLogDirs(
   { dirs }: RequestOf<typeof ALTER_REPLICA_LOG_DIRS>,
   call: KafkaCall,
@@ -100,7 +102,7 @@ export async function alterReplicaLogDirs(
   return { results };
 }
 
-/** The leader is the first replica of each partition, and so already the preferred one. */
+/** Never elects anything, because the leader is already the first (preferred) replica of every partition. */
 export async function electLeaders(
   { topicPartitions }: RequestOf<typeof ELECT_LEADERS>,
   call: KafkaCall,
@@ -108,7 +110,7 @@ export async function electLeaders(
   const denial = call.isAllowedSomewhere ? undefined : KAFKA_ERROR.clusterDenied;
   const ofKnown =
     call.brokers.leaderId === -1 ? KAFKA_ERROR.leaderNotAvailable : KAFKA_ERROR.electionNotNeeded;
-  // An answer about all partitions omits those that need no election.
+  // A request for all partitions gets an empty list, because partitions that need no election are omitted.
   const topics = await answerPartitions(call, topicPartitions ?? [], (partitionId, { topic }) => ({
     partitionId,
     errorCode: denial ?? partitionError(call, topic, partitionId) ?? ofKnown,

@@ -33,7 +33,7 @@ import {
 
 const RESOURCE = { topic: 2, broker: 4, brokerLogger: 8, clientMetrics: 16, group: 32 } as const;
 const KINDS: ReadonlySet<number> = new Set(Object.values(RESOURCE));
-/** Where a value comes from: the topic, the configuration of the server, or nowhere. */
+/** Where a value comes from: the topic, the configuration of the server, or the default. */
 const SOURCE = { topic: 1, server: 4, default: 5 } as const;
 const OPERATION = { set: 0, delete: 1, append: 2, subtract: 3 } as const;
 
@@ -75,7 +75,7 @@ export async function describeConfigs(
     if (resourceType !== RESOURCE.topic) {
       if (!call.isAllowedSomewhere)
         return refuse(KAFKA_ERROR.clusterDenied, "the client may not use any topic");
-      // Without a name, the request is about settings that were changed for all servers.
+      // An empty broker name asks for the cluster-wide dynamic settings, of which there are none.
       if (resourceType !== RESOURCE.broker || resourceName === "") return answer([]);
       if (resourceName === own) return answer(brokerConfigs(call, votersCount));
       return refuse(KAFKA_ERROR.invalidRequest, `this is server ${own}, not "${resourceName}"`);
@@ -151,7 +151,7 @@ export class ShownSettings {
   }
 }
 
-/** All settings that a topic can have, with the values of this one. */
+/** All settings that a topic can have, with this topic's values. */
 export function topicConfigs(
   settings: Readonly<Record<string, string>>,
   votersCount: number,
@@ -173,7 +173,7 @@ export function topicConfigs(
       configSource: inForce.source,
       isSensitive: false,
       configType: known?.type ?? 0,
-      // All values that the topic has or would have, the one in force first.
+      // The effective value first, then the default that it overrides.
       synonyms: isOwn ? [inForce, { name, value: fallback, source: SOURCE.default }] : [inForce],
     };
   });
@@ -283,7 +283,7 @@ async function alterEach<Asked extends Resource>(
       throw refusal(KAFKA_ERROR.invalidRequest, text);
     }
     checkMayChange(call, name);
-    // What a reset does depends on the present settings, and a follower can be behind.
+    // Catch up first, because the effect of a reset depends on the current settings, and a follower can be behind.
     await call.readBarrier();
     const present = call.topics.named(name)?.settings;
     if (present === undefined) throw unknownTopic(name);

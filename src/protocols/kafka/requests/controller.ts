@@ -1,4 +1,4 @@
-/** The server to which clients send changes of topics, and how requests wait for an election. */
+/** Chooses the controller, to which clients send topic changes, and lets requests wait for an election. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { brokerId } from "../brokers.ts";
 import type { KafkaCall } from "../call.ts";
@@ -29,7 +29,7 @@ export function afterElection<Request extends object, Response>(
   };
 }
 
-/** Resolves at the latest `ms` after the arrival of the request. */
+/** Waits until a leader is reachable, but at most until `ms` after the request arrived. */
 export async function untilLeaderReached(call: KafkaCall, ms: number): Promise<void> {
   while (!reachesLeader(call) && !call.ending.aborted) {
     if (performance.now() >= call.memory.arrivedAtMs + ms) return;
@@ -37,7 +37,7 @@ export async function untilLeaderReached(call: KafkaCall, ms: number): Promise<v
   }
 }
 
-/** A follower loses its connection to a dead leader before the election begins. */
+/** Checks the connection too, because a follower loses its connection to a dead leader before the election begins. */
 function reachesLeader({ topics, services }: KafkaCall): boolean {
   const leader = topics.servers().servers.find(({ isLeader }) => isLeader);
   if (leader === undefined) return false;

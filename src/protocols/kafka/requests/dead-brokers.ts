@@ -17,7 +17,7 @@ export function needsDeadBrokers(
 ): boolean {
   const { version, connection, clientHost, clientId } = call;
   const asksForOperations = request.includeTopicAuthorizedOperations;
-  // Libraries that share a host and a client id cannot mask each other if their requests differ.
+  // Include the request's form in the key, to distinguish libraries that share a host and a client id.
   const source = `${clientHost} ${version} ${asksForOperations}`;
   const client = {
     version,

@@ -34,7 +34,7 @@ export async function deleteTopics(
     checkMayChange(call, name);
     if (!isTopicName(name)) throw unknownTopic(name);
     const topicId = call.topicId(name);
-    // The topic may be deleted and created again before the leader decides.
+    // Send the epoch, because the topic may be deleted and recreated before the leader handles the request.
     const topicEpoch = topic.name === null ? call.topics.named(name)?.id : undefined;
     await call.services.control.ask("DeleteTopic", { name, topicEpoch }, call.access());
     return { deleted: { name, topicId } };

@@ -1,4 +1,4 @@
-/** What Kafka's tools ask about transactions and producers. */
+/** The admin requests that describe transactions and producers. */
 import { ProglogError, systemClock } from "#base";
 import type { PartitionProducer, TransactionInfo } from "#base";
 import { compileNamePattern } from "#server/service";
@@ -23,13 +23,13 @@ const STATES: Readonly<Record<TransactionInfo["state"], string>> = {
   committed: "CompleteCommit",
   aborted: "CompleteAbort",
 };
-/** A filter can also name those of Kafka's states that do not occur here. */
+/** The states that a filter may name, including Kafka states that never occur here. */
 const KNOWN_STATES: ReadonlySet<string> = new Set([
   ...Object.values(STATES),
   ...["PrepareCommit", "PrepareAbort", "PrepareEpochFence", "Dead"],
 ]);
 
-/** A producer sees its own transactional ids, and an operator all. */
+/** A producer sees its own transactional ids, and an operator sees all ids. */
 function viewOf(call: KafkaCall): (info: TransactionInfo | undefined) => boolean {
   if (call.mayUseCluster("monitor")) return () => true;
   if (!call.isAllowedSomewhere) return () => false;
@@ -83,7 +83,7 @@ export async function listTransactions(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof LIST_TRANSACTIONS>> {
   const { topics, transactions } = call.services;
-  // Clients ask all servers, and each lists what it coordinates. Without a leader, they must ask again.
+  // Clients ask all servers, and each lists the transactions that it coordinates. Without a leader, clients must retry.
   if (!topics.isLeading) {
     const { leaderId } = call.brokers;
     const isElsewhere = leaderId !== -1 && leaderId !== brokerId(call.services.name);
@@ -112,14 +112,14 @@ export async function listTransactions(
   };
 }
 
-/** Undefined if the pattern cannot be used. An empty one matches all ids. */
+/** Filters the rows by transactional id. An empty pattern matches all ids. Returns undefined for an invalid pattern. */
 async function matching<Row extends { readonly transactionalId: string }>(
   rows: Row[],
   text: string,
   call: KafkaCall,
 ): Promise<Row[] | undefined> {
   if (text === "") return rows;
-  // Compiling is a long step.
+  // Compiling the pattern is slow, so it gets its own event loop turn.
   await ownTurn(call.subject);
   try {
     const pattern = await compileNamePattern(text);

@@ -1,4 +1,4 @@
-/** What requests about many topics, partitions or groups share. */
+/** Helpers for requests that list many topics, partitions or groups. */
 import { invalid } from "#base";
 import type { KafkaCall } from "../call.ts";
 import * as baseLimits from "../../../base/limits.ts";
@@ -6,8 +6,8 @@ import * as limits from "../limits.ts";
 import { ownTurn, Pacer } from "../long-steps.ts";
 
 /**
- * Elements of an answer that are not in its request, such as the settings of a topic. An element can need
- * more than a hundred bytes of memory.
+ * The most elements that a response may have beyond those of its request, such as the settings of a topic. An element
+ * can need more than a hundred bytes of memory.
  */
 export const ANSWER_ELEMENTS_MAX: number = 3 * baseLimits.partitionsMax;
 
@@ -26,9 +26,8 @@ export function checkElementCount<List>(
 }
 
 /**
- * Answers the elements in their order. A request can have 400,000 of them, so only
- * `limits.kafkaElementsPerTurn` are begun in one turn of the event loop. The next ones follow when
- * these are answered.
+ * Maps the elements to their results, in order. A request can have 400,000 elements, so only
+ * `limits.kafkaElementsPerTurn` start in one event loop turn, and the next group starts when they have finished.
  */
 export async function answerEach<Element, Answer>(
   call: Pick<KafkaCall, "subject">,
@@ -99,8 +98,8 @@ function* pairsOf<Topic extends Partitioned>(
 }
 
 /**
- * The first element with each name. A request that repeats a short name would otherwise get a long
- * answer for each of them.
+ * The first element with each name. A request that repeats a short name would otherwise get a long response for each
+ * repetition.
  */
 export function withoutRepeats<Element>(
   elements: readonly Element[],

@@ -11,19 +11,20 @@ type Request = RequestOf<typeof FETCH>;
 type Response = ResponseOf<typeof FETCH>;
 
 /**
- * The batches of several partitions. Waits until there are `minBytes` of them, a partition has an
- * error, or `maxWaitMs` have passed, or for less time if other requests need its memory. Only the first
- * batch of the answer may exceed the limits of the request (KIP-74).
+ * Reads the batches of several partitions. Waits until there are `minBytes` of them, a partition has an error, or
+ * `maxWaitMs` have passed, or for less time if other requests need its memory. Only the first batch of the response may
+ * exceed the limits of the request (KIP-74).
  *
- * An answer ends when it is full, or when its reads have taken `kafkaFetchReadsMs`. The connection's next
- * fetch then begins with the first partition that got nothing, and continues round the request. So each
- * partition is served within one round, even if the client always asks in the same order. In a fetch session,
- * served partitions move to the back of a queue instead.
+ * A response ends when it is full, or when its reads have taken `kafkaFetchReadsMs`. The connection's next fetch then
+ * begins with the first partition that got nothing, and wraps around. So each partition is served within one round,
+ * even if the client always asks in the same order. In a fetch session, served partitions move to the back of a queue
+ * instead.
  *
- * With `read_committed`, aborted batches are left out, so the list of aborted transactions is empty.
- * If the topic skips erased records, they are left out at both isolation levels.
+ * With `read_committed`, aborted batches are left out, so the list of aborted transactions is empty. If the topic skips
+ * erased records, they are left out at both isolation levels.
  *
- * A partition with cold records counts as empty until they are fetched, so that it delays no other one.
+ * A partition with archived records counts as empty until they are downloaded, so that it does not delay other
+ * partitions.
  */
 export async function fetch(request: Request, call: KafkaCall): Promise<Response> {
   const { fetchSession } = call.connection;
@@ -54,7 +55,7 @@ async function readAndWait(
         return { sessionId: context.sessionId, responses: await reads.respond() };
       }
       await reads.nextCommit(leftMs);
-      // As in Kafka, EndTxn is answered first: the handler of a record may use the same producer.
+      // As in Kafka, let the EndTxn response go out first, because a record's handler may use the same producer.
       if (isCommittedOnly && call.services.transactions.hasIds) await nextTurn();
     }
   } finally {

@@ -53,7 +53,7 @@ export async function findCoordinator(
   { keyType, coordinatorKeys }: RequestOf<typeof FIND_COORDINATOR>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof FIND_COORDINATOR>> {
-  // franz-go would keep a dead leader as its coordinator, and after an error it asks again without a pause.
+  // Wait for a leader, because franz-go would keep a dead one as its coordinator, and retries errors without backoff.
   await untilLeaderReached(call, limits.kafkaLeaderWaitMsMax);
   const found = coordinatorOf(keyType, call);
   if (call.version < SEVERAL_COORDINATORS_SINCE) return { ...found, coordinators: [] };
@@ -233,7 +233,7 @@ type FetchedTopics = NonNullable<ResponseOf<typeof OFFSET_FETCH>["groups"]>[numb
 
 interface AskedGroup {
   readonly groupId: string;
-  /** Null: all topics with a committed offset. */
+  /** Null selects all topics with a committed offset. */
   readonly topics: readonly (TopicKey & { readonly partitionIndexes: readonly number[] })[] | null;
 }
 
@@ -312,7 +312,7 @@ function memberErrorOf(
   return coordinator.modern.fetchErrorOf(member.groupId, member.memberId ?? "", member.memberEpoch);
 }
 
-/** A repeated group gets one answer, with all topics that were asked for. */
+/** Merges repeated groups, so that each gets one response with all requested topics. */
 function mergedById(groups: readonly AskedGroup[]): AskedGroup[] {
   const byId = new Map<string, AskedGroup["topics"][]>();
   for (const { groupId, topics } of groups) {
@@ -398,7 +398,7 @@ function nothingAt(partitionIndex: number, errorCode: number): FetchedTopics[0][
   return { partitionIndex, ...nothing, errorCode };
 }
 
-/** The topics with a committed offset that the client may use. Deleted ones have no name any more. */
+/** The topics with a committed offset that the client may use. Deleted topics have no name, and are omitted. */
 function storedTopics(
   call: KafkaCall,
   offsets: GroupOffsets | undefined,
@@ -492,7 +492,7 @@ export async function deleteGroups(
   return { results };
 }
 
-/** Why this group cannot be read, after `refusalOf` has found no reason. */
+/** The error code for reading one group, or `none`. Call it after the general checks of `refusalOf` have passed. */
 export async function errorAbout(groupId: string, call: KafkaCall): Promise<number> {
   const { coordinator } = call;
   const refusal = await coordinator.refusalToRead(groupId, call.access());
@@ -502,7 +502,7 @@ export async function errorAbout(groupId: string, call: KafkaCall): Promise<numb
   return refusal === undefined ? KAFKA_ERROR.none : KAFKA_ERROR.groupDenied;
 }
 
-/** Why a request that reads the groups cannot be answered here. */
+/** The error code if this server cannot serve the client's group reads, or `none`. */
 export function refusalOf(call: KafkaCall): number {
   const { coordinator } = call;
   if (!call.isAllowedSomewhere) return KAFKA_ERROR.groupDenied;

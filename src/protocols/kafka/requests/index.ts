@@ -1,4 +1,4 @@
-/** The requests that this server answers, one file for each family of them. */
+/** The request handlers, with one file for each family of requests. */
 import type { KafkaApiName } from "#server/service";
 import type { Api, ApiTable, RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
@@ -36,9 +36,9 @@ export type WriteAnswer = (writer: WireWriter) => Generator<void, void>;
 export interface Handler {
   readonly api: Api;
   readonly name: KafkaApiName;
-  /** Later requests of the same kind on the connection may begin before this one is answered. */
+  /** Later requests of the same kind on the connection may begin before this one has finished. */
   readonly isPipelined: boolean;
-  /** The time until the answer depends on the client, and says nothing about the server. */
+  /** The response time depends on the client, so it says nothing about the server's latency. */
   readonly isWaiting: boolean;
   /** The client must have authenticated, if this server requires that. */
   readonly needsLogin: boolean;
@@ -54,7 +54,7 @@ export interface Handler {
 export interface DecodedRequest {
   /** The memory of the decoded request, plus the processing state and response data that grow with the request. */
   readonly workBytes: number;
-  /** Resolves to undefined if the client wants no answer. */
+  /** Resolves to undefined if the client expects no response. */
   answer(call: KafkaCall): Promise<WriteAnswer | undefined>;
 }
 

@@ -20,7 +20,7 @@ import { answerEach } from "./elements.ts";
 type Response = ResponseOf<typeof METADATA>;
 export type Topic = Response["topics"][number];
 
-/** The servers, and the topics with the leader of their partitions. Creates topics if it may. */
+/** Lists the brokers, and the topics with their partition leaders. Auto-creates topics if allowed. */
 export async function metadata(
   request: RequestOf<typeof METADATA>,
   call: KafkaCall,
@@ -37,7 +37,7 @@ export async function metadata(
   const described = request.includeTopicAuthorizedOperations
     ? await withOperations(found, call)
     : found;
-  // Clients report a denial only if they have a server to send their requests to.
+  // A client without permissions still gets this server, because clients report a denial only if they know a broker.
   const own = call.access()?.allowsSomething === false ? brokerId(call.services.name) : undefined;
   const listed = needsDeadBrokers(request, call, brokers) ? brokers.all : brokers.live;
   return {
@@ -66,7 +66,7 @@ interface Asked {
   readonly refused: readonly Topic[];
 }
 
-/** The topics in a request, each by its id if it has one: Java's client sends an empty name with it. */
+/** Resolves the requested topics. An id takes precedence, because the Java client sends an empty name with it. */
 async function askedFor(
   topics: NonNullable<RequestOf<typeof METADATA>["topics"]>,
   call: KafkaCall,
@@ -76,7 +76,7 @@ async function askedFor(
     if (topicId === NO_TOPIC_ID && name !== null) return name;
     const known = call.topicWithId(topicId);
     if (known === undefined) return unnamed(topicId, KAFKA_ERROR.unknownTopicId);
-    // The client must not learn the name.
+    // A denied client must not learn the topic's name.
     return isAllowed(access, known) ? known : unnamed(topicId, KAFKA_ERROR.topicDenied);
   });
   return {
@@ -101,7 +101,7 @@ export function refusedTopic(name: string, errorCode: number): Topic {
   return { errorCode, name, topicId: NO_TOPIC_ID, partitions: [] };
 }
 
-/** The names of the topics in a list for this client. */
+/** The names of the topics that are listed for this client. */
 export async function shownNames(call: KafkaCall): Promise<string[]> {
   const access = call.access();
   const allowed = await answerEach(call, shownTopics(call.topics), ({ name }) =>
@@ -119,8 +119,8 @@ async function allTopics(call: KafkaCall, brokers: Brokers): Promise<Topic[]> {
 }
 
 /**
- * Programs delete all topics that they get, and Kafka's clients can delete neither internal
- * topics nor `default`. So the list has `default` only once it has records.
+ * Some programs delete every topic that is listed, but Kafka clients can delete neither internal topics nor `default`.
+ * So internal topics are omitted, and `default` is listed only once it has records.
  */
 function shownTopics(topics: Topics): TopicState[] {
   const shown: TopicState[] = [...topics.listed.all].filter((each) => !isInternalTopic(each));
@@ -136,7 +136,7 @@ function topicOf(
 ): Topic {
   const { leaderId, term, voters } = brokers;
   const errorCode = leaderId === -1 ? KAFKA_ERROR.leaderNotAvailable : KAFKA_ERROR.none;
-  // Partitions with the same factor share their lists.
+  // Partitions with the same replication factor share their replica lists.
   const byFactor: Replicas[] = [];
   const factors = factorsOf({ settings, partitionCount }, voters.length);
   const partitions = factors.map((factor, partitionIndex) => {

@@ -86,7 +86,7 @@ export async function consumerGroupDescribe(
     if (errorCode !== GROUP_ERROR.none) return { errorCode, groupId };
     const group = modern.describeModern(groupId);
     if (group === undefined) {
-      // Clients then ask with DescribeGroups.
+      // After this error, clients fall back to DescribeGroups.
       const errorMessage = "there is no such group with the consumer protocol";
       return { errorCode: GROUP_ERROR.groupNotFound, errorMessage, groupId };
     }
@@ -119,7 +119,7 @@ async function describeMember(
   };
 }
 
-/** Without deleted topics, which have no name. */
+/** Omits deleted topics, because they no longer have a name. */
 async function assignmentOf(
   topics: readonly TopicPartitions[],
   call: KafkaCall,

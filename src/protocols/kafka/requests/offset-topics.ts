@@ -7,7 +7,7 @@ import { KAFKA_ERROR } from "../errors.ts";
 import type { OFFSET_COMMIT } from "../messages/index.ts";
 import { answerEach, answerPartitions } from "./elements.ts";
 
-/** The first versions that name topics by id: of OffsetCommit and OffsetFetch, and of TxnOffsetCommit. */
+/** The first versions that use topic ids: 10 for OffsetCommit and OffsetFetch, and 6 for TxnOffsetCommit. */
 const TOPIC_IDS_SINCE = 10;
 const TRANSACTIONAL_TOPIC_IDS_SINCE = 6;
 
@@ -29,7 +29,7 @@ interface AnsweredTopic extends TopicKey {
   readonly partitions: readonly { readonly partitionIndex: number; readonly errorCode: number }[];
 }
 
-/** The topics that the client may use, and the answers for the others. */
+/** The topics that the client may use, and the error responses for the others. */
 export async function byPermission<Topic extends AskedTopic>(
   call: KafkaCall,
   topics: readonly Topic[],
@@ -72,7 +72,7 @@ export function withError(topics: readonly AskedTopic[], errorCode: number): Ans
   }));
 }
 
-/** The codes have the order of the partitions in the request. */
+/** `errorCodes` has one code per partition, in request order. */
 export function withErrors(
   topics: readonly AskedTopic[],
   errorCodes: readonly number[],

@@ -11,7 +11,7 @@ import { answerPartitions } from "./elements.ts";
 import { isolationOf } from "../isolation.ts";
 
 const NO_EPOCH = -1;
-/** The time in an answer whose offset was not looked up by time. */
+/** The timestamp in a response whose offset was not looked up by time. */
 const NO_TIME = -1;
 const NOTHING: TimedOffset = { offset: -1, timestamp: NO_TIME };
 
@@ -26,20 +26,20 @@ const end: Find = (log, { isolation }) => ({
   timestamp: NO_TIME,
 });
 
-/** What negative times ask for, and the first version with each. Cold records count as local. */
+/** The special negative timestamps, and the first version that supports each. Archived records count as local. */
 const SPECIAL_TIMES: ReadonlyMap<number, { readonly since: number; readonly find: Find }> = new Map(
   [
     [-1, { since: 1, find: end }],
     [-2, { since: 1, find: start }],
     [-3, { since: 7, find: newestRecord }],
-    // The first offset on the local disk, the last one in remote storage, and the next one to upload.
+    // −4, −5 and −6 ask for the first local offset, the last offset in remote storage, and the next offset to upload.
     [-4, { since: 8, find: start }],
     [-5, { since: 9, find: () => NOTHING }],
     [-6, { since: 11, find: () => NOTHING }],
   ],
 );
 
-/** The first offset at or after a time, or that of a special time, for each partition. */
+/** Returns each partition's first offset at or after a timestamp, or the offset for one of `SPECIAL_TIMES`. */
 export async function listOffsets(
   { topics, isolationLevel }: RequestOf<typeof LIST_OFFSETS>,
   call: KafkaCall,

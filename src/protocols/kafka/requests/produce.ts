@@ -42,7 +42,7 @@ const TOPIC_IDS_SINCE = 13;
 const NO_ANSWER = 0;
 /** The errors with which the log rejects a batch if the producer's previous batch is missing. */
 const IS_MISSING: ReadonlySet<string> = new Set(["UNKNOWN_PRODUCER", "SEQUENCE_GAP"]);
-/** The committed records are on a majority of the disks in any case, so 1 means the same as −1. */
+/** Records are always committed on a majority of the disks, so acks=1 behaves like acks=−1. */
 const ACKS: readonly number[] = [-1, 1, NO_ANSWER];
 
 /**
@@ -91,7 +91,7 @@ export async function produce(
   const failed = responses
     .flatMap(({ partitionResponses }) => partitionResponses)
     .find(({ errorCode }) => errorCode !== KAFKA_ERROR.none);
-  // After a timeout, the log may still append a batch.
+  // Keep the buffer after any failure, because the log may still append a batch that has timed out.
   if (failed === undefined && inUse.size === 0) freeBatches(request, call);
   if (acks !== NO_ANSWER) return { responses };
   if (failed === undefined) return undefined;
@@ -100,7 +100,7 @@ export async function produce(
 }
 
 /**
- * Whether nothing reads a batch after it is appended. The log copies it into an entry, except for `default`. A
+ * Whether a batch's buffer is unused after the append. The log copies the batch into an entry, except for `default`. A
  * decompression that was abandoned may still read its input on another thread.
  */
 function isCopied(batch: Uint8Array | null, log: PartitionReader | number): boolean {
@@ -108,7 +108,7 @@ function isCopied(batch: Uint8Array | null, log: PartitionReader | number): bool
   return log.topicId !== DEFAULT_TOPIC_ID && !isCompressed(batch);
 }
 
-/** Frees the buffer of which all batches are views, unless it also holds other requests. */
+/** Frees the buffer that backs all batches, unless it also holds other requests. */
 function freeBatches({ topicData }: RequestOf<typeof PRODUCE>, { frameBytes }: KafkaCall): void {
   const buffer = topicData[0]?.partitionData[0]?.records?.buffer;
   if (buffer?.byteLength === frameBytes) freeBuffer(buffer);
@@ -180,7 +180,7 @@ async function append(
   } catch (caught) {
     const own = call.shown(caught);
     order.end(partition, header, stream, own);
-    // The refused batch is still missing, so the client must send both again.
+    // If the batch that was rejected earlier is still missing, repeat its error, so that the client resends both.
     const error = blamedOnce(refusal !== undefined && IS_MISSING.has(own.code) ? refusal : own);
     const { message: errorMessage } = error;
     // The Java client then reports the message for this record, and fails the other records as part of an invalid
@@ -210,7 +210,7 @@ function checkSize({ length }: Uint8Array, settings: TopicSettings): void {
   throw new ProglogError("BATCH_TOO_LARGE", message, { notAppended: true });
 }
 
-/** The error of a partition that was refused before its batch was looked at. */
+/** The error for a partition that was rejected before its batch was examined. */
 function refusalWith(errorCode: number): ProglogError {
   const message = `the partition was refused with error ${errorCode}`;
   const details = { kafka: String(errorCode) };
@@ -289,7 +289,7 @@ export async function initProducerId(
     const { id, epoch } = await call.topics.createProducer("", call.ending, call.origin);
     return { errorCode: KAFKA_ERROR.none, producerId: id, producerEpoch: epoch };
   } catch {
-    // Clients ask again after this error.
+    // Clients retry after this error.
     return refuse(KAFKA_ERROR.coordinatorLoading);
   }
 }

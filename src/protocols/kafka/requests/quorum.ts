@@ -14,7 +14,7 @@ type Quorum = Response["topics"][number]["partitions"][number];
 /** Kafka's name for the log that its controllers replicate by Raft. */
 const RAFT_TOPIC = "__cluster_metadata";
 
-/** The state of Raft as the leader knows it. Indexes begin at 1, so the last one is an end offset. */
+/** The Raft state as the leader sees it. Raft indexes begin at 1, so the last index equals Kafka's end offset. */
 export async function describeQuorum(
   { topics }: RequestOf<typeof DESCRIBE_QUORUM>,
   call: KafkaCall,
@@ -67,7 +67,7 @@ function quorumOf({ leader, term, commitIndex, lastIndex, members }: ClusterStat
       replicaDirectoryId: NO_TOPIC_ID,
       logEndOffset,
       lastFetchTimestamp: heardAtMs,
-      // The leader does not remember when a member has fallen behind.
+      // The leader does not record when a member fell behind, so that time is reported as unknown.
       lastCaughtUpTimestamp: logEndOffset >= commitIndex ? heardAtMs : -1,
     };
   };

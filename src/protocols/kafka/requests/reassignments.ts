@@ -80,7 +80,10 @@ function problemOf(
 /** For each server, the last queued change of each topic with changes in progress. The open requests bound the size. */
 const running = new WeakMap<Topics, Map<string, Promise<unknown>>>();
 
-/** One setting has the factors of all partitions, so concurrent changes would overwrite each other. */
+/**
+ * Serializes a topic's reassignments. One setting holds all its replication factors, so concurrent changes would
+ * overwrite each other.
+ */
 async function afterEarlierChanges(
   topics: Topics,
   topic: string,

@@ -1,4 +1,4 @@
-/** What changes of topics and of their settings share: the checks, with the error codes of Kafka. */
+/** The checks shared by requests that change topics or their settings, with Kafka's error codes. */
 import {
   checkNewTopicSettings,
   checkTopicSettings,
@@ -26,7 +26,7 @@ export function settingsOf(
   );
 }
 
-/** The settings for the log, where an empty value removes one. */
+/** Converts settings to the log's form, in which an empty value removes the setting. */
 export function settingsForLog(settings: GivenSettings): Record<string, string> {
   return Object.fromEntries(Object.entries(settings).map(([name, value]) => [name, value ?? ""]));
 }
@@ -100,7 +100,7 @@ export function replicasProblem(
   return unknown === undefined ? undefined : `there is no server ${unknown} that votes`;
 }
 
-/** The factor of a partition for which the client chose replicas. Throws unless they are voters. */
+/** The replication factor of an explicit replica assignment. Throws unless all replicas are voters. */
 export function assignedFactor(brokerIds: readonly number[], voters: readonly number[]): number {
   const problem = replicasProblem(brokerIds, voters);
   if (problem !== undefined) throw refusal(KAFKA_ERROR.invalidReplicaAssignment, problem);

@@ -9,7 +9,7 @@ import type { Topic } from "./metadata.ts";
 
 type Response = ResponseOf<typeof DESCRIBE_TOPIC_PARTITIONS>;
 
-/** The topics of Metadata in pages, by name (KIP-966). A request without topics is about all. */
+/** Returns the same topics as Metadata, paginated by name (KIP-966). An empty topic list means all topics. */
 export async function describeTopicPartitions(
   { topics, responsePartitionLimit, cursor }: RequestOf<typeof DESCRIBE_TOPIC_PARTITIONS>,
   call: KafkaCall,

@@ -42,7 +42,7 @@ export async function createTopics(
     const { name, configs } = topic;
     checkMayChange(call, name);
     checkAs(KAFKA_ERROR.invalidTopic, () => checkTopicName(name));
-    // Before the other checks: a program that creates its topics at each start ignores only this error.
+    // Check this first, because a program that creates its topics at each start ignores only this error.
     if (call.topics.named(name) !== undefined) {
       throw new ProglogError("TOPIC_EXISTS", `the topic "${name}" exists`);
     }
@@ -83,8 +83,8 @@ function asSent(configs: NewTopic["configs"]): Record<string, string> {
 }
 
 /**
- * The number of partitions, and their factors if the request states any. Throws unless it states both in
- * one valid way.
+ * Returns the partition count, and the replication factors if the request gives any. Throws unless the request has
+ * either valid counts or a valid replica assignment.
  */
 function shapeOf(
   topic: NewTopic,
@@ -192,8 +192,8 @@ function lastOfEach(topics: Deletions): Deletions {
 }
 
 /**
- * Whether the records of a topic are deleted only when a later one has the same key, as in Kafka. Tools
- * store their state in such topics.
+ * Whether DeleteRecords is forbidden: for internal topics and, as in Kafka, for compact-only topics, in which tools
+ * store their state.
  */
 function isKept(call: KafkaCall, name: string): boolean {
   if (isInternalName(name, call.topics)) return true;

@@ -1,4 +1,4 @@
-/** What Kafka's tools ask about users and their quotas. Users are in a file, and there are no quotas. */
+/** The admin requests for users and quotas. Users are defined in a file, and proglog has no quotas. */
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
@@ -15,7 +15,7 @@ const MECHANISMS = [
   ["SCRAM-SHA-512", 2],
 ] as const;
 
-/** A request without names is about all users. */
+/** A request without names describes all users. */
 export async function describeUserScramCredentials(
   request: RequestOf<typeof DESCRIBE_USER_SCRAM_CREDENTIALS>,
   call: KafkaCall,

@@ -8,7 +8,7 @@ type Struct = Record<string, unknown>;
 const TEXTS = ["", "orders", "größe", "漢字", "😀", "x".repeat(200)];
 const INTEGERS = [0, 1, -1, 63, 64, 127, -128];
 
-/** A message with the fields that exist in `version`. Each tagged field is set in half of them. */
+/** A message with the fields that exist in `version`. Each tagged field is set with a probability of one half. */
 export function randomMessage(random: Random, table: Fields, version: number): Struct {
   const message: Struct = {};
   for (const [name, field] of Object.entries(table)) {
