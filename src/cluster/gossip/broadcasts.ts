@@ -66,8 +66,8 @@ export class BroadcastQueue {
   }
 
   /**
-   * Takes messages for one packet. Each uses its length and `overheadBytes`, together at most
-   * `bytesMax`.
+   * Takes the messages for one packet, up to `bytesMax` in total. Each message counts as its length plus
+   * `overheadBytes`.
    */
   take(bytesMax: number, overheadBytes: number, transmitsLimit: number): Uint8Array[] {
     const taken: Queued[] = [];
@@ -95,7 +95,7 @@ export class BroadcastQueue {
     this.#queue.splice(this.#positionOf(queued), 0, queued);
   }
 
-  /** The position of a broadcast, or where it would be inserted. No two are equal. */
+  /** The position of a broadcast in the queue, or its insertion point. No two broadcasts compare as equal. */
   #positionOf(queued: Queued): number {
     const queue = this.#queue;
     return firstIndexWhere(queue.length, (at) => !isBefore(queue[at] as Queued, queued));

@@ -40,12 +40,12 @@ export class GossipContext {
     return this.schedule.now;
   }
 
-  /** Runs a task once, after this time in whole ticks. */
+  /** Runs a task once, after `ms` rounded up to whole ticks. */
   after(ms: number, run: () => void): Task {
     return this.schedule.after(this.ticks(ms), run);
   }
 
-  /** Runs a task at an interval. The first run is at a random time, so that members do not act together. */
+  /** Runs a task at an interval. The first run is at a random time, so that members do not run in lockstep. */
   repeat(intervalMs: () => number, run: () => void): void {
     const interval = (): number => this.ticks(intervalMs());
     this.schedule.every(1 + below(this.random, interval()), interval, run);

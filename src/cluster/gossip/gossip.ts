@@ -35,8 +35,8 @@ export interface GossipStatus {
 }
 
 /**
- * The core of cluster membership, without clock and I/O. After each call, the driver takes
- * `ready()` and does the resulting work.
+ * The membership state machine, which has no clock or I/O. After each call, the driver fetches the resulting work from
+ * `ready()` and performs it.
  */
 export class Gossip {
   readonly #context: GossipContext;
@@ -95,12 +95,12 @@ export class Gossip {
     this.#context.schedule.advance(ticks);
   }
 
-  /** The number of ticks in which only inputs can change the state; at least 1. */
+  /** The number of ticks until the next scheduled task; at least 1. Until then, only inputs can change the state. */
   get ticksUntilDue(): number {
     return this.#context.schedule.ticksUntilDue;
   }
 
-  /** Returns the work since the last call. */
+  /** Returns the work that has accumulated since the last call. */
   ready(): Ready {
     return this.#context.outbox.take();
   }
@@ -172,7 +172,7 @@ export class Gossip {
     return this.#serf.query(options);
   }
 
-  /** Answers a query of another member, once. Throws `DEADLINE_EXCEEDED` or `INVALID_ARGUMENT`. */
+  /** Responds to another member's query, at most once. Throws `DEADLINE_EXCEEDED` or `INVALID_ARGUMENT`. */
   respond(query: IncomingQuery, payload: Uint8Array): void {
     this.#serf.queries.respond(query, payload);
   }
@@ -209,7 +209,7 @@ export class Gossip {
     const failed = this.#serf.roster.with("failed");
     const target = failed[below(random, failed.length)];
     if (target === undefined) return;
-    // Together, all members contact each failed one about once per interval.
+    // With this probability, the cluster as a whole contacts each failed member about once per interval.
     const alive = Math.max(1, this.#serf.roster.with("alive", "leaving").length);
     if (!chance(random, failed.length / alive)) return;
     const ignore = (): void => undefined;

@@ -5,9 +5,9 @@
  * refutation. The upper half is Serf: joins, leaves (as opposed to failures), tags, events,
  * queries.
  *
- * This folder is a deterministic state machine without clock and sockets: `step` handles a packet
+ * This folder is a deterministic state machine with no clock or sockets: `step` handles a packet
  * or the end of a stream, `tick` advances the time, and `ready` returns packets, streams and
- * events. The random source, the codec and the compiler of regular expressions are parameters.
+ * events. The random source, the codec and the regular expression compiler are parameters.
  */
 export type { Codec, Matcher } from "./options.ts";
 export { Gossip, type GossipStatus } from "./gossip.ts";

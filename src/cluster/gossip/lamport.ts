@@ -23,11 +23,10 @@ export class LamportClock {
   }
 
   /**
-   * Whether a received time is accepted. A forged time far ahead would leave no room for later
-   * ones. Therefore times are accepted up to a bound that no regular cluster reaches, and above it
-   * only slightly ahead of the local clock. A higher time is refused, but advances the local clock
-   * to the bound: if all clocks were driven above the bound, a restarted member catches up after a
-   * few messages.
+   * Whether a received time is acceptable. A forged time far in the future could exhaust the clock's range. Times are
+   * therefore accepted up to a bound that no normal cluster reaches, and beyond it only if they are slightly ahead of
+   * the local clock. A higher time is rejected, but advances the local clock to the bound, so that a restarted member
+   * catches up after a few messages even if all other clocks were driven past the bound.
    */
   admits(time: number): boolean {
     if (!Number.isSafeInteger(time) || time < 0) return false;

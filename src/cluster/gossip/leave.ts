@@ -7,11 +7,10 @@ import type { Sender } from "./sender.ts";
 import type { MemberStates } from "./states.ts";
 
 /**
- * A graceful leave, so that the other members do not report a failure. First the leave intent is
- * sent, then the message that this member is gone. After that, probes are still answered for a
- * while, so that members without this information do not suspect it. The pause between the two
- * messages is necessary, because peers process the newest message first and would see a failure
- * before its reason.
+ * A graceful leave, which keeps the other members from reporting a failure. The member broadcasts a leave intent,
+ * followed by a `dead` message about itself. It then keeps responding to probes for a while, so that members that have
+ * not heard of the leave do not suspect it. The two messages need a pause between them: peers process the newest
+ * message first, and would mistake the leave for a failure.
  */
 export class Leave {
   phase: "alive" | "leaving" | "left" = "alive";
@@ -37,7 +36,7 @@ export class Leave {
     const intent = this.#intent();
     this.#roster.leaveIntent(intent);
     if (!this.#hasOthers()) {
-      // There are no other members. The event is still emitted after this call.
+      // There are no members to notify. Wait a tick anyway, so that the event is emitted after this call returns.
       schedule.after(1, () => this.#sendFinalMessage());
       return;
     }
@@ -62,10 +61,7 @@ export class Leave {
     else end();
   }
 
-  /**
-   * Sends a message to a limited number of members directly, because gossip in a small cluster ends
-   * quickly.
-   */
+  /** Sends a message to a limited number of members directly, because gossip in a small cluster dies out quickly. */
   #sendToSome(message: PacketMessage): void {
     const { members } = this.#context;
     const receivers = members.deal(limits.gossipFarewellsMax, (member) => this.#isOther(member));

@@ -1,5 +1,5 @@
 /**
- * The local health multiplier of Lifeguard. A member that receives few answers is probably slow
+ * The local health multiplier of Lifeguard. A member that receives few responses is probably slow
  * itself, so it waits longer before it suspects others (Dadgar, Phillips, Currey: "Lifeguard",
  * section IV-A).
  */
@@ -17,7 +17,7 @@ export class Awareness {
     this.score = Math.min(this.#max - 1, Math.max(0, this.score + delta));
   }
 
-  /** Extends a time according to the local health. */
+  /** Scales a timeout by the local health score. */
   scale(time: number): number {
     return time * (this.score + 1);
   }
@@ -58,9 +58,8 @@ export function suspicionMs(
 
 /**
  * A suspicion in Lifeguard. It starts with a long duration, and each member that independently
- * suspects the same one shortens it. A single slow member therefore cannot cause a quick failure
- * report, and a real failure is confirmed soon (Lifeguard, section IV-B). The caller keeps the
- * time.
+ * suspects the same target shortens it. A single slow member therefore cannot cause a quick failure
+ * report, and a real failure is confirmed soon (Lifeguard, section IV-B). The caller runs the timer.
  */
 export class Suspicion {
   readonly startTick: number;
@@ -77,7 +76,7 @@ export class Suspicion {
     return this.#accusers.size - 1;
   }
 
-  /** Returns false if this member was already counted, or enough were. */
+  /** Returns false if `from` was already counted, or if there are enough confirmations. */
   confirm(from: string): boolean {
     if (this.confirmations >= this.expected || this.#accusers.has(from)) return false;
     this.#accusers.add(from);

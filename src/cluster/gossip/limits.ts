@@ -2,17 +2,17 @@ const KiB = 1024;
 
 /** The size of a gossip packet, as in memberlist. It is not fragmented in any network. */
 export const gossipPacketBytes = 1_400;
-/** Known members, including recently failed ones; further ones are refused. */
+/** The maximum number of known members, including recently failed ones. Further members are rejected. */
 export const gossipMembersMax = 16_384;
-/** A member's name, as in Serf. */
+/** The maximum length of a member's name, as in Serf. */
 export const gossipNameCharsMax = 128;
-/** A member's encoded tags, which share packets with other messages. */
+/** The maximum size of a member's encoded tags, which must share a packet with other messages. */
 export const gossipMetaBytesMax = 512;
-/** Queued broadcasts of one kind; in large clusters, twice the number of members. */
+/** The maximum length of each broadcast queue. Large clusters use twice the member count instead. */
 export const gossipQueueMax = 1_024;
-/** Running probes on behalf of other members. */
+/** The maximum number of concurrent indirect probes on behalf of other members. */
 export const gossipRelaysMax = 1_024;
-/** Open TCP exchanges of the gossip core. */
+/** The maximum number of concurrent TCP exchanges that the gossip core opens. */
 export const gossipStreamsMax = 128;
 /**
  * A member's incarnation is accepted up to `gossipIncarnationStepMax` above `gossipIncarnationMax` or above its known
@@ -24,43 +24,43 @@ export const gossipIncarnationLast: number = 2 ** 32 - 1;
 /** A Lamport time is accepted up to `gossipTimeMax`, or up to `gossipTimeStepMax` ahead of the local clock. */
 export const gossipTimeMax: number = 2 ** 47;
 export const gossipTimeStepMax: number = 2 ** 20;
-/** Intents about unknown members, and how long they are kept. */
+/** How many join or leave intents are buffered for members that are not known yet, and for how long. */
 export const gossipIntentsMax = 4_096;
 export const gossipIntentKeptMs: number = 5 * 60 * 1000;
-/** Lamport times of events and queries that are remembered, so that each is delivered once. */
+/** Events and queries are remembered for this many Lamport times, so that duplicates are not delivered. */
 export const gossipEventTimes = 512;
 /**
- * Events or queries with the same Lamport time, by number and by bytes. All remembered ones fit
- * into one push/pull.
+ * Limits on the number and size of the events or queries that share a Lamport time. They ensure that all remembered
+ * events fit into one push/pull.
  */
 export const gossipEventsPerTimeMax = 16;
 export const gossipEventBytesPerTimeMax: number = 16 * KiB;
 /** The maximum size of an encoded query or response. */
 export const gossipQueryBytesMax = 1_024;
-/** Filters of a query; queries with more are refused. */
+/** A query with more filters than this is rejected. */
 export const gossipQueryFiltersMax = 64;
-/** Concurrent local queries. */
+/** The maximum number of concurrent queries that this member starts. */
 export const gossipQueriesMax = 256;
 /** The maximum timeout of a query. */
 export const gossipQueryTimeoutMsMax: number = 10 * 60 * 1000;
 /** The maximum number of members that relay a copy of a query response. */
 export const gossipRelayFactorMax = 5;
 /**
- * The intervals for contacting failed members and for removing old ones, and how long gone members
- * are kept.
+ * How often failed members are contacted, how often expired members are reaped, and how long a member is kept after it
+ * has failed or left.
  */
 export const gossipReconnectIntervalMs = 30_000;
 export const gossipReapIntervalMs = 15_000;
 export const gossipMemberKeptMs: number = 24 * 60 * 60 * 1000;
-/** The time to send each of the two messages of a leave. */
+/** The timeout for broadcasting each of the two messages of a graceful leave. */
 export const gossipLeaveTimeoutMs = 5_000;
-/** Members that a leaving member notifies directly, in addition to gossip. */
+/** How many members a leaving member notifies directly, in addition to gossip. */
 export const gossipFarewellsMax = 16;
 /**
- * The minimum intervals between votes about this member's name, and between reminders to a returned
- * member.
+ * The minimum intervals between votes on a name conflict, and between reminders that tell a returning member which
+ * incarnation it must exceed.
  */
 export const gossipConflictIntervalMs = 10_000;
 export const gossipReminderIntervalMs = 1_000;
-/** The minimum interval between logs of invalid packets or streams. All are counted. */
+/** The minimum interval between log lines about invalid packets or streams. Metrics still count every one. */
 export const gossipComplaintIntervalMs = 1_000;

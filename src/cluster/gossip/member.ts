@@ -18,7 +18,7 @@ export interface SwimMember {
   suspicionTask: Task | undefined;
   /** Another address that claims the name while the member is considered alive. */
   claimant: Address | undefined;
-  /** The earliest tick for another reminder to a claimant of a gone member's name. */
+  /** The earliest tick at which a process that claims this departed member's name is sent its incarnation again. */
   reminderTick: number;
 }
 
@@ -28,7 +28,7 @@ export interface SwimMember {
  */
 const MAPPED_AT = 12;
 
-/** Compares addresses independent of their form: Go sends IPv4 in 4 or in 16 bytes. */
+/** Compares addresses regardless of their encoding, because Go sends an IPv4 address as either 4 or 16 bytes. */
 export function sameAddress(a: Address, b: Address): boolean {
   return a.port === b.port && equalBytes(shortest(a.ip), shortest(b.ip));
 }

@@ -21,14 +21,12 @@ export type MemberState = "alive" | "suspect" | "dead" | "left";
 /** The state in Serf. */
 export type MemberStatus = "alive" | "leaving" | "left" | "failed";
 
-/** Protocol versions: [pmin, pmax, pcur, dmin, dmax, dcur]. Other lengths are refused. */
+/** Protocol versions: [pmin, pmax, pcur, dmin, dmax, dcur]. Other lengths are rejected. */
 export type Versions = Uint8Array;
 
 export type Tags = Readonly<Record<string, string>>;
 
-/**
- * The sender as stated in the message. If absent, the answer goes to the packet's source address.
- */
+/** The sender as stated in the message. If absent, the response goes to the packet's source address. */
 export interface Source extends Address {
   readonly name: string;
 }
@@ -114,7 +112,7 @@ export interface PushPull {
   readonly serf?: SerfState;
 }
 
-/** The reason why the peer refused the request. */
+/** The reason why the peer rejected the request. */
 export interface StreamError {
   readonly kind: "error";
   readonly text: string;
@@ -144,7 +142,7 @@ export interface SerfState {
   readonly statusTimes: ReadonlyMap<string, number>;
   readonly leftNames: readonly string[];
   readonly eventTime: number;
-  /** Without empty slots. */
+  /** Recent user events. Empty slots are omitted. */
   readonly events: readonly EventSlot[];
   readonly queryTime: number;
 }
@@ -173,14 +171,14 @@ export interface Query {
   readonly kind: "query";
   readonly time: number;
   readonly id: number;
-  /** The address for answers. */
+  /** The address to which responses are sent. */
   readonly source: Source;
   readonly filters: readonly QueryFilter[];
   /** Flag 1: every receiver sends an acknowledgement. */
   readonly ack: boolean;
   /** Flag 2: the query is not forwarded. */
   readonly noBroadcast: boolean;
-  /** The number of other members through which answers are also sent. */
+  /** The number of other members that relay a copy of each response. */
   readonly relayFactor: number;
   /** Encoded in nanoseconds. */
   readonly timeoutMs: number;
@@ -214,7 +212,7 @@ export interface Member {
   readonly versions: Versions;
 }
 
-/** The payload of an answer to `_serf_conflict`. */
+/** The payload of a response to `_serf_conflict`. */
 export interface ConflictResponse {
   readonly kind: "conflict-response";
   /** Null if the member is unknown. */
@@ -230,7 +228,7 @@ export interface KeyRequest {
   readonly key: Uint8Array;
 }
 
-/** The payload of an answer to a key query. */
+/** The payload of a response to a key query. */
 export interface KeyResponse {
   readonly kind: "key-response";
   readonly ok: boolean;

@@ -14,9 +14,9 @@ export type Call = (to: Address, name: string, ms: number, answered: () => void)
 /**
  * Resolves a name conflict. Gossip cannot distinguish two members with the same name, so if another
  * address claims this member's name, all members are asked for its address. If a majority names
- * another address, and a member answers there, this member must stop. The second condition matters
+ * another address, and a member responds there, this member must stop. The second condition matters
  * after a restart: until the crash is detected, the majority still names the old address, where
- * nothing answers. (Serf stops in this case too.)
+ * nothing responds. (Serf stops in this case too.)
  */
 export class NameVote {
   readonly #context: GossipContext;
@@ -52,7 +52,7 @@ export class NameVote {
           if (answer.member !== null && sameAddress(answer.member.address, address)) forUs += 1;
         },
         done: () => {
-          // Without answers, nothing proves that the name belongs to another member. (Serf would
+          // Without responses, nothing proves that the name belongs to another member. (Serf would
           // stop here.)
           if (asked === 0 || forUs > asked / 2 || !isOtherThere) return;
           outbox.event({ kind: "conflict-lost", membersFor: forUs, membersAsked: asked });
@@ -61,12 +61,12 @@ export class NameVote {
     );
   }
 
-  /** Answers another member's vote. The owner of the name does not vote. */
+  /** Responds to another member's name conflict query. The owner of the disputed name does not vote. */
   answer(query: IncomingQuery): void {
     const name = new TextDecoder().decode(query.payload);
     if (name === this.#context.name) return;
     const entry = this.#roster.get(name);
-    // Only the address is relevant. Without tags, the answer always fits.
+    // Only the address matters. The tags are omitted, so that the response always fits the size limit.
     const member = entry === undefined ? null : { ...this.#roster.view(entry), tags: {} };
     const response: ConflictResponse = { kind: "conflict-response", member };
     this.#queries.respond(query, this.#context.codec.encodeSerf(response));

@@ -4,10 +4,7 @@ import type { Profile } from "./timing-profile.ts";
 
 export interface GossipOptions {
   readonly name: string;
-  /**
-   * The address at which other members reach this one by UDP and TCP. It must not change during the
-   * process.
-   */
+  /** The address at which other members reach this one by UDP and TCP. It must not change while the process runs. */
   readonly address: Address;
   readonly tags: Tags;
   readonly profile: Profile;
@@ -22,7 +19,7 @@ export interface GossipOptions {
   readonly compileExpression: (expression: string) => Matcher | undefined;
   /** The bytes that the codec adds to a packet for encryption and CRC. */
   readonly packetOverheadBytes?: number;
-  /** The clocks before a restart, so that old events are not delivered again. */
+  /** The clock values from before a restart. They prevent old events from being delivered again. */
   readonly clocks?: Clocks;
 }
 
@@ -40,7 +37,7 @@ export interface Clocks {
 export interface QueryOptions {
   readonly name: string;
   readonly payload: Uint8Array;
-  /** If empty or undefined, all members. */
+  /** The members to query. If empty or undefined, all members are queried. */
   readonly names?: readonly string[];
   /** Maps tags to regular expressions that must match a part of their values. */
   readonly tags?: Tags;

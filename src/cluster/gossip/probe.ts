@@ -14,7 +14,7 @@ const TCP_PING_VERSION = 3;
 /** The number of direct pings per probe timeout while other members also probe. */
 const PINGS_PER_TIMEOUT = 4;
 
-/** A ping outside the regular rounds: for another member, or in a name conflict. */
+/** A ping outside the regular probe rounds, sent on behalf of another member or to resolve a name conflict. */
 interface Call {
   readonly kind: "call";
   readonly answered: () => void;
@@ -32,7 +32,7 @@ interface Probe {
 }
 
 /**
- * The failure detector. It probes one member at a time. If the member does not answer, other
+ * The failure detector. It probes one member at a time. If the member does not respond, other
  * members probe it too, and a TCP ping is tried. The member is suspected only if nothing succeeds
  * within the interval (SWIM, section 3.1; nacks and the extended interval: Lifeguard, section
  * IV-A).
@@ -43,7 +43,7 @@ export class Prober {
   readonly #states: MemberStates;
   readonly #streams: Streams;
   readonly #waiting = new Map<number, Probe | Call>();
-  /** Suspicions that this member shares and reminds the suspect of. */
+  /** The suspicions for which this member already sends reminders to the suspect (see `#remind`). */
   readonly #reminded = new WeakSet<Suspicion>();
   #sequence: number;
   #busy = false;
@@ -67,7 +67,7 @@ export class Prober {
   ping(ping: Ping, from: Address): void {
     if (ping.name !== "" && ping.name !== this.#context.name) return;
     // In a name conflict, this member pings its own name at the other address. If that is an earlier
-    // address of its own, the ping arrives here, and an answer would look like a second member.
+    // address of its own, the ping arrives here, and an ack would look like a second member.
     if (this.#isOurs(ping.source)) return;
     const to = ping.source ?? from;
     const name = ping.source?.name ?? "";
@@ -116,8 +116,8 @@ export class Prober {
   }
 
   /**
-   * Asks repeatedly, for `ms` milliseconds, whether a member with this name answers at an address, independent of the member
-   * list.
+   * Pings an address repeatedly for up to `ms` milliseconds, to learn whether a member with this name responds there.
+   * The member need not be in the member list.
    */
   call(to: Address, name: string, ms: number, answered: () => void): void {
     const { schedule, profile, now } = this.#context;
@@ -138,7 +138,7 @@ export class Prober {
   }
 
   #probeNext(): void {
-    // An extended probe may overlap with the next one, which then starts at its end.
+    // A probe can outlast the interval if local health is poor. The next probe then starts as soon as it finishes.
     if (this.#busy) {
       this.#late = true;
       return;
@@ -183,7 +183,7 @@ export class Prober {
   }
 
   /**
-   * Repeats the suspicion to the suspect while this member shares it; the answer contains the
+   * Resends the suspicion to the suspect for as long as the suspicion lasts, so that an ack can carry the
    * refutation. memberlist relies on gossip for this, but with a third of the packets lost, some
    * refutations then arrive too late.
    */
@@ -205,8 +205,8 @@ export class Prober {
   }
 
   /**
-   * Repeats the ping. With packet loss, more pings are more useful than more suspicions; without
-   * loss, this has no cost.
+   * Repeats the direct ping. Under packet loss, extra pings prevent false suspicions. Without loss, they are not needed
+   * and cost nothing.
    */
   #askAgain(probe: Probe, sequence: number): void {
     const { schedule, profile, now } = this.#context;

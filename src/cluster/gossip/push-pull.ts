@@ -5,7 +5,7 @@ import type { Serf } from "./serf.ts";
 import type { MemberStates } from "./states.ts";
 import type { Streams } from "./streams.ts";
 
-/** Above this number of members, the interval grows with each doubling. */
+/** Above this number of members, the push/pull interval grows each time the cluster doubles in size. */
 const SCALE_MEMBERS = 32;
 
 export interface ExchangeEnd {
@@ -48,9 +48,9 @@ export class PushPuller {
     return this.#exchange(to, true, ignoreOld, end);
   }
 
-  /** Answers a peer's push. Like memberlist, it answers even if it refuses the peer's state. */
+  /** Responds to a peer's push. As in memberlist, a response is sent even if the peer's state is rejected. */
   answer(push: PushPull): PushPull {
-    // The answer is the state before the merge, so that the peer does not receive its own data.
+    // Respond with the state from before the merge, so that the peer does not receive its own data.
     const local = this.#local(false);
     this.#merge(push, push.join, false);
     return local;

@@ -16,7 +16,7 @@ const TIMEOUT_ROUNDS = 16;
 /** The prefix of Serf's internal queries. */
 export const INTERNAL_PREFIX = "_serf_";
 
-/** Receives the answers to a local query. */
+/** Receives the responses to a local query. */
 export interface QueryListener {
   acked?(from: string): void;
   responded(from: string, payload: Uint8Array): void;
@@ -30,7 +30,7 @@ interface OpenQuery {
   readonly responded: Set<string>;
 }
 
-/** Queries to all members. The answers are sent directly to the member that asked. */
+/** Cluster-wide queries. Responses go directly to the member that sent the query. */
 export class Queries {
   readonly #context: GossipContext;
   readonly #sender: Sender;
@@ -131,7 +131,7 @@ export class Queries {
       return;
     }
     const heard = response.ack ? query.acked : query.responded;
-    // Relayed answers may arrive more than once.
+    // Relayed responses may arrive more than once.
     if (heard.has(response.from)) return;
     heard.add(response.from);
     if (response.ack) query.listener.acked?.(response.from);
@@ -179,7 +179,7 @@ export class Queries {
     return { kind: "query-response", time, id, from: this.#context.name, ack, payload };
   }
 
-  /** Sends an answer directly, and through other members if requested. */
+  /** Sends a response directly, and through other members if requested. */
   #reply(query: IncomingQuery, message: QueryResponse): void {
     const { source, relayFactor } = query;
     if (source.name === this.#context.name) {

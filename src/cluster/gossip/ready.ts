@@ -28,7 +28,7 @@ export interface OutgoingStream {
   readonly stream: number;
   readonly to: Address;
   readonly message: StreamMessage;
-  /** The time from connecting to the last byte of the reply. */
+  /** The timeout of the whole exchange, from connecting to the last byte of the reply. */
   readonly timeoutMs: number;
 }
 
@@ -42,7 +42,7 @@ export interface StreamReply {
 
 export type KeyOperation = "install" | "use" | "remove" | "list";
 
-/** A query from another member. It is passed to `respond` with the answer. */
+/** A query from another member. It is passed to `respond` with the response. */
 export interface IncomingQuery {
   readonly time: number;
   readonly id: number;
@@ -51,11 +51,11 @@ export interface IncomingQuery {
   readonly from: string;
   readonly source: Source;
   readonly relayFactor: number;
-  /** After this tick, an answer is refused. */
+  /** After this tick, a response is rejected. */
   readonly deadlineTick: number;
 }
 
-/** `leave`: the member announced it. `failed`: it did not. `reap`: it was removed from the list. */
+/** `leave`: the member left gracefully. `failed`: it vanished without notice. `reap`: it was removed from the list. */
 export type MemberEventKind = "join" | "update" | "leave" | "failed" | "reap";
 
 export type GossipEvent =
@@ -70,7 +70,7 @@ export type GossipEvent =
       /** Empty for `list`. */
       readonly key: Uint8Array;
     }
-  /** Answers to a local query; `query` is the number returned by `query()`. */
+  /** Responses to a local query; `query` is the number returned by `query()`. */
   | { readonly kind: "query-ack"; readonly query: number; readonly from: string }
   | {
       readonly kind: "query-response";
@@ -85,7 +85,7 @@ export type GossipEvent =
    */
   | { readonly kind: "joined"; readonly join: number; readonly membersCount: number }
   | { readonly kind: "join-failed"; readonly join: number; readonly text: string }
-  /** The leave was announced, and probes were answered for a while. The sockets may be closed. */
+  /** The leave has been announced, and the grace period for probes is over. The driver may close the sockets. */
   | { readonly kind: "left" }
   /**
    * Another address claims the name of a member that is considered alive. Reported at most once a
@@ -93,18 +93,18 @@ export type GossipEvent =
    */
   | { readonly kind: "conflict"; readonly name: string; readonly claimed: Address }
   /**
-   * According to the majority, another member owns this member's name, and it answers. This process
-   * must stop.
+   * According to the majority, this member's name belongs to another member, which is reachable. This process must
+   * stop.
    */
   | { readonly kind: "conflict-lost"; readonly membersFor: number; readonly membersAsked: number }
-  /** A probe was answered by a packet, directly or through another member. */
+  /** A probe was acknowledged over UDP, directly or through another member. */
   | { readonly kind: "probed"; readonly name: string; readonly latencyTicks: number }
   /** A member is suspected, by this member or by others. */
   | { readonly kind: "suspected"; readonly name: string; readonly from: string }
-  /** A member answered only over TCP. UDP is blocked or broken on one side. */
+  /** A member responded only over TCP. UDP is blocked or broken on one side. */
   | { readonly kind: "tcp-only"; readonly name: string };
 
-/** Counters of the core's actions and refused input. */
+/** Counters of the core's actions and rejected input. */
 export type CountName =
   | "probe_failed"
   | "refuted"
@@ -149,9 +149,7 @@ export type Input =
       readonly from: Address;
       readonly messages: readonly PacketMessage[];
     }
-  /**
-   * The only message of a TCP stream that a peer opened. It is answered once, in the next `Ready`.
-   */
+  /** The only message of a TCP stream that a peer opened. The next `Ready` contains exactly one reply to it. */
   | {
       readonly kind: "stream";
       readonly stream: number;
@@ -193,7 +191,7 @@ export class ReadyBuilder {
   }
 }
 
-/** What `membership` tells its subscribers and tools. */
+/** The events that `membership` delivers to its subscribers and to tools. */
 export type MembershipEvent =
   | { readonly kind: MemberEventKind; readonly member: Member }
   | {
@@ -204,7 +202,7 @@ export type MembershipEvent =
       readonly time: number;
       readonly coalesce: boolean;
     }
-  /** A query of another member. `membership.respond(query, payload)` answers it. */
+  /** A query from another member. Respond to it with `membership.respond(query, payload)`. */
   | { readonly kind: "query"; readonly query: IncomingQuery }
   /** `count` events were dropped because the reader was slow. `members()` has the current state. */
   | { readonly kind: "lost"; readonly count: number };
@@ -215,13 +213,13 @@ export type QueryAnswer =
 
 /** The result of a key operation on all members. */
 export interface KeyReport {
-  /** Number of members, and of those that answered. A failure is an answer too. */
+  /** How many members were asked, and how many responded. A reported failure counts as a response. */
   readonly asked: number;
   readonly answered: number;
   readonly failed: number;
-  /** Messages of members by their names, mostly about failures. */
+  /** The messages that members returned, mostly errors, by member name. */
   readonly messages: ReadonlyMap<string, string>;
-  /** Keys in base64, with the number of members that have each, and of those that encrypt with each. */
+  /** For each key in base64: how many members have it installed, and how many use it as their primary key. */
   readonly keys: ReadonlyMap<string, number>;
   readonly primaryKeys: ReadonlyMap<string, number>;
 }

@@ -40,12 +40,12 @@ export class Roster {
   readonly clock: LamportClock;
   readonly #context: GossipContext;
   readonly #entries = new Map<string, RosterEntry>();
-  /** Intents that arrived before their member. */
+  /** Intents about members that are not known yet. */
   readonly #intents = new Map<string, BufferedIntent>();
   /** Called if a leave intent names this member although it is not leaving. */
   readonly #refuteLeave: () => void;
   leaving = false;
-  /** The tick of the last attempt to make room. */
+  /** The tick of the last attempt to evict departed members from a full list. */
   #sweptTick = -1;
 
   constructor(context: GossipContext, clock: LamportClock, refuteLeave: () => void) {
@@ -79,7 +79,7 @@ export class Roster {
     if (isThere || this.#sweptTick === this.#context.now) return isThere;
     this.#sweptTick = this.#context.now;
     const gone = this.with("left", "failed").sort((a, b) => a.goneTick - b.goneTick);
-    // Removes several at once, so that a flood of names does not need a sort for each.
+    // Evict in bulk, so that a flood of new names does not cause one sort per name.
     for (const entry of gone.slice(0, limits.gossipMembersMax / 8)) this.#reap(entry);
     return this.#entries.size < limits.gossipMembersMax;
   }

@@ -19,7 +19,10 @@ export class SeenTimes<T> {
     this.#countTooOld = () => context.outbox.count(tooOld);
   }
 
-  /** Advances the clock, and returns the items of this time for the caller to add to; undefined if it is too old. */
+  /**
+   * Advances the clock, and returns the items seen at `time`, to which the caller may add. Returns undefined if `time`
+   * is too old.
+   */
   witness(time: number): T[] | undefined {
     this.clock.witness(time);
     if (time < this.timeMin) return undefined;

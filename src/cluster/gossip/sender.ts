@@ -35,7 +35,7 @@ export class Sender {
     return limits.gossipPacketBytes - COMPOUND_BYTES - this.#packetOverheadBytes;
   }
 
-  /** Sends a message with pending broadcasts. */
+  /** Sends a message, and piggybacks pending broadcasts on its packet. */
   send(to: Address, name: string, message: PacketMessage): void {
     const first = this.#context.codec.encodePacket(message);
     this.#sendParts(to, name, [first, ...this.#nextBroadcasts(first.length + PART_BYTES)]);

@@ -110,7 +110,7 @@ export class Serf implements StatesListener {
    */
   #mergeAdmitted(state: SerfState, ignoreOld: boolean): void {
     const { clocks, roster } = this;
-    // The clocks contain the next time, so the peer has seen the one before.
+    // A clock holds the next time to use, so the latest time that the peer has seen is one less.
     clocks.members.witness(state.time - 1);
     clocks.events.witness(state.eventTime - 1);
     clocks.queries.witness(state.queryTime - 1);
@@ -169,7 +169,7 @@ export class Serf implements StatesListener {
     }
   }
 
-  /** Announces that this member is present, after a join and after a wrong leave intent. */
+  /** Broadcasts a join intent for this member, after a join or to refute a false leave intent. */
   announceJoin(): void {
     const { time } = this.clocks.members;
     const intent = { kind: "join-intent", time, name: this.#context.name } as const;
@@ -203,7 +203,7 @@ export class Serf implements StatesListener {
     this.#sender.broadcastSerf("events", event);
   }
 
-  /** Starts a local query, whose answers become events. */
+  /** Starts a local query, whose responses become events. */
   query(options: QueryOptions): number {
     const { outbox } = this.#context;
     // Read before the call, because the local acknowledgement is emitted during it.
@@ -245,7 +245,7 @@ export class Serf implements StatesListener {
       return;
     }
     const operation = KEY_OPERATIONS.find((each) => keyQueryName(each) === query.name);
-    // `_serf_ping` needs only the acknowledgement. Unknown internal queries get no other answer
+    // `_serf_ping` needs only the acknowledgement. Unknown internal queries get no other response
     // either.
     if (operation === undefined) return;
     const request = codec.decodeSerf(query.payload);

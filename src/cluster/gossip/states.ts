@@ -88,9 +88,9 @@ export class MemberStates {
     const member = this.#context.members.get(accusation.name);
     if (member === undefined || accusation.incarnation < member.incarnation) return;
     if (!this.#acceptsIncarnation(accusation.incarnation, member)) return;
-    // Only the member itself increases its incarnation, so it has refuted the earlier suspicion and
-    // was suspected again. (memberlist counts this as a confirmation, which can remove responsive
-    // members.)
+    // A higher incarnation means that the member has refuted the earlier suspicion and is suspected again, because only
+    // the member itself increases its incarnation. (memberlist counts this as a confirmation, which can remove
+    // responsive members.)
     const refuted = accusation.incarnation > member.incarnation && member.state === "suspect";
     if (member.suspicion !== undefined && !refuted) {
       if (!member.suspicion.confirm(accusation.from)) return;
@@ -164,10 +164,7 @@ export class MemberStates {
     }
   }
 
-  /**
-   * The local state for a push/pull. It includes members that left, as long as they are stored and
-   * there is room.
-   */
+  /** The local state for a push/pull. It includes the tombstones of members that have left, up to the member limit. */
   rows(): MemberRow[] {
     const listed = this.#context.members.values().map(rowOf);
     return [...listed, ...this.tombstones.rows()].slice(0, limits.gossipMembersMax);
@@ -206,8 +203,8 @@ export class MemberStates {
    * Whether a name may move to another address. If its owner is alive, the claim comes from a
    * second member with this name, or from a restart before the crash was detected. A member that is
    * dead or has left may return from any address, but only with a higher incarnation; so an
-   * outdated message does not revive it, and a returning member with a low incarnation receives the
-   * required one. (memberlist waits for a configurable time, which is unlimited by default.)
+   * outdated message does not revive it, and a returning member with a low incarnation is sent the incarnation that it
+   * must exceed. (memberlist waits for a configurable time, which is unlimited by default.)
    */
   #mayMove(member: SwimMember, claim: Alive): boolean {
     if (member.state === "dead" || member.state === "left") {
@@ -223,7 +220,7 @@ export class MemberStates {
     return false;
   }
 
-  /** Tells a claimant of a gone member's name which incarnation it must exceed. */
+  /** Tells a process that claims a departed member's name which incarnation it must exceed. */
   #sendRequiredIncarnation(member: SwimMember, to: Address): void {
     const { name, incarnation, state } = member;
     const reminder = this.#context.ticks(limits.gossipReminderIntervalMs);
@@ -266,7 +263,7 @@ export class MemberStates {
   }
 }
 
-/** The reason to refuse a claim, as the name of its counter. */
+/** The reason to reject a claim, as the name of its counter. */
 function flawOf(claim: Alive, ours: Versions): CountName | undefined {
   if (!isMemberName(claim.name)) return "member_name_invalid";
   if (!isAddress(claim.address)) return "address_refused";
@@ -276,10 +273,9 @@ function flawOf(claim: Alive, ours: Versions): CountName | undefined {
 }
 
 /**
- * Whether an incarnation is accepted. There must be room for a refutation, and the refutation must
- * be accepted too. Therefore incarnations are accepted up to a bound that no regular member
- * reaches, and above it only slightly higher than the known one. Forged messages can raise the
- * number to the bound, but not to the maximum.
+ * Whether an incarnation is acceptable. The member must remain able to refute with a higher incarnation that is
+ * acceptable too. Incarnations are therefore accepted up to a bound that no normal member reaches, and beyond it only
+ * if they are slightly above the known one. A forged message can raise the number to the bound, but not to the maximum.
  */
 function isAcceptable(incarnation: number, known = 0): boolean {
   const { gossipIncarnationMax, gossipIncarnationStepMax, gossipIncarnationLast } = limits;
@@ -293,7 +289,7 @@ function isAcceptable(incarnation: number, known = 0): boolean {
 
 /**
  * Whether both sides understand each other's versions of memberlist and of Serf. An incompatible
- * member in the list would make all members refuse all push/pulls.
+ * member in the list would make all members reject all push/pulls.
  */
 function areCompatible(theirs: Versions, ours: Versions): boolean {
   if (theirs.length !== 6) return false;
@@ -326,7 +322,7 @@ class Countdown {
     this.#end = end;
   }
 
-  /** Recomputes the end of the suspicion, and applies it if it has passed. */
+  /** Recomputes the suspicion's deadline, and declares the member dead if the deadline has passed. */
   set(member: SwimMember, suspicion: Suspicion): void {
     const { profile, members, now } = this.#context;
     const { suspicionMultiplier, suspicionMaxMultiplier, probeIntervalMs } = profile;
@@ -348,7 +344,7 @@ class Countdown {
 
   /**
    * Most members know a suspicion only from others and may have missed the refutation, so each
-   * pings the suspect itself before the end. A real failure costs a few additional packets per
+   * pings the suspect itself before declaring it dead. A real failure costs a few additional packets per
    * member.
    */
   #countDown(member: SwimMember, ticksLeft: number): void {
@@ -368,7 +364,7 @@ class Countdown {
   }
 }
 
-/** The state of this member, and its answers to messages about it. */
+/** This member's own state, and its reactions to gossip about itself. */
 class Self {
   /** Set before this member announces its leave. From then on it does not refute its own death. */
   leaving = false;
@@ -416,10 +412,7 @@ class Self {
     this.#sender.broadcastMember(this.alive(), this.#context.name);
   }
 
-  /**
-   * The sender of a death message with an old incarnation has missed the refutation, so it is sent
-   * again.
-   */
+  /** Rebroadcasts the refutation, because the sender of a `dead` message with an old incarnation has missed it. */
   answerOldDeath(claim: Dead): void {
     if (claim.name !== this.#context.name || this.leaving) return;
     if (this.#sender.hasBroadcast(claim.name)) return;

@@ -29,7 +29,7 @@ export class Streams {
     return stream;
   }
 
-  /** The callbacks of a stream that has ended. */
+  /** Removes a finished stream, and returns its callbacks. */
   take(stream: number): StreamEnd | undefined {
     const end = this.#open.get(stream);
     this.#open.delete(stream);

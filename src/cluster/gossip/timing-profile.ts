@@ -7,7 +7,7 @@ export interface Profile {
   readonly streamTimeoutMs: number;
   /** The number of members that also probe an unresponsive one. */
   readonly indirectProbes: number;
-  /** Each broadcast is sent this many times ceil(log10(members + 1)). */
+  /** Each broadcast is sent `retransmitMultiplier * ceil(log10(members + 1))` times. */
   readonly retransmitMultiplier: number;
   readonly suspicionMultiplier: number;
   /** The duration of an unconfirmed suspicion, as a multiple of the minimum. */
@@ -25,7 +25,7 @@ export interface Profile {
   readonly gossipToDeadMs: number;
   /** The pause between the leave intent and the final message. */
   readonly leavePauseMs: number;
-  /** How long a member answers probes after its final message. */
+  /** How long a leaving member keeps responding to probes after its final message. */
   readonly leaveAnswerMs: number;
 }
 

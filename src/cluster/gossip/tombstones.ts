@@ -14,8 +14,8 @@ interface Tombstone {
 /**
  * Members that left, after they were removed from the list. memberlist forgets them after half a
  * minute, and a member that was disconnected meanwhile then announces them as alive. Here the last
- * incarnation is kept, and claims that do not exceed it are refused. If the member has really
- * returned with a low incarnation, it receives the required one.
+ * incarnation is kept, and claims that do not exceed it are rejected. If the member has really
+ * returned with a low incarnation, it is sent the incarnation that it must exceed.
  */
 export class MemberTombstones {
   readonly #byName = new Map<string, Tombstone>();
@@ -28,7 +28,7 @@ export class MemberTombstones {
   }
 
   add(member: SwimMember): void {
-    // Only forged messages can reach such an incarnation. Keeping it would exclude the owner for a
+    // Only forged messages can push an incarnation this high. A tombstone with it would lock the real member out for a
     // day.
     const { incarnation } = member;
     if (incarnation > limits.gossipIncarnationMax) return;
@@ -37,7 +37,7 @@ export class MemberTombstones {
     this.#byName.set(member.name, { member, tick, reminderTick: 0 });
   }
 
-  /** Returns true if the claim belongs to a run that has ended. */
+  /** Returns true if the claim is stale, which means that its incarnation does not exceed the tombstone's. */
   remember(claim: Alive): boolean {
     const tombstone = this.#byName.get(claim.name);
     if (tombstone === undefined) return false;

@@ -11,7 +11,7 @@ export interface GossipWire {
   close(): Promise<void>;
 }
 
-/** The gossip keys. `list` returns them in base64, with the one that encrypts first. */
+/** The gossip keys. `list` returns them in base64, with the primary (encryption) key first. */
 export interface GossipKeys {
   readonly isEmpty: boolean;
   list(): readonly string[];
@@ -23,7 +23,7 @@ export interface GossipKeys {
 
 /** Converts between text and the bytes of IP addresses. */
 export interface Addresses {
-  /** All addresses of a host name or an IP address. Called again for each try. Rejects if there is none. */
+  /** Resolves a host name or an IP address. Called again for each attempt. Rejects if no address is found. */
   resolve(host: string): Promise<readonly Uint8Array[]>;
   format(ip: Uint8Array): string;
 }

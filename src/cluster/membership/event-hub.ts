@@ -21,7 +21,7 @@ export class EventHub {
   }
 
   /**
-   * Yields events from now on, until the hub is closed or the signal is aborted. If too many wait, one
+   * Yields events from now on, until the hub is closed or the signal is aborted. If too many are queued, one
    * `lost` event replaces the oldest.
    */
   async *read(signal?: AbortSignal): AsyncGenerator<MembershipEvent, void, undefined> {
@@ -35,7 +35,7 @@ export class EventHub {
     };
     const unsubscribe = this.subscribe((event) => {
       if (inbox.items.length >= limits.membershipEventsMax) {
-        // Drop half of them at once, because removing them one by one takes quadratic time.
+        // Drop half of the queue in one step, because dropping events one by one takes quadratic time.
         lost += inbox.items.splice(0, limits.membershipEventsMax / 2).length;
       }
       inbox.push(event);

@@ -1,6 +1,6 @@
 import { onAbort } from "#base";
 
-/** Items that wait for one reader. The writer limits their number. */
+/** A queue with a single reader. The writer is responsible for bounding its length. */
 export class Inbox<Item> {
   readonly items: Item[] = [];
   #isEnded = false;
@@ -16,7 +16,7 @@ export class Inbox<Item> {
     this.#wake?.();
   }
 
-  /** Yields all waiting items at once, until the last one after `end`, or until the signal is aborted. */
+  /** Yields the queued items in batches. Stops when the queue is drained after `end`, or when the signal is aborted. */
   async *read(signal: AbortSignal | undefined): AsyncGenerator<Item[], void, undefined> {
     const release = onAbort(signal, () => this.#wake?.());
     try {

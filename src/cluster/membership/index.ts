@@ -2,8 +2,8 @@
  * # cluster/membership: a list of the members, kept current by gossip
  *
  * Drives the core in `gossip/`: gives it time, packets and streams, and reports its decisions as events. Joins other
- * members, stores their addresses for the next start, and changes the gossip keys when the cluster asks for it. The core
- * alone decides which members are alive.
+ * members, stores their addresses for the next start, and changes the gossip keys when the cluster asks for it. The
+ * core alone decides which members are alive.
  *
  * ```ts
  * await using membership = await Membership.start({ name, address, tags, wire, keys, codec });
@@ -14,10 +14,10 @@
  * Invariants:
  *
  * - After each input, everything in the core's `ready()` is processed before the next input.
- * - A slow reader of events does not delay the others. It loses the oldest events, and gets their number.
+ * - A slow reader of events does not delay the others. It loses the oldest events, and learns how many it lost.
  * - After a pause of the process, the sockets are read before time passes in the core, and the missed time is skipped.
  *   Otherwise other members would be suspected for messages that this process did not read.
- * - The snapshot is optional. Without it, a start needs a seed, and nothing else is lost.
+ * - The snapshot is optional. Without it, a restart needs a seed address, but nothing else is lost.
  *
  * `reconcile.ts` decides for the leader of the replicated log which members join its configuration.
  *

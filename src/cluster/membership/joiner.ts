@@ -9,13 +9,13 @@ export interface JoinerDeps {
   readonly random: Random;
   readonly observer: Observer;
   readonly addresses: Addresses;
-  /** Own address, which is skipped: a DNS name can stand for all members. */
+  /** This member's own address. It is skipped, because a seed's DNS name can resolve to all members. */
   readonly own: Address;
   /** Exchanges the state with the member at an address. Rejects with the reason. */
   readonly exchange: (to: Address, ignoreOld: boolean) => Promise<void>;
 }
 
-/** Resolves the names of seeds and joins through them, once or until one has answered. */
+/** Resolves seed names and joins the cluster through them, either in one attempt or until a seed responds. */
 export class Joiner {
   readonly #deps: JoinerDeps;
 
@@ -32,7 +32,7 @@ export class Joiner {
   }
 
   /**
-   * Tries until a member has answered, with increasing pauses. Names are resolved again for each try, and some addresses of
+   * Retries with backoff until a member responds. Names are resolved again for each attempt, and some addresses of
    * `remembered` are tried too. Resolves to the number of joined members, or 0 if the signal was aborted.
    */
   async untilJoined(
@@ -96,7 +96,7 @@ export class Joiner {
     return outcome;
   }
 
-  /** The addresses of a seed, without that of this server. */
+  /** Resolves a seed's addresses, excluding this server's own. */
   async #resolve({ host, port }: Seed, failures: string[]): Promise<Address[]> {
     const found = await this.#deps.addresses.resolve(host).catch((error: unknown) => {
       failures.push(`${host}: ${sentenceOf(error)}`);
@@ -114,7 +114,7 @@ export class Joiner {
     return `${this.#deps.addresses.format(ip)} ${port}`;
   }
 
-  /** Doubles up to a maximum. Half of it is random, so that the members of a cluster do not retry at the same time. */
+  /** Capped exponential backoff. Half of the delay is jitter, so that members do not retry at the same time. */
   #backOff(attempt: number): number {
     const longest = backoffMs(attempt, limits.joinRetryMsMin, limits.joinRetryMsMax);
     return longest * (0.5 + below(this.#deps.random, 50) / 100);
@@ -130,7 +130,7 @@ interface AttemptOptions {
   readonly ignoreOld?: boolean;
   /** These addresses are skipped. */
   readonly known?: readonly Address[];
-  /** Ends when the first seed has answered, so that unreachable ones cause no delay. */
+  /** Return as soon as one seed has responded, so that unreachable seeds cause no delay. */
   readonly endsAtFirst?: boolean;
 }
 

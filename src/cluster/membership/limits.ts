@@ -1,6 +1,6 @@
 const MiB = 1024 * 1024;
 
-/** Queued events per subscriber. The oldest are dropped, which is reported. */
+/** The maximum number of queued events per subscriber. Beyond it, a `lost` event replaces the oldest ones. */
 export const membershipEventsMax = 4_096;
 /** The delay before a failed join is retried. It doubles up to `joinRetryMsMax`. */
 export const joinRetryMsMin = 1_000;
@@ -8,11 +8,11 @@ export const joinRetryMsMax = 30_000;
 /** How many seeds are contacted concurrently, and how many random members from the snapshot are tried as well. */
 export const joinsAtOnceMax = 16;
 export const rememberedTriedMax = 16;
-/** Log lines about members in a burst. After that, there is one per `gossipComplaintIntervalMs`. */
+/** The maximum burst of log lines about members. After that, one line is logged per `gossipComplaintIntervalMs`. */
 export const memberLinesMax = 256;
 /** The interval at which a member checks whether it has lost all others. */
 export const rejoinCheckMs = 30_000;
-/** The snapshot of members: minimum interval between writes, size, and number of members. */
+/** Limits of the member snapshot: the minimum interval between writes, its size, and its number of members. */
 export const snapshotIntervalMs = 500;
 export const snapshotBytesMax: number = 1 * MiB;
 export const snapshotMembersMax = 1_024;

@@ -41,7 +41,7 @@ import { Ticker } from "./ticker.ts";
 
 export interface MembershipOptions {
   readonly name: string;
-  /** The address for other members, which can differ from the bound one. */
+  /** The address advertised to other members, which can differ from the bind address. */
   readonly address: Address;
   readonly tags: Tags;
   readonly wire: GossipWire;
@@ -56,7 +56,7 @@ export interface MembershipOptions {
   readonly observer?: Observer | undefined;
   readonly clock?: Clock | undefined;
   readonly random?: Random | undefined;
-  /** Another member has the same name, and a majority recognises that one. This member must stop. */
+  /** Called if a majority attributes this member's name to another member. This member must then stop. */
   readonly onConflictLost?: ((error: ProglogError) => void) | undefined;
 }
 
@@ -91,7 +91,10 @@ export class Membership implements AsyncDisposable {
   #gaugedAt = 0;
   #closing: Promise<void> | undefined;
 
-  /** Starts at once and takes over the wire. Rejects with `INVALID_ARGUMENT` if the tags or the name are too long. */
+  /**
+   * Starts immediately and takes ownership of `wire`. Rejects with `INVALID_ARGUMENT` if the tags or the name are too
+   * long.
+   */
   static async start(options: MembershipOptions): Promise<Membership> {
     const text = await options.snapshot?.read();
     const remembered = text === undefined ? undefined : readSnapshot(text, options.name);
@@ -133,7 +136,7 @@ export class Membership implements AsyncDisposable {
       const take = (): Snapshot => this.#takeSnapshot();
       this.#snapshot = new SnapshotKeeper(snapshot, clock, this.#observer, take);
     }
-    // Alerts need these series from the start.
+    // Initialise these counters to 0, because alerts need the series to exist from the start.
     for (const what of ["refuted", "probe_failed"]) {
       this.#observer.count("gossip_decisions_total", 0, WHAT(what));
     }
@@ -173,15 +176,15 @@ export class Membership implements AsyncDisposable {
     return this.#hub.read(signal);
   }
 
-  /** Calls `listener` synchronously for each event. The result unsubscribes. */
+  /** Calls `listener` synchronously for each event. Returns a function that unsubscribes. */
   subscribe(listener: Listener): () => void {
     return this.#hub.subscribe(listener);
   }
 
   /**
-   * Joins through these addresses, and retries until one has answered. Names are resolved again for each try. Resolves to
-   * the number of joined members, or 0 if the membership was closed before. Rejects with `INVALID_ARGUMENT` for an invalid
-   * address.
+   * Joins through these addresses, and retries until one responds. Names are resolved again for each attempt. Resolves
+   * to the number of joined members, or 0 if the membership was closed first. Rejects with `INVALID_ARGUMENT` for an
+   * invalid address.
    */
   join(addresses: readonly string[]): Promise<number> {
     return this.#joiner.untilJoined(addresses, this.#ended.signal);
@@ -209,13 +212,13 @@ export class Membership implements AsyncDisposable {
     return loop.ended;
   }
 
-  /** Tries each address once. Rejects with `UNAVAILABLE` if none answered. */
+  /** Tries each address once. Rejects with `UNAVAILABLE` if none responded. */
   joinOnce(addresses: readonly string[], options: { ignoreOld?: boolean } = {}): Promise<number> {
     this.#checkOpen();
     return this.#joiner.once(addresses, options.ignoreOld ?? false);
   }
 
-  /** Leaves the cluster: informs all members, and resolves when the message has spread. This instance cannot return. */
+  /** Leaves the cluster: informs all members, and resolves when the message has spread. This instance cannot rejoin. */
   async leave(): Promise<void> {
     this.#checkOpen();
     if (this.#left === undefined) {
@@ -238,13 +241,13 @@ export class Membership implements AsyncDisposable {
     this.#drive(() => this.#gossip.userEvent(name, payload, coalesce));
   }
 
-  /** Sends a query to members, and yields their answers until its timeout. */
+  /** Sends a query to members, and yields their responses until its timeout. */
   query(options: QueryOptions, signal?: AbortSignal): AsyncIterable<QueryAnswer> {
     this.#checkOpen();
     return this.#queries.run(() => this.#drive(() => this.#gossip.query(options)), signal);
   }
 
-  /** Answers a query event, once. Throws `DEADLINE_EXCEEDED` or `INVALID_ARGUMENT`. */
+  /** Responds to a query event, at most once. Throws `DEADLINE_EXCEEDED` or `INVALID_ARGUMENT`. */
   respond(query: IncomingQuery, payload: Uint8Array): void {
     this.#drive(() => this.#gossip.respond(query, payload));
   }
@@ -254,7 +257,7 @@ export class Membership implements AsyncDisposable {
     return this.#drive(() => this.#gossip.forceLeave(name, prune));
   }
 
-  /** Closes without a message. Unless `leave` was called before, other members see a crash. */
+  /** Closes without notifying the other members. They see a crash unless `leave` was called first. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -450,7 +453,7 @@ export class Membership implements AsyncDisposable {
       .filter(({ name, status }) => name !== this.name && status === "alive")
       .slice(0, limits.snapshotMembersMax)
       .map(({ address }) => this.#addressOf(address));
-    // Without other members now, keep the addresses of the last run.
+    // If no other member is alive, keep the addresses from the previous run.
     return {
       name: this.name,
       clocks,

@@ -14,16 +14,16 @@ import { Inbox } from "./inbox.ts";
 
 type QueryEvent = Extract<GossipEvent, { kind: "query-ack" | "query-response" | "query-done" }>;
 
-/** Answers that wait for their reader. Their number is bounded, because each member sends at most two for a query. */
+/** Unread responses. The queue is bounded, because each member sends at most an ack and a response per query. */
 type Answers = Inbox<QueryAnswer>;
 
 /** The running queries of this member, by their numbers in the core. */
 export class RunningQueries {
   readonly #running = new Map<number, Answers>();
-  /** Answers that arrived during `begin`, before the number of the query was known. */
+  /** Responses that arrived during `begin`, before the number of the query was known. */
   #early: QueryEvent[] | undefined;
 
-  /** Starts a query at once. Its answers are kept until they are read. */
+  /** Starts a query immediately. Its responses are buffered until they are read. */
   run(begin: () => number, signal?: AbortSignal): AsyncIterable<QueryAnswer> {
     const early: QueryEvent[] = (this.#early = []);
     try {
@@ -110,7 +110,6 @@ export class KeyQueries {
       for (const held of said.keys) keys.set(held, (keys.get(held) ?? 0) + 1);
       const { primaryKey } = said;
       if (primaryKey !== "") primaryKeys.set(primaryKey, (primaryKeys.get(primaryKey) ?? 0) + 1);
-      // All members have answered.
       if (answered >= membersCount) break;
     }
     return { asked: membersCount, answered, failed, messages, keys, primaryKeys };

@@ -2,7 +2,7 @@ import { membersOf } from "#base";
 import type { Configuration, ConfigurationMember } from "#base";
 import type { Member } from "#cluster/gossip";
 
-/** What a leader knows about members when it decides on the next change of the configuration. */
+/** The inputs from which a leader chooses the next configuration change. */
 export interface ReconcileFacts {
   /** The configuration in effect. */
   readonly configuration: Configuration;
@@ -21,12 +21,13 @@ export interface ReconcileStep {
 }
 
 /**
- * The next step from the current configuration to one with all members. A new server is added as a learner, and a learner
- * that has caught up becomes a voter. A known name with a new replica id is a server that has lost its disk. It is added
- * in the same way, and its promotion removes the old replica.
+ * The next step from the current configuration to one with all members. A new server is added as a learner, and a
+ * learner that has caught up becomes a voter. A known name with a new replica id is a server that has lost its disk. It
+ * is added in the same way, and its promotion removes the old replica.
  *
- * This never removes other servers. A failed voter stays, because it can return with its log and its votes. Leaving gossip
- * is not leaving the configuration. A server that was removed has a cluster id, so it is not new and is not added again.
+ * This never removes other servers. A failed voter stays, because it can return with its log and its votes. A server
+ * that leaves gossip also stays in the configuration. A server that was removed has a cluster id, so it is not new and
+ * is not added again.
  */
 export function nextStep(facts: ReconcileFacts): ReconcileStep | undefined {
   const { configuration, seen, isNew, isCaughtUp } = facts;

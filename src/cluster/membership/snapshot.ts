@@ -9,7 +9,7 @@ import * as limits from "./limits.ts";
 
 /** State for the next start: the addresses of other members, and the Lamport times that identify old events. */
 export interface Snapshot {
-  /** Name of the member. A snapshot of another name is ignored. */
+  /** The name of the member that wrote the snapshot. A member with another name ignores it. */
   readonly name: string;
   readonly clocks: Clocks;
   /** Addresses of the members that were alive, as `host:port`. */
@@ -24,7 +24,7 @@ export interface SnapshotStore {
 }
 
 const FORMAT = 1;
-/** Links in a data directory are not followed. Windows has no O_NOFOLLOW; the undefined value counts as 0. */
+/** Symbolic links in a data directory are not followed. Windows has no O_NOFOLLOW; the undefined value counts as 0. */
 const READ = constants.O_RDONLY | constants.O_NOFOLLOW;
 
 function writeSnapshot(snapshot: Snapshot): string {
@@ -101,7 +101,7 @@ export function fileSnapshot(file: string): SnapshotStore {
   };
 }
 
-/** Writes a snapshot after changes: at most one in `limits.snapshotIntervalMs`, and the last one at the end. */
+/** Writes a snapshot after changes, at most once per `limits.snapshotIntervalMs`, and a final one on close. */
 export class SnapshotKeeper {
   readonly #store: SnapshotStore;
   readonly #clock: Clock;
@@ -145,7 +145,7 @@ export class SnapshotKeeper {
       this.#written = text;
       this.#hasFailed = false;
     } catch (error) {
-      // Only the next start needs the snapshot, and it can use a seed instead.
+      // The failure is not fatal: only the next start needs the snapshot, and it can use a seed instead.
       if (!this.#hasFailed) {
         this.#observer.log("warn", "gossip.snapshot-failed", { error: String(error) });
       }

@@ -3,7 +3,7 @@ import type { Clock } from "#base";
 /** A timer that is late by this many ticks means that the process was paused. */
 const LATE_TICKS = 5;
 
-/** Receives the time in ticks. */
+/** The state machine that a `Ticker` drives. */
 export interface Ticking {
   /** Number of ticks until the next action is due. */
   ticksUntilDue(): number;
@@ -14,11 +14,12 @@ export interface Ticking {
 }
 
 /**
- * Converts the clock to ticks, and sleeps until the next action is due, so that a member without others uses no CPU time.
+ * Converts the clock to ticks, and sleeps until the next action is due, so that an idle member with no peers uses no
+ * CPU time.
  *
- * Small delays of timers are compensated. After a longer pause (a stopped process, a blocked event loop), the sockets are
- * read first, the due actions run once, and the rest of the pause is skipped. Otherwise other members would be suspected
- * because of messages that have arrived and were not read.
+ * The ticker catches up after small timer delays. After a longer pause (a stopped process, a blocked event loop), the
+ * sockets are read first, the due actions run once, and the rest of the pause is skipped. Otherwise other members would
+ * be suspected because of messages that have arrived and were not read.
  */
 export class Ticker {
   readonly #clock: Clock;
@@ -63,7 +64,7 @@ export class Ticker {
 
   #wake(): void {
     const wasPaused = this.#clock.monotonic() - this.#wakeAt >= LATE_TICKS * this.#tickMs;
-    // A timer in the next turn of the event loop, so that the sockets are read before it.
+    // After a pause, wait for the next turn of the event loop, so that the sockets are read first.
     if (wasPaused) this.#cancel = this.#clock.after(0, () => this.#resume());
     else this.#expire(this.#elapsed());
   }

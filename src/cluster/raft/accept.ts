@@ -86,7 +86,7 @@ function rejectAppend(core: Core, message: AppendEntries): void {
 
 /**
  * A heartbeat's commit index is within what this replica acknowledged, unless that data was lost.
- * A diverged replica commits nothing, but responds, so that the leader does not take it for dead.
+ * A diverged replica commits nothing, but responds, so that the leader does not consider it dead.
  */
 export function acceptHeartbeat(core: Core, message: Heartbeat): StepResult {
   if (core.damage === undefined && core.divergedIndex === 0) {
@@ -107,7 +107,7 @@ export function acceptHeartbeat(core: Core, message: Heartbeat): StepResult {
 }
 
 /**
- * Installs the snapshot if it is newer than the log and this replica is a member; otherwise answers
+ * Installs the snapshot if it is newer than the log and this replica is a member; otherwise responds
  * with the commit index.
  */
 export function acceptSnapshot(core: Core, message: InstallSnapshot): StepResult {
@@ -132,12 +132,13 @@ function restore(core: Core, { snapshot }: InstallSnapshot): boolean {
   // No entry contains the initial configuration, so a leader that joined later does not know it. A snapshot without a
   // configuration therefore covers no membership change, and this replica keeps its own configuration.
   const isKnown = configuration.voters.length > 0;
-  // A piece can end before the applied configuration, if this replica has lost the end of its log to damage.
+  // A sparse snapshot can end before the applied configuration, if this replica has lost the end of its log to damage.
   const isPiece = snapshot.pieceAfter !== undefined;
   const switches = isKnown && !(isPiece && index < core.configurationIndex);
   // A member ignores a snapshot whose configuration omits it. A replica that waits to be added
   // accepts such snapshots: the leader may send several that are older than the addition if it
-  // compacts faster than it copies. Nothing can take the place of a piece, so it is never ignored.
+  // compacts faster than it copies. A sparse snapshot is never ignored, because the leader has no other way to send its
+  // entries.
   const mayIgnore = isKnown && !isPiece && core.membership.has(core.id);
   if (mayIgnore && !new SortedConfiguration(configuration).has(core.id)) return false;
   if (log.matches(index, term)) {

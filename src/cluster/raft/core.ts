@@ -20,8 +20,8 @@ export interface Damage {
   /** The driver has restored the missing entries. */
   repaired: boolean;
   /**
-   * The leader has confirmed that all earlier acknowledged entries are replicated, and present
-   * here.
+   * The leader has confirmed that every entry acknowledged before the damage is replicated, and that this replica holds
+   * it.
    */
   cured: boolean;
 }
@@ -39,7 +39,7 @@ export class Core {
   membership: SortedConfiguration;
   configurationIndex: number;
   damage: Damage | undefined;
-  /** Above 0: the index of a committed entry that a leader's log contradicts (`accept.ts`). */
+  /** The index of a committed entry that a leader's log contradicts (`accept.ts`); 0 if there is none. */
   divergedIndex = 0;
   /**
    * Ticks since the last message from the leader, the start of the campaign, or the last quorum
@@ -47,7 +47,7 @@ export class Core {
    */
   electionElapsedTicks = 0;
   randomizedTimeoutTicks = 0;
-  /** How long the latest votes or commits took (`timing.ts`); 0 while a leader is heard. */
+  /** How long the latest votes or commits took (`timing.ts`). A message from the leader resets it to 0. */
   answerTicks = 0;
   /** The term and the vote that storage has acknowledged. */
   stored: Pick<HardState, "term" | "vote">;
@@ -55,7 +55,7 @@ export class Core {
   storageElapsedTicks = 0;
   /** The duration in ticks of the latest storage task that lasted beyond a tick. */
   lastStorageTicks = 0;
-  /** Sent at once, before anything is durable. */
+  /** Messages that are sent immediately, without waiting for storage. */
   messages: Message[] = [];
   /** Sent only after the state that they refer to is durable. */
   messagesAfterAppend: StorageResponse[] = [];
@@ -84,7 +84,10 @@ export class Core {
     this.resetElectionTimer();
   }
 
-  /** Applied entries were committed. A damaged log may be shorter than the commit index. */
+  /**
+   * The commit index at startup. It includes the applied configuration, because only committed entries are applied. It
+   * is capped for a damaged log, which may end before the stored commit index.
+   */
   #knownCommit({ hardState, configurationIndex }: InitialState): number {
     const known = Math.max(hardState.commit, configurationIndex);
     if (this.damage !== undefined) return Math.min(known, this.log.lastIndex);
@@ -153,7 +156,7 @@ export class Core {
     this.messagesAfterAppend.push(message);
   }
 
-  /** Acknowledges the log of `to` up to `index`. */
+  /** Tells the leader `to` that this replica's log matches up to `index`, once the entries are durable. */
   acknowledgeAppend(to: ReplicaId, index: number): void {
     this.sendAfterAppend({
       kind: "appendEntriesResponse",

@@ -35,7 +35,10 @@ export function noteDamage(
   return true;
 }
 
-/** Leader: counts the follower again after an undamaged response that covers the repair entry. */
+/**
+ * Leader: counts a damaged follower towards the quorum again, once it acknowledges the repair entry and no longer
+ * reports damage.
+ */
 export function noteCure(core: Core, progress: Progress, message: AppendEntriesResponse): void {
   if (progress.damageId === 0 || message.damageId !== 0 || message.index < progress.repairIndex) {
     return;
@@ -45,7 +48,7 @@ export function noteCure(core: Core, progress: Progress, message: AppendEntriesR
 }
 
 /**
- * Follower: ends the damage if the log matches the leader's up to the repair entry, and that entry
+ * Follower: marks the damage as cured if the log matches the leader's up to the repair entry, and that entry
  * is committed.
  */
 export function cureBy(core: Core, message: AppendEntries, matched: number): void {

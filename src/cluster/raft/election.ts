@@ -126,7 +126,7 @@ export function answerPreVote(core: Core, message: RequestPreVote): StepResult {
 
 function isElectable(core: Core, message: RequestVote | RequestPreVote): boolean {
   if (core.damage !== undefined) return false;
-  // A diverged log does not show which entries a candidate must have.
+  // A diverged replica does not vote, because its log does not show which entries a candidate must have.
   if (core.divergedIndex > 0) return false;
   return core.log.isUpToDate({ index: message.lastIndex, term: message.lastTerm });
 }
@@ -140,7 +140,8 @@ export function isLeaseHeld(core: Core, message: RequestVote | RequestPreVote): 
   if (message.kind === "requestVote" && message.transfer) return false;
   if (message.kind === "requestPreVote" && isStoringVote(core)) return true;
   if (!core.settings.checkQuorum || core.leader === 0) return false;
-  // A leader always holds the lease. Its timer counts to the next quorum check, which a stretched timeout delays.
+  // A leader always holds the lease. Its timer cannot be compared as below, because it runs until the next quorum
+  // check, which the adaptive timeout can delay.
   if (core.role.name === "leader") return true;
   return core.electionElapsedTicks < core.settings.electionTimeoutTicks;
 }

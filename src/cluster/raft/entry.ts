@@ -20,8 +20,8 @@ export interface ConfigurationOperation {
  */
 export interface ConfigurationChange {
   /**
-   * 1: exactly one operation, never joint. 2: any number; an empty change leaves a joint
-   * configuration.
+   * Version 1 has exactly one operation and never uses joint consensus. Version 2 has any number of operations, and an
+   * empty change leaves the joint configuration.
    */
   readonly version: 1 | 2;
   /**

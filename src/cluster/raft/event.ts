@@ -1,7 +1,7 @@
 import type { Configuration } from "#base";
 import type { ReplicaId } from "./entry.ts";
 
-/** Why a message or call was refused. None of these is an error of this replica. */
+/** Why a message or call was rejected. None of these reasons indicates a bug in this replica. */
 export type RefusalReason =
   /**
    * A field has the wrong type or range, the kind is unknown, or the message is for another

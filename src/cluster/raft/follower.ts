@@ -1,5 +1,5 @@
 /**
- * A follower answers its leader, forwards requests to it, and campaigns after an election timeout
+ * A follower responds to its leader, forwards requests to it, and campaigns after an election timeout
  * (paper 5.2).
  */
 import { withFields } from "#base";
@@ -78,7 +78,7 @@ export function forwardTransfer(core: Core, target: ReplicaId): StepResult {
 }
 
 /**
- * Clears the leader without changing the term. The driver calls it when it has seen the leader
+ * Forgets the leader without changing the term. The driver calls it when it has seen the leader
  * fail, so that this replica can grant pre-votes before the election timeout.
  */
 export function forgetLeader(core: Core): StepResult {

@@ -7,7 +7,7 @@ import type { StepResult } from "./result.ts";
 
 export type MessageOf<K extends MessageKind> = Extract<Message, { kind: K }>;
 
-/** For messages of the current term, or without a term. */
+/** The handlers receive only messages that carry the current term or no term. */
 export type Handlers<Role> = {
   readonly [K in MessageKind]: (core: Core, role: Role, message: MessageOf<K>) => StepResult;
 };

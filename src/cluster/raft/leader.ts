@@ -123,7 +123,7 @@ function afterProgress(core: Core, role: LeaderState, from: ReplicaId, progress:
     sendAppend(core, role, from, true);
   }
   if (from === core.id) return;
-  // The acknowledgement may have made room in the window.
+  // The acknowledgement may have freed space in the in-flight window, so send more entries.
   while (sendAppend(core, role, from, false));
   if (from === role.transferTarget && progress.match === core.log.lastIndex) {
     sendTimeoutNow(core, from);
@@ -179,8 +179,8 @@ export function tickLeader(core: Core, role: LeaderState): void {
 }
 
 /**
- * This replica has the longest log, and could win the next election. The stall is recorded as a slow response, which
- * stretches its timeout, so that the other voters time out first.
+ * Steps down after a stall. This replica has the longest log, and could win the next election. The stall is recorded as
+ * a slow response, which stretches its timeout, so that the other voters time out first.
  */
 function resign(core: Core, kind: "storageStalled" | "commitStalled", waitedTicks: number): void {
   core.emit({ kind, term: core.term });
@@ -199,7 +199,10 @@ function checkQuorum(core: Core, role: LeaderState): boolean {
   return true;
 }
 
-/** Proposals are refused until the target leads or an election timeout has passed (thesis 3.10). */
+/**
+ * Starts a leadership transfer. Proposals are rejected until the target leads or an election timeout has passed (thesis
+ * 3.10).
+ */
 export function startTransfer(core: Core, role: LeaderState, target: ReplicaId): StepResult {
   const progress = role.progress.get(target);
   if (progress === undefined || core.membership.isLearner(target)) {
@@ -233,7 +236,7 @@ export function reportUnreachable(role: LeaderState, peer: ReplicaId): void {
   if (progress?.state === "replicate") progress.becomeProbe();
 }
 
-/** Pauses the follower; its next response to an append or a heartbeat resumes replication. */
+/** Pauses replication to the follower until it responds to an append or a heartbeat. */
 export function reportSnapshot(role: LeaderState, peer: ReplicaId, delivered: boolean): void {
   const progress = role.progress.get(peer);
   if (progress?.state !== "snapshot") return;

@@ -1,7 +1,7 @@
-/** The timing of Raft. */
+/** The length of a Raft tick, and the heartbeat interval in ticks. */
 export const tickMs = 10;
 export const heartbeatTicks = 5;
-/** Time without a leader before a campaign: random, one to two times this (250 to 500 ms). */
+/** The minimum election timeout. The actual timeout is random, between one and two times this (250 to 500 ms). */
 export const electionTimeoutTicks = 25;
 /**
  * The adaptive election timeout, as a multiple of the measured response time. A leadership transfer needs two commits,
@@ -13,8 +13,8 @@ export const answerKeptFraction = 0.75;
 /** A leader's timeout is at most this multiple of the configured one: 10 s by default. */
 export const leaderStretchMax = 40;
 /**
- * The maximum multiple on a replica that does not lead: 2 s by default. A campaign only has to outlast network delays,
- * and each lost message costs a whole timeout.
+ * A follower's or candidate's timeout is at most this multiple of the configured one: 2 s by default. A campaign only
+ * has to outlast network delays, and each lost message costs a whole timeout.
  */
 export const campaignStretchMax = 8;
 /**
@@ -24,7 +24,7 @@ export const campaignStretchMax = 8;
 export const storingCreditTimeoutsMax = 20;
 /** A leader resigns because of a slow disk or a stalled commit only after this many of its election timeouts. */
 export const resignAfterTimeouts = 2;
-/** A leader resigns if it commits nothing for this time, while the other voters answer. */
+/** A leader resigns if it commits nothing for this long, although the other voters respond. */
 export const commitTimeoutMs = 5_000;
 /**
  * A report of a hung connection stays valid for this many commit timeouts. If the cause persists, the replacement
@@ -36,7 +36,7 @@ export const commitTimeoutBytes: number = 4 * 1024 * 1024;
 
 /** A probe omits its entries if they exceed this size. They then follow one round trip later. */
 export const probeBytesMax = 4096;
-/** Reads that wait for a quorum round; further ones are refused. */
+/** The maximum number of reads that wait for confirmation by a quorum. Further reads are rejected. */
 export const raftReadsMax = 10_000;
 /** The largest accepted term increase. Elections cannot cause more: it would take one per second for 136 years. */
 export const raftTermJumpMax: number = 2 ** 32;

@@ -45,28 +45,26 @@ export interface AppendEntries extends Envelope {
   readonly previousTerm: number;
   readonly entries: readonly Entry[];
   readonly commit: number;
-  /**
-   * To a damaged replica: the damage ends when `repairIndex` is matched and committed. Otherwise 0.
-   */
+  /** Set for a damaged receiver, which recovers once `repairIndex` is matched and committed. Both are 0 otherwise. */
   readonly damageId: number;
   readonly repairIndex: number;
 }
 
 export interface AppendEntriesResponse extends Envelope {
   readonly kind: "appendEntriesResponse";
-  /** Accepted: the last index that matches. Rejected: the `previousIndex` that does not match. */
+  /** On success, the last matching index. On rejection, the `previousIndex` that did not match. */
   readonly index: number;
   readonly rejected: boolean;
-  /** Rejected: index and term of the follower's highest entry that may match. Otherwise 0. */
+  /** On rejection, the index and term of the follower's highest entry that may match. Both are 0 on success. */
   readonly hintIndex: number;
   readonly hintTerm: number;
-  /** Above 0: the sender may have lost acknowledged entries. Unique per damaged start. */
+  /** Nonzero if the sender may have lost acknowledged entries. Each start with a damaged log uses a new id. */
   readonly damageId: number;
 }
 
 export interface Heartbeat extends Envelope {
   readonly kind: "heartbeat";
-  /** At most the index up to which the follower's log is known to match. */
+  /** The leader's commit index, capped at the index up to which the follower's log is known to match. */
   readonly commit: number;
   /** The round of reads that a response confirms; 0 if none is pending. */
   readonly readRound: number;
@@ -135,7 +133,7 @@ export type Message =
 export type MessageKind = Message["kind"];
 
 /**
- * Confirms a storage task; never sent over a link. `term` and `vote` are those when the task was
+ * Confirms a storage task; never sent over a link. `term` and `vote` have the values from when the task was
  * created.
  */
 export interface StorageAppendResponse extends Envelope {

@@ -51,20 +51,20 @@ export interface RaftOptions {
    */
   readonly validateConfigurationChanges?: boolean;
   /**
-   * Bytes of entries in one message; at least one entry is sent. This and all following limits
+   * The maximum size of the entries in one message; at least one entry is sent. This and all following limits
    * default to no limit.
    */
   readonly messageBytesMax?: number;
   /**
-   * Bytes of committed entries in one `Ready`; at least one entry is returned. Default:
+   * The maximum size of the committed entries in one `Ready`; at least one entry is returned. Default:
    * `messageBytesMax`.
    */
   readonly committedBytesMax?: number;
-  /** Bytes of uncommitted entries on a leader; further proposals are refused. */
+  /** The maximum size of a leader's uncommitted entries. Further proposals are rejected. */
   readonly uncommittedBytesMax?: number;
-  /** Unacknowledged appends to one follower. */
+  /** The maximum number of unacknowledged appends per follower. */
   readonly inflightMessagesMax?: number;
-  /** Bytes of entries in unacknowledged appends to one follower. */
+  /** The maximum size of the entries in unacknowledged appends, per follower. */
   readonly inflightBytesMax?: number;
   /** The election timeout adapts to slow disks and networks (`timing.ts`). Default: false. */
   readonly adaptiveTimeout?: boolean;

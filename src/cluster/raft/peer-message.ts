@@ -1,14 +1,14 @@
 import type { Entry, ReplicaId } from "./entry.ts";
 import type { Message } from "./message.ts";
 
-/** Both ends of a message and its log. On the wire, the connection defines them. */
+/** The log, sender and receiver of a message. They are not encoded, because the connection implies them. */
 export interface Addressed {
   readonly log: string;
   readonly from: ReplicaId;
   readonly to: ReplicaId;
 }
 
-/** A message of the core, with the state of its sender. */
+/** A Raft message, together with the sender's free disk space. */
 export interface RaftEnvelope extends Addressed {
   readonly kind: "raft";
   readonly message: Message;
@@ -22,7 +22,7 @@ export interface RaftEnvelope extends Addressed {
  */
 export interface FetchEntries extends Addressed {
   readonly kind: "fetchEntries";
-  /** Copied to the response. */
+  /** The request id, which the response echoes. */
   readonly request: number;
   /** Index 0 is a ping, and a reversed range asks for entries that the archive has lost; see `PeerEntries`. */
   readonly fromIndex: number;

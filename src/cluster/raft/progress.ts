@@ -26,14 +26,12 @@ export class Progress {
   pendingSnapshot = 0;
   /** A message arrived since the last quorum check. */
   recentActive = false;
-  /** `probe`: a message is unacknowledged. `replicate`: the window is full. */
+  /** Set in `probe` while an append is unacknowledged, and in `replicate` while the in-flight window is full. */
   flowPaused = false;
   readonly inflights: Inflights;
-  /** Above 0: the follower may have lost acknowledged entries and does not count for the quorum. */
+  /** Nonzero if the follower may have lost acknowledged entries. It then does not count towards the quorum. */
   damageId = 0;
-  /**
-   * The damage ends when this entry is committed without the follower and the follower holds it.
-   */
+  /** A damaged follower has recovered once it holds this entry, and the entry is committed without its help. */
   repairIndex = 0;
   /** The highest commit index sent to the follower. */
   #sentCommit = 0;
@@ -116,7 +114,7 @@ export class Progress {
     return commit > this.#sentCommit && this.#sentCommit < this.next - 1;
   }
 
-  /** The follower's log matches up to `index`. Returns false if that was known. */
+  /** Records that the follower's log matches up to `index`. Returns false if that was already known. */
   maybeUpdate(index: number): boolean {
     if (index <= this.match) return false;
     this.match = index;

@@ -28,8 +28,8 @@ export function proposeAsLeader(
   if (!core.membership.has(core.id)) return { kind: "refused", reason: "notMember" };
   if (role.transferTarget !== 0) return { kind: "refused", reason: "transferring" };
   const bytes = bytesOf(proposals);
-  // The first proposal and empty ones are always accepted; otherwise the limit could block a
-  // leader.
+  // A proposal is always accepted if it is empty or nothing is uncommitted. Otherwise the limit could block the leader
+  // forever.
   const waits = role.uncommittedBytes;
   if (waits > 0 && bytes > 0 && waits + bytes > core.settings.uncommittedBytesMax) {
     return { kind: "refused", reason: "uncommittedLimit" };
@@ -54,7 +54,7 @@ export function proposeAsLeader(
 }
 
 /**
- * One change at a time, and only on top of an applied configuration. A new leader treats its whole
+ * Allows one configuration change at a time, and only on top of an applied configuration. A new leader treats its whole
  * log as pending, so it also accepts no change before the first commit of its term, which could be
  * counted with an outdated configuration (Ongaro's correction of 2015).
  */

@@ -85,7 +85,10 @@ export class Raft {
     return this.#core.configurationIndex;
   }
 
-  /** Above 0: the index of a committed entry that a leader's log contradicts. The replica then neither appends, commits nor votes. */
+  /**
+   * The index of a committed entry that a leader's log contradicts; 0 if there is none. A diverged replica does not
+   * append, commit or vote.
+   */
   get divergedIndex(): number {
     return this.#core.divergedIndex;
   }
@@ -138,9 +141,7 @@ export class Raft {
     return role.name === "leader" ? role.progress : new Map();
   }
 
-  /**
-   * Handles a message from a link, which has verified `from`. A refused message changes nothing.
-   */
+  /** Handles a message from a link, which has verified `from`. A rejected message changes nothing. */
   step(message: Message): StepResult {
     const reason = reasonToRefuse(this.#core, message);
     if (reason !== undefined) return this.#core.refuse(message.kind, message.from, reason);
@@ -186,7 +187,7 @@ export class Raft {
     return this.#propose("propose", proposals);
   }
 
-  /** If the leader refuses the change, it appends a no-op entry instead. */
+  /** If the leader rejects the change, it appends a no-op entry instead. */
   proposeConfiguration(change: ConfigurationChange): ProposeResult {
     const payload = encodeConfigurationEntry(change);
     const proposal = this.#core.withoutRecords(ENTRY_TYPE.configuration, payload);
@@ -245,7 +246,7 @@ export class Raft {
     return core.refuse("transferLeadership", core.id, "noLeader");
   }
 
-  /** A follower clears its leader; the term stays. */
+  /** Makes a follower forget its leader, without changing the term. */
   forgetLeader(): StepResult {
     return this.role === "follower" ? follower.forgetLeader(this.#core) : ACCEPTED;
   }
@@ -280,8 +281,8 @@ export class Raft {
   }
 
   /**
-   * The driver has restored the missing entries of a damaged log. The damage ends when the leader
-   * confirms it too.
+   * The driver has restored the missing entries of a damaged log. The replica counts as damaged until the leader has
+   * also confirmed its recovery.
    */
   reportRepaired(): void {
     noteRepaired(this.#core);
@@ -316,7 +317,7 @@ export class Raft {
     return this.#core.log.term(index);
   }
 
-  /** For conformance tests: applies until the next change of role or term. */
+  /** Overrides the randomized election timeout until the role or term changes. For conformance tests only. */
   setElectionTimeout(ticks: number): void {
     this.#core.randomizedTimeoutTicks = ticks;
   }

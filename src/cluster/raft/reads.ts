@@ -13,7 +13,7 @@ export function requestRead(core: Core, role: LeaderState, request: ReadRequest)
   if (role.reads.count >= limits.raftReadsMax) {
     return core.refuse("readIndex", request.from, "readsLimit");
   }
-  // Before the first commit of the term, the commit index may be older than the previous leader's.
+  // Before the first commit of the term, the commit index may lag behind the previous leader's, so the read must wait.
   if (!core.committedInTerm) role.reads.addEarly(request);
   else startRead(core, role, request);
   return ACCEPTED;
@@ -39,7 +39,7 @@ export function startEarlyReads(core: Core, role: LeaderState): void {
   for (const request of role.reads.takeEarly()) startRead(core, role, request);
 }
 
-/** Answers the reads that a quorum has confirmed. Reads that arrived later get a new round. */
+/** Responds to the reads that a quorum has confirmed. Reads that arrived later get a new round. */
 export function answerConfirmed(core: Core, role: LeaderState): void {
   for (const read of role.reads.takeConfirmed(core.membership, core.id)) {
     answerRead(core, read, read.index);

@@ -7,14 +7,17 @@ import type { Ready, SoftState, StorageApply } from "./ready.ts";
 import { isStoringVote } from "./timing.ts";
 
 /**
- * Returns each piece of work once, in the safe order: make durable, then send, then apply (thesis
+ * Returns each unit of work once, in the safe order: make durable, then send, then apply (thesis
  * 3.8).
  */
 export class ReadyQueue {
   readonly #core: Core;
   #softState: SoftState;
   #hardState: HardState;
-  /** Synchronous mode: responses to this replica that count once the last `Ready` is done. */
+  /**
+   * In synchronous mode, the responses addressed to this replica. `advance` delivers them after the last `Ready` is
+   * done.
+   */
   #onAdvance: StorageResponse[] = [];
   #isOut = false;
 
@@ -119,7 +122,7 @@ export class ReadyQueue {
     return same ? undefined : core.hardState;
   }
 
-  /** A newer commit index alone needs no fsync; it may be lost. */
+  /** A newer commit index alone needs no fsync, because losing it is safe. */
   #mustSync(hardState: HardState | undefined): boolean {
     if (hardState === undefined) return false;
     return hardState.term !== this.#hardState.term || hardState.vote !== this.#hardState.vote;

@@ -33,11 +33,11 @@ export interface StorageApply {
 }
 
 /**
- * The next work of the driver. With synchronous storage, in this order: make `hardState`, then
+ * The driver's next batch of work. With synchronous storage, in this order: make `hardState`, then
  * `snapshot` or `entries` durable (with fsync if `mustSync`); send `messages`; apply
  * `committedEntries`; call `advance()`.
  *
- * With asynchronous storage: send `messages` at once, and pass `storageAppend` and `storageApply`
+ * With asynchronous storage: send `messages` immediately, and pass `storageAppend` and `storageApply`
  * to their workers. The other fields repeat the same work for inspection. `advance()` is not
  * called.
  */
@@ -50,7 +50,7 @@ export interface Ready {
   readonly entries: readonly Entry[];
   /** A snapshot to install first; the log then starts after it. */
   readonly snapshot: Snapshot | undefined;
-  /** Returned once per run of the replica. */
+  /** The entries to apply. Each is returned only once, unless the replica restarts. */
   readonly committedEntries: readonly Entry[];
   /** In synchronous mode, send them only after everything above is durable. */
   readonly messages: readonly Message[];

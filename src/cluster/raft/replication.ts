@@ -10,8 +10,8 @@ import type { Progress } from "./progress.ts";
 import type { LeaderState } from "./role.ts";
 
 /**
- * Sends the next entries to a follower, a snapshot if they are compacted, a piece if they are skipped,
- * or only the commit index. Returns true if a message was sent.
+ * Sends a follower its next entries, or only the commit index. Sends a snapshot instead if the entries were compacted,
+ * or a sparse snapshot if the log has gaps there. Returns true if a message was sent.
  */
 export function sendAppend(
   core: Core,
@@ -36,7 +36,7 @@ export function sendAppend(
   if (entries === "compacted") return sendSnapshot(core, progress, to);
   if (entries === "sparse") {
     const piece = core.log.piece({ index: previousIndex, term: previousTerm });
-    // A piece continues the follower's log. Until that is known to match, an empty append probes it.
+    // A sparse snapshot extends the follower's log, so probe with an empty append until that log is known to match.
     if (progress.match === previousIndex) return sendSnapshot(core, progress, to, piece);
     entries = [];
   }
@@ -91,7 +91,7 @@ export function broadcastHeartbeat(core: Core, role: LeaderState): void {
   for (const id of peersOf(core, role)) {
     const progress = role.progress.get(id);
     assert(progress !== undefined, "heartbeats go to members");
-    // Beyond `match`, the follower's log may differ from the committed entries.
+    // Cap the commit index at `match`, because the follower's later entries may differ from the committed ones.
     const commit = Math.min(progress.match, core.log.committed);
     core.send({ kind: "heartbeat", from: core.id, to: id, term: core.term, commit, readRound });
     progress.sentCommit(commit);

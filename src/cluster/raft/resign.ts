@@ -10,7 +10,10 @@ import { isQuorumActive } from "./replication.ts";
 import type { LeaderState } from "./role.ts";
 import { noteAnswer, timeoutTicksOf } from "./timing.ts";
 
-/** Called on each tick, so that appends and acknowledgements pay nothing for the measurement. */
+/**
+ * Measures commit latency and stalls. It runs on each tick, so that appends and acknowledgements pay nothing for the
+ * measurement.
+ */
 export function watchCommits(core: Core, { commits }: LeaderState): void {
   for (const [id, ticks] of commits.hungTicks) {
     if (ticks > 1) commits.hungTicks.set(id, ticks - 1);
@@ -36,7 +39,7 @@ export function watchCommits(core: Core, { commits }: LeaderState): void {
 /**
  * Whether the other voters have committed entries that this leader is still writing, in a fraction of the time that its
  * write has taken so far. The commit index alone would mislead: followers acknowledge a large group of entries in
- * parts, and the leader's storage as a whole.
+ * parts, whereas the leader's storage acknowledges it as a whole.
  */
 export function isStorageBehind(core: Core, { commits }: LeaderState): boolean {
   return (
@@ -47,9 +50,9 @@ export function isStorageBehind(core: Core, { commits }: LeaderState): boolean {
 }
 
 /**
- * Whether a quorum of other voters responds to heartbeats, but acknowledges no entries. Neither the latest commits, nor
- * the leader's own disk, nor the size of the entry explain the wait. The leader's disk is the only indicator when
- * shared storage becomes slow for all voters at once.
+ * Whether a quorum of other voters responds to heartbeats but acknowledges no entries, for longer than recent commit
+ * latency, the leader's own disk or the entry's size can explain. The leader's disk matters because it is the only
+ * indicator when shared storage slows down for all voters simultaneously.
  */
 export function isCommitStalled(core: Core, role: LeaderState): boolean {
   const { commitTimeoutTicks } = core.settings;

@@ -17,7 +17,7 @@ export type ReadIndexResult =
   | { readonly kind: "refused"; readonly reason: RefusalReason };
 
 /**
- * Whether a message was accepted. A refused message changes nothing and is reported to the
+ * Whether a message was accepted. A rejected message changes nothing and is reported to the
  * observer.
  */
 export type StepResult =

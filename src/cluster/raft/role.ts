@@ -6,7 +6,7 @@ export interface FollowerState {
   readonly name: "follower";
 }
 
-/** The answers received, by voter. */
+/** For each voter that has responded, whether it granted its vote. */
 export type Votes = Map<ReplicaId, boolean>;
 
 export interface PreCandidateState {
@@ -30,7 +30,7 @@ export interface CommitWatch {
   timedTicks: number;
   /** The last entry whose commit latency has been measured. */
   measuredIndex: number;
-  /** Ticks for which entries have waited without progress of a voter that the commit needs. */
+  /** How long entries have been pending without progress from any voter that is needed to commit them. */
   stalledTicks: number;
   /** The longest local storage task during `stalledTicks`. */
   storingTicks: number;
@@ -40,7 +40,7 @@ export interface CommitWatch {
 
 export interface LeaderState {
   readonly name: "leader";
-  /** For all members, in ascending order of ids, including the leader if it is a member. */
+  /** The replication state of all members, in ascending order of ids, including the leader if it is a member. */
   progress: Map<ReplicaId, Progress>;
   heartbeatElapsedTicks: number;
   /** The target of the leadership transfer; 0 if there is none. */

@@ -23,7 +23,7 @@ const ROLES: {
 type Handler = (core: Core, role: RoleState, message: Message) => StepResult;
 
 export function stepMessage(core: Core, message: Message): StepResult {
-  // Term 0: a forwarded request, independent of the term.
+  // A forwarded request has term 0, and bypasses both term checks.
   if (message.term > core.term) {
     if (!acceptNewerTerm(core, message)) return ACCEPTED;
   } else if (message.term > 0 && message.term < core.term) {
@@ -42,7 +42,7 @@ function acceptNewerTerm(core: Core, message: Message): boolean {
   const { kind, term, from } = message;
   if (kind === "requestVote" || kind === "requestPreVote") {
     if (isLeaseHeld(core, message)) return false;
-    // The term of a pre-vote is only planned.
+    // A pre-vote carries a term that the sender only plans to enter, so do not adopt it.
     if (kind === "requestPreVote") return true;
   }
   // A granted pre-vote carries the planned term; a rejected one carries the voter's current term.
@@ -54,7 +54,7 @@ function acceptNewerTerm(core: Core, message: Message): boolean {
 
 /**
  * Ignores outdated messages, except from two senders that would otherwise stay stuck: a leader of
- * an older term, which learns the newer term from no vote request when pre-vote or check-quorum is
+ * an older term, which would not learn the newer term from a vote request when pre-vote or check-quorum is
  * on; and a pre-candidate with an older term.
  */
 function answerOlderTerm(core: Core, message: Message): void {

@@ -1,23 +1,23 @@
 /**
  * Keeps elections possible while disks or the network are slow.
  *
- * The configured timeout detects a dead leader. Heartbeats need no disk and follow each other
- * without waiting for an answer, so slowness delays them, but does not widen the gaps between them.
- * A follower that hears a leader therefore keeps this timeout, and failover starts as early as ever.
+ * The configured timeout detects a dead leader. Heartbeats need no disk and are sent without waiting for a response, so
+ * slowness delays them but does not widen the gaps between them. A follower that hears from a leader therefore keeps
+ * the configured timeout, and failover starts as early as usual.
  *
- * Everything else waits for an answer, which needs a round trip and the disk of another voter. So a
- * candidate measures how long votes take, a leader how long commits take, and both stretch their
- * timeout to a multiple of that. Only answers are measured: a dead or partitioned voter stretches
- * nothing. The stretch also widens the random part, which must exceed a round trip to end split votes.
+ * Everything else waits for a response, which takes a round trip and a write to another voter's disk. A candidate
+ * therefore measures vote latency, a leader measures commit latency, and both stretch their timeout to a multiple of
+ * it. Only actual responses are measured, so a dead or partitioned voter has no effect. Stretching also widens the
+ * timeout's random part, which must exceed a round trip to resolve split votes.
  *
- * The first campaign has no measurement yet, and succeeds without one:
- * - The timer runs backwards while the replica stores its term or vote: no message about them has
- *   left yet, and the other disks may need as long. The replica also ignores pre-votes then, because
- *   its answers would leave together with its vote, and start the next election as this one ends.
- * - A vote that arrives after the timeout still counts (`PRE_CANDIDATE`). It arrives before the
- *   voter's answer to the next pre-vote, so the candidate does not outrun a slow voter.
+ * The first campaign has no measurement yet. Two rules let it succeed anyway:
+ * - The timer runs backwards while the replica persists its term or vote, because no message about them has been sent
+ *   yet, and the other disks may take as long. Meanwhile the replica also ignores pre-votes: its responses would be
+ *   sent together with its vote, and would start the next election just as this one completes.
+ * - A vote that arrives after the timeout still counts (`PRE_CANDIDATE`). It arrives before the voter's response to the
+ *   next pre-vote, so the candidate does not outrun a slow voter.
  *
- * Safety depends on none of this.
+ * None of this affects safety.
  */
 import type { Core } from "./core.ts";
 import * as limits from "./limits.ts";
@@ -28,7 +28,7 @@ export function noteAnswer(core: Core, ticks: number): void {
   core.answerTicks = Math.max(ticks, Math.floor(core.answerTicks * limits.answerKeptFraction));
 }
 
-/** The factor by which the configured election timeout is stretched; 1 while answers are quick. */
+/** The factor by which the configured election timeout is stretched; 1 while responses are fast. */
 export function stretchOf(core: Core): number {
   const wanted = (limits.timeoutPerAnswer * core.answerTicks) / core.settings.electionTimeoutTicks;
   const max = core.role.name === "leader" ? limits.leaderStretchMax : limits.campaignStretchMax;

@@ -56,7 +56,7 @@ export function becomeLeader(core: Core): LeaderState {
     ),
     heartbeatElapsedTicks: 0,
     transferTarget: 0,
-    // The log may hold an unapplied change. Treating all of it as pending is cheaper than a search.
+    // The log may hold an unapplied configuration change. Treating the whole log as pending is cheaper than a search.
     pendingConfigurationIndex: lastIndex,
     uncommittedBytes: 0,
     reads: new ReadIndexQueue(),

@@ -16,7 +16,7 @@ type Check<K extends MessageKind> = (
   message: Extract<Message, { kind: K }>,
 ) => RefusalReason | undefined;
 
-/** The types that messages may have. */
+/** The entry types that may appear in messages. */
 const TYPES: ReadonlySet<unknown> = new Set(
   Object.values(ENTRY_TYPE).filter(
     (type) => !FILE_ONLY_TYPES.has(type) && type !== ENTRY_TYPE.skip,
@@ -27,7 +27,7 @@ function isIndex(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 
-/** Checks that these fields are safe integers from 0: indexes, terms or ids. */
+/** Checks that these fields are non-negative safe integers: indexes, terms or ids. */
 function indexes<K extends MessageKind>(
   ...names: readonly (keyof Extract<Message, { kind: K }>)[]
 ): Check<K> {
@@ -76,7 +76,7 @@ const ANSWERS: ReadonlySet<MessageKind> = new Set([
   "readIndexResponse",
 ]);
 
-/** The reason to refuse a message from a link; undefined if it is valid. */
+/** The reason to reject a message from a link; undefined if it is valid. */
 export function reasonToRefuse(core: Core, message: Message): RefusalReason | undefined {
   if (!Object.hasOwn(CHECKS, message.kind)) return "malformed";
   const { from, to, term } = message;

@@ -11,12 +11,12 @@
  *
  * Replicas use two connections per direction: one for heartbeats, votes and reads, and one for entries,
  * so that heartbeats never wait behind large messages. Entries have the same bytes as in the log
- * (`LogWire`). Queues are limited, and further messages are dropped, because Raft repeats them.
+ * (`LogWire`). Queues are limited, and further messages are dropped, because Raft resends them.
  * `PeerCalls` sends other requests between servers over the same links, at most once, and reports
  * whether a failed one may have arrived. The sender of a message is always the server from the
  * handshake.
  *
- * Invariants: a connection is passed on once, with all its bytes unread. Before that, it has a
+ * Invariants: a connection is handed to its protocol once, with all its bytes unread. Before that, it has a
  * timeout; afterwards, it is still closed with the port.
  *
  * Not handled here: certificates and the names in them (`auth`).

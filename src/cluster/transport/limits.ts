@@ -19,41 +19,41 @@ export const otherDescriptors = 256;
  */
 export const connectionsOverMax = 32;
 /**
- * Connections without a first byte that are kept if there is no free descriptor. They may belong to
- * other servers and must not be closed for every new client.
+ * How many connections with an undetermined protocol are kept when file descriptors run out. They may come from other
+ * servers, so new clients must not evict them all.
  */
 export const handshakesSpared = 16;
-/** The same refusal is logged once per client address within this time. */
+/** A rejection is logged once per reason and client address within this interval. */
 export const refusalsLogIntervalMs = 60_000;
 /** The maximum number of rejected connections logged per `refusalsLogIntervalMs`, across all addresses. */
 export const refusalsLoggedMax = 20;
 
-/** Decompressed data in one packet. Peers limit packets to 1,400 bytes before compression. */
+/** The maximum decompressed size of a packet. Peers limit packets to 1,400 bytes before compression. */
 export const gossipPacketInflatedBytesMax: number = 64 * KiB;
-/** One stream message, compressed and decompressed. It contains all members and Serf's state. */
+/** The maximum size of a stream message, before and after decompression. It must fit all members and Serf's state. */
 export const gossipStreamBytesMax: number = 24 * MiB;
 export const gossipStreamInflatedBytesMax: number = 24 * MiB;
 /** The maximum size of Serf's state in a stream message, as in memberlist. */
 export const gossipSerfStateBytesMax: number = 20 * MiB;
 /** The maximum number of member rows in a push/pull. A message with more is rejected as a whole. */
 export const gossipRowsMax: number = gossipMembersMax;
-/** One row, with name and tags. */
+/** The maximum size of one member's row in a push/pull, including its name and tags. */
 export const gossipRowBytesMax: number = 64 * KiB;
 /** The maximum msgpack values per message. All members' Lamport times and all remembered events need less than half. */
 export const gossipValuesMax: number = 256 * KiB;
 /** The total bytes per stream that may be parsed again because a value was still incomplete. */
 export const gossipStreamRereadBytesMax: number = 4 * MiB;
-/** Concurrent streams from other members, as in memberlist, and their total size. */
+/** The maximum number of concurrent inbound streams, as in memberlist, and the total bytes that they may buffer. */
 export const gossipServedStreamsMax = 128;
 export const gossipServedBytesMax: number = 64 * MiB;
-/** The duration of a stream from another member, including the reply. */
+/** The timeout of an inbound stream, including the reply. */
 export const gossipServedStreamMs = 10_000;
-/** Keys in a keyring: the previous, current and next one, and some that were not removed. */
+/** The maximum number of keys in a keyring: enough for the previous, current and next key, plus some leftovers. */
 export const gossipKeysMax = 16;
-/** Addresses of one seed name. */
+/** The maximum number of resolved addresses that are used per seed name. */
 export const joinAddressesMax = 64;
 /**
- * Serf's agent RPC: connections, the size of a request, streams per connection, and the output
+ * Limits of Serf's agent RPC: connections, the size of a request, streams per connection, and the output
  * buffer for a slow client.
  */
 export const ipcConnectionsMax = 64;
@@ -64,26 +64,26 @@ export const ipcBufferBytesMax: number = 1 * MiB;
 export const ipcLastAnswerMs = 1_000;
 /** The maximum size of an agent's response to a command. It must fit all members with all their tags. */
 export const ipcAnswerBytesMax: number = 64 * MiB;
-/** Unanswered queries that were sent to a client. */
+/** The maximum number of queries that await an RPC client's response. The oldest is forgotten first. */
 export const ipcQueriesMax = 256;
-/** Earlier log lines that a new `monitor` receives. */
+/** How many recent log lines are replayed to a new `serf monitor`. */
 export const ipcLogLinesMax = 512;
 
-/** A frame with a heartbeat, a vote or a read. They need less than a hundred bytes. */
+/** The maximum frame size on a control connection. Heartbeats, votes and reads need less than a hundred bytes. */
 export const peerControlFrameBytesMax: number = 1 * KiB;
-/** Queued messages per connection, by number and by bytes. The oldest are dropped. */
+/** The limits of each connection's send queue, in messages and bytes. Beyond them, the oldest messages are dropped. */
 export const peerQueueMessagesMax = 64;
 export const peerQueueBytesMax: number = 8 * MiB;
 /** Both queue limits grow by this factor behind a large entry or append, which would otherwise evict all messages. */
 export const peerQueueLargeFactor = 8;
 /** Payloads up to this size are copied into the frame. Larger ones are written to the socket without a copy. */
 export const peerCopyBytesMax: number = 4 * KiB;
-/** The interval of pings, and the number of missing answers after which a connection is closed. */
+/** The ping interval, and the number of missed pongs after which a connection is closed. */
 export const peerPingIntervalMs = 1_000;
 export const peerPingsMissedMax = 5;
 /** A data connection counts as hung if it was silent for this much longer than the same peer's control connection. */
 export const peerHungMs = 3_000;
-/** Pending calls to other servers, and running calls of one method from one server. */
+/** The maximum number of pending outbound calls, and of running inbound calls per method and calling server. */
 export const peerCallsMax = 1_024;
 export const peerCallsServedMax = 64;
 /** Replaces `peerCallsMax` and `peerCallsServedMax` for long polls, which are counted separately. */
@@ -103,20 +103,20 @@ export const peerRetryMsMin = 50;
 export const peerRetryMsMax = 2_000;
 /** If one address of a server does not respond for this long, its other address is tried in parallel. */
 export const peerNextHostMs = 250;
-/** The minimum interval of early connection attempts, made when the peer sends a hello. */
+/** A peer's hello cuts the reconnection backoff short, but at most once per this interval. */
 export const peerWakePauseMs = 200;
-/** Connected replicas that are not in the configuration. The oldest is dropped first. */
+/** The maximum number of links to replicas outside the configuration. The oldest link is dropped first. */
 export const peersLearnedMax = 64;
-/** The minimum interval between logs of refused or invalid connections. All are counted. */
+/** The minimum interval between log lines about rejected or invalid connections. Metrics still count every one. */
 export const peerComplaintIntervalMs = 1_000;
 /**
- * The minimum interval between logs of the same refusal, and the number of refusals remembered,
- * because clients can cause new ones.
+ * The minimum interval between identical warnings about peer connections, and how many distinct warnings are
+ * remembered. The number is bounded because any client can cause new ones.
  */
 export const peerSameComplaintIntervalMs = 600_000;
 export const peerComplaintsMax = 64;
-/** Connections from other replicas: two per member, and the same number while they are replaced. */
+/** The maximum number of inbound replica connections: two per member, plus two more while those are replaced. */
 export const peerConnectionsMax: number = 4 * raftMembersMax;
-/** The regular expression of a filter, in characters and in compiled instructions. */
+/** The maximum size of a filter's regular expression, in characters and in compiled instructions. */
 export const gossipExpressionCharsMax = 256;
 export const gossipExpressionStepsMax = 2_048;

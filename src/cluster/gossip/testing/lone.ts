@@ -143,7 +143,7 @@ export class Lone {
     for (let left = ms; left > 0; left -= TICK_MS) this.gossip.tick();
   }
 
-  /** Advances the time; every ping, direct or through others, is answered. */
+  /** Advances the time; every ping, direct or through others, is acknowledged. */
   runAnswered(ms: number): void {
     for (let left = ms; left > 0; left -= TICK_MS) {
       const from = this.sent.length;

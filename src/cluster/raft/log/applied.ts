@@ -23,7 +23,7 @@ export function appliedSnapshot(core: Core, snapshot: Snapshot): void {
 }
 
 /**
- * The leader that applied an auto-leave joint configuration proposes its end (thesis 4.3). If the
+ * The leader that applied an auto-leave joint configuration proposes leaving it (thesis 4.3). If the
  * proposal fails because of a leadership transfer, the next applied entry triggers it again, on
  * this leader or the next.
  */

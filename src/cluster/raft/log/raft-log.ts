@@ -32,7 +32,7 @@ export class RaftLog {
   readonly unstable: Unstable;
   readonly #storage: Storage;
   readonly #applyingBytesMax: number;
-  /** The last entry returned for application, applied or not. */
+  /** The last index handed to the driver to apply. The driver may not have applied it yet. */
   #applying: number;
   #applyingBytes = 0;
   #applyingPaused = false;
@@ -145,7 +145,10 @@ export class RaftLog {
     return this.unstable.snapshot ?? this.#storage.snapshot();
   }
 
-  /** The piece that continues a log after `pieceAfter`. `slice` must have returned `sparse` for the next entry. */
+  /**
+   * The sparse snapshot that continues a log after `pieceAfter`. `slice` must have returned `sparse` for the next
+   * entry.
+   */
   piece(pieceAfter: EntryId): Snapshot {
     const end = this.#storage.pieceEnd?.(pieceAfter.index + 1);
     assert(end !== undefined, "storage knows where a sparse segment ends");
@@ -181,8 +184,8 @@ export class RaftLog {
   }
 
   /**
-   * Records that `entries` were returned for application. If they fill the limit, more are returned
-   * only after some are applied.
+   * Records that `entries` were handed to the driver to apply. If they reach the byte limit, no more are handed out
+   * until some have been applied.
    */
   acceptApplying(entries: readonly Entry[], unstableToo: boolean): void {
     const last = entries.at(-1);

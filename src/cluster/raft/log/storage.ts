@@ -6,24 +6,25 @@ export interface HardState {
   readonly term: number;
   /** The replica that received this replica's vote in `term`; 0 if none. */
   readonly vote: ReplicaId;
-  /** May be lost; the replica then learns it again from a leader. */
+  /** The commit index need not survive a crash, because the replica learns it again from a leader. */
   readonly commit: number;
 }
 
 /**
  * Replaces all entries up to `index`. In proglog it is a *prefix marker*: it contains no records,
- * only side state; the leader's first entries follow it.
+ * only the log's state at `index`; the leader's first entries follow it.
  */
 export interface Snapshot {
   readonly index: number;
   readonly term: number;
   /** The configuration applied at `index`. */
   readonly configuration: Configuration;
-  /** Data of the driver; the core does not read it. */
+  /** Opaque data that belongs to the driver. The core does not read it. */
   readonly data: unknown;
   /**
-   * Set for a *piece*, which replaces only the entries after `pieceAfter`. The leader's log has skipped some of them,
-   * so it cannot append them. The follower's driver fetches the rest before it passes the message to the core.
+   * Set for a *sparse snapshot*, which replaces only the entries after `pieceAfter`. The leader's log has gaps in that
+   * range, so the leader cannot send it in appends. The follower's driver fetches the remaining entries before it
+   * passes the message to the core.
    */
   readonly pieceAfter?: EntryId | undefined;
 }
@@ -36,16 +37,17 @@ export interface EntryId {
 
 /**
  * Entries, or why there are none. `unavailable`: they are not in memory; the driver loads them and then calls
- * `Raft.reportEntriesAvailable`. `sparse`: the first one can only be sent in a piece.
+ * `Raft.reportEntriesAvailable`. `sparse`: the first one can only be sent in a sparse snapshot.
  */
 export type Slice = readonly Entry[] | "compacted" | "unavailable" | "sparse";
 
 export interface InitialState {
   readonly hardState: HardState;
-  /** The configuration applied last; without members on a replica that waits to be added. */
+  /** The last applied configuration. It is empty on a replica that is waiting to be added. */
   readonly configuration: Configuration;
   /**
-   * The index of its entry; 0 for the initial one. Entries up to this index are not applied again.
+   * The index of the entry that set `configuration`; 0 for the initial configuration. Configuration entries up to this
+   * index are not applied again.
    */
   readonly configurationIndex: number;
 }
@@ -68,6 +70,6 @@ export interface Storage {
    * 1`.
    */
   snapshot(): Snapshot | undefined;
-  /** Where the piece with this entry ends. Called only after `entries` has returned `sparse` for it. */
+  /** The end of the sparse snapshot that contains entry `low`. Called only after `entries` returned `sparse` for it. */
   pieceEnd?(low: number): Snapshot | undefined;
 }

@@ -35,7 +35,7 @@ export class SortedConfiguration {
     return this.has(id) && !this.isLearner(id);
   }
 
-  /** Whether a single voter decides alone. */
+  /** Whether the configuration has a single voter, which is a quorum by itself. */
   get isSole(): boolean {
     return this.incoming.length === 1 && this.outgoing.length === 0;
   }

@@ -30,7 +30,7 @@ export function jointCommitted(
   return Math.min(majorityCommitted(incoming, ackedIndex), majorityCommitted(outgoing, ackedIndex));
 }
 
-/** `vote` returns undefined for voters that have not answered. */
+/** `vote` returns undefined for voters that have not responded. */
 export function majorityVote(
   voters: readonly ReplicaId[],
   vote: (voter: ReplicaId) => boolean | undefined,

@@ -36,7 +36,7 @@ export function operations(...words: readonly string[]): ConfigurationOperation[
   }));
 }
 
-/** As JSON, a payload would have a property for each byte. */
+/** Replaces the payload with its checksum, because JSON would encode each byte as a property. */
 function comparable(entry: Entry): string {
   return JSON.stringify({ ...entry, payload: crc32c(entry.payload) });
 }

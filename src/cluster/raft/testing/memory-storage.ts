@@ -10,7 +10,7 @@ export const NO_MEMBERS: Configuration = {
   autoLeave: false,
 };
 
-/** A replica's log in memory, for tests. Everything written is durable at once. */
+/** A replica's log in memory, for tests. Everything written is durable immediately. */
 export class MemoryStorage implements Storage {
   hardState: HardState = { term: 0, vote: 0, commit: 0 };
   configuration: Configuration = NO_MEMBERS;

@@ -22,7 +22,7 @@ const TOKEN = /\[(?:\^|(?!\^))(?:\\.|[^\\])(?:\\.|[^\\\]])*\]|\\.|\(\?:|\{(\d+)(
  */
 const COUNT_MAX = 1_000;
 
-/** A part of an expression as RE2 gets it, and the number of instructions that it compiles to. */
+/** A subexpression in the form passed to RE2, and the number of instructions that it compiles to. */
 interface Piece {
   readonly text: string;
   readonly steps: number;
@@ -34,7 +34,7 @@ export function compileExpression(expression: string): Matcher | undefined {
   if (expression.length > limits.gossipExpressionCharsMax) return undefined;
   const text = measured(expression)?.text;
   if (text === undefined) return undefined;
-  // Most servers never see a filter, and need not load the library.
+  // Load the library lazily, because most servers never see a filter.
   const { RE2JS, RE2JSException } = require("re2js") as typeof Re2;
   try {
     const compiled = RE2JS.compile(text);
@@ -46,9 +46,12 @@ export function compileExpression(expression: string): Matcher | undefined {
   }
 }
 
-/** Undefined if the expression is not supported, or a part of it exceeds `gossipExpressionStepsMax`. */
+/**
+ * Rewrites an expression for RE2 and computes its program size. Returns undefined if the expression is unsupported, or
+ * if any part of it exceeds `gossipExpressionStepsMax`.
+ */
 function measured(expression: string): Piece | undefined {
-  /** The pieces before each open group. */
+  /** For each open group, the subexpressions that precede it. */
   const outer: Piece[][] = [];
   let pieces: Piece[] = [];
   for (const [token, min, max = min] of expression.matchAll(TOKEN)) {
@@ -75,14 +78,14 @@ function measured(expression: string): Piece | undefined {
   return outer.length > 0 || whole.steps > limits.gossipExpressionStepsMax ? undefined : whole;
 }
 
-/** Pieces without steps are left out. RE2 would copy them in each repetition, and nothing counts them. */
+/** Omits subexpressions with zero steps, because RE2 would copy them in each repetition without their being counted. */
 function groupOf(pieces: readonly Piece[]): Piece {
   const filled = pieces.filter(({ steps }) => steps > 0);
   const text = `(?:${filled.map((piece) => piece.text).join("")})`;
   return { text, steps: filled.reduce((sum, { steps }) => sum + steps, 0), isRepeatable: true };
 }
 
-/** Each optional copy needs a branch, and a loop one more to jump back. */
+/** Repeats a subexpression. Each optional copy costs a branch instruction, and a loop costs one more to jump back. */
 function repeated(piece: Piece | undefined, min: number, max: number): Piece | undefined {
   if (piece?.isRepeatable !== true || max < min) return undefined;
   const { steps } = piece;
@@ -96,7 +99,7 @@ function atomOf(token: string): Piece | undefined {
   const withoutEscapes = token.replace(/\\(?:[dDwWsS]|[^a-zA-Z0-9])/gu, "_");
   // Rejects an unterminated class or count, an unsupported escape, and a named class.
   if (/^[[{]$|\\|.\[:/su.test(withoutEscapes)) return undefined;
-  // Any punctuation may be escaped, also beyond ASCII, and an escape never begins a range.
+  // Any punctuation may be escaped, including non-ASCII characters, and an escape never begins a range.
   const text = token.replace(
     /\\(.)(-?)/gsu,
     (_, char: string, dash: string) => (char > "~" ? char : `\\${char}`) + (dash && "\\-"),

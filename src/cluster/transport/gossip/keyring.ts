@@ -117,7 +117,7 @@ function open(key: Buffer, sealed: Uint8Array, associated: Uint8Array): Buffer |
   }
 }
 
-/** Removes the padding of version 0, to blocks of 16 bytes as in PKCS #7. */
+/** Removes the PKCS #7 padding (16-byte blocks) that version 0 of the format uses. */
 function unpadded(plaintext: Uint8Array): Uint8Array | undefined {
   const padding = plaintext.at(-1) ?? 0;
   if (padding === 0 || padding > 16 || padding > plaintext.length) return undefined;

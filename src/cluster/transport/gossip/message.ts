@@ -24,7 +24,7 @@ export const TYPE = {
   nack: 11,
   crc: 12,
   error: 13,
-  /** The header for several networks on one port. Serf has no setting for it. */
+  /** memberlist's label header, which separates several clusters on one port. Serf has no setting for it. */
   label: 244,
 } as const;
 
@@ -118,7 +118,7 @@ function accusationOf(fields: StructFields): { incarnation: number; name: string
   return { incarnation, name: fields.text("Node"), from: fields.text("From") };
 }
 
-/** The source stated in a message, if complete. Otherwise the packet's source address counts. */
+/** The source stated in a message, if complete. Otherwise the packet's source address is used. */
 function sourceOf(fields: StructFields): { readonly source?: Source } {
   const address = fields.address("SourceAddr", "SourcePort");
   if (address === undefined || address.port === 0) return {};

@@ -48,7 +48,7 @@ export class MsgpackReader {
 
   /** Reads the next value; null if `state` is not `ok`. Raw values are views of the input. */
   value(depth = 0): Value {
-    // A value of one byte can need sixteen bytes of memory.
+    // Limit the number of values, because a one-byte value can occupy sixteen bytes of memory.
     this.#values += 1;
     if (depth > DEPTH_MAX || this.#values > limits.gossipValuesMax) return this.#fail("bad");
     const head = this.#uint(1);
@@ -125,8 +125,8 @@ export class MsgpackReader {
   }
 
   /**
-   * Does not allocate memory for the claimed count, but grows with the elements, each of which has
-   * at least one byte.
+   * Grows the array as elements are read, instead of allocating for the claimed count. Each element takes at least one
+   * byte, so the input bounds the memory.
    */
   #array(count: number, depth: number): Value {
     const values: Value[] = [];
@@ -226,7 +226,7 @@ export class StructFields {
   number(name: string): number {
     const value = this.#map.get(name) ?? 0;
     const isNumber = typeof value === "number" || typeof value === "bigint";
-    // A forwarded value must be encodable again, so infinite floats and NaN are refused.
+    // A forwarded value must be encodable again, so infinite floats and NaN are rejected.
     const isWritable = isNumber && Math.abs(Number(value)) <= TWO_TO_63;
     return isWritable ? Number(value) : this.#wrong(0);
   }
@@ -245,9 +245,9 @@ export class StructFields {
     return this.list(name).map((value) => textOf(value) ?? this.#wrong(""));
   }
 
-  /** A map of texts. A value of another type counts as empty. */
+  /** A map of strings. A value of another type becomes the empty string. */
   tags(name: string): Record<string, string> {
-    // An assignment would lose a tag with the name `__proto__`.
+    // `fromEntries` keeps a tag named `__proto__`, which an assignment would lose.
     return Object.fromEntries([...this.map(name)].map(([tag, text]) => [tag, textOf(text) ?? ""]));
   }
 

@@ -36,7 +36,7 @@ const CRC_SINCE = 5;
 const NESTING_MAX = 3;
 const COMPOUND_PARTS_MAX = 255;
 
-/** The bytes of a packet in addition to its parts. */
+/** The bytes that the checksum and encryption add to a packet. */
 export function packetOverhead(keyring: Keyring): number {
   return CRC_BYTES + (keyring.isEmpty ? 0 : SEAL_BYTES);
 }

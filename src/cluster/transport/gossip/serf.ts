@@ -41,9 +41,7 @@ const STATUSES: readonly (MemberStatus | undefined)[] = [
   "failed",
 ];
 
-/**
- * Go encodes an empty slice without memory as nil, so empty payloads are written as nil here too.
- */
+/** Go encodes an unallocated slice as nil, so empty payloads are written as nil here too. */
 function orNil(bytes: Uint8Array): Uint8Array | null {
   return bytes.length === 0 ? null : bytes;
 }
@@ -116,7 +114,7 @@ function encodeFilter(filter: QueryFilter): Uint8Array {
   return struct(FILTER_TAG, { Expr: filter.expression, Tag: filter.tag });
 }
 
-/** A member in Serf's format. The status is a number between members, and a word for tools. */
+/** A member in Serf's format. The status is a number in gossip, and a string in the agent RPC. */
 export function memberFields(member: Member, status: string | number): Encodable {
   const { name, address, tags, versions } = member;
   const [pMin = 0, pMax = 0, pCur = 0, dMin = 0, dMax = 0, dCur = 0] = versions;
@@ -311,7 +309,7 @@ export function decodeTags(meta: Uint8Array): Tags {
   if (!isMap(value)) return { role: shown(meta) };
   const tags: [string, string][] = [];
   for (const [name, tag] of value) if (tag instanceof Uint8Array) tags.push([name, shown(tag)]);
-  // An assignment would lose a tag with the name `__proto__`.
+  // `fromEntries` keeps a tag named `__proto__`, which an assignment would lose.
   return Object.fromEntries(tags);
 }
 

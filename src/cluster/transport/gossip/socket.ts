@@ -95,12 +95,12 @@ export class GossipSocket implements AsyncDisposable {
     tcp.on("error", failed);
   }
 
-  /** The bytes of a packet in addition to its messages. */
+  /** The bytes that the checksum and encryption add to a packet. */
   get packetOverheadBytes(): number {
     return packetOverhead(this.keyring);
   }
 
-  /** Starts to pass on received messages. Earlier ones are dropped. */
+  /** Starts delivering received messages to `onInput`. Messages that arrived earlier were dropped. */
   start(onInput: (input: Input) => void): void {
     this.#onInput = onInput;
   }

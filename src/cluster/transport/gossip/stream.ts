@@ -16,7 +16,7 @@ import { decodeSerf, decodeSerfState, encodeSerfState } from "./serf.ts";
 
 /** In the order of their numbers on the wire. */
 const STATES: readonly MemberState[] = ["alive", "suspect", "dead", "left"];
-/** The type byte and the length of the rest. */
+/** The header of an encrypted stream: a type byte and the length of the encrypted data. */
 const SEALED_HEAD_BYTES = 5;
 
 /** Encodes a message for a stream. With a key, the header is authenticated too. */
@@ -145,7 +145,7 @@ export class StreamReader {
   }
 }
 
-/** Limits the repeated parsing of incomplete values, for peers that send single bytes. */
+/** Limits how many bytes of incomplete values are parsed again, in case a peer sends one byte at a time. */
 class Patience {
   #readBytes = 0;
 
@@ -160,7 +160,7 @@ function refused(text: string): { readonly refused: string } {
   return { refused: text };
 }
 
-/** If a message is complete, `more` means that it is truncated. */
+/** Converts `more` into a rejection, for input that is known to be complete: its message must be truncated. */
 function whole(verdict: StreamVerdict): StreamVerdict {
   return verdict === "more" ? refused("cut short") : verdict;
 }

@@ -22,7 +22,7 @@ interface Served {
   readonly socket: Socket;
   /** The bytes held for an incomplete message. */
   heldBytes: number;
-  /** The message is complete and will be answered, even if other streams arrive. */
+  /** The message is complete, so the stream gets its reply and is not evicted for newer streams. */
   isWhole: boolean;
   readonly release: () => void;
   readonly refuse: (what: string, text: string) => void;
@@ -73,7 +73,7 @@ export class GossipServer {
   }
 
   /**
-   * Closes the oldest stream whose message is incomplete or was refused. Returns false if there is
+   * Closes the oldest stream whose message is incomplete or was rejected. Returns false if there is
    * none.
    */
   #dropOldest(): boolean {
@@ -91,7 +91,7 @@ export class GossipServer {
     return false;
   }
 
-  /** Refuses the streams that use the most memory until the total is below the limit. */
+  /** Rejects the streams that use the most memory until the total is below the limit. */
   #dropLargest(): void {
     while (this.#heldBytes > limits.gossipServedBytesMax) {
       const all = [...this.#served.values()];
@@ -102,7 +102,7 @@ export class GossipServer {
 
   #read(stream: number, socket: Socket, from: string): void {
     const { keyring, complaints, onInput } = this.#deps;
-    // Dropped together with its bytes, while the connection may remain open for a while.
+    // `release` drops the reader to free its buffer, because the connection may remain open for a while.
     let reader: StreamReader | undefined = new StreamReader(keyring);
     const hold = (bytes: number): void => {
       this.#heldBytes += bytes - served.heldBytes;

@@ -63,7 +63,7 @@ const BOOTSTRAP_METHODS: ReadonlySet<number> = new Set([
   PEER_METHODS.bootstrapOutcome,
 ]);
 
-/** Answers a call. Thrown errors are returned to the caller. */
+/** Handles a call. Thrown errors are returned to the caller. */
 export type PeerHandler = (
   payload: Uint8Array,
   caller: PeerIdentity,
@@ -73,9 +73,7 @@ export type PeerHandler = (
 export interface CallLinks {
   send(message: Call | Reply, onLost: () => void): void;
   learn(member: ConfigurationMember): void;
-  /**
-   * Connects at once to a replica that has just sent a message. Messages sent meanwhile are queued.
-   */
+  /** Connects immediately to a replica that has just sent a message. Messages sent meanwhile are queued. */
   heard(replicaId: ReplicaId): void;
   /** Registers a listener for closed data connections; returns the unsubscribe function. */
   onEnded(listener: (replicaId: ReplicaId) => void): () => void;
@@ -93,7 +91,7 @@ export interface PeerCallsOptions {
 }
 
 export interface PeerCallOptions {
-  /** The maximum time to wait for an answer. */
+  /** The maximum time to wait for a response. */
   readonly timeoutMs: number;
   /** Stops waiting. The other server may still complete the request. */
   readonly signal?: AbortSignal | undefined;
@@ -106,11 +104,11 @@ interface Pending {
   readonly reject: (error: ProglogError) => void;
 }
 
-/** A server that has announced its stop. */
+/** A server that has announced its shutdown. */
 interface Stopping {
   /** New calls to the server are rejected until this time, or until a connection to it closes or opens. */
   readonly untilMs: number;
-  /** Resolves when no call to it is pending. */
+  /** Resolves when no call to the server is pending. */
   readonly idle: Deferred<Uint8Array>;
 }
 
@@ -121,7 +119,7 @@ const FAILED = 1;
 /**
  * Requests and replies over the links between replicas. A call is sent at most once. An error has
  * `notAppended` if the other server certainly did not handle the call, because it was not sent or
- * was refused. Otherwise the outcome is unknown.
+ * was rejected. Otherwise the outcome is unknown.
  */
 export class PeerCalls {
   readonly #options: PeerCallsOptions;
@@ -129,12 +127,12 @@ export class PeerCalls {
   readonly #observer: Observer;
   readonly #handlers = new Map<number, PeerHandler>();
   readonly #pending = new PendingMap<Pending>();
-  /** The running calls by caller and method, so that slow commands leave room for appends. */
+  /** Counts running calls per caller and method, so that slow commands cannot crowd out appends. */
   readonly #served = new UsageBySubject();
   readonly #stopping = new Map<ReplicaId, Stopping>();
   readonly #unsubscribe: () => void;
   #next: number;
-  /** The long polls among the pending calls. */
+  /** How many of the pending calls are long polls. */
   #longPolls = 0;
   #isClosed = false;
 
@@ -220,9 +218,9 @@ export class PeerCalls {
   }
 
   /**
-   * Resolves when these servers have the replies to all their calls and send no further ones, or after
-   * `limits.peerStoppingMsMax`. A call that is interrupted by a closed connection has an unknown outcome. Servers
-   * before 0.4.0 reject the announcement.
+   * Announces this server's shutdown. Resolves when the peers have the replies to all their calls and send no further
+   * ones, or after `limits.peerStoppingMsMax`. A call that is interrupted by a closed connection has an unknown
+   * outcome. Servers before 0.4.0 reject the announcement.
    */
   async announceStop(peers: readonly ConfigurationMember[]): Promise<void> {
     const options = { timeoutMs: limits.peerStoppingMsMax };
@@ -290,7 +288,7 @@ export class PeerCalls {
     this.#pending.take(call)?.reject(new ProglogError(code, text, { notAppended }));
   }
 
-  /** Replies to the announcement of a stop, if there was one and no call to that server is pending. */
+  /** Replies to a server's shutdown announcement, if it sent one and no call to it is pending. */
   #confirmStop(replicaId: ReplicaId): void {
     const stopping = this.#stopping.get(replicaId);
     if (stopping === undefined) return;
@@ -304,7 +302,7 @@ export class PeerCalls {
 
   #replied({ call, from, status, payload }: Reply, hello: Hello): void {
     // Ignores a reply that is late, or from a server that was not asked. Until there is a
-    // configuration only the name is proved, so the replica id alone does not identify the sender.
+    // configuration only the name is authenticated, so the replica id alone does not identify the sender.
     const asked = this.#pending.get(call)?.to;
     if (asked?.replicaId !== from || asked.name !== hello.from.name) return;
     const pending = this.#pending.take(call);
@@ -357,7 +355,7 @@ export class PeerCalls {
   #reply({ from, to, call, log }: Call, status: number, payload: Uint8Array): void {
     if (this.#isClosed) return;
     assert(payload.length <= baseLimits.peerCallBytesMax, "a reply fits into a frame");
-    // The caller receives no reply and times out.
+    // If the reply is dropped, the caller times out.
     const lost = (): void => this.#observer.count("peer_replies_lost_total");
     this.#options.links.send(
       { kind: "reply", log, from: to, to: from, call, status, payload },
@@ -374,7 +372,7 @@ function refused(
 }
 
 /**
- * An assertion error is not sent as a reply. It is rethrown outside the promise, so that it ends
+ * An assertion error is not sent as a reply. It is rethrown outside the promise, so that it crashes
  * the process.
  */
 function failureOf(caught: unknown): ProglogError {

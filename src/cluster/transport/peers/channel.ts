@@ -16,7 +16,7 @@ export interface ChannelDeps {
   readonly onAnswer: (answer: HelloAnswer) => void;
   /** Called when a message was dropped. */
   readonly onUnreachable: () => void;
-  /** Called when an open connection has ended, with the time for which its pings were unanswered. */
+  /** Called when an open connection has closed. `silentMs` is how long its pings went without a pong. */
   readonly onEnded: (silentMs: number) => void;
   readonly clock: Clock;
   readonly random: Random;
@@ -28,7 +28,7 @@ export interface ChannelDeps {
 /**
  * One of the connections to a peer, which is reopened after failures. Its queue is limited; the
  * oldest messages are dropped first, because the latest ones are the most useful. While the peer is
- * unreachable, messages are dropped immediately, because Raft repeats them.
+ * unreachable, messages are dropped immediately, because Raft resends them.
  */
 export class PeerChannel {
   readonly #deps: ChannelDeps;
@@ -61,7 +61,10 @@ export class PeerChannel {
     return this.#state === "open";
   }
 
-  /** Whether the open connection got pongs for `peerHungMs` while another one was silent for `silentMs`. */
+  /**
+   * Whether this connection received pongs for at least `peerHungMs` of the `silentMs` for which the peer's other
+   * connection was silent.
+   */
   hasOutlived(silentMs: number): boolean {
     if (!this.isOpen || this.#openedAt === undefined) return false;
     const openMs = this.#deps.clock.monotonic() - this.#openedAt;
@@ -82,7 +85,7 @@ export class PeerChannel {
   }
 
   /**
-   * Connects at once, because the peer has just sent a message; messages sent meanwhile are queued.
+   * Connects immediately, because the peer has just sent a message; messages sent meanwhile are queued.
    * The rate is limited: if connections in both directions are accepted but closed immediately,
    * each hello would otherwise trigger the next attempt.
    */
@@ -180,7 +183,7 @@ export class PeerChannel {
     }
   }
 
-  /** A method, because the value can change during each `await`. */
+  /** This is a method so that TypeScript does not narrow the value, which can change during each `await`. */
   #hasEnded(): boolean {
     return this.#isClosed;
   }
@@ -195,7 +198,7 @@ export class PeerChannel {
     return this.#openedAt !== undefined;
   }
 
-  /** Opens a connection and resolves with the reason when it has ended. */
+  /** Opens a connection. Resolves with the reason once the connection has closed or the attempt has failed. */
   async #connect(): Promise<string> {
     const { dial, hello, clock, observer } = this.#deps;
     this.#interrupt = new AbortController();

@@ -5,11 +5,11 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
 /**
- * Connects to the first host that answers. Packets to a former address of a server often get no answer at all. So the
- * next host is tried as soon as one has failed, or is silent for `limits.peerNextHostMs` (RFC 8305). A host that has
- * failed is tried again while another one is silent, because its server may be starting.
+ * Connects to the first host that responds. Packets to a server's previous address often get no response at all, so the
+ * next host is tried as soon as an attempt has failed or has been silent for `limits.peerNextHostMs` (RFC 8305). A
+ * failed host is retried while another is silent, because its server may be starting.
  *
- * Rejects with the error of the first host when each has failed. Aborting `signal` ends all attempts.
+ * Rejects with the first host's error once every host has failed. Aborting `signal` cancels all attempts.
  */
 export function firstReached(
   hosts: readonly string[],

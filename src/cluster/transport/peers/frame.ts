@@ -61,7 +61,7 @@ export class PeerFrameReader {
     this.#bytesMax = bytesMax;
   }
 
-  /** Applies to the following frames. */
+  /** Changes the size limit for subsequent frames. */
   set bytesMax(bytesMax: number) {
     this.#bytesMax = bytesMax;
   }

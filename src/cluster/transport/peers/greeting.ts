@@ -22,7 +22,7 @@ export interface Refused {
   readonly text: string;
 }
 
-/** The server that answers a hello, with its current state. */
+/** The server that responds to a hello, with its current state. */
 export interface Greeter extends PeerIdentity {
   /** The name of its log. */
   readonly log: string;

@@ -31,7 +31,7 @@ export interface PeerIdentity {
   readonly committedIndex: number;
 }
 
-/** The fields at the end of a hello and of a welcome. */
+/** The version information at the end of a hello and of a welcome. */
 export interface PeerProgram {
   /** The highest feature level to which the operator allows the log to be raised. */
   readonly heldLevel: number;
@@ -48,7 +48,7 @@ export interface Hello {
   readonly log: string;
 }
 
-/** Reasons to refuse a hello, in the order of their numbers on the wire, from 1. */
+/** Reasons to reject a hello, in the order of their numbers on the wire, from 1. */
 export const REFUSALS = [
   "protocol",
   "clusterName",
@@ -112,7 +112,7 @@ export function encodeAnswer(answer: HelloAnswer): Frame {
   return finishFrame(writer);
 }
 
-/** Throws `UNAVAILABLE` if the body is not a valid answer. */
+/** Throws `UNAVAILABLE` if the body is not a valid response to a hello. */
 export function decodeAnswer(body: Uint8Array): HelloAnswer {
   const reader = new FieldReader(body, malformed);
   const code = reader.u16();

@@ -17,21 +17,18 @@ export interface IncomingDeps {
   readonly socket: Socket;
   readonly codec: RaftCodec;
   readonly clock: Clock;
-  /** Returns the answer to a hello, and the addresses for the messages after it. */
+  /** Returns the response to a hello, and the sender, receiver and log of the messages that follow it. */
   readonly greet: (hello: Hello) => { readonly answer: HelloAnswer; readonly ends: Ends };
   /** The next message is read only after the promise has resolved. It must not reject. */
   readonly handle: (message: PeerMessage, hello: Hello) => void | Promise<void>;
-  /** Called once. */
+  /** Called once, when the connection has closed. */
   readonly onEnd: (reason: string | undefined, error?: ProglogError) => void;
 }
 
-/**
- * A peer sends a ping every second. Without data for one to two of these intervals, the connection
- * is closed.
- */
+/** A peer pings every second, so a connection is closed if it is silent for one to two of these check intervals. */
 const SILENCE_CHECK_MS = limits.peerPingIntervalMs * limits.peerPingsMissedMax;
 
-/** A connection opened by a peer. It receives a hello, answers it, and then receives messages. */
+/** A connection opened by a peer. It receives a hello, responds to it, and then receives messages. */
 export class IncomingConnection {
   readonly openedAt: number;
   readonly #deps: IncomingDeps;

@@ -18,7 +18,7 @@ export interface PeerAddress {
   /** A host name or an IP address. Names are resolved for each connection. */
   readonly host: string;
   readonly port: number;
-  /** Another host at which the server may have this port, if it is not reached at `host`. */
+  /** An alternative host, which is tried with the same port if the server cannot be reached at `host`. */
   readonly otherHost?: string | undefined;
 }
 
@@ -46,11 +46,12 @@ export interface PeerLinkOptions {
   /** Called when an open data connection has ended. Messages in flight may be lost. */
   readonly onEnded?: ((member: ConfigurationMember) => void) | undefined;
   /**
-   * Called when a data connection has ended that was silent while the control connection was not. With a
-   * wrong MTU, a connection hangs at its first large packet. The peer needs no disk for a pong.
+   * Called when a data connection closes after going silent while the control connection stayed responsive. With a
+   * wrong MTU, a connection hangs at its first large packet. A slow disk cannot be the cause, because a pong needs no
+   * disk I/O.
    */
   readonly onHung?: ((member: ConfigurationMember) => void) | undefined;
-  /** Called with the peer's answer to the hello: its identity, or the reason for a refusal. */
+  /** Called with the peer's response to the hello: its identity, or the reason for a rejection. */
   readonly onAnswer?: ((member: ConfigurationMember, answer: HelloAnswer) => void) | undefined;
   readonly clock?: Clock | undefined;
   readonly random?: Random | undefined;
@@ -131,9 +132,7 @@ export class PeerLink implements AsyncDisposable {
     this.#channels[channelOf(message)].send({ parts, bytes, onLost, isReply });
   }
 
-  /**
-   * Connects at once instead of waiting for the next attempt, because the peer has sent a message.
-   */
+  /** Connects immediately instead of waiting for the next attempt, because the peer has sent a message. */
   wake(): void {
     this.#channels.control.wake();
     this.#channels.data.wake();

@@ -6,7 +6,7 @@ import { PeerLink } from "./link.ts";
 import type { PeerLinkOptions } from "./link.ts";
 import type { PeerMessage } from "./message.ts";
 
-/** Links to the members of the configuration, and to other replicas that need an answer. */
+/** Links to the members of the configuration, and to other replicas that need a response. */
 export class PeerLinks implements AsyncDisposable {
   readonly #options: PeerLinkOptions;
   readonly #members = new Map<ReplicaId, PeerLink>();
@@ -23,13 +23,13 @@ export class PeerLinks implements AsyncDisposable {
     this.#options = withFields(options, { onEnded });
   }
 
-  /** Calls back when a data connection has ended; the result unsubscribes. */
+  /** Registers a listener for closed data connections. Returns a function that unsubscribes. */
   onEnded(listener: (replicaId: ReplicaId) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
-  /** Opens links to these members, and closes those to former members. */
+  /** Opens links to these members, and closes the links to replicas that are no longer members. */
   connect(members: readonly ConfigurationMember[]): void {
     if (this.#isClosed) return;
     const wanted = new Map(members.map((member) => [member.replicaId, member]));
@@ -45,7 +45,7 @@ export class PeerLinks implements AsyncDisposable {
   }
 
   /**
-   * Opens a link to a replica that is not a member here, to answer it. A replica that is being added
+   * Opens a link to a replica that is not a member here, to respond to it. A replica that is being added
    * does not have its leader's configuration yet, and a removed one must learn of its removal.
    */
   learn(member: ConfigurationMember): void {
@@ -58,7 +58,7 @@ export class PeerLinks implements AsyncDisposable {
     if (oldest && this.#learned.size > limits.peersLearnedMax) this.#drop(this.#learned, ...oldest);
   }
 
-  /** Called when a replica has sent a message: if the link is down, connects again at once. */
+  /** Called when a replica has sent a message: if the link is down, reconnects immediately. */
   heard(replicaId: ReplicaId): void {
     (this.#members.get(replicaId) ?? this.#learned.get(replicaId))?.wake();
   }
@@ -71,8 +71,8 @@ export class PeerLinks implements AsyncDisposable {
   }
 
   /**
-   * Reconnects to all replicas, because this server's identity has changed. A log that was prepared from
-   * an archive has members before its server has joined.
+   * Reconnects to all replicas, because this server's identity has changed. This includes the links to members, because
+   * a log prepared from an archive has members before its server has joined.
    */
   renew(): void {
     if (this.#isClosed) return;

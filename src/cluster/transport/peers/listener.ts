@@ -24,7 +24,7 @@ export interface PeerListenerOptions {
   readonly wire: LogWire;
   /** The identity that the certificate proves. Called before the first byte is read. */
   readonly identify: (socket: Socket) => PeerRole;
-  /** Refuses a hello for other reasons than names and ids, such as a removed server. */
+  /** Rejects a hello for reasons other than names and ids, for example because the server was removed. */
   readonly refuses?: ((hello: Hello) => Refused | undefined) | undefined;
   /** Called when a hello was accepted, before the first message. */
   readonly onHello?: ((hello: Hello) => void) | undefined;
@@ -35,7 +35,7 @@ export interface PeerListenerOptions {
   readonly handle: (message: PeerMessage, hello: Hello) => void | Promise<void>;
   /** Called when a peer sent an unknown message (`UNSUPPORTED_FORMAT`) or a damaged one. */
   readonly onFailure?: ((hello: Hello | undefined, error: ProglogError) => void) | undefined;
-  /** Called when a data connection has ended that had gone silent while the peer's heartbeats still arrived. */
+  /** Called when a data connection closes after going silent while the peer's heartbeats still arrived. */
   readonly onHung?: ((hello: Hello) => void) | undefined;
   readonly clock?: Clock | undefined;
   readonly observer?: Observer | undefined;
@@ -92,7 +92,7 @@ export class PeerListener implements AsyncDisposable {
     this.#take(socket, reason);
   }
 
-  /** Ends the connections whose hello matches. Their servers may connect again. */
+  /** Closes the connections whose hello matches. The peers may reconnect. */
   cut(isMeant: (hello: Hello) => boolean, reason = "closed by this server"): void {
     for (const connection of this.#connections.keys()) {
       if (connection.hello !== undefined && isMeant(connection.hello)) connection.cut(reason);
@@ -100,15 +100,15 @@ export class PeerListener implements AsyncDisposable {
   }
 
   /**
-   * Must be called when the configuration has changed. Ends connections that were accepted while
-   * their replica id was unknown here, if it is now that of another server.
+   * Must be called after a configuration change. Closes connections that were accepted while their replica id was
+   * unknown here, if the id turns out to belong to another server.
    */
   membersChanged(): void {
     const members = this.#members;
     this.cut(({ from }) => otherOwner(from, members) !== undefined);
   }
 
-  /** Ends all connections and accepts no more. */
+  /** Closes all connections and accepts no more. */
   async close(): Promise<void> {
     this.#isClosed = true;
     const ended = [...this.#connections.values()];
@@ -184,8 +184,9 @@ export class PeerListener implements AsyncDisposable {
   }
 
   /**
-   * With a wrong MTU, a connection hangs at its first large packet, and the control connection has none.
-   * Both carry a ping every second, so a partition or a pause silences both for the same time.
+   * Reports a data connection that went silent while the control connection did not. With a wrong MTU, a connection
+   * hangs at its first large packet, and the control connection carries only small ones. Both carry a ping every
+   * second, so a partition or a pause would silence both equally.
    */
   #reportIfHung({ hello, heardAt }: IncomingConnection): void {
     if (hello?.channel !== "data" || this.#isClosed) return;

@@ -6,9 +6,9 @@ import type { Addressed, Entry, PeerMessage as LogMessage } from "#cluster/raft"
  */
 export interface Call extends Addressed {
   readonly kind: "call";
-  /** Repeated in the reply. */
+  /** The call id, which the reply echoes. */
   readonly call: number;
-  /** u16. */
+  /** A number from `PEER_METHODS`, encoded as u16. */
   readonly method: number;
   readonly payload: Uint8Array;
 }
@@ -24,7 +24,7 @@ export interface Reply extends Addressed {
 /** All messages between replicas after the handshake. */
 export type PeerMessage = LogMessage | Call | Reply;
 
-/** The wire format of entries and markers, which is that of the log's files. */
+/** The wire format of entries and of prefix markers (snapshot data). It is the same as in the log's files. */
 export interface LogWire {
   /** The size of the header before a payload. */
   readonly headerBytes: number;

@@ -21,7 +21,7 @@ export interface OutgoingDeps {
 }
 
 /**
- * A connection opened by this server. It sends a hello, receives the answer, and then sends
+ * A connection opened by this server. It sends a hello, receives the response, and then sends
  * messages. It receives only pongs; without them, a dead connection would look open for up to 15
  * minutes.
  */
@@ -61,7 +61,7 @@ export class OutgoingConnection {
     return this.#deps.socket.writableLength;
   }
 
-  /** The pings since the last pong. One may be on its way. */
+  /** The number of pings sent since the last pong. One of them may still be in flight. */
   get pingsUnanswered(): number {
     return this.#pingsUnanswered;
   }

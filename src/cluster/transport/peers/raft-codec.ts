@@ -33,7 +33,7 @@ import type { Layout } from "./raft-layout.ts";
 const BODY_HEAD_BYTES = 24;
 const AT = { code: 0, flags: 1, small: 2, count: 4, term: 8, freeBytes: 16 } as const;
 const SMALL_MAX = 0xffff;
-/** Leaves space for headers and numbers. */
+/** The space for entries in a frame, after reserving some for the header and the numeric fields. */
 const ENTRIES_BYTES_MAX = baseLimits.peerEntriesBytesMax - 1024;
 /** A valid frame stays below half of this count, even if `ENTRIES_BYTES_MAX` is filled with empty entries. */
 const ENTRIES: ElementLimit = {
@@ -218,8 +218,8 @@ export class RaftCodec {
   }
 
   /**
-   * index u64 · term u64 · length of the configuration u64 · configuration · the marker up to the
-   * end. For a piece, index and term of the entry before it follow the length.
+   * Layout: index u64 · term u64 · configuration length u64 · configuration · the marker, up to the end of the frame.
+   * In a sparse snapshot, the length is followed by the index and term of the preceding entry.
    */
   #withSnapshot(head: Head, snapshot: Snapshot): Frame {
     const { index, term, configuration, data, pieceAfter } = snapshot;
@@ -248,12 +248,12 @@ export class RaftCodec {
   }
 }
 
-/** A frame that requests or confirms activity. */
+/** A keepalive frame. */
 export function pingFrame(code: "ping" | "pong"): Frame {
   return sealFrame([headOf({ code: OTHER_CODES[code], numbers: [] })]);
 }
 
-/** Whether the body is such a ping or pong. */
+/** Whether the body is a keepalive frame of the given kind. */
 export function isPing(body: Uint8Array, code: "ping" | "pong"): boolean {
   return body.length === BODY_HEAD_BYTES && body[AT.code] === OTHER_CODES[code];
 }

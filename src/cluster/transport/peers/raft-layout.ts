@@ -39,12 +39,12 @@ export const RAFT_LAYOUTS: Readonly<Record<MessageKind, Layout>> = {
 };
 
 /**
- * The number of an `installSnapshot` with a piece. A release without pieces rejects an unknown number, but it would
- * ignore a flag, and replace its whole log by the marker.
+ * The wire code of an `installSnapshot` with a sparse snapshot. It has its own code because older releases reject an
+ * unknown code, whereas they would ignore a flag and replace their whole log with the marker.
  */
 export const PIECE_CODE = 30;
 
-/** The numbers of messages that are not from the core. */
+/** The wire codes of messages that do not come from the Raft core. */
 export const OTHER_CODES = {
   ping: 1,
   pong: 2,

@@ -51,7 +51,7 @@ export function processSlots(): ConnectionSlots {
 
 let knownDescriptorsMax: number | undefined;
 
-/** The soft limit. Node raises it to the hard limit at startup. */
+/** The soft limit on open file descriptors. Node raises it to the hard limit at startup. */
 export function descriptorsMax(): number | undefined {
   return (knownDescriptorsMax ??= descriptorsMaxOfLinux() ?? descriptorsMaxOfReport());
 }
@@ -66,11 +66,11 @@ function descriptorsMaxOfLinux(): number | undefined {
   }
 }
 
-/** Works on each system, but a report takes several milliseconds. */
+/** Reads the limit from Node's diagnostic report, which is portable but takes several milliseconds. */
 function descriptorsMaxOfReport(): number | undefined {
   // Node's types do not include this property yet.
   const report = process.report as NodeJS.ProcessReport & { excludeNetwork: boolean };
-  // Otherwise the report resolves the host name of every peer.
+  // Without `excludeNetwork`, the report resolves the host name of every peer.
   const { excludeNetwork } = report;
   report.excludeNetwork = true;
   try {

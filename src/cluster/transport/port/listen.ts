@@ -8,9 +8,9 @@ import * as limits from "../limits.ts";
 import { bindError } from "./address.ts";
 
 /**
- * The address of `localhost` that a bound address leaves out. Clients choose among the addresses of a
- * name, librdkafka at random, and some do not try a second one. `::` includes IPv4. An address such
- * as 127.0.0.2 has no entry, so that servers on several of those can have the same port.
+ * Maps a bind address to the `localhost` address that it does not cover. Both are needed, because clients pick one of a
+ * name's addresses (librdkafka at random), and some do not try a second one. `::` already includes IPv4. Addresses such
+ * as 127.0.0.2 have no entry, so that servers on several of them can use the same port.
  */
 const OTHER_LOOPBACK: Readonly<Record<string, string>> = {
   "127.0.0.1": "::1",
@@ -21,7 +21,7 @@ const OTHER_LOOPBACK: Readonly<Record<string, string>> = {
 /** The error codes for an address that the machine does not have, for example because it lacks IPv6. */
 const NO_SUCH_ADDRESS: readonly unknown[] = ["EADDRNOTAVAIL", "EAFNOSUPPORT", "EPROTONOSUPPORT"];
 
-/** The event for a port that has only one of the addresses of `localhost`. */
+/** The log event for a port that is bound to only one of the two `localhost` addresses. */
 export const LOOPBACK_INCOMPLETE = "listener.loopback-incomplete";
 
 export interface ListenOptions {
@@ -89,7 +89,7 @@ async function listen(host: string, port: number, options: ListenOptions): Promi
   const server = createServer({ noDelay: true }, options.accept);
   server.listen(port, host);
   await once(server, "listening");
-  // A failed accept (no file descriptors left) must not end the process.
+  // A failed accept (no file descriptors left) must not crash the process.
   server.on("error", (error) => {
     options.observer.log("error", "listener.failed", { error: error.message });
   });

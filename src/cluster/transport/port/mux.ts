@@ -20,7 +20,7 @@ import type { Refusal } from "./tls-refusal.ts";
 export interface Protocol {
   /** The ALPN name. */
   readonly name: string;
-  /** Whether it is accepted even if clients use all available connections. */
+  /** Whether connections with this protocol are accepted even if clients have taken all connection slots. */
   readonly isEssential?: boolean | undefined;
   /** Whether its port sends RST instead of FIN when it is full or closing, so that clients retry. */
   readonly rejectsWithReset?: boolean | undefined;
@@ -181,8 +181,8 @@ export class Mux implements AsyncDisposable {
   }
 
   #take(socket: Socket): void {
-    // A connection may fail at any time, whichever component has it. This is not an error of the
-    // server.
+    // Ignore socket errors: a connection may fail at any time, whichever component owns it, and that is not a server
+    // error.
     socket.on("error", () => undefined);
     if (this.#sockets.size >= this.#connectionsMax) {
       this.#reject(socket);
@@ -339,7 +339,7 @@ class Sniffing {
     if (sniffTls(this.#bytes) === "no") this.#refuse("an unknown protocol");
     else {
       const peer = addressOf(this.#socket);
-      // Any answer without TLS tells the client the reason; OpenSSL reports a wrong version number.
+      // Any plaintext response reveals the cause to the client: OpenSSL reports "wrong version number".
       this.#socket.write(NO_TLS_HERE);
       this.#refuse("the client uses TLS, and this port does not", peer);
     }
@@ -375,9 +375,9 @@ function endOf({ remoteAddress, remotePort, localAddress }: Socket): string {
 }
 
 /**
- * Counts and logs refused connections. Those with a client's address are warnings: at most one per
+ * Counts and logs rejected connections. Rejections with a client's address are warnings: at most one per
  * address and reason within `limits.refusalsLogIntervalMs`, and at most `limits.refusalsLoggedMax`
- * in total. The others have the level debug.
+ * in total. The others are logged at debug level.
  */
 export class RefusalLog {
   readonly #observer: Observer;

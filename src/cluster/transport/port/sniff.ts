@@ -9,7 +9,7 @@ const HTTP2_PREFACE = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "latin1");
 const TLS_START = Buffer.from([0x16, 0x03]);
 const HTTP1_STARTS = METHODS.map((method) => Buffer.from(`${method} `, "latin1"));
 
-/** Whether `bytes` starts with `prefix`, as far as it is known. */
+/** Whether `bytes` starts with `prefix`; `maybe` if it matches so far but is too short. */
 export function sniffPrefix(bytes: Uint8Array, prefix: Uint8Array): Verdict {
   const length = Math.min(bytes.length, prefix.length);
   for (let at = 0; at < length; at++) if (bytes[at] !== prefix[at]) return "no";

@@ -10,7 +10,7 @@ import type { Refusal } from "./tls-refusal.ts";
 export const PEER_SERVER_NAME = "peer.proglog";
 
 export interface TlsListenerOptions {
-  /** The server's certificate and the trusted authorities: `cert`, `key`, `ca`. */
+  /** The server's certificate and the trusted CAs: `cert`, `key`, `ca`. */
   readonly context: SecureContextOptions;
   /** Clients must present a certificate that is signed by `ca`. */
   readonly asksForCertificate: boolean;
@@ -30,7 +30,7 @@ export interface TlsEvents {
 const FIXED: SecureContextOptions = {
   minVersion: "TLSv1.3",
   // A resumed session would skip the verification of the client's certificate, which may have
-  // expired or lost its trusted authority.
+  // expired or whose CA may no longer be trusted.
   secureOptions: constants.SSL_OP_NO_TICKET,
 };
 

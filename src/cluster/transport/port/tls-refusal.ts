@@ -3,7 +3,7 @@ import type { TLSSocket } from "node:tls";
 import { formatAddress } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 
-/** Why a connection was refused. */
+/** Why a connection was rejected. */
 export interface Refusal {
   readonly reason: string;
   /**
@@ -13,7 +13,7 @@ export interface Refusal {
   readonly peer?: string | undefined;
 }
 
-/** Problems of client certificates, by Node's verification codes. */
+/** Descriptions of client certificate problems, by Node's verification code. */
 const CERTIFICATE_PROBLEMS: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: "has expired",
   CERT_NOT_YET_VALID: "is not valid yet",
@@ -22,7 +22,7 @@ const CERTIFICATE_PROBLEMS: Readonly<Record<string, string>> = {
 };
 const UNKNOWN_AUTHORITY = "is signed by an authority that this server does not trust";
 
-/** Problems of handshakes, by OpenSSL's codes. */
+/** Descriptions of handshake failures, by OpenSSL's error code. */
 const HANDSHAKE_PROBLEMS: readonly (readonly [code: RegExp, reason: string])[] = [
   [
     /PEER_DID_NOT_RETURN_A_CERTIFICATE/,

@@ -25,13 +25,13 @@ export interface IpcMember {
   readonly tags: Readonly<Record<string, string>>;
 }
 
-/** A client for the RPC port of an agent, of proglog or Serf. It sends one request at a time. */
+/** A client for the RPC port of a proglog or Serf agent. It sends one request at a time. */
 export class IpcClient implements AsyncDisposable {
   readonly #socket: Socket;
   #bytes: Buffer = Buffer.alloc(0);
   #seq = 0;
 
-  /** Throws `UNAVAILABLE` if no agent answers, and `UNAUTHENTICATED` if the token is wrong. */
+  /** Throws `UNAVAILABLE` if no agent responds, and `UNAUTHENTICATED` if the token is wrong. */
   static async connect(options: IpcClientOptions): Promise<IpcClient> {
     const { host, port, authKey = "", timeoutMs } = options;
     const socket = connect({ host, port });

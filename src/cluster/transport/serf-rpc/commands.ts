@@ -9,7 +9,7 @@ import { follow, monitor, respond } from "./streams.ts";
 const NS_PER_MS = 1_000_000;
 
 type Run = IpcCommand["run"];
-/** Commands with or without a body in the request and in the answer. */
+/** Command constructors. An `ask` has a response body and a `tell` does not. The `Bare` forms have no request body. */
 const tell = (run: Run): IpcCommand => ({ hasBody: true, answersBody: false, run });
 const ask = (run: Run): IpcCommand => ({ hasBody: true, answersBody: true, run });
 const tellBare = (run: Run): IpcCommand => ({ hasBody: false, answersBody: false, run });
@@ -91,7 +91,7 @@ function tagOf({ tags }: Member, tag: string): string {
   return Object.hasOwn(tags, tag) ? (tags[tag] ?? "") : "";
 }
 
-/** Compiles at the first use, once for all members. */
+/** Matches a whole value. The expression is compiled on first use, and reused for all members. */
 function wholeMatcher(expression: string): Matcher {
   let matches: Matcher | undefined;
   return (text) => {
@@ -101,7 +101,7 @@ function wholeMatcher(expression: string): Matcher {
   };
 }
 
-/** Confirms the query at once. The answers follow as records until the query ends. */
+/** Confirms the query immediately, and streams its responses as records until the query finishes. */
 function query(session: IpcSession, seq: number, body: StructFields): void {
   const timeoutMs = Math.floor(body.number("Timeout") / NS_PER_MS);
   const names = body.texts("FilterNodes");

@@ -9,10 +9,7 @@ import { type IpcDeps, IpcSession } from "./session.ts";
 
 const VERSION_MAX = 1;
 
-/**
- * A tool's connection. Requests are handled one after another; records of streams are sent between
- * the answers.
- */
+/** An RPC client's connection. Requests are handled sequentially, and stream records are interleaved with responses. */
 export class IpcConnection {
   readonly #session: IpcSession;
   readonly #socket: Socket;
@@ -56,7 +53,7 @@ export class IpcConnection {
     socket.on("close", forget);
   }
 
-  /** Handles requests one after another, because an answer may take time. */
+  /** Handles requests one after another, because a response may take time. */
   async #takeAll(): Promise<void> {
     this.#isBusy = true;
     while (!this.#socket.destroyed && !this.#isClosing && (await this.#takeOne())) {
@@ -66,7 +63,7 @@ export class IpcConnection {
     if (this.#isClosing) this.#socket.destroySoon();
   }
 
-  /** Waits until the client has read the answers, so that the output buffer stays small. */
+  /** Waits until the client has read the responses, so that the output buffer stays small. */
   async #drained(): Promise<void> {
     const socket = this.#socket;
     if (socket.writableLength <= limits.ipcBufferBytesMax || socket.destroyed) return;

@@ -18,7 +18,7 @@ export interface IpcServerOptions {
   readonly authKey?: string | undefined;
   readonly membership: IpcMembership;
   /**
-   * The action of `serf leave`; resolves when the gossip is left. Default: only leaves the gossip.
+   * Implements `serf leave`, and resolves once the server has left gossip. The default leaves gossip and nothing else.
    */
   readonly leave?: (() => Promise<void>) | undefined;
   readonly log: IpcLog;

@@ -8,7 +8,7 @@ import * as limits from "../limits.ts";
 import type { IpcLog } from "./log.ts";
 import type { IpcMembership } from "./membership.ts";
 
-/** What the server gives to each connection. */
+/** The dependencies that the server passes to each connection. */
 export interface IpcDeps {
   readonly membership: IpcMembership;
   readonly log: IpcLog;
@@ -17,7 +17,7 @@ export interface IpcDeps {
   readonly clock: Clock;
 }
 
-/** What commands use of a connection: its answers and its streams. */
+/** A command's interface to its connection, for sending responses and managing streams. */
 export class IpcSession {
   readonly membership: IpcMembership;
   readonly log: IpcLog;
@@ -25,7 +25,7 @@ export class IpcSession {
   readonly leave: () => Promise<void>;
   /** Aborted when the connection is closed. */
   readonly signal: AbortSignal;
-  /** Queries that were sent to this client and can be answered, by their id. */
+  /** The queries that were delivered to this client and await its response, by id. */
   readonly queries: Map<number, IncomingQuery> = new Map();
   readonly #socket: Socket;
   /** Running streams, by the sequence number of their request. */
@@ -44,7 +44,7 @@ export class IpcSession {
     });
   }
 
-  /** Sends an answer: a header, and optionally a body. */
+  /** Sends a response: a header, and optionally a body. */
   send(seq: number, body?: Encodable, error = ""): void {
     if (this.#socket.destroyed) return;
     this.#socket.write(encodeValue({ Error: error, Seq: seq }));
@@ -77,15 +77,15 @@ export interface IpcCommand {
   /** Whether a body follows the header of the request. */
   readonly hasBody: boolean;
   /**
-   * Whether a body follows the header of the answer, even if it is an error, because clients wait
+   * Whether a body follows the response header, even if it is an error, because clients wait
    * for it.
    */
   readonly answersBody: boolean;
-  /** Runs the command and sends its answer. Thrown errors are sent as the answer. */
+  /** Runs the command and sends its response. A thrown error becomes the response. */
   readonly run: (session: IpcSession, seq: number, body: StructFields) => Promise<void> | void;
 }
 
-/** A member in the format of the tools. */
+/** A member in the format that Serf's CLI expects. */
 export function shownMember(member: Member): Encodable {
   return memberFields(member, member.status);
 }

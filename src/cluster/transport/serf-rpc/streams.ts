@@ -29,7 +29,7 @@ export function monitor(session: IpcSession, seq: number, body: StructFields): v
   unsubscribe = session.log.follow(level, (text) => session.sendRecord(seq, { Log: text }));
 }
 
-/** Answers a query that was received on a stream. */
+/** Responds to a query that was received on a stream. */
 export function respond(session: IpcSession, seq: number, body: StructFields): void {
   const id = body.uint("ID");
   const query = session.queries.get(id);

@@ -12,7 +12,10 @@ const number = fc.maxSafeNat();
 const flag = fc.boolean();
 const u16 = fc.nat(0xffff);
 
-/** Entries of most types, with small payloads, which are copied, and large ones. Levels have a test of their own. */
+/**
+ * Entries of most types, with small payloads, which are copied, and large ones. Feature level entries have their own
+ * test.
+ */
 export const entry: fc.Arbitrary<Entry> = fc
   .record({
     index: number,

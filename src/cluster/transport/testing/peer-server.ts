@@ -113,7 +113,7 @@ export class PeerServer implements AsyncDisposable {
     return this;
   }
 
-  /** Closes the port and all connections, like a process that has ended. */
+  /** Closes the port and all connections, like a process that has exited. */
   async vanish(): Promise<void> {
     await this.mux.close();
   }
@@ -174,7 +174,7 @@ export function indexesOf({ received }: PeerServer): number[] {
   );
 }
 
-/** Resolves when the condition is true. The test runner ends the test otherwise. */
+/** Resolves when the condition is true. If it never is, the test runner's timeout fails the test. */
 export async function until(condition: () => boolean): Promise<void> {
   while (!condition()) await afterTurn();
 }
