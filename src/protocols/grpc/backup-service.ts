@@ -86,8 +86,8 @@ export class BackupService {
     const { backupsMax, backupsPerSubjectMax } = limits;
     const isOwn = this.#running.of(subject) >= backupsPerSubjectMax;
     if (!isOwn && this.#running.total < backupsMax) return undefined;
-    const limit = isOwn ? `${backupsPerSubjectMax} backups of one client` : `${backupsMax} backups`;
-    const message = `this server runs at most ${limit} at a time. Try again when one has ended`;
+    const limit = isOwn ? `${backupsPerSubjectMax} backups per client` : `${backupsMax} backups`;
+    const message = `this server runs at most ${limit} at a time. Retry when one has finished`;
     return reported(this.#observer, limitError("backups", message), subject);
   }
 
@@ -116,7 +116,7 @@ export class BackupService {
 function checkClient(level: number, clientLevelMax = 0): void {
   if (level < SPARSE_LEVEL || level <= clientLevelMax) return;
   throw unsupportedFormat(
-    `the log has feature level ${level}, which this "proglog backup" does not support: use the version of the server, or a newer one`,
+    `the log has feature level ${level}, which this "proglog backup" does not support: use the server's version or a newer one`,
   );
 }
 

@@ -147,7 +147,7 @@ export class HealthServer {
         const text = await metrics();
         response.setHeader("content-type", PROMETHEUS_TYPE);
         end(200, text);
-      } else end(404, '{"status":"only GET of /healthz, /readyz and /metrics is answered here"}');
+      } else end(404, '{"status":"this port serves only GET /healthz, /readyz and /metrics"}');
     } catch (error) {
       end(500, JSON.stringify({ status: ProglogError.from(error).message }));
     }

@@ -101,7 +101,7 @@ function tooLargeError(code: TooLargeCode, bytes: number, bodyBytesMax: number):
   );
   const bytesMax = isRecord ? Math.min(recordLimit, bodyBytesMax) : bodyBytesMax;
   const hint = isRecord
-    ? `; a record has at most ${bytesMax} of key, value and headers${sizeAdvice(recordLimit + 1)}`
+    ? `; a record has at most ${bytesMax} bytes of key, value and headers${sizeAdvice(recordLimit + 1)}`
     : "";
   return new ProglogError(code, `the body has more than ${bodyBytesMax} bytes${hint}`, {
     details: { bytes: String(bytes), bytesMax: String(bytesMax) },

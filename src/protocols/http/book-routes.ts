@@ -56,7 +56,7 @@ export async function consumeOne(context: GatewayContext, exchange: HttpExchange
   const inQuery = readQuery(exchange.search, ["offset"]).get("offset");
   const body = await exchange.readBody("RECORD_TOO_LARGE");
   if (inQuery !== undefined && body.length > 0) {
-    throw invalid("the offset is given in the query and in the body: give it once");
+    throw invalid("the offset is set in both the query and the body: remove one");
   }
   if (inQuery === undefined && body.length === 0) {
     throw invalid('the offset is missing: send the body {"offset":0}, or request /?offset=0');
@@ -103,7 +103,7 @@ function readBytes(object: JsonObject, name: string, path: string): Uint8Array |
   const text = fieldOf(object, name);
   if (text === undefined || text === null) return text;
   if (typeof text === "string") return decodeBase64(text, `${path}"${name}"`);
-  throw invalid(`${path}"${name}" must be bytes as base64, not ${describe(text)}`);
+  throw invalid(`${path}"${name}" must be a base64 string, not ${describe(text)}`);
 }
 
 function readHeaders(value: unknown, warnings: string[]): RecordHeader[] | undefined {

@@ -94,7 +94,7 @@ export class HttpConnections {
       begin(open);
     } else if (open.isRefused || connection.waiting === this.#requestsAheadMax) {
       account.close();
-      this.#cut(socket, "the client sends too many requests before it reads the answers");
+      this.#cut(socket, "the client sent too many requests without reading the responses");
     } else {
       connection.waiting += 1;
       last.once("close", () => {

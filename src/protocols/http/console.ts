@@ -112,7 +112,7 @@ export class ConsoleFiles {
     this.#files ??= readFiles(this.#directory).catch((cause: unknown) => {
       this.#files = undefined;
       const code = (cause as NodeJS.ErrnoException).code ?? "unknown error";
-      const message = `the files of the console cannot be read from dist/console (${code}): in a checkout, run npm run build`;
+      const message = `the console files cannot be read from dist/console (${code}): in a checkout, run npm run build`;
       throw new ProglogError("UNAVAILABLE", message, { cause });
     });
     return this.#files;
@@ -124,7 +124,7 @@ function nameIn(files: Files, path: string): string {
   const name = path.slice(HOME.length);
   if (files.has(name) && Object.hasOwn(TYPES, extname(name))) return name;
   if (!name.startsWith(ASSETS)) return PAGE;
-  const message = `the console has no file ${quote(path)}: reload the page, which may be of another version`;
+  const message = `the console has no file ${quote(path)}: reload the page, which may be from another version`;
   throw new ProglogError("UNKNOWN_METHOD", message);
 }
 

@@ -216,7 +216,7 @@ export class HttpGateway implements ExchangeHost {
         exchange.headers = withFields(exchange.headers, { "retry-after": "1" });
         throw new ProglogError(
           "UNAVAILABLE",
-          "the server has not enough memory for further requests: retry later",
+          "the server does not have enough memory for more requests: retry later",
         );
       }
       if (isOfConsole) {

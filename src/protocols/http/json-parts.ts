@@ -142,7 +142,7 @@ export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Prom
     lookAt = at + STRETCH_BYTES;
     if (loop.isOver) await loop.next();
   }
-  if (positions !== undefined) throw invalid(`${name} is not JSON: a list in it has no end`);
+  if (positions !== undefined) throw invalid(`${name} is not JSON: a list is missing its closing bracket`);
   frame.push(bytes.subarray(framedTo));
   const join = (): Buffer => Buffer.concat(frame);
   const json = isLargeJson(bytes)
@@ -175,6 +175,6 @@ function isBlank(bytes: Buffer, start: number, end: number): boolean {
 function tooMany(entriesMax: number): ProglogError {
   return new ProglogError(
     "BATCH_TOO_LARGE",
-    `a list of the body has more than ${entriesMax} entries`,
+    `a list in the body has more than ${entriesMax} entries`,
   );
 }

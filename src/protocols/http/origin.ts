@@ -79,7 +79,7 @@ export class OriginCheck {
       if (!isOfOtherPage(request, socket, hasPassword)) return NO_HEADERS;
       throw new ProglogError(
         "PERMISSION_DENIED",
-        "requests from web pages of other sites are not allowed",
+        "requests from web pages on other sites are not allowed",
       );
     }
     if (this.#isOwn(request, origin)) return NO_HEADERS;

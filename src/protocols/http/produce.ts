@@ -195,7 +195,7 @@ async function appendByKey(
 ): Promise<void> {
   if (request.expectedOffset !== undefined || request.stamp !== undefined) {
     const name = request.stamp === undefined ? "expected_offset" : "producer";
-    throw invalid(`"${name}" applies to one partition: give its number instead of partition=all`);
+    throw invalid(`"${name}" applies to one partition: specify a partition number instead of partition=all`);
   }
   const { topics, clock } = context;
   const loop = new SharedLoop(clock);
@@ -277,7 +277,7 @@ async function placeAndAppend(
 }
 
 function noRoomInBatch(): ProglogError {
-  return new ProglogError("BATCH_TOO_LARGE", "the records do not fit into one batch");
+  return new ProglogError("BATCH_TOO_LARGE", "the records do not fit into one batch: send fewer records per request");
 }
 
 /** Reads one record or `{"records":[…]}`, with the conditions in the same object. */

@@ -279,7 +279,7 @@ export class HttpRecordStream implements TopicSink {
 export function checkRoomInIds(partitionsCount: number): void {
   if (partitionsCount <= limits.eventIdPartitionsMax) return;
   throw invalid(
-    `the topic has ${partitionsCount} partitions, and an event id has room for the offsets of ${limits.eventIdPartitionsMax}: add event_ids=false or read NDJSON, and resume with "offset"`,
+    `the topic has ${partitionsCount} partitions, but an event id holds at most ${limits.eventIdPartitionsMax} offsets: add event_ids=false or read NDJSON, and resume with "offset"`,
   );
 }
 

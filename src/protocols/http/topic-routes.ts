@@ -110,7 +110,7 @@ function readSettings(body: JsonObject): TopicSettings {
     const isFlag = unit === "keep_unfinished";
     const name = isFlag ? RETENTION_UNFINISHED : `retention.${unit}`;
     if (Object.hasOwn(given, name)) {
-      throw invalid(`${name} is given in "retention" and in "settings": give it once`);
+      throw invalid(`${name} is set in both "retention" and "settings": remove one`);
     }
     if (isFlag) settings.push([name, flagOf(limit, unit) ? "keep" : "delete"]);
     else settings.push([name, limitAsSetting(limit, name)]);

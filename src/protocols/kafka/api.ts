@@ -122,7 +122,7 @@ class MessageCodecs {
     if (codec === undefined) {
       const { name, min, max } = this.#table;
       if (!(version >= min && version <= max)) {
-        throw invalid(`${name} has no version ${version} here; supported are ${min} to ${max}`);
+        throw invalid(`${name} version ${version} is not supported; use versions ${min} to ${max}`);
       }
       codec = structCodec(this.#table[this.#kind], version, isFlexible(this.#table, version));
       this.#codecs.set(version, codec);

@@ -67,7 +67,7 @@ type Attempt =
   | { readonly hasRoom: true; readonly answer: Promise<WriteAnswer | undefined> }
   | { readonly hasRoom: false; readonly workBytes: number };
 
-const NO_LEADER = "the server knows no leader, but the other servers may have one";
+const NO_LEADER = "this server has no known leader, but the other servers may have one";
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
 const kinds = new Map<Handler, CallKind>(
@@ -144,7 +144,7 @@ export class KafkaConnection {
       this.#proceed();
     });
     const unwatch = options.memory.whileCrowded(() => this.#giveWay());
-    const forget = this.#login.onRevoked(() => this.#refuse("its user has changed or is removed"));
+    const forget = this.#login.onRevoked(() => this.#refuse("the client's user was changed or removed"));
     const timer = setTimeout(() => this.#checkLogin(), baseLimits.loginTimeoutMs);
     socket.on("close", () => {
       this.#state.client.isConnected = false;
@@ -166,7 +166,7 @@ export class KafkaConnection {
     if (!isOpen || caller === undefined || this.#account.subject === caller.subject) return;
     this.#account.subject = caller.subject;
     if (this.#options.services.admit?.(this.#socket, caller.subject) !== false) return;
-    this.#options.onRefused("the client has its share of connections", this.#clientId);
+    this.#options.onRefused("the client has reached its connection limit", this.#clientId);
     this.disconnect();
   }
 
@@ -342,7 +342,7 @@ export class KafkaConnection {
     }
     const what = handler === undefined ? `API ${apiKey}` : handler.name;
     throw invalid(
-      `the client uses ${what} in version ${apiVersion}, which this server does not have`,
+      `the client uses ${what} version ${apiVersion}, which this server does not support`,
     );
   }
 
@@ -535,8 +535,8 @@ export class KafkaConnection {
     // Count checks instead of elapsed time, so that a server pause is not blamed on the client.
     this.#progress.stalledMs += limits.kafkaCrowdedCheckMs;
     if (this.#progress.stalledMs < (isUnread ? limits.kafkaUnreadMs : limits.kafkaUnsentMs)) return;
-    const what = isUnread ? "read its answers" : "send the rest of its request";
-    this.#refuse(`the client does not ${what}, and other requests wait for the memory`);
+    const what = isUnread ? "read its responses" : "send the rest of its request";
+    this.#refuse(`the client does not ${what}, and other requests are waiting for the memory`);
   }
 
   /** Releases the connection's memory. A running request keeps its memory until it finishes. */

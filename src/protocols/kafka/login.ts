@@ -132,7 +132,7 @@ export class KafkaLogin {
       const errorMessage =
         authentication === undefined
           ? "this server has no users with passwords"
-          : "SaslHandshake must come first, and once";
+          : "SaslHandshake must be sent exactly once, before SaslAuthenticate";
       return { errorCode: KAFKA_ERROR.illegalSaslState, errorMessage, authBytes: NOTHING };
     }
     try {

@@ -58,5 +58,5 @@ export class Timeouts {
 }
 
 function timedOut(): DOMException {
-  return new DOMException("the timeout of the request has passed", "TimeoutError");
+  return new DOMException("the request timed out", "TimeoutError");
 }

@@ -27,14 +27,14 @@ const TYPES: Readonly<
   Record<TypeName, { readonly accepts: (value: string) => boolean; readonly what: string }>
 > = {
   boolean: { accepts: (value) => /^(true|false)$/i.test(value), what: '"true" or "false"' },
-  string: { accepts: () => true, what: "a text" },
+  string: { accepts: () => true, what: "a string" },
   int: {
     accepts: (value) => settingInteger(value, 32) !== undefined,
-    what: "a whole number of 32 bits",
+    what: "a 32-bit integer",
   },
   long: {
     accepts: (value) => settingInteger(value, 64) !== undefined,
-    what: "a whole number of 64 bits",
+    what: "a 64-bit integer",
   },
   double: { accepts: (value) => !Number.isNaN(Number.parseFloat(value)), what: "a number" },
   list: { accepts: () => true, what: "a list" },
@@ -66,7 +66,7 @@ const STORED: Readonly<Record<StoredSettingName, TopicConfig>> = {
       CODECS.includes(value) ? undefined : `it must be one of ${CODECS.join(", ")}`,
   },
   "compression.zstd.level": config("int", 3),
-  "errors.deadletterqueue.group.enable": missing("there are no share groups"),
+  "errors.deadletterqueue.group.enable": missing("share groups are not supported"),
   "file.delete.delay.ms": config("long", 60_000),
   "flush.messages": config("long", 1),
   "flush.ms": config("long", 0),
@@ -154,7 +154,7 @@ export function configProblem(
   if (name !== "min.insync.replicas") return undefined;
   const count = Number(value);
   if (count >= 1 && count <= votersCount) return undefined;
-  return `min.insync.replicas must be from 1 to ${votersCount}, the number of servers that vote`;
+  return `min.insync.replicas must be from 1 to ${votersCount}, the number of voters`;
 }
 
 /**

@@ -148,7 +148,7 @@ export class WireReader {
 
   #checkConverted(moreBytes: number): void {
     if (this.convertedBytes + moreBytes <= limits.kafkaConvertedBytesMax) return;
-    throw invalid(`its texts and numbers have more than ${limits.kafkaConvertedBytesMax} bytes`);
+    throw invalid(`its strings and numbers exceed ${limits.kafkaConvertedBytesMax} bytes`);
   }
 
   /** Counts array elements that need much more memory than bytes in the message. */
@@ -213,7 +213,7 @@ function isUnknown(): boolean {
 }
 
 function unexpectedNull(type: string): never {
-  throw invalid(`a ${type} is null, which this field does not allow`);
+  throw invalid(`a non-nullable ${type} is null`);
 }
 
 /**

@@ -81,7 +81,7 @@ const recordProperties = {
     ],
   },
   timestamp_ms: {
-    description: "Milliseconds since 1970. Absent or 0: the server's clock.",
+    description: "Milliseconds since 1970. If absent or 0, the server's clock is used.",
     ...ref("WholeNumber"),
   },
   offset: {
@@ -144,18 +144,18 @@ const topicEpoch = {
   type: "integer",
   minimum: 1,
   description:
-    "Tells the topic from earlier ones with the same name. Later ones have a higher epoch. Absent for `default`.",
+    "Distinguishes the topic from earlier topics with the same name. A recreated topic has a higher epoch. Absent for `default`.",
 };
 
 const produceResponse = {
   type: "object",
   required: ["offsets"],
   properties: {
-    offsets: { type: "array", items: ref("Offset"), description: "In the order of the records." },
+    offsets: { type: "array", items: ref("Offset"), description: "The offsets, in record order." },
     partitions: {
       type: "array",
       items: WHOLE,
-      description: "With `partition=all`: in the same order.",
+      description: "With `partition=all`: each record's partition, in the same order.",
     },
     duplicate: {
       type: "boolean",
@@ -174,7 +174,7 @@ const record = {
   properties: {
     offset: described("The record's offset in its partition.", ref("Offset")),
     timestamp_ms: { type: "integer", description: "Milliseconds since 1970." },
-    topic: { type: "string", description: "Like `partition`, only with `partition=all`." },
+    topic: { type: "string", description: "The record's topic. Reads include it only with `partition=all`." },
     partition: described(
       "The record's partition. Reads include it only with `partition=all`.",
       WHOLE,
@@ -250,7 +250,7 @@ const offsets = {
     lowest: { description: "The lowest offset that can be read.", ...WHOLE },
     next: { description: "One past the highest committed offset.", ...WHOLE },
     last_erasure: {
-      description: "Another number after each erasure in the partition; absent if there is none.",
+      description: "Changes after each erasure in the partition; absent if nothing was erased.",
       ...ref("Offset"),
     },
     visible_end: {
@@ -258,7 +258,7 @@ const offsets = {
       ...ref("Offset"),
     },
     stable: {
-      description: "Where reads wait for an open transaction; absent if there is none.",
+      description: "The offset at which an open transaction blocks reads; absent if there is none.",
       ...WHOLE,
     },
     at_timestamp: {
@@ -366,11 +366,11 @@ const READ_ERRORS = { 404: "There is no record at this offset, or no such topic.
 
 const APPEND_ERRORS = {
   404: "There is no such topic.",
-  409: "The producer's stamp is unknown, fenced, or out of sequence.",
+  409: "The producer is unknown, fenced, or out of sequence.",
   412: "The next offset is not the expected one.",
   413: "The body, a record or the batch is too large.",
   429: "Too many records are waiting to be appended, or the disk is full.",
-  504: "The time limit passed. The records may have been appended.",
+  504: "The request timed out. The records may have been appended.",
 };
 
 const TOPIC = [
@@ -383,7 +383,7 @@ const TOPIC = [
 const OTHER_PARTITIONS: Json = {
   [PARTITIONS_HEADER]: {
     description:
-      "The number of partitions, if the topic has several and the request has named none.",
+      "The number of partitions, if the topic has several and the request specifies none.",
     schema: WHOLE,
   },
 };
@@ -396,20 +396,20 @@ const TOPIC_TO_READ = [
   ...TOPIC,
   inQuery(
     "topic_epoch",
-    "Only the topic with this epoch. If another one has its name now, the request fails.",
+    "Require this topic epoch. The request fails if the topic has been recreated.",
     ref("Offset"),
   ),
   inQuery(
     "topic_epoch_min",
-    "The topic with this epoch, or a later one with its name. `min_offset` does not apply to a later one.",
+    "Require this topic epoch or a later one. `min_offset` is ignored if the epoch is later.",
     ref("Offset"),
   ),
-  inQuery("linearizable", "First get everything that was acknowledged before the request.", {
+  inQuery("linearizable", "Include all writes that were acknowledged before the request.", {
     type: "boolean",
   }),
 ];
 
-const DECODE = inQuery("decode", "Replace keys and values that name a registered schema by JSON.", {
+const DECODE = inQuery("decode", "Decode keys and values that use a registered schema to JSON.", {
   type: "boolean",
 });
 
@@ -450,7 +450,7 @@ const produceRecords = operation("produceRecords", {
     inQuery("expected_offset", "NDJSON only: see `ProduceRequest`.", ref("Offset")),
     inQuery(
       "producer_id",
-      "NDJSON only. Give all three `producer_` parameters or none.",
+      "NDJSON only. Set all three `producer_` parameters or none.",
       ref("Offset"),
     ),
     inQuery("producer_epoch", "NDJSON only. The producer epoch.", {
@@ -483,7 +483,7 @@ const consumeRecords = operation("consumeRecords", {
   description: [
     "NDJSON with one record per line, or server-sent events if the client accepts them, with the offset",
     "as the event's id. An error before the first record has an error status, unless the stream has waited",
-    "for new records or is that of an `EventSource`. A later one is the last line (an `Error`), or the event",
+    "for new records or the client is an `EventSource`. A later error is the last line (an `Error`), or the event",
     "`failure` if a retry cannot succeed. With `from=end`, events begin with an id without data, so that",
     "an `EventSource` that reconnects before its first record continues at the same offset. By default",
     "NDJSON ends at the last committed record, and events continue with new records; see `follow`.",
@@ -506,7 +506,7 @@ const consumeRecords = operation("consumeRecords", {
     ),
     inQuery(
       "event_ids",
-      `With \`partition=all\`. False: events have no ids, which is required above ${limits.eventIdPartitionsMax} partitions.`,
+      `With \`partition=all\`. If false, events have no ids, which is required above ${limits.eventIdPartitionsMax} partitions.`,
       { type: "boolean" },
     ),
     {

@@ -39,7 +39,7 @@ const ERRORS = {
   404: "There is no such topic, partition, offset or consumer group.",
   409: "The group has members or workers.",
   413: "The body is too large.",
-  429: "The log has no room for the change.",
+  429: "The log has no capacity for the change.",
   504: "The leader did not respond in time.",
 } as const;
 

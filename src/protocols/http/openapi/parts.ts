@@ -39,7 +39,7 @@ export const NOT_APPENDED: Json = {
 const COMMON_ERRORS: Readonly<Record<string, string>> = {
   400: "The request is invalid. The message says why.",
   401: "The client has no certificate or password that identifies it.",
-  403: "The caller lacks the permission, or the `Host` or `Origin` is not allowed. The allowed origin `*` does not cover changes of topics.",
+  403: "The caller lacks the permission, or the `Host` or `Origin` is not allowed. The allowed origin `*` does not cover topic changes.",
   500: "The server or its disk failed.",
   503: "Temporarily unavailable: retry later.",
 };

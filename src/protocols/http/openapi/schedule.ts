@@ -28,9 +28,9 @@ export const SCHEDULE_SCHEMAS: Json = {
 const post = operation("schedule", {
   tag: "Records",
   summary: "Append delayed, cron or deduplicated records, or cancel pending ones",
-  description: "The changes are applied in their order, all or none.",
+  description: "The changes are applied atomically and in order.",
   parameters: [
-    { ...inQuery("topic", "It cannot be `default`.", { type: "string" }), required: true },
+    { ...inQuery("topic", "The topic, other than `default`.", { type: "string" }), required: true },
     inQuery("create", "Create the topic if it does not exist.", { type: "boolean" }),
   ],
   requestBody: { required: true, content: json("ScheduleRequest") },
@@ -38,8 +38,8 @@ const post = operation("schedule", {
   errors: {
     404: "There is no such topic or partition.",
     413: "A record or the body is too large.",
-    429: "There is no room for another `dedupe_id` or call, or the disk is full.",
-    504: "The time limit passed. Changes with `dedupe_id` can be repeated.",
+    429: "There are too many deduplication ids or calls, or the disk is full.",
+    504: "The request timed out. Changes with `dedupe_id` are safe to retry.",
   },
   errorHeaders: NOT_APPENDED,
 });

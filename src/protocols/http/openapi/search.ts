@@ -15,13 +15,13 @@ const OFFSETS = {
 export const SEARCH_SCHEMAS: Json = {
   SearchBound: {
     description:
-      "`start`, `end`, an offset, a time of appending such as `2026-01-31T12:00:00Z`, or one offset for each partition. For partitions beyond the list, it is their start.",
+      "`start`, `end`, an offset, an append time such as `2026-01-31T12:00:00Z`, or one offset for each partition. Partitions beyond the list use their start offset.",
     oneOf: [{ type: "string" }, WHOLE, OFFSETS],
   },
   SearchRequest: bodyOf("SearchRequest", {
     ignore_case: { default: false },
     fields: {
-      description: "Where the text is looked for. `headers` are their names and values.",
+      description: "The record fields to search. `headers` covers header names and values.",
       minItems: 1,
       default: SEARCH_FIELDS,
     },
@@ -36,7 +36,7 @@ export const SEARCH_SCHEMAS: Json = {
       minimum: 1,
       maximum: baseLimits.recordBytesMax,
       default: baseLimits.recordBytesMax,
-      description: "Larger records are cut to about this size.",
+      description: "Larger records are truncated to about this size.",
     },
   }),
   SearchPage: answerOf("SearchResponse", { from: OFFSETS, to: OFFSETS, end: OFFSETS }),
@@ -54,7 +54,7 @@ export function searchOperation(parameters: readonly unknown[]): Json {
     content: json("SearchPage"),
     errors: {
       404: "The topic or the partition does not exist, or `from` is beyond the end.",
-      429: "Too many searches of this client wait.",
+      429: "The client has too many queued searches.",
     },
   });
 }

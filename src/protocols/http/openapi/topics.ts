@@ -18,7 +18,7 @@ const changeFields = {
     type: "integer",
     minimum: 1,
     maximum: baseLimits.topicPartitionsMax,
-    description: "It cannot decrease. Default for a new topic: 1.",
+    description: "The number of partitions, which cannot decrease. Default for a new topic: 1.",
   },
   retention: {
     type: "object",
@@ -35,7 +35,7 @@ const changeFields = {
     additionalProperties: false,
   },
   settings: {
-    description: "With Kafka's names. In a change, an empty value removes one.",
+    description: "Topic settings, by their Kafka names. In a change, an empty value removes the setting.",
     ...settings,
   },
 };
@@ -56,13 +56,13 @@ export const TOPIC_SCHEMAS: Json = {
 
 const NAME = [TOPIC_NAME];
 const UNKNOWN = { 404: "There is no such topic." };
-const TOO_MANY = { 429: "The cluster has no room for more partitions." };
+const TOO_MANY = { 429: "The cluster has no capacity for more partitions." };
 
 const WARNINGS = {
   warnings: {
     type: "array",
     items: { type: "string" },
-    description: "The settings that are stored and have no effect, and a retention of 0.",
+    description: "Warnings about settings that are stored but have no effect, and about a retention of 0.",
   },
 };
 
@@ -101,7 +101,7 @@ const createTopic = operation("createTopic", {
     },
     WARNINGS,
   ),
-  errors: { 409: "The topic exists.", ...TOO_MANY },
+  errors: { 409: "The topic already exists.", ...TOO_MANY },
   errorHeaders: NOT_APPENDED,
 });
 

@@ -18,7 +18,7 @@ const settings = bodyOf("WorkSettings", {
     ],
   },
   attempts: {
-    description: `The failures after which a record becomes a dead letter. Default: ${baseLimits.attemptsDefault}. With \`unlimited\`, a failing record holds up its key or partition instead.`,
+    description: `The number of failures after which a record becomes a dead letter. Default: ${baseLimits.attemptsDefault}. With \`unlimited\`, a failing record holds up its key or partition instead.`,
     oneOf: [{ type: "integer", minimum: 1 }, { const: "unlimited" }],
   },
 });
@@ -71,7 +71,7 @@ const work = operation("work", {
     { ...inQuery("group", "The name of the group.", { type: "string" }), required: true },
     inQuery(
       "topic_epoch",
-      "Only the topic with this epoch. If another one has its name now, the request fails.",
+      "Require this topic epoch. The request fails if the topic has been recreated.",
       ref("Offset"),
     ),
   ],
@@ -80,8 +80,8 @@ const work = operation("work", {
   errors: {
     404: "There is no such topic.",
     413: "The body is too large.",
-    429: "There is no room for another group or waiting call, or the disk is full.",
-    504: "The time limit passed. Repeat the call with the same `request_id`.",
+    429: "There are too many groups or waiting calls, or the disk is full.",
+    504: "The request timed out. Retry with the same `request_id`.",
   },
 });
 

@@ -39,7 +39,7 @@ const OF_CLUSTER: ReadonlyMap<string, number> = new Map([
 const NO_ACLS = {
   errorCode: KAFKA_ERROR.securityDisabled,
   errorMessage:
-    "the access list of proglog is kept in a file: edit --acl-policy-file on each server",
+    "proglog's ACL is kept in a file: edit --acl-policy-file on each server",
 } as const;
 
 interface Binding {
@@ -62,7 +62,7 @@ export async function describeAcls(
   const lines = call.services.accessLines?.();
   if (lines === undefined) return { ...NO_ACLS, resources: [] };
   if (!call.isAllowedSomewhere) {
-    const errorMessage = "the client needs the permission to administer the cluster";
+    const errorMessage = "the client needs permission to administer the cluster";
     return { errorCode: KAFKA_ERROR.clusterDenied, errorMessage, resources: [] };
   }
   const resources = new Map<

@@ -74,7 +74,7 @@ async function create(name: string, call: KafkaCall): Promise<void> {
     if (error.code !== "RESOURCE_EXHAUSTED") throw error;
     // The topic table is full, and its reserve accepts only topics with one partition and no settings.
     await createByAppend(call.topics, name, call.origin);
-    const reason = `"${name}" has one partition and no retention: ${error.message}`;
+    const reason = `"${name}" was created with one partition and no retention: ${error.message}`;
     call.services.observer.log("warn", "kafka.topic-not-created", { code: error.code, reason });
   }
 }

@@ -29,7 +29,7 @@ export async function describeCluster(
     return refuse(KAFKA_ERROR.mismatchedEndpointType, "this is a broker, not a controller");
   }
   if (endpointType !== ENDPOINT.brokers) {
-    return refuse(KAFKA_ERROR.unsupportedEndpointType, `there is no endpoint type ${endpointType}`);
+    return refuse(KAFKA_ERROR.unsupportedEndpointType, `unknown endpoint type ${endpointType}`);
   }
   const { clusterId, live } = await call.currentBrokers();
   return {
@@ -84,7 +84,7 @@ export async function alterReplicaLogDirs(
   const isOperator = call.isAllowedSomewhere;
   if (isOperator && dirs.some(({ path }) => path !== LOG_DIRECTORY)) {
     const reason =
-      "a server keeps all partitions in --data-dir: to move them, stop it and move that directory";
+      "a server keeps all partitions in --data-dir: to move them, stop the server and move that directory";
     call.services.observer.log("warn", "kafka.move-refused", { reason });
   }
   const errorOf = (path: string, topic: string, partition: number): number => {

@@ -70,7 +70,7 @@ export async function describeConfigs(
       };
     };
     if (!KINDS.has(resourceType)) {
-      return refuse(KAFKA_ERROR.invalidRequest, `there is no resource type ${resourceType}`);
+      return refuse(KAFKA_ERROR.invalidRequest, `unknown resource type ${resourceType}`);
     }
     if (resourceType !== RESOURCE.topic) {
       if (!call.isAllowedSomewhere)
@@ -84,14 +84,14 @@ export async function describeConfigs(
       return refuse(KAFKA_ERROR.topicDenied, "the client may not use this topic");
     }
     if (!isTopicName(resourceName)) {
-      return refuse(KAFKA_ERROR.invalidTopic, "a topic cannot have this name");
+      return refuse(KAFKA_ERROR.invalidTopic, "the topic name is invalid");
     }
     const topic = call.topics.named(resourceName);
     if (topic === undefined) {
       return refuse(KAFKA_ERROR.unknownTopicOrPartition, "there is no such topic");
     }
     if (shown.isFull) {
-      const text = `an answer has at most ${ANSWER_ELEMENTS_MAX} settings: ask for fewer topics at once`;
+      const text = `a response is limited to ${ANSWER_ELEMENTS_MAX} settings: request fewer topics at a time`;
       return refuse(KAFKA_ERROR.policyViolation, text);
     }
     const configs = topicConfigs(
@@ -242,7 +242,7 @@ function changedBy(
   const changed = new Map<string, string | null>();
   for (const { name, value, configOperation } of operations) {
     if (changed.has(name)) {
-      throw refusal(KAFKA_ERROR.invalidRequest, `the request has ${name} more than once`);
+      throw refusal(KAFKA_ERROR.invalidRequest, `the request lists ${name} more than once`);
     }
     if (configOperation === OPERATION.delete) {
       changed.set(name, null);
@@ -251,7 +251,7 @@ function changedBy(
     } else if (configOperation === OPERATION.set) {
       changed.set(name, value);
     } else if (configOperation !== OPERATION.append && configOperation !== OPERATION.subtract) {
-      throw refusal(KAFKA_ERROR.invalidConfig, `there is no operation ${configOperation}`);
+      throw refusal(KAFKA_ERROR.invalidConfig, `unknown config operation ${configOperation}`);
     } else if (isListConfig(name)) {
       const given = new Set(settingItems(value));
       const items = settingItems(present[name] ?? TOPIC_CONFIGS.get(name)?.value ?? "");
@@ -279,7 +279,7 @@ async function alterEach<Asked extends Resource>(
   const outcomes = await attemptEach(call, items, async ({ resource }) => {
     const { resourceType, resourceName: name } = resource;
     if (resourceType !== RESOURCE.topic) {
-      const text = "only settings of topics can be changed: a server has a configuration file";
+      const text = "only topic settings can be changed: set server settings in the server's configuration file";
       throw refusal(KAFKA_ERROR.invalidRequest, text);
     }
     checkMayChange(call, name);
@@ -300,7 +300,7 @@ async function alterEach<Asked extends Resource>(
     const all = settingsForLog({ ...settings, ...retention.settings });
     await control.ask("SetTopic", { name, partitions: 0, settings: all }, call.access());
     for (const setting of retention.kept) {
-      const reason = `${setting} of "${name}" was reset, but the server's default would delete more records: to apply it, set that value`;
+      const reason = `${setting} of "${name}" was reset, but the server's default would delete more records: to apply the default, set its value explicitly`;
       observer.log("warn", "kafka.retention-kept", { topic: name, reason });
     }
     await call.topics.readBarrier(call.ending);

@@ -78,7 +78,7 @@ function coordinatorOf(keyType: number, call: KafkaCall): Found {
       !call.mayUseCluster("monitor") && call.access("EndTxn")?.refusalAtStart() !== undefined;
     if (isDenied) return refuse(KAFKA_ERROR.transactionalIdDenied, "the client may not produce");
   } else if (keyType !== GROUP) {
-    return refuse(KAFKA_ERROR.invalidRequest, "this is no kind of coordinator");
+    return refuse(KAFKA_ERROR.invalidRequest, `unknown coordinator key type ${keyType}`);
   } else if (!call.isAllowedSomewhere) {
     return refuse(KAFKA_ERROR.groupDenied, "the client may not consume");
   }
@@ -86,7 +86,7 @@ function coordinatorOf(keyType: number, call: KafkaCall): Found {
   const leader = live.find(({ nodeId }) => nodeId === leaderId);
   if (leader === undefined) {
     const reason = call.topics.servers().servers.some(({ isLeader }) => isLeader)
-      ? "the leader has announced no address for the clients of this port: check that all servers have it"
+      ? "the leader advertises no address for this listener: check that the listener is configured on all servers"
       : "the cluster has no leader at the moment";
     return refuse(KAFKA_ERROR.coordinatorNotAvailable, reason);
   }
@@ -433,7 +433,7 @@ export async function describeGroups(
     const known = group?.isModern === true ? undefined : group;
     if (known === undefined && call.version >= NOT_FOUND_SINCE) {
       const errorMessage =
-        group === undefined ? "there is no such group" : "this is no classic group";
+        group === undefined ? "there is no such group" : "the group is not a classic group";
       return { errorCode: GROUP_ERROR.groupNotFound, errorMessage, groupId, ...unknown };
     }
     const authorizedOperations = includeAuthorizedOperations

@@ -212,7 +212,7 @@ function checkSize({ length }: Uint8Array, settings: TopicSettings): void {
 
 /** The error for a partition that was rejected before its batch was examined. */
 function refusalWith(errorCode: number): ProglogError {
-  const message = `the partition was refused with error ${errorCode}`;
+  const message = `the batch was rejected with Kafka error ${errorCode}`;
   const details = { kafka: String(errorCode) };
   return new ProglogError("UNAVAILABLE", message, { details, notAppended: true });
 }
@@ -252,7 +252,7 @@ function batchError(
   }
   if (baseOffset !== 0) return invalid(`a batch begins with offset ${baseOffset} instead of 0`);
   if (version < ZSTD_SINCE && batchCodec(batch) === BATCH_CODEC.zstd) {
-    const errorMessage = `a client needs version ${ZSTD_SINCE} of Produce for zstd`;
+    const errorMessage = `zstd compression requires Produce version ${ZSTD_SINCE} or later`;
     return { errorCode: KAFKA_ERROR.unsupportedCompression, errorMessage };
   }
   if (transaction !== undefined || !isTransactionalBatch(batch)) return undefined;

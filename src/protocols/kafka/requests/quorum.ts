@@ -20,7 +20,7 @@ export async function describeQuorum(
   call: KafkaCall,
 ): Promise<Response> {
   if (!call.isAllowedSomewhere) {
-    const errorMessage = "the client needs the permission to monitor the cluster";
+    const errorMessage = "the client needs permission to monitor the cluster";
     return { errorCode: KAFKA_ERROR.clusterDenied, errorMessage, topics: [] };
   }
   const refuse = async (errorCode: number, errorMessage: string): Promise<Response> => ({
@@ -34,7 +34,7 @@ export async function describeQuorum(
   const asked =
     topics.length === 1 && topics[0]?.topicName === RAFT_TOPIC ? topics[0].partitions : [];
   if (asked.length !== 1 || asked[0]?.partitionIndex !== 0) {
-    return refuse(KAFKA_ERROR.unknownTopicOrPartition, `ask only for partition 0 of ${RAFT_TOPIC}`);
+    return refuse(KAFKA_ERROR.unknownTopicOrPartition, `only partition 0 of ${RAFT_TOPIC} can be described`);
   }
   let status: ClusterStatus;
   try {

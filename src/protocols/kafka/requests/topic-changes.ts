@@ -56,7 +56,7 @@ export function attemptEach<Item extends { readonly name: string }, Result exten
   return answerEach(call, byName, async ([name, item]): Promise<Outcome & Partial<Result>> => {
     try {
       if (item === "repeated") {
-        throw refusal(KAFKA_ERROR.invalidRequest, "the request has this name more than once");
+        throw refusal(KAFKA_ERROR.invalidRequest, "the request lists this name more than once");
       }
       const result = await work(item);
       return { name, errorCode: KAFKA_ERROR.none, errorMessage: null, ...result };
@@ -95,9 +95,9 @@ export function replicasProblem(
   brokerIds: readonly number[],
   voters: readonly number[],
 ): string | undefined {
-  if (brokerIds.length === 0) return "a partition needs a replica";
+  if (brokerIds.length === 0) return "a partition needs at least one replica";
   const unknown = brokerIds.find((id) => !voters.includes(id));
-  return unknown === undefined ? undefined : `there is no server ${unknown} that votes`;
+  return unknown === undefined ? undefined : `broker ${unknown} is not a voter in this cluster`;
 }
 
 /** The replication factor of an explicit replica assignment. Throws unless all replicas are voters. */

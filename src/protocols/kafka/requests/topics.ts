@@ -44,7 +44,7 @@ export async function createTopics(
     checkAs(KAFKA_ERROR.invalidTopic, () => checkTopicName(name));
     // Check this first, because a program that creates its topics at each start ignores only this error.
     if (call.topics.named(name) !== undefined) {
-      throw new ProglogError("TOPIC_EXISTS", `the topic "${name}" exists`);
+      throw new ProglogError("TOPIC_EXISTS", `the topic "${name}" already exists`);
     }
     const { partitions, factors } = shapeOf(topic, voters, newTopics.partitions);
     const empty = configs.find(({ value }) => value === null);
@@ -99,12 +99,12 @@ function shapeOf(
     return { partitions: count, factors: replicationFactor === DEFAULT ? [] : [replicationFactor] };
   }
   if (numPartitions !== DEFAULT || replicationFactor !== DEFAULT) {
-    const text = "a request with replicas cannot have a number of partitions or replicas";
+    const text = "a replica assignment cannot be combined with a partition count or replication factor";
     throw refusal(KAFKA_ERROR.invalidRequest, text);
   }
   const indexes = new Set(assignments.map(({ partitionIndex }) => partitionIndex));
   if (assignments.some((_, index) => !indexes.has(index))) {
-    throw refusal(KAFKA_ERROR.invalidReplicaAssignment, "the partitions must be 0, 1, 2 and so on");
+    throw refusal(KAFKA_ERROR.invalidReplicaAssignment, "the assigned partitions must be numbered consecutively from 0");
   }
   const factors = assignments
     .toSorted((a, b) => a.partitionIndex - b.partitionIndex)
@@ -117,7 +117,7 @@ function checkReplicationFactor(factor: number, votersCount: number): void {
   if (factor === DEFAULT || (factor >= 1 && factor <= votersCount)) return;
   throw refusal(
     KAFKA_ERROR.invalidReplicationFactor,
-    `the replication factor must be from 1 to ${votersCount}, the number of servers that vote, not ${factor}`,
+    `the replication factor must be from 1 to ${votersCount}, the number of voters, not ${factor}`,
   );
 }
 

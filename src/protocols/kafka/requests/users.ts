@@ -21,7 +21,7 @@ export async function describeUserScramCredentials(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DESCRIBE_USER_SCRAM_CREDENTIALS>> {
   if (!call.isAllowedSomewhere) {
-    const errorMessage = "the client needs the permission to administer the cluster";
+    const errorMessage = "the client needs permission to administer the cluster";
     return { errorCode: KAFKA_ERROR.clusterDenied, errorMessage, results: [] };
   }
   const users = call.services.authentication?.users();
@@ -33,7 +33,7 @@ export async function describeUserScramCredentials(
   const results = await answerEach(call, repeats, ([user, isRepeated]) => {
     const keys = users?.get(user)?.keys;
     if (isRepeated) {
-      const errorMessage = "the request has this user more than once";
+      const errorMessage = "the request lists this user more than once";
       return { user, errorCode: KAFKA_ERROR.repeatedResource, errorMessage };
     }
     if (keys === undefined) {
@@ -58,7 +58,7 @@ export async function alterUserScramCredentials(
 ): Promise<ResponseOf<typeof ALTER_USER_SCRAM_CREDENTIALS>> {
   const errorCode = KAFKA_ERROR.policyViolation;
   const errorMessage =
-    "the users of proglog are kept in a file: edit --kafka-users-file on each server, with lines from proglog kafka-user";
+    "proglog's users are kept in a file: edit --kafka-users-file on each server, with lines from proglog kafka-user";
   const users = new Set<string>();
   await answerEach(call, [...deletions, ...upsertions], ({ name }) => users.add(name));
   return { results: Array.from(users, (user) => ({ user, errorCode, errorMessage })) };
@@ -73,6 +73,6 @@ export function alterClientQuotas({
 }: RequestOf<typeof ALTER_CLIENT_QUOTAS>): ResponseOf<typeof ALTER_CLIENT_QUOTAS> {
   const errorCode = KAFKA_ERROR.policyViolation;
   const errorMessage =
-    "proglog has no quotas: each authenticated client gets a share of the server's memory and connections, without a setting";
+    "proglog has no quotas: each authenticated client automatically gets a share of the server's memory and connections";
   return { entries: entries.map(({ entity }) => ({ errorCode, errorMessage, entity })) };
 }
