@@ -5,7 +5,7 @@ import { notSent } from "./not-sent.ts";
 import type { ConnectOptions, RecordsOptions } from "./options.ts";
 import { warnOfIgnoredFields } from "./warnings.ts";
 
-/** The record to append, as bytes. Throws `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`. */
+/** Validates a record for an append, and returns it as bytes. Throws `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`. */
 export function checkAppend(
   input: ProducerRecord,
   expectedOffset: number | undefined,
@@ -29,7 +29,7 @@ export function inBytes(record: ProducerRecord): RecordInput {
   return encodeTexts(record, utf8);
 }
 
-/** Throws `INVALID_ARGUMENT` unless the value is a safe integer from 0 on. */
+/** Throws `INVALID_ARGUMENT` unless the value is a non-negative safe integer. */
 export function checkOffset(offset: number, name = "an offset"): void {
   if (Number.isSafeInteger(offset) && offset >= 0) return;
   const given: unknown = offset;
@@ -45,7 +45,7 @@ export function checkTarget<T extends RequestedTarget>(target: T): T {
   return target;
 }
 
-/** The topic of a client's own methods; empty: `default`. Throws `INVALID_ARGUMENT`. */
+/** The topic that a client's own methods use. An empty string means `default`. Throws `INVALID_ARGUMENT`. */
 export function ownTopic({ topic, log }: ConnectOptions): string {
   if (topic === undefined || log === undefined || topic === log) return topic ?? log ?? "";
   throw invalid(

@@ -43,7 +43,7 @@ export class BackupReader {
     this.#timeoutMs = timeoutMs;
   }
 
-  /** The server's log, once it has everything that was acknowledged before this call. */
+  /** Returns the state of the server's log, once the server has every entry that was acknowledged before this call. */
   barrier(signal?: AbortSignal): Promise<BackupState> {
     return this.#lock.run(() => this.#barrier(signal));
   }

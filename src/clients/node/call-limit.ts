@@ -47,6 +47,6 @@ export interface AttemptOptions {
   readonly isRepeatable: (error: ProglogError) => boolean;
   /** Limits how many calls run concurrently. */
   readonly slots: Semaphore;
-  /** For all attempts together. Default: `timeoutMs` of the client. */
+  /** The timeout for all attempts together. Defaults to the client's `timeoutMs`. */
   readonly timeoutMs?: number;
 }

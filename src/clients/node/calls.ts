@@ -34,13 +34,16 @@ import {
 import { PartitionCounts } from "./topics/partition-counts.ts";
 import { UnnamedPartitions } from "./topics/unnamed-partitions.ts";
 
-/** What all topics of a client share. */
+/** The connection, settings and state that all topics of a client share. */
 export class Calls {
   readonly connection: Connection;
-  /** For calls that name a topic and no partition. Undefined: 0, with a warning if there are more. */
+  /**
+   * Applies to calls that name a topic but no partition. If undefined, they use partition 0, and the client warns if
+   * the topic has more partitions.
+   */
   readonly defaultPartition: typeof ALL_PARTITIONS | undefined;
   readonly timeoutMs: number;
-  /** For a call that can read a whole topic. */
+  /** The timeout of calls that may have to read a whole topic. */
   readonly slowTimeoutMs: number;
   readonly recordBytesMax: number;
   readonly retry: RetryPolicy;
@@ -52,14 +55,14 @@ export class Calls {
   readonly buffering: Set<{ close(): Promise<void> }> = new Set();
   readonly counts: PartitionCounts;
   readonly unnamed: UnnamedPartitions;
-  /** Separate limits, so that unanswered appends do not delay reads. */
+  /** Appends and reads have separate concurrency limits, so that pending appends do not delay reads. */
   readonly appends: Semaphore = new Semaphore(limits.clientCallsMax);
   readonly reads: Semaphore = new Semaphore(limits.clientCallsMax);
   readonly budget: RetryBudget = new RetryBudget();
   readonly address: string;
   readonly #testLink: TestLink;
   readonly #writesTraces: boolean;
-  /** The ends of the partitions that this client has written to. */
+  /** The offset after this client's last append to each partition, for read-your-writes consistency. */
   readonly #ownEnds = new Map<string, OwnEnd>();
   /** The most recently used partition in `#ownEnds`. */
   #newest: (RequestedTopic & { readonly key: string }) | undefined;
@@ -88,12 +91,12 @@ export class Calls {
       options.timeoutMs === undefined ? apiLimits.erasureTimeoutMs : this.timeoutMs;
   }
 
-  /** The headers for records that are appended now, if any. */
+  /** The trace headers for records that are appended now, if any. */
   traceHeaders(): readonly RecordHeader[] | undefined {
     return this.#writesTraces ? activeTraceHeaders() : undefined;
   }
 
-  /** A call that only reads. */
+  /** Makes a read-only unary call, with retries. */
   read<T>(
     name: LogMethodName,
     request: Buffer,
@@ -105,7 +108,7 @@ export class Calls {
     );
   }
 
-  /** Repeats a call that only reads. */
+  /** Runs a read-only call, and retries it after retryable errors. */
   reading<T>(signal: AbortSignal | undefined, call: (timeoutMs: number) => Promise<T>): Promise<T> {
     return this.attempts({ signal, isRepeatable: isRetryable, slots: this.reads }, call);
   }
@@ -117,8 +120,8 @@ export class Calls {
     checkSignal(signal);
     const deadlineMs = performance.now() + totalMs;
     const [policy, budget] = [this.retry, this.budget];
-    // A call that may be repeated has a shorter time limit for each attempt, so that an
-    // unresponsive server does not use up the whole time.
+    // A read-only call has a shorter timeout for each attempt, so that an unresponsive server does not use up the
+    // overall timeout.
     const attemptMsMax = isRepeatable === isRetryable ? limits.attemptTimeoutMs : Infinity;
     const attempt = (): Promise<T> => {
       const timeoutMs = Math.min(deadlineMs - performance.now(), attemptMsMax);

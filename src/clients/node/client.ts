@@ -47,7 +47,7 @@ export interface WholeTopicClient extends Client {
   topic(name: string, options: AnyTopicOptions): Topic | WholeTopic;
 }
 
-// A class has only one base class, so `Client` passes the methods of `Admin` on to one.
+// `Client` already extends `Topic`, so it delegates the methods of `Admin` to an `Admin` instance.
 // oxlint-disable-next-line typescript/no-empty-object-type, @typescript-eslint/no-unsafe-declaration-merging -- the static block defines them
 export interface Client extends Pick<Admin, keyof Admin> {}
 

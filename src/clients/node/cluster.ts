@@ -32,7 +32,7 @@ export class ClusterClient implements AsyncDisposable {
   readonly #connection: Connection;
   readonly #log: string;
   readonly #timeoutMs: number;
-  /** An erasure can read a whole topic. */
+  /** Erasures have a separate timeout, because they may have to read a whole topic. */
   readonly #erasureTimeoutMs: number;
 
   /** Connects on the first call. The address can point to any server in the cluster. */
@@ -43,16 +43,16 @@ export class ClusterClient implements AsyncDisposable {
     this.#erasureTimeoutMs = options.timeoutMs ?? apiLimits.erasureTimeoutMs;
   }
 
-  /** Without `partitions`, a new topic gets one, and an existing one keeps its number. */
+  /** Without `partitions`, a new topic gets one partition, and an existing topic keeps its partition count. */
   ask(
     name: "CreateTopic" | "SetTopic",
     request: Partial<ControlRequest<"SetTopic">> & { readonly name: string },
     options?: CallOptions,
   ): Promise<ControlResponse<"SetTopic">>;
   /**
-   * For retention and record operations, the request's `log` selects the topic. It defaults to the `topic`
-   * option, or to `default`. Throws `INVALID_ARGUMENT` if an erasure has an unknown field, because it could
-   * mean another topic.
+   * For retention and record operations, the request's `log` selects the topic. It defaults to the `topic` option, or
+   * to `default`. Throws `INVALID_ARGUMENT` if an erasure has an unknown field, because the field might be meant to
+   * select another topic.
    */
   ask<Name extends ControlMethodName>(
     name: Name,
@@ -82,7 +82,7 @@ export class ClusterClient implements AsyncDisposable {
     });
   }
 
-  /** The source of `proglog backup`. It needs the permission `backup`, and ends with this client. */
+  /** Returns the reader that `proglog backup` uses. It needs the `backup` permission, and closes with this client. */
   backupReader(): BackupReader {
     return new BackupReader(this.#connection, Math.min(this.#timeoutMs, baseLimits.timerMsMax));
   }

@@ -57,8 +57,8 @@ export function connect(
   ...given: [(AnyConnectOptions | string)?, AnyConnectOptions?]
 ): Client | WholeTopicClient {
   const [first, options = {}] = given;
-  // An explicit undefined is rejected: with an unset variable, the client must not connect to the
-  // default log.
+  // An explicit undefined is rejected, so that an unset environment variable cannot silently select the default
+  // address.
   if (given.length > 0 && !isObject(first)) {
     warnings.ofOptions("connect()", options, OPTIONS);
     const ignored = unusableOption({ partition: options.partition }, OPTIONS);

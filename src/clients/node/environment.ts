@@ -22,8 +22,8 @@ export function defaultAddress(): string {
 }
 
 /**
- * The TLS files in `PROGLOG_TLS_CA_FILE` and the like, as for the command line. Undefined:
- * plaintext.
+ * The TLS files in `PROGLOG_TLS_CA_FILE` and the like, as for the command line. Returns undefined, meaning plaintext,
+ * if none is set.
  */
 export function defaultTls(): ClientTls | undefined {
   const file = (name: string): string | undefined => {

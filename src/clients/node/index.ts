@@ -1,5 +1,5 @@
 /**
- * # clients/node: the log from a program
+ * # clients/node: the Node.js client
  *
  * `connect` returns a `Client`, which creates, changes and lists topics. `client.topic` selects one
  * partition (`Topic`) or all of them (`WholeTopic`); the client itself is the `Topic` of `default`. Both

@@ -3,17 +3,26 @@ import { readableBatchBytesMax, readableHeadersMax } from "../../base/limits.ts"
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** The size at which plain appends are split into another batch or message, so that the server can start early. */
+/**
+ * The size at which plain appends (`produce()` calls) are split into another batch or message, so that the server can
+ * start early.
+ */
 export const produceGroupBytesMax: number = 256 * KiB;
 /** The age at which a client replaces its `ProduceGroups` stream, because the leader may have changed. */
 export const produceGroupsMs = 5_000;
 /** A `ProduceGroups` stream without pending requests is closed after this time, so that the process can exit. */
 export const produceGroupsIdleMs = 100;
-/** If the servers offer no transient producer, plain appends are sent without a stamp for this long. */
+/**
+ * If the servers do not support transient producers, plain appends are sent without a producer stamp (id, epoch and
+ * sequence) for this long.
+ */
 export const produceUnstampedMs = 10_000;
-/** How often in a row a partition may replace a rejected producer before its queued appends are sent unstamped. */
+/** How many times in a row a partition may replace a rejected producer before its queued appends are sent unstamped. */
 export const produceRenewalsMax = 3;
-/** The partitions for which a transient producer tracks sequences. Above this, the client registers a new producer. */
+/**
+ * The maximum number of partitions for which a transient producer tracks sequences. Above this, the client registers a
+ * new producer.
+ */
 export const producePartitionsMax = 100_000;
 /**
  * A plain append waits this long beyond its deadline for its request to fail, because that error is more specific than
@@ -21,11 +30,14 @@ export const producePartitionsMax = 100_000;
  */
 export const produceDeadlineGraceMs = 20;
 /**
- * How long a producer's first batch in a partition may be retried. It is below the two minutes for which the servers
- * remember the producer's batches there.
+ * How long a producer's first batch in a partition may be retried. This must stay below the two minutes for which the
+ * servers remember the producer's batches there.
  */
 export const produceRememberedMs = 100_000;
-/** A producer that was idle this long in a partition is replaced. The rest of the two minutes is for retries. */
+/**
+ * A producer that has been idle in a partition for this long is replaced. Servers remember it for two minutes, which
+ * leaves time for retries.
+ */
 export const produceIdleMsMax = 60_000;
 /**
  * A delayed append is safe to retry only while its record is pending, so the record must be due this long after the
@@ -55,39 +67,40 @@ export const callTimeoutMs = 30_000;
  * leader whether its next record exists.
  */
 export const followSilenceMsMin = 250;
-/** Concurrent calls of a client. All of them fail if the connection is lost. */
+/** The maximum number of concurrent calls per client. All of them fail if the connection is lost. */
 export const clientCallsMax = 1_000;
-/** The partitions for which a client remembers its last append, for read-your-writes consistency. */
+/** The maximum number of partitions for which a client remembers its last append, for read-your-writes consistency. */
 export const clientPartitionsMax = 10_000;
 /** The timeout of one attempt of a call that is safe to retry. */
 export const attemptTimeoutMs = 10_000;
-/** An attempt needs this much time before the deadline. With less, it could only make a known outcome unknown. */
+/** No retry starts with less than this time left, because a timeout would turn a known outcome into an unknown one. */
 export const attemptTimeMsMin = 200;
-/** Servers to which a client connects. Protects against wrong server lists. */
+/** The maximum number of servers that a client connects to. It guards against a wrong server list. */
 export const clientServersMax = 64;
 /**
- * The time to connect to a server before the client uses others and connects again, because the
- * server's name may have a new address. Each further attempt may take twice as long, up to the
- * second value.
+ * The connect timeout. When it expires, the client uses other servers and starts a new attempt, because the server's
+ * name may now resolve to a new address. It doubles with each attempt, up to `clientConnectTimeoutMsMax`.
  */
 export const clientConnectTimeoutMs = 5_000;
 export const clientConnectTimeoutMsMax = 20_000;
 /**
- * The interval at which a client updates the server list: normally, and (from the minimum to the
- * maximum) while it cannot reach a leader.
+ * The interval at which a client refreshes the server list. While it cannot reach a leader, it instead backs off from
+ * `serversRetryMsMin` to `serversRetryMsMax`.
  */
 export const serversIntervalMs = 10_000;
 export const serversRetryMsMin = 100;
 export const serversRetryMsMax = 2_000;
 /** How long a client avoids a server that has rejected a call, or whose stream was silent. */
 export const leavingPassedOverMs = 2_000;
-/** The attempts of a `ClusterClient` call, which is retried only if it was rejected before it began. */
+/**
+ * The maximum number of attempts for a `ClusterClient` call, which is retried only if it was rejected before it began.
+ */
 export const refusedAttemptsMax = 5;
 /** The timeout of a server list request. */
 export const serversTimeoutMs = 2_000;
 /**
- * The interval of health checks of the servers that reads use or appends wait for, and the time limit of
- * one. A frozen leader is noticed after their sum.
+ * The interval and timeout of health checks, which go to servers with active reads or pending appends. Detecting a
+ * frozen leader takes the sum of the two.
  */
 export const healthIntervalMs = 1_000;
 export const healthTimeoutMs = 1_000;
@@ -97,9 +110,9 @@ export const healthTimeoutMs = 1_000;
  * ready for this much longer than that wait. Otherwise, occasional restarts would add up over months.
  */
 export const readyLongMs = 10_000;
-/** If the last health check of a server is older, a read waits for a new one. */
+/** If the last health check of a server is older than this, a read waits for a new one. */
 export const healthResultMsMax = 10_000;
-/** The interval of a client's certificate checks. A change takes effect after two checks. */
+/** How often a client checks its TLS files for changes. A change takes effect after two checks. */
 export const clientFileCheckIntervalMs = 1_000;
 /** Interval and timeout of pings on a client's gRPC connection with calls but no traffic. */
 export const clientKeepaliveIntervalMs = 5_000;
@@ -122,20 +135,20 @@ export const deliveryTimeoutMs = 60_000;
 export const closeFlushMs = 2_000;
 /** The size at which the client's producer sends a batch. */
 export const producerBatchBytesMax: number = 256 * KiB;
-/** Accepted records that are not durable yet. Above this, `send` waits. */
+/** The default size of a producer's buffer of records that are not durable yet. While it is full, `send` waits. */
 export const producerBufferBytesMax: number = 8 * MiB;
 /**
- * Records in a producer's buffer of default size; a larger buffer may hold proportionally more. An
- * empty record needs 8 bytes in its batch, but up to 1 KiB of memory until it is acknowledged.
+ * The maximum number of records in a producer's buffer of default size; a larger buffer may hold proportionally more.
+ * An empty record needs 8 bytes in its batch, but up to 1 KiB of memory until it is acknowledged.
  */
 export const producerBufferRecordsMax = 100_000;
-/** Calls of `send` that may wait for space in one producer; further ones are rejected. */
+/** The maximum number of `send` calls that may wait for buffer space in one producer. Further calls are rejected. */
 export const producerWaitingMax = 10_000;
 /** Data that a server may send before the client reads it (HTTP/2 window). */
 export const clientWindowBytes: number = 1 * MiB;
 /** The most unread messages that a read stream queues in addition to `clientWindowBytes`. Fewer if they are large. */
 export const clientUnreadMessagesMax = 16;
-/** The time to find out whether a server that closes the connection requires TLS. */
+/** The timeout of the probe that checks whether a server closed a plaintext connection because it requires TLS. */
 export const tlsProbeTimeoutMs = 2_000;
 /**
  * The number of consecutive connections closed after the TLS handshake that a client interprets as a rejected
@@ -143,32 +156,41 @@ export const tlsProbeTimeoutMs = 2_000;
  */
 export const tlsHangUpsMin = 2;
 
-/** The in-flight batches of a producer, over all its partitions. At 1,024, a server pauses the stream. */
+/**
+ * The maximum number of in-flight batches per producer, across all its partitions. At 1,024, a server pauses the
+ * stream.
+ */
 export const producerBatchesSentMax = 1_000;
-/** Small batches share a message up to this size, without compression. */
+/** Small batches share a message up to this size, measured before compression. */
 export const producerMessageBytesMax: number = 256 * KiB;
-/** The buffers that a producer keeps for the records of its next batches. */
+/** The total size of the batch buffers that a producer keeps for reuse. */
 export const producerSpareBytesMax: number = 8 * MiB;
 /** While this fraction of the buffer is in flight, the batches of several partitions stay open and keep growing. */
 export const producerSealedFraction: number = 1 / 4;
 /** When open batches fill this fraction of the buffer, `send` yields to the event loop so that some can be sent. */
 export const producerGrownFraction: number = 5 / 8;
-/** A due batch is sealed at the latest when batches of this many times the buffer's size have overtaken it. */
+/**
+ * Prevents starvation: a due batch is sealed once the batches that have overtaken it total this many times the buffer
+ * size.
+ */
 export const producerTurnoversMax = 2;
-/** Records that a producer of a whole topic accepts before it knows the number of partitions. */
+/** The number of records that a whole-topic producer accepts before it knows the number of partitions. */
 export const producerUnplacedRecordsMax = 10_000;
-/** Batches that a producer compresses concurrently. Node's thread pool has four threads for all work. */
+/**
+ * The number of batches that a producer compresses concurrently. Node's thread pool has only four threads, shared with
+ * other work.
+ */
 export const producerCompressionsMax = 2;
 
-/** The age at which a client asks again for the number of partitions of a topic. */
+/** How long a client caches a topic's partition count. */
 export const partitionCountMs = 30_000;
 /** How long a reader waits for a partition count confirmed by the leader, before it accepts any server's count. */
 export const partitionCountTimeoutMs = 2_000;
 /** If a server rejects the stream of a whole topic, its partitions are read separately for this time. */
 export const topicFallbackMs = 30_000;
-/** The partitions that are read concurrently during the fallback of `topicFallbackMs`. */
+/** The number of partitions that are read concurrently in fallback mode (see `topicFallbackMs`). */
 export const topicStreamsMax = 32;
-/** The data that the fallback's streams request together. Each may exceed its share by one batch. */
+/** The total bytes that the streams request in fallback mode. Each stream may exceed its share by one batch. */
 export const topicStreamsBytesMax: number = 32 * MiB;
 /**
  * The pause between the fallback's polls for end offsets: ten times the duration of the last poll, within these bounds.
@@ -177,12 +199,14 @@ export const topicPollMsMin = 50;
 export const topicPollMsMax = 1_000;
 export const topicPollPausePerDuration = 10;
 
-/** A topic that is used without a partition is looked up again after this time. */
+/** How often `UnnamedPartitions` rechecks the partition count of a topic that is used without naming a partition. */
 export const unnamedTopicMs = 60_000;
 /** The lookups that `UnnamedPartitions` makes in a burst, and the pause between further lookups. */
 export const unnamedLookupsBurstMax = 16;
 export const unnamedLookupPauseMs = 1_000;
-/** A lookup's page size per topic that it needs. Unrelated topics can sort between the needed names. */
+/**
+ * The page size of a lookup, per wanted topic. It exceeds 1 because unrelated topics can sort between the wanted names.
+ */
 export const unnamedListedPerTopic = 4;
 /** Failed lookups in a row, after which the client gives up until `unnamedTopicMs` has passed. */
 export const unnamedLookupAttemptsMax = 5;
@@ -191,8 +215,8 @@ export const unnamedLookupTimeoutMs = 2_000;
 export const unnamedCloseMs = 250;
 
 /**
- * The size of the changes that share a `Schedule` call, unless a single change is larger. To release one record, the
- * leader reads all changes of its call.
+ * The maximum total size of the changes in one `Schedule` call, unless a single change is larger. It is small because
+ * the leader reads all changes of a call to release one of its records.
  */
 export const scheduleCallBytes: number = 64 * 1024;
 
@@ -202,7 +226,9 @@ export const halfCloseTimeoutMs = 1_000;
 /** The fields that `StoredForm` probes per value, and the probe results that it caches per schema. */
 export const probedFieldsMax = 64;
 export const knownFieldsMax = 1_000;
-/** The parts of a schema that are searched for transformations. A larger schema is assumed to have some. */
+/**
+ * The maximum number of schema nodes that are searched for transformations. A larger schema is assumed to have some.
+ */
 export const schemaPartsMax = 20_000;
 /**
  * The rounds in which `StoredForm` corrects the value to store. Most schema libraries report all issues together, so

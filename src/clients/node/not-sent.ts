@@ -1,8 +1,6 @@
 import { ProglogError } from "#base";
 
-/**
- * The same error for a request that was not sent, so that the record is certainly not in the log.
- */
+/** Marks an error as `notAppended`, for a request that was never sent. */
 export function notSent(caught: unknown): ProglogError {
   const error = ProglogError.from(caught);
   if (error.notAppended) return error;

@@ -36,7 +36,7 @@ export function retryPolicyOf(
   defaults: RetryPolicy,
 ): RetryPolicy {
   const field = (name: keyof RetryPolicy, fallback = defaults[name]): number => {
-    // Released programs can pass the text of an environment variable.
+    // Accept numeric strings, because existing applications may pass an environment variable.
     const value: unknown = given?.[name] ?? fallback;
     if (!Number.isNaN(Number(value))) return Number(value);
     throw invalid(`retry.${name} must be a number, not ${String(value)}`);
@@ -87,7 +87,7 @@ export class Backoff {
     return backoffMs(this.#failures, delayMsMin, longestMs) * (1 - Math.random() / 2);
   }
 
-  /** Waits for that delay; rejects if the signal is aborted. */
+  /** Waits for `pauseMs`; rejects if the signal is aborted. */
   async wait(error: ProglogError, signal?: AbortSignal): Promise<void> {
     await waitFor(this.pauseMs(error), error, signal);
   }
@@ -112,7 +112,7 @@ export class RetryBudget {
 export interface RetryOptions {
   readonly policy: RetryPolicy;
   readonly budget: RetryBudget;
-  /** A time of `performance.now()`, after which no attempt begins. That clock is monotonic. */
+  /** No attempt starts after this time, on the monotonic `performance.now()` clock. */
   readonly deadlineMs: number;
   /** Whether the call may be retried after this error. */
   readonly isRepeatable: (error: ProglogError) => boolean;
@@ -132,7 +132,7 @@ export async function retrying<T>(options: RetryOptions, attempt: () => Promise<
   }
 }
 
-/** Counts a failed attempt, and resolves when the next one may begin. Rejects if there is none. */
+/** Counts a failed attempt, and resolves when the next one may begin. Rejects if no retry is allowed. */
 export async function beforeRetry(
   { budget, deadlineMs, isRepeatable, signal }: Omit<RetryOptions, "policy">,
   backoff: Backoff,
@@ -151,12 +151,15 @@ export function isNotAppended(error: ProglogError): boolean {
   return error.retryable && error.notAppended;
 }
 
-/** Whether an idempotent append is retried. A leader whose disk has failed stops, and another takes over. */
+/**
+ * Whether an idempotent append is retried. `STORAGE_FAILED` qualifies, because a leader whose disk has failed stops and
+ * another takes over.
+ */
 export function maySucceedLater({ retryable, code }: ProglogError): boolean {
   return retryable || code === "STORAGE_FAILED";
 }
 
-/** The caller aborted between two attempts: the outcome is that of the last attempt. */
+/** The error for a call that was aborted between two attempts. It keeps the last attempt's outcome. */
 export function endedAfter(last: ProglogError, aborted: ProglogError): ProglogError {
   const { code, message } = aborted;
   return new ProglogError(code, `${message}; the last attempt failed: ${last.message}`, {

@@ -225,7 +225,7 @@ export class Topic {
   }
 
   /**
-   * Returns what has become of a record in a worker group, by the position that `produce()` returned. Delayed and
+   * Returns the state of a record in a worker group, by the position that `produce()` returned. Delayed and
    * deduplicated appends return no position.
    */
   jobState(group: string, position: JobPosition, options: CallOptions = {}): Promise<JobStatus> {
@@ -251,7 +251,7 @@ export class Topic {
     );
   }
 
-  /** @private For `proglog mirror`: appends RecordBatches to a topic, from this offset on or not at all. */
+  /** @private For `proglog mirror`: appends RecordBatches to a topic, at exactly `firstOffset` or not at all. */
   async produceBatches(
     batches: readonly Uint8Array[],
     firstOffset: number,

@@ -1,4 +1,7 @@
-/** `TestServer.clear`. It first stops the deliveries, so that no handler refills a topic that is already empty. */
+/**
+ * Implements `TestServer.clear`. It first stops the deliveries, so that no handler refills a topic that is already
+ * empty.
+ */
 import { DEFAULT_TOPIC } from "#base";
 import type { Failures } from "./failures.ts";
 import type { ServerLink } from "./link.ts";
@@ -30,7 +33,7 @@ export async function clear(
         for (const log of logsOf(topics, name)) fetches.noteCleared(log);
       }),
     );
-    // A delayed record may have been released and leased meanwhile.
+    // Clear again, because a delayed record may have been released and leased in the meantime.
     await consumers.clear();
     await replicas.caughtUp();
   } finally {
@@ -44,7 +47,7 @@ export async function clear(
   if (unseen !== undefined) throw unseen;
 }
 
-/** A transaction that a test has left open would hide the records of later tests. */
+/** Aborts the transactions that a test has left open, because they would hide the records of later tests. */
 async function abortTransactions({ replica: { transactions } }: Running): Promise<void> {
   const open = [...transactions.list("open")];
   await Promise.all(open.map(({ transactionalId }) => transactions.abort({ transactionalId }, {})));

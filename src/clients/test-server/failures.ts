@@ -1,4 +1,7 @@
-/** Decides what a failure of the application does to a wait: `failOnError` rejects it, and `strict` alone warns. */
+/**
+ * Decides how an application failure affects a wait (`idle`, `advance` or `records`). With `failOnError` the wait
+ * rejects, and with `strict` alone it warns.
+ */
 import { NOT_RETRYABLE, printable, ProglogError } from "#base";
 import type { Crash } from "./kafka/crashes.ts";
 import { remember } from "./kafka/recent.ts";
@@ -14,7 +17,7 @@ export interface FailuresOptions {
 }
 
 interface Failure {
-  /** The worker, or the Kafka groups. */
+  /** The worker or the Kafka groups that failed. */
   readonly sources: readonly string[];
   readonly error: Error;
 }
@@ -48,7 +51,10 @@ export class Failures {
     if (error !== undefined) throw error;
   }
 
-  /** For `records`, which tests may poll until it resolves: the failure stays until `check` or `takeUnseen`. */
+  /**
+   * Throws a failure without consuming it, because tests may poll `records` until it resolves. The failure stays until
+   * `check` or `takeUnseen`.
+   */
   peek(): void {
     this.#peeked = this.#next();
     if (this.#peeked !== undefined) throw this.#peeked;
@@ -58,7 +64,10 @@ export class Failures {
     this.#hasTimedOut = true;
   }
 
-  /** For the end of a wait, because a running handler may still create a topic or resume a group. */
+  /**
+   * Reports consumers that cannot get records. Call it only at the end of a wait, because a running handler may still
+   * create a topic or resume a group.
+   */
   checkStarved(): void {
     const { leader, kafka } = this.#replicas;
     if (!this.#options.strict || leader === undefined) return;
@@ -81,16 +90,16 @@ export class Failures {
     );
   }
 
-  /** What may still turn out to be a failure. */
+  /** Yields the events that may still turn out to be failures. */
   *pending(): Generator<Pending, void> {
     const { strict, failOnError } = this.#options;
     if (!strict) return;
     for (const departure of this.#replicas.kafka.crashes.undecided()) {
-      // The wait for a mere warning must not cause a timeout.
+      // Without `failOnError`, a crash only causes a warning, so waiting for it must not cause a timeout.
       yield failOnError ? departure : { untilMs: Infinity };
     }
     if (!failOnError) return;
-    // A worker learns from the response that the server has rejected its outputs.
+    // Wait for results in flight, because only the response tells a worker whether the server rejected its outputs.
     for (const worker of this.#link.workers) {
       if (worker.hasResults?.() !== true) continue;
       const text = `a worker of the group "${worker.group}" is sending its results`;
@@ -124,7 +133,7 @@ export class Failures {
     const crashes =
       strict && leader !== undefined ? this.#failuresOf(kafka.crashes.take(leader)) : [];
     if (!failOnError) {
-      // Workers emit their own warnings.
+      // Report only Kafka crashes, because workers emit their own warnings.
       for (const { error } of crashes) this.report(error);
       return [];
     }

@@ -1,4 +1,4 @@
-/** The option `fakeDate`. */
+/** Implements the `fakeDate` option. */
 import { misconfigured, systemClock } from "#base";
 
 const IS_FOLLOWING = Symbol.for("proglog.fakeDate");
@@ -19,7 +19,7 @@ export function unfakedNow(): number {
   return isInstalled ? realNow() : systemClock.now();
 }
 
-/** Makes the global `Date` follow a clock. Returns the function that ends this. */
+/** Makes the global `Date` follow a clock. Returns a function that restores the original. */
 export function installFakeDate(serverNow: () => number): () => void {
   const Former = globalThis.Date;
   if (Reflect.get(Former, IS_FOLLOWING) === true) {
@@ -27,11 +27,12 @@ export function installFakeDate(serverNow: () => number): () => void {
       'Date already follows another test server: close that one first, or remove "fakeDate"',
     );
   }
-  // Modules and fake timers can keep this class after its removal.
+  // Modules and fake timers may keep the fake class after it is uninstalled, so it must then fall back to the original
+  // time.
   let isFollowing = true;
   const currentMs = (): number => (isFollowing ? serverNow() : Former.now());
   const now = (): number => (CLIENT_TIMEOUTS.test(callerOf(now)) ? Former.now() : currentMs());
-  // A subclass would not do: earlier dates must be instances too, and `Date()` works without `new`.
+  // Not a subclass, because existing dates must pass `instanceof`, and `Date()` must work without `new`.
   function FakeDate(...args: unknown[]): unknown {
     const target = new.target as typeof FakeDate | undefined;
     if (target === undefined) return new Former(currentMs()).toString();
@@ -56,7 +57,10 @@ export function installFakeDate(serverNow: () => number): () => void {
   };
 }
 
-/** The file that has called a function. One unformatted frame avoids the source maps of test runners. */
+/**
+ * Returns the file name of a function's caller. It captures a single raw frame, to bypass the source maps of test
+ * runners.
+ */
 function callerOf(called: () => unknown): string {
   const saved = {
     stackTraceLimit: Error.stackTraceLimit,

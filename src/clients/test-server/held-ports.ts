@@ -11,7 +11,7 @@ interface Port {
 }
 
 interface HeldPort {
-  /** Undefined between two agents. */
+  /** The current agent's connection handler. Undefined while the port has no agent. */
   accept: Listening["accept"] | undefined;
   readonly waiting: Socket[];
   /** New connections wait, even if the port has an agent. */
@@ -22,8 +22,8 @@ interface HeldPort {
 type Newcomers = "wait" | "are reset" | "are closed";
 
 /**
- * The ports of one replica, which stay open from one of its agents to the next. Otherwise another program could
- * take a port in between, and clients that are refused would pause before they connect again.
+ * The ports of one replica, which stay open across agent restarts. Otherwise another program could take a port in
+ * between, and clients would back off after "connection refused".
  */
 export class HeldPorts {
   readonly #ports = new Map<string, { readonly port: Port; readonly held: HeldPort }>();
@@ -97,8 +97,8 @@ export class HeldPorts {
   }
 
   /**
-   * The port of a crashed server sends RST. If a connection ends with FIN before its first response, franz-go
-   * assumes a TLS or SASL mismatch and does not retry, so a group member loses its partitions.
+   * Closes a socket, with RST if a crash is being simulated. If a connection ends with FIN before its first response,
+   * franz-go assumes a TLS or SASL mismatch and does not retry, so a group member loses its partitions.
    */
   #break(socket: Socket): void {
     // libuv cannot reset a socket that is shutting down.

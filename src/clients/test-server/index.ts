@@ -18,8 +18,8 @@
  * - Nothing is mocked: the server behaves like a cluster of one, or of three.
  * - After `close` no connection is open and no file remains.
  * - In the package, fake timers of a test runner do not affect the server (`real-timers.ts`).
- * - Any number of servers can run at once, each with its own time.
- * - `advance` moves only the time of day (`test-clock.ts`), so leases, sessions and elections notice nothing.
+ * - Any number of servers can run concurrently, each with its own time.
+ * - `advance` moves only the wall clock (`test-clock.ts`), so leases, sessions and elections are unaffected.
  * - `reset` starts new agents behind the same ports (`held-ports.ts`), so no state can survive it.
  * - `clear` keeps the agents, and only moves offsets forward (`clear.ts`), so clients need not notice it.
  * - What Kafka consumers have left to do is inferred from their requests (`kafka/`), and so are their crashes.

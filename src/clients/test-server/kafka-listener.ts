@@ -17,7 +17,8 @@ export function kafkaListenerOf(
     );
   }
   if (host !== ALL_IPV4 && host !== "::") {
-    // A name such as host.docker.internal has different addresses in a container and outside.
+    // For a host name, listen on all interfaces: a name such as host.docker.internal resolves differently inside and
+    // outside a container.
     const isOneAddress = isIP(host) !== 0 || host === "localhost";
     return { host: isOneAddress ? host : ALL_IPV4, advertisedHost: host };
   }

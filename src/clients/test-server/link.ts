@@ -9,7 +9,7 @@ import {
 } from "#base";
 import { remember } from "./kafka/recent.ts";
 
-/** What the clients of this process tell a test server. */
+/** The in-process link through which clients report their workers, tables and errors to a test server. */
 export class ServerLink implements LinkedServer {
   resets = 0;
   readonly workers: Set<LinkedWorker> = new Set();
@@ -18,7 +18,7 @@ export class ServerLink implements LinkedServer {
   fakeNow: (() => number) | undefined;
   /** The first failed assertion in a handler that no wait has reported yet. */
   #failedAssertion: Error | undefined;
-  /** By worker: the first error that neither an `onError` nor a wait has got. */
+  /** Each worker's first error that was neither passed to `onError` nor thrown by a wait. */
   readonly unhandled: Map<string, Error> = new Map();
 
   readonly nextTurn = (callback: () => void): void => void setImmediate(callback);
@@ -45,13 +45,15 @@ export class ServerLink implements LinkedServer {
 
   noteReset(): void {
     this.resets += 1;
-    // The tables' offsets no longer exist, so they cannot catch up.
+    // Drop the tables: their offsets no longer exist, so they can never catch up.
     this.tables.clear();
     this.forgetErrors();
   }
 }
 
-/** The application's own errors stay as they are, because their stacks show the handler. */
+/**
+ * Wraps an error with `message`. The application's own errors stay as they are, because their stacks show the handler.
+ */
 function withContext(cause: unknown, message: string): Error {
   if (cause instanceof ProglogError) {
     return new ProglogError(cause.code, message, { cause, details: cause.details });
@@ -59,7 +61,10 @@ function withContext(cause: unknown, message: string): Error {
   return isError(cause) ? cause : new Error(message, { cause });
 }
 
-/** `AssertionError` is that of `node:assert`, Chai and Vitest, and `AssertError` that of sinon. Jest names only the class. */
+/**
+ * `node:assert`, Chai and Vitest throw `AssertionError`, and sinon throws `AssertError`. Jest's errors have their name
+ * only on the class.
+ */
 function isFailedAssertion(thrown: unknown): thrown is Error {
   if (typeof thrown !== "object" || thrown === null) return false;
   const { name, constructor } = thrown as { name?: string; constructor?: { name: string } };

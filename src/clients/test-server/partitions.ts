@@ -6,7 +6,7 @@ export function namesOf(topics: Topics): string[] {
   return [...topics.listed.all].filter((topic) => !isInternalTopic(topic)).map(({ name }) => name);
 }
 
-/** Empty if the topic does not exist. */
+/** The partitions of a topic, or an empty list if it does not exist. */
 export function logsOf(topics: Topics, topic: string): PartitionReader[] {
   const length = topics.named(topic)?.partitionCount ?? 0;
   return Array.from(

@@ -8,7 +8,7 @@ export interface Unfinished {
   /** Changes whenever the work advances. */
   readonly progress: string | number;
   readonly text: string;
-  /** Its consumer is dead, which has been reported, and no other member can take over. */
+  /** The consumer is dead, its crash has been reported, and no other member can take over. */
   readonly isAbandoned?: boolean;
 }
 
@@ -25,7 +25,7 @@ export class Patience {
   readonly #isStrict: boolean;
   readonly #givenUp = new Set<string>();
   #seen = new Map<string, Pick<Unfinished, "progress"> & { readonly sinceMs: number }>();
-  /** When the wait that ends at `endMs` has begun, or has last seen unfinished work. */
+  /** When the wait with the deadline `endMs` began, or last saw unfinished work. */
   #lastWork = { endMs: NaN, atMs: 0 };
   /**
    * Set once only `Expected` items have delayed the wait for too long. A producer that never pauses always has a
@@ -38,7 +38,7 @@ export class Patience {
     this.#isStrict = isStrict;
   }
 
-  /** What the call must still wait for. From `endMs` on, that is nothing unless it is strict. */
+  /** Returns the items that the call must still wait for. After `endMs`, only a strict call has any. */
   awaited(pending: readonly Pending[], endMs: number): Pending[] {
     const nowMs = foregroundClock.monotonic();
     const before = this.#seen;

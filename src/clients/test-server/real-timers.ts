@@ -15,20 +15,24 @@ type Callback = (...args: unknown[]) => void;
 /** Jest runs tests in a context with copies of the globals, and replaces only the copies. */
 const outside = runInThisContext("globalThis") as typeof globalThis;
 
-/** The method of an object's class, which a spy leaves alone. In Bun, the object itself has it. */
+/**
+ * Returns a bound method from the object's prototype, where a spy does not replace it. In Bun, it is an own property.
+ */
 function methodOf<T extends object, Name extends keyof T>(object: T, name: Name): T[Name] {
   const method = (Object.getPrototypeOf(object) as Partial<T>)[name] ?? object[name];
   return (method as Callback).bind(object) as T[Name];
 }
 
-/** Runners replace the functions of `node:timers/promises`, but not those that these methods call. */
+/**
+ * Test runners replace the functions of `node:timers/promises`, but the `scheduler` methods still call the originals.
+ */
 const wait = methodOf(promises.scheduler, "wait") as (
   ms: number,
   options?: TimerOptions,
 ) => Promise<void>;
 const yieldTurn = methodOf(promises.scheduler, "yield");
 
-/** The clock of `@sinonjs/fake-timers` (sinon, Jest, Vitest) keeps the function that it replaced. */
+/** Returns the original of a faked function, which `@sinonjs/fake-timers` (sinon, Jest, Vitest) keeps on its clock. */
 function unfaked<T>(name: string, found: T): T {
   const { clock } = found as { readonly clock?: Readonly<Record<string, T | undefined>> };
   return clock?.[`_${name}`] ?? found;
@@ -50,7 +54,7 @@ export async function nextTurn<T>(value?: T): Promise<T | undefined> {
   return value;
 }
 
-/** A timer made of `delay`, with the methods of Node's. */
+/** A timer built on `delay`, with the methods of Node's `Timeout`. */
 class RebuiltTimer {
   readonly #callback: () => void;
   readonly #ms: number;
@@ -145,7 +149,8 @@ type Timers = Pick<typeof timers, `${"set" | "clear"}${"Timeout" | "Interval" | 
 
 function realTimer<Name extends keyof Timers>(name: Name): Timers[Name] {
   const found = unfaked(name, timers[name]);
-  // The functions of `node:test` are bound methods. Those of Bun are native too, but have their names.
+  // The mocks of `node:test` are bound methods, so they look native. Bun's real timers are native too, but have the
+  // expected names.
   const isMocked = isNative(found) && found.name !== name;
   return isMocked ? (REBUILT[name] as unknown as Timers[Name]) : found;
 }
@@ -169,7 +174,10 @@ export const queueMicrotask: typeof outside.queueMicrotask = unfaked(
 /** `performance.now`. */
 export const monotonicNow: () => number = methodOf(performance, "now");
 
-/** A fake `Date` returns instances of the real class, or of a subclass. */
+/**
+ * Finds the real `Date` through an instance, because a fake `Date` returns instances of the real class or of a
+ * subclass.
+ */
 function realDate(): DateConstructor {
   let prototype = Object.getPrototypeOf(new globalThis.Date(0)) as object;
   while (!Object.hasOwn(prototype, "getTime"))
@@ -179,14 +187,14 @@ function realDate(): DateConstructor {
 
 export const Date: DateConstructor = realDate();
 
-/** `Date.now`. A spy replaces it in the real class, but not in that of a new context. */
+/** The real `Date.now`. If a spy has replaced it, it is taken from a new VM context. */
 export const now: () => number = isNative(Date.now)
   ? Date.now
   : (runInNewContext("Date.now") as () => number);
 
 /**
- * Node's modules for sockets keep the functions that `node:timers` has when they are first loaded.
- * With fake ones, an HTTP/2 stream would never close.
+ * Loads Node's socket modules with the real timers in place, because they capture the functions of `node:timers` on
+ * first load. With fake timers, an HTTP/2 stream would never close.
  */
 function loadSocketModules(): void {
   const real = {

@@ -1,4 +1,4 @@
-/** `TestServer.records`. */
+/** Implements `TestServer.records`. */
 import { foregroundClock, hasCode, invalid, ProglogError, sleep } from "#base";
 import type { ReadRecord, WholeTopic } from "#clients/node";
 import type { Failures } from "./failures.ts";
@@ -37,7 +37,7 @@ export async function awaitRecords(
     }
     readVersion = version;
     failures.peek();
-    // With a count, it waits for the topic, because a Kafka producer creates it with its first record.
+    // With a count, a missing topic is not an error yet, because a Kafka producer creates it with its first record.
     if (count === 0 && isUnreadable(leader, topic.name)) {
       failures.report(missingTopic("records() reads", topics, topic.name));
     }

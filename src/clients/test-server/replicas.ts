@@ -18,11 +18,11 @@ export type Controls = Parameters<Seam["attach"]>[0];
 
 export interface ReplicasOptions {
   readonly count: number;
-  /** Its addresses and ports are those of the first replica. */
+  /** The agents' configuration. Its addresses and ports apply to the first replica. */
   readonly config: Partial<AgentConfig>;
   readonly listener: AgentOptions["kafkaListener"];
   readonly topics: readonly TestTopic[];
-  /** The time at the start and after a reset. Undefined: the real time. */
+  /** The time at the start and after a reset. Defaults to the real time. */
   readonly startMs: number | undefined;
   readonly interceptsKafka: boolean;
 }
@@ -33,7 +33,7 @@ export interface Running extends Controls {
 
 interface Replica {
   readonly ports: HeldPorts;
-  /** Its latest agent, which may have stopped. */
+  /** The replica's latest agent, which may have stopped. */
   running: Running | undefined;
   isUp: boolean;
 }
@@ -125,12 +125,14 @@ export class Replicas {
     const leader = await this.#whenComplete();
     const former = this.#replicas.find(({ running }) => running === leader) as Replica;
     const haveRecovered = watchRecovery(leader, this.kafka);
-    // kafkajs knows only this replica, and doubles its backoff with each failed connection.
+    // Hold new Kafka connections instead of resetting them: kafkajs knows only this replica, and doubles its backoff
+    // with each failed connection.
     const resume = this.kafka.hiddenFollowers.isUsed ? former.ports.pause("kafkaPort") : undefined;
     try {
       await this.#crash(former, "are reset");
       await this.#until("no other replica has become the leader", () => this.leader);
-      // At another address, gossip would mistake the restarted replica for a second server with the same name.
+      // Reuse the gossip address. At another address, gossip would mistake the restarted replica for a second server
+      // with the same name.
       await this.#startAgent(former, { bindAddr: leader.agent.gossipAddress });
       await this.#whenComplete();
       await this.caughtUp();

@@ -9,8 +9,8 @@ function attempt<T>(call: () => T): Promise<T> {
 }
 
 /**
- * The disk for a temporary directory that no server opens again after this process: real files, without fsync and
- * without the thread pool. A `reset` and each step of `advance` would otherwise wait mostly for these two.
+ * Used for a temporary directory that does not outlive this process. It writes real files, but skips fsync and the
+ * thread pool, which would otherwise dominate the time of `reset` and of each step of `advance`.
  */
 export const scratchDisk: Disk = withPosixRules({
   open: (path, mode) => attempt(() => fileOf(fs.openSync(path, FLAGS[mode]))),

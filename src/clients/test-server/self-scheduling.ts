@@ -31,7 +31,7 @@ export class SelfScheduling {
     if (atMs <= this.#clock.now()) this.#overdue += 1;
   }
 
-  /** Call it after each point of time. Throws if the server would reach `endMs` only by waiting for it. */
+  /** Call this after each step of `advance`. Throws if the clock would reach `endMs` only at real-time speed. */
   check(endMs: number): void {
     const topic = this.#topic;
     this.#topic = undefined;

@@ -67,7 +67,10 @@ function misspeltTopic(problem: string, topic: string, meant: string): ProglogEr
   return new ProglogError("UNKNOWN_LOG", message);
 }
 
-/** Like `isMissing`, but a dead-letter topic also needs its group, or a misspelt name would have no dead letters. */
+/**
+ * Like `isMissing`, but for a dead-letter topic the group must exist too. Otherwise a misspelt group name would look
+ * like a group without dead letters.
+ */
 export function isUnreadable({ topics, consumers }: Controls, name: string): boolean {
   if (topics.named(name) !== undefined) return false;
   const [topic] = sourcesOf(name);
@@ -88,7 +91,10 @@ export function missingTopic(subject: string, topics: Topics, topic: string): Pr
   return new ProglogError("UNKNOWN_LOG", message);
 }
 
-/** A long list is cut, so the name that is most similar to `wanted` comes first. */
+/**
+ * Lists the topics for an error message. A long list is truncated, so the name that is most similar to `wanted` comes
+ * first.
+ */
 export function describeTopics(topics: Topics, wanted: string): string {
   const names = namesOf(topics).sort();
   const ordered = new Set([nearest(wanted, names) ?? [], names].flat());
@@ -97,8 +103,9 @@ export function describeTopics(topics: Topics, wanted: string): string {
 }
 
 /**
- * kafkajs creates the topics that it subscribes to, even misspelt ones. Healthy applications have unused topics too,
- * so a name is suspect only if it resembles that of an explicitly created topic whose records the group does not read.
+ * Returns the topic that a subscription probably meant. kafkajs creates the topics that it subscribes to, even misspelt
+ * ones. Healthy applications have unused topics too, so a name is suspect only if it resembles that of an explicitly
+ * created topic whose records the group does not read.
  */
 function intendedTopic(
   topics: Topics,
@@ -117,7 +124,10 @@ function intendedTopic(
   return correctionOf(topic, others);
 }
 
-/** Names that differ only in digits, such as "orders-1" and "orders-2", are not typos of each other. */
+/**
+ * Returns the name of which `topic` may be a typo. Names that differ only in digits, such as "orders-1" and "orders-2",
+ * are not typos of each other.
+ */
 function correctionOf(topic: string, names: readonly string[]): string | undefined {
   const stem = topic.replaceAll(/\d/g, "");
   const others = names.filter((name) => name.replaceAll(/\d/g, "") !== stem);

@@ -121,7 +121,7 @@ export interface TestRecordsOptions {
    */
   readonly count?: number | undefined;
   /**
-   * How long to wait for them.
+   * How long to wait for `count` records.
    * @defaultValue 10,000
    */
   readonly timeoutMs?: number | undefined;
@@ -242,9 +242,9 @@ export interface TestServer extends AsyncDisposable {
    */
   reset(): Promise<void>;
   /**
-   * Crashes the leader. Its connections break, so in-flight calls can fail as in a real crash. Resolves
-   * once another replica leads and the former leader has rejoined as a follower. It also waits up to 3 s for
-   * Kafka consumers without a commit, which could otherwise skip the next records.
+   * Crashes the leader. Its connections break, so in-flight calls can fail as in a real crash. Resolves once another
+   * replica leads and the previous leader has rejoined as a follower. It also waits up to 3 s for Kafka consumers
+   * without a commit, which could otherwise skip the next records.
    *
    * @throws `CONFIGURATION` without `replicas: 3`.
    * @example
@@ -305,12 +305,12 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
     rpcPort: 0,
     httpPort: "auto",
     console: true,
-    // To the agent 0 means no port, and to `listen` a free one.
+    // Callers expect 0 to mean a free port, as in `listen`, but to the agent it means disabled.
     kafkaPort: kafkaPort === undefined || kafkaPort === 0 ? "auto" : kafkaPort,
     kafkaCreateTopics: true,
     kafkaGroupDelay: 0,
     kafkaSessionTimeoutMin: 100,
-    // Flink's sink asks for an hour.
+    // Flink's Kafka sink requests a transaction timeout of one hour.
     kafkaTransactionTimeoutMax: 3_600_000,
     // With the default of 10 s, a test that waits for a compaction round exceeds the timeout of most runners.
     compactionInterval: 250,
@@ -409,7 +409,7 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
       waits.forgetHandlers();
       for (const worker of workers) worker.resume();
     }
-    // A group that begins at the end must exist before the test produces.
+    // Wait for the workers, because a group that starts at the end of its topic must exist before the test produces.
     if (workers.length > 0) await waits.workersStarted();
     if (unseen !== undefined) throw unseen;
   };

@@ -51,7 +51,7 @@ export function checkTopics(given: unknown): TestTopic[] {
   });
 }
 
-/** A topic that the data directory already has keeps its records, and gets the partitions and settings. */
+/** Creates the topics. A topic that already exists keeps its records, and gets the given partitions and settings. */
 export async function createTopics(agent: Agent, topics: readonly TestTopic[]): Promise<void> {
   for (const { name, partitions, settings } of topics) {
     await agent.whenReady;

@@ -1,4 +1,4 @@
-/** `idle` and `advance`: both ask what workers, Kafka consumers and tables have left to do, until that is nothing. */
+/** Implements `idle` and `advance`. Both poll until workers, Kafka consumers and tables have no work left. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { foregroundClock, type LinkedWorker, ProglogError } from "#base";
 import type { Failures, FailuresOptions } from "./failures.ts";
@@ -98,13 +98,15 @@ export class Waits {
       };
       const rest = await this.#moveTo(clock.now(), wait);
       const { compaction } = rest.leader.replica;
-      // A tombstone expires some time after the first compaction round that sees it.
+      // Compact before the clock moves, because a tombstone's expiry starts with the first compaction round that sees
+      // it.
       await compaction.look();
-      // Compaction rounds follow real time, and each would postpone the retention of its partition.
+      // Suspend compaction while the clock moves: its rounds follow real time, and each would postpone retention in its
+      // partition.
       await compaction.without(() => this.#passTo(endMs, rest, wait));
       await applyRetention(this.#replicas.leader ?? rest.leader);
       await compaction.look();
-      // Retention may have deleted rows.
+      // Let the tables sync again, because retention may have deleted some of their records.
       if (this.#link.tables.size > 0) await this.#rest(wait);
       this.#failures.checkStarved();
     } finally {
@@ -119,7 +121,8 @@ export class Waits {
   async workersStarted(): Promise<void> {
     const endMs = foregroundClock.monotonic() + limits.idleTimeoutMs;
     while (foregroundClock.monotonic() < endMs) {
-      // A loop with a running body cannot call the server, and that body may wait for the test.
+      // Skip workers without a free slot: a `for await` loop cannot call the server while its body runs, and the body
+      // may be waiting for the test.
       const ready = [...this.#workers].filter((worker) => worker.hasFreeSlot());
       const activity = this.#replicas.leader?.consumers.activity(ready);
       if (activity?.starting.length === 0) return;
@@ -138,7 +141,7 @@ export class Waits {
     ]);
   }
 
-  /** For `clear`. */
+  /** For `clear`: resolves when this process's tables have caught up. */
   tablesSynced(): Promise<void> {
     return this.#drain(({ topics }) => this.#tables.pending(topics));
   }
@@ -149,12 +152,16 @@ export class Waits {
   }
 
   async #begin(): Promise<void> {
-    // A worker may start in a callback of a promise, and a Kafka request may be in a socket.
+    // Yield first, because a worker may be about to start in a promise callback, and a Kafka request may be unread in a
+    // socket.
     await afterPoll();
     this.#replicas.kafka.fetches.renew();
   }
 
-  /** Gives up even in strict mode, because the hung handler of one test must not fail the next one. */
+  /**
+   * Waits until `find` reports no pending work. Gives up even in strict mode, because the hung handler of one test must
+   * not fail the next one.
+   */
   async #drain(find: (leader: Running) => Pending[]): Promise<void> {
     const patience = new Patience("clear()", false);
     const endMs = foregroundClock.monotonic() + limits.idleTimeoutMs;
@@ -163,13 +170,17 @@ export class Waits {
       const pending = find(await this.#replicas.whenLeading());
       const isDone = patience.awaited(pending, endMs).length === 0;
       if (isDone && (isConfirming || pending.length === 0)) return;
-      // If the event loop was blocked past a deadline, the expected request may be in a socket.
+      // Confirm after polling the sockets: if the event loop was blocked past a deadline, the expected request may
+      // still be unread.
       isConfirming = isDone;
       await (isDone ? afterPoll() : this.#change());
     }
   }
 
-  /** A handler that was running before `advance` may wait for the test, which waits for `advance`. */
+  /**
+   * Selects the handlers that `advance` ignores after a grace period: those that were already running. They may be
+   * waiting for the test, which is waiting for `advance`.
+   */
   #sparing(timeoutMs: number): Wait["spared"] {
     const waitMs = Math.min(limits.earlierHandlersWaitMs, timeoutMs / 2);
     const fromMs = foregroundClock.monotonic() + waitMs;
@@ -224,14 +235,14 @@ export class Waits {
           kafka.fetches.forgetRefetches();
           return { leader, nextAtMs: nextAtMsOf(activity) };
         }
-        // A handler may have sent records without waiting for the response.
+        // Confirm after polling the sockets, because a handler may have sent records without awaiting the response.
         isConfirming = true;
         await afterPoll();
         continue;
       }
       isConfirming = false;
-      // Otherwise polls on a follower find a due attempt only at their next interval. Repeat them only once, because
-      // each repetition asks the leader again.
+      // Repeat the workers' polls, because on a follower they would find a due attempt only at their next interval. Do
+      // so only once, because each repetition asks the leader again.
       if (!hasRepeated && activity?.groups.some(({ hasRecords }) => hasRecords) === true) {
         hasRepeated = true;
         for (const each of this.#replicas.up) each.repeatPolls();
@@ -339,7 +350,10 @@ function nextAtMsOf({ releaseAtMs, groups }: Activity): number {
   return atMs;
 }
 
-/** One pass deletes only a part of what is due, so that an operator can notice a wrong setting. */
+/**
+ * Repeats retention until nothing changes. One pass deletes only part of what is due, so that an operator can notice a
+ * wrong setting.
+ */
 async function applyRetention({ replica }: Running): Promise<void> {
   for (let pass = 0; pass < limits.retentionPassesMax; pass++) {
     const { lastIndex } = replica.status;

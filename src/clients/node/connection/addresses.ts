@@ -34,7 +34,7 @@ export function targetOf(address: string): {
   return { target: `${SCHEME}:///${seeds.map(formatHostPort).join(",")}`, isCluster: true };
 }
 
-/** JavaScript programs may pass an environment variable that is not set. */
+/** Checks the type at run time, because a JavaScript program may pass an unset environment variable. */
 function checkAddress(address: unknown): void {
   if (typeof address === "string") return;
   throw invalid(

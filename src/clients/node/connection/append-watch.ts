@@ -1,7 +1,7 @@
 import * as limits from "../limits.ts";
 import type { ServerConnection } from "./server-connection.ts";
 
-/** The connections, as `AppendWatch` needs them. */
+/** The balancer's operations that `AppendWatch` uses. */
 export interface WatchHost {
   /** Connected servers, in no order. */
   readonly ready: () => readonly ServerConnection[];
@@ -11,7 +11,7 @@ export interface WatchHost {
   readonly silent: (server: ServerConnection) => void;
 }
 
-/** How a call reports to the watch. */
+/** The callbacks through which a call reports to `AppendWatch`. */
 export interface WatchedCall {
   /** The server has sent a response. */
   readonly heard: () => void;
@@ -29,9 +29,9 @@ interface Watch {
 /**
  * Notices a frozen leader, whose connection stays open until the keepalive timeout.
  *
- * A server is _silent_ if it has calls on the route `leader`, has sent nothing for an interval, and then
- * misses a health check. The check needs no disk, so a slow append is not silence. Silence alone ends no
- * call: that would make its outcome unknown, and a leader that was only blocked still responds.
+ * A server is _silent_ if it has calls on the `leader` route, has sent nothing for an interval, and then misses a
+ * health check. The check needs no disk, so a slow append is not silence. Silence alone never cancels a call, because
+ * that would leave its outcome unknown, and a leader that was only blocked still responds.
  */
 export class AppendWatch {
   readonly #host: WatchHost;
@@ -54,7 +54,7 @@ export class AppendWatch {
     return { heard: () => hear(watch), ended: () => void watch.calls.delete(call) };
   }
 
-  /** Ends the calls of all silent servers except the leader. */
+  /** Abandons the calls of all silent servers except the leader. */
   abandonAllBut(leader: ServerConnection): void {
     for (const [server, { isSilent, calls }] of this.#watches) {
       if (isSilent && server !== leader) for (const { abandon } of [...calls]) abandon?.();
@@ -75,7 +75,10 @@ export class AppendWatch {
     return watch;
   }
 
-  /** A silent server is checked without a pause: the cause may have been this process's own event loop. */
+  /**
+   * Schedules the next check. A silent server is rechecked immediately, because the apparent silence may have been a
+   * stall of this process's event loop.
+   */
   #tickLater(server: ServerConnection, watch: Watch): void {
     if (this.#isClosed) return;
     const delayMs = Math.max(1, watch.heardMs + limits.healthIntervalMs - performance.now());
@@ -89,7 +92,7 @@ export class AppendWatch {
     }
     const { heardMs } = watch;
     if (performance.now() - heardMs >= limits.healthIntervalMs) {
-      // Without another server, the calls have nowhere to go.
+      // Skip the health check if there is no other server to fail over to.
       const canCheck = server.isReady && this.#host.ready().length > 1;
       if (!canCheck || (await this.#host.responds(server))) hear(watch);
       else if (watch.heardMs === heardMs) {

@@ -140,14 +140,17 @@ export class ClusterBalancer implements LoadBalancer {
   }
 
   #reconnect(): void {
-    // No picker is published while some connections are still the old ones.
+    // Suppress updates, so that no picker is published until all connections have been replaced.
     this.#isUpdating = true;
     for (const connection of this.#connections.values()) connection.reconnect();
     this.#isUpdating = false;
     this.#update();
   }
 
-  /** The picker is replaced first, so that the retries of abandoned calls reach the new leader. */
+  /**
+   * Runs after each discovery round. The picker is replaced first, so that the retries of abandoned calls reach the new
+   * leader.
+   */
   #asked(): void {
     this.#update();
     const leader = this.#responsiveLeader();

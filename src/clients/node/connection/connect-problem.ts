@@ -93,8 +93,8 @@ export const NEEDS_TLS: ConnectProblem = {
 };
 
 /**
- * Why a connection failed, from the text of grpc-js's error. `hungUp`: the server closed it without
- * a reason.
+ * Why a connection failed, from the text of grpc-js's error. `hungUp` is set if the server closed the connection
+ * without giving a reason.
  */
 export function connectProblem(
   message: string | undefined,

@@ -57,7 +57,7 @@ const CHANNEL_OPTIONS: ChannelOptions = {
 
 export interface OpenCall<Call> {
   readonly call: Call;
-  /** The caller must call it. It cancels the call if that is still running. */
+  /** Must always be called. Cancels the call if it is still running. */
   readonly release: () => void;
 }
 
@@ -70,16 +70,16 @@ export interface CallOptions {
 
 export interface UnaryOptions extends CallOptions {
   readonly timeoutMs: number;
-  /** The client's own call, which `endCalls` does not affect. */
+  /** Marks an internal call of the client, which `endCalls` does not affect. */
   readonly isBackground?: boolean;
-  /** Replaces the route of the method. */
+  /** Overrides the method's default route. */
   readonly route?: Route;
 }
 
 /** Read-only calls with short responses. They switch to another server instead of waiting for one that hangs. */
 const LEAVE_UNREADY_SERVERS: ReadonlySet<string> = new Set(["GetOffsets", "ListTopics"]);
 
-/** Set at most one of them. Without either, and without a password, the connection is plaintext. */
+/** Set at most one of `tls` and `credentials`. Without either, and without a password, the connection is plaintext. */
 export interface SecurityOptions extends PasswordOptions {
   readonly tls?: ClientTls | undefined;
   readonly credentials?: ChannelCredentials | undefined;
@@ -147,7 +147,10 @@ export class Connection {
     });
   }
 
-  /** For a cluster, the balancer reconnects: a new channel would forget the servers that it has found. */
+  /**
+   * Returns undefined for a cluster address. In that case the balancer reconnects after a freeze, because a new channel
+   * would forget the discovered servers.
+   */
   #watchFreezes(address: string): FreezeWatch | undefined {
     return targetOf(address).isCluster ? undefined : new FreezeWatch(() => this.#reopen());
   }
@@ -193,7 +196,7 @@ export class Connection {
             if (response === undefined) throw this.errorOf(error, options.signal);
             resolve(decodeAnswer(decode, response));
           } catch (failure) {
-            // grpc-js does not catch errors of this callback: they would end the process.
+            // grpc-js does not catch errors thrown by this callback, so they would crash the process.
             reject(ProglogError.from(failure));
           }
         },
@@ -235,7 +238,8 @@ export class Connection {
       responseDeserialize,
       setRouting(streamMetadata(), routing),
     );
-    // A `data` listener puts a stream into flowing mode, so the other streams, which rely on backpressure, get none.
+    // Only streams to the leader get a `data` listener. It switches a stream to flowing mode, which would defeat the
+    // backpressure that the other streams rely on.
     if (routeOf(path) === "leader") call.on("data", () => routing.heard?.());
     return { call, release: this.#trackStream(call) };
   }
@@ -326,7 +330,10 @@ function isBrokenOff(error: ProglogError): boolean {
   return status === GRPC_STATUS.INTERNAL && error.message.includes("RST_STREAM");
 }
 
-/** Whether a call did not begin because its server is stopping or not connected. Another one may take it. */
+/**
+ * Whether a call did not begin because its server is stopping or not connected. If so, it can be retried on another
+ * server.
+ */
 export function wasRefused(error: ProglogError): boolean {
   if (error.code !== "UNAVAILABLE" || !error.notAppended) return false;
   return isShutdownError(error) || NEVER_BEGAN.test(error.message);
@@ -363,7 +370,7 @@ function openChannel(
 ): GrpcClient {
   registerSchemeWithLoaded();
   const { target, isCluster } = targetOf(address);
-  // Behind one proxy, the client could not choose among the servers.
+  // Disable the HTTP proxy for a cluster, because the client could not choose among the servers through it.
   const proxy = isCluster ? { "grpc.enable_http_proxy": 0 } : {};
   const all: ChannelOptions = {};
   Object.assign(all, CHANNEL_OPTIONS, proxy, ...options);

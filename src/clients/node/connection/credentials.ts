@@ -34,12 +34,12 @@ export interface ClientTls {
   readonly serverName?: string | undefined;
 }
 
-/** The contents that a TLS context is made of. */
+/** The PEM data from which a TLS context is created. */
 export type TlsMaterial = Pick<ClientTls, "ca" | "cert" | "key">;
 
 /**
- * Validates the certificates and makes credentials of them. Throws `CONFIGURATION` with the file or
- * the option that cannot be used. Server names are expected as `tlsNameOf` writes them.
+ * Validates the certificates and creates credentials from them. Throws `CONFIGURATION`, naming the file or the option
+ * that cannot be used. Server names are expected as `tlsNameOf` writes them.
  */
 export function secureCredentials(
   { ca, cert, key }: TlsMaterial,

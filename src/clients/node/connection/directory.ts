@@ -46,7 +46,7 @@ export class Directory {
     if (listed.size > 0) this.#servers = listed;
   }
 
-  /** The server said that it is not the leader. Returns true if it was believed to be. */
+  /** Records a server's denial that it is the leader. Returns true if the directory had it as the leader. */
   refute(address: string): boolean {
     if (address !== this.#leader) return false;
     this.#leader = undefined;

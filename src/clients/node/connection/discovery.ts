@@ -4,7 +4,7 @@ import { backoffMs } from "#base";
 import type { ServerConnection } from "./server-connection.ts";
 import { queryServers } from "./server-query.ts";
 
-/** The connections, as `Discovery` needs them. */
+/** The balancer's operations that `Discovery` uses. */
 export interface DiscoveryHost {
   /** Connected servers, in no order. */
   readonly ready: () => readonly ServerConnection[];
@@ -14,16 +14,16 @@ export interface DiscoveryHost {
   readonly hasLeader: () => boolean;
   /** The interval between requests while there is a leader. */
   readonly intervalMs: () => number;
-  /** A server has answered. */
+  /** Called with each `GetServers` response. */
   readonly answered: (listings: ServerListings) => void;
   /** A round of requests has ended, with or without a response. */
   readonly asked: () => void;
 }
 
 /**
- * Keeps the list of servers up to date with `GetServers`. It tries one server after the other until
- * one answers. It repeats that at an interval, soon after a sign that the list is wrong, and often
- * while no leader is connected. It waits for one request at a time, and asks silent servers last.
+ * Keeps the list of servers up to date with `GetServers`. It tries one server after the other until one responds. It
+ * repeats that at an interval, soon after a sign that the list is wrong, and often while no leader is connected. It
+ * waits for one request at a time, and asks silent servers last.
  */
 export class Discovery {
   readonly #host: DiscoveryHost;
@@ -50,20 +50,18 @@ export class Discovery {
     return this.#isInformed;
   }
 
-  /**
-   * A server is connected: starts a request if there was none yet, or if no leader is connected.
-   */
+  /** Called when a server connects. Starts a request if no round has finished yet, or if no leader is connected. */
   connected(): void {
     if (!this.#isInformed || !this.#host.hasLeader()) void this.#ask();
   }
 
-  /** The list may be wrong: schedules a request soon. */
+  /** Schedules an early refresh, because the server list may be wrong. */
   doubt(): void {
     if (this.#isAsking) this.#isDoubted = true;
     else this.#schedule(limits.serversRetryMsMin);
   }
 
-  /** A server has stopped responding: asks the others soon, without waiting for its response. */
+  /** Called when a server stops responding. Stops waiting for it, and schedules an early request to the others. */
   silent(server: ServerConnection): void {
     if (this.#awaited?.server === server) this.#awaited.skip();
     this.doubt();
@@ -79,7 +77,7 @@ export class Discovery {
     clearTimeout(this.#timer);
     this.#timer = undefined;
     const candidates = this.#rotated();
-    // `connected` starts the next request.
+    // No timer is needed, because `connected` starts the next request as soon as a server connects.
     if (candidates.length === 0) return;
     this.#isAsking = true;
     this.#isDoubted = false;

@@ -14,7 +14,7 @@ export class FreezeWatch {
     this.#onThawed = onThawed;
   }
 
-  /** Call this before a connection is used: the timer may fire only afterwards. */
+  /** Call this before using a connection, because the timer may not have fired yet after a freeze. */
   check(nowMs: number = Date.now()): void {
     const wasFrozen = nowMs - this.#ranAtMs >= limits.freezeMsMin;
     this.#ranAtMs = nowMs;

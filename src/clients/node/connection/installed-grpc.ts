@@ -13,7 +13,8 @@ export function installedGrpc({ loads }: { readonly loads: boolean }): typeof Gr
     if (!loads && !(require.resolve("@grpc/grpc-js") in require.cache)) return undefined;
     return require("@grpc/grpc-js") as typeof Grpc;
   } catch {
-    // Node, test runners and bundlers each report a missing package in their own way.
+    // Any error counts as "not installed", because Node, test runners and bundlers each report a missing package
+    // differently.
     return undefined;
   }
 }

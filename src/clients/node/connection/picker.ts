@@ -17,7 +17,7 @@ export interface Servers {
   /** No list of servers has arrived yet, and a request for it is possible. */
   readonly isAsking: boolean;
   readonly leader: ServerConnection | undefined;
-  /** Voters that do not lead. */
+  /** The voters other than the leader. */
   readonly followers: readonly ServerConnection[];
   readonly all: readonly ServerConnection[];
   readonly health: Pick<ServerHealth, "stateOf" | "track">;
@@ -32,7 +32,7 @@ export interface Rotation {
   next: number;
 }
 
-/** What a call reveals about its server. */
+/** A reason to suspect a server, derived from the outcome of a call. */
 export type Doubt = "not-leader" | "silent" | "leaving";
 export type OnDoubt = (server: ServerConnection, doubt: Doubt) => void;
 
@@ -90,8 +90,8 @@ export class ClusterPicker implements experimental.Picker {
   #choose(route: Route): ServerConnection | "wait" | "none" {
     const { isAsking, leader, followers, all } = this.#servers;
     if (route !== "any" && isAsking) return all.some(isReadyOrPending) ? "wait" : this.#any();
-    // A leader that shuts down without a transfer of its leadership still receives appends that the
-    // other servers forward.
+    // Skipping a leader that is shutting down is safe: if it keeps its leadership, the other servers forward the
+    // appends to it.
     if (route === "leader" && leader?.isLeaving === false) {
       if (leader.isReady) return leader;
       if (leader.isPending) return "wait";
@@ -113,7 +113,7 @@ export class ClusterPicker implements experimental.Picker {
     if (ready.length === 0) return all.some(({ isPending }) => isPending) ? "wait" : "none";
     const preferred = ready.filter((server) => this.#isPreferred(server));
     if (preferred.length > 0) return this.#next(preferred);
-    // Without a leader no server is ready, but those that have records still answer reads.
+    // Without a leader, all servers fail the health check, but those that have records still serve reads.
     const staying = ready.filter(({ isLeaving }) => !isLeaving);
     return this.#next(staying.length > 0 ? staying : ready);
   }
@@ -134,7 +134,7 @@ function isReadyOrPending({ isReady, isPending }: ServerConnection): boolean {
   return isReady || isPending;
 }
 
-/** What the status of a call reveals about its server. */
+/** Returns the suspicion, if any, that a call's status raises about its server. */
 function doubtOf(
   code: number,
   metadata: Metadata,
@@ -153,8 +153,8 @@ function doubtOf(
 }
 
 /**
- * The result if no server is reachable. It says that nothing was sent, in the same form as a server's
- * error. If every connection fails for a reason of TLS, a retry cannot help.
+ * The result if no server is reachable. It says that nothing was sent, in the same form as a server's error. If every
+ * connection fails because of a TLS problem, a retry cannot help.
  */
 function unavailable(servers: readonly ServerConnection[]): PickResult {
   const problems = servers.map(({ address, problem }) => `${address}: ${problem}`);

@@ -24,17 +24,17 @@ export function routeOf(path: string): Route {
   return reads ? "follower" : "any";
 }
 
-/** What one call and the picker tell each other. Without a cluster address, there is no picker. */
+/** The state that a call shares with the picker. Only cluster addresses have a picker. */
 export interface Routing {
-  /** Replaces the route of the method. */
+  /** Overrides the method's default route. */
   readonly route?: Route | undefined;
   /** Called repeatedly while the server of the call is not ready, and another one is. */
   readonly onUnready?: (() => void) | undefined;
-  /** Called on the route `leader` if the server of the call is silent, and another one leads. */
+  /** Called on the `leader` route if the call's server is silent and another server is the leader. */
   readonly onAbandoned?: (() => void) | undefined;
-  /** Set by the picker on the route `leader`: a stream reports each response. */
+  /** Set by the picker on the `leader` route. A stream calls it for each response, to show that its server is alive. */
   heard?: () => void;
-  /** Set by the picker: the next calls avoid the server of this one. */
+  /** Set by the picker. Makes subsequent calls avoid this call's server. */
   avoidServer?: () => void;
 }
 

@@ -43,10 +43,9 @@ export interface ServerConnectionEvents {
 }
 
 /**
- * The connection to one server. It is reopened after a failure, with grpc-js's growing delays, and
- * the host name is resolved at each attempt. An attempt that takes too long is replaced by another:
- * grpc-js has no time limit of its own, and the kernel's is minutes, while the name may already
- * have a new address.
+ * The connection to one server. It is reopened after a failure, with grpc-js's backoff, and the host name is resolved
+ * at each attempt. An attempt that takes too long is replaced by another: grpc-js has no time limit of its own, and the
+ * kernel's is minutes, while the name may already have a new address.
  */
 export class ServerConnection {
   readonly address: string;
@@ -58,14 +57,14 @@ export class ServerConnection {
   readonly #hasCertificate: boolean;
   #timeoutMs: number;
   /**
-   * For the current or the next attempt. A socket listens to its signal for its whole life, so each
-   * attempt has its own.
+   * Aborts the current or next connection attempt. A socket listens to its signal for its whole life, so each attempt
+   * has its own.
    */
   #abort = new AbortController();
   #subchannel: Subchannel;
   #problem: ConnectProblem | undefined;
   /**
-   * The connection, or an earlier one with other certificates, has worked: a TLS problem may be
+   * Whether this connection, or an earlier one with other certificates, has ever worked. If so, a TLS problem may be
    * temporary.
    */
   #isProven: boolean;
@@ -129,9 +128,7 @@ export class ServerConnection {
     return this.#leavesUntilMs > 0 && performance.now() < this.#leavesUntilMs;
   }
 
-  /**
-   * Marks the server as one to avoid, for a limited time. A restarted server has a new connection.
-   */
+  /** Marks the server as one to avoid for a limited time. A new connection, as after a restart, clears the mark. */
   markLeaving(): void {
     this.#leavesUntilMs = performance.now() + limits.leavingPassedOverMs;
   }
@@ -169,7 +166,7 @@ export class ServerConnection {
   }
 
   /**
-   * Running calls of an open connection continue. An unfinished attempt is aborted, because it
+   * Releases the subchannel. Running calls on an open connection continue. An unfinished attempt is aborted, because it
    * would keep the process alive.
    */
   #end(): void {
@@ -217,8 +214,8 @@ export class ServerConnection {
       this.#abort = new AbortController();
     }
     if (before === connectivityState.READY) {
-      // Running calls may continue on the old connection. Aborting an attempt with the same signal
-      // would end them.
+      // Use a new subchannel with a new signal. Calls may still be running on the old connection, and aborting a later
+      // attempt through a shared signal would cancel them.
       this.#leave();
       this.#subchannel = this.#create();
       this.#begin();

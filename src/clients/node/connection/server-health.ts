@@ -2,7 +2,7 @@ import * as limits from "../limits.ts";
 import type { ServerConnection } from "./server-connection.ts";
 import { checkHealth, type CheckResult } from "./server-query.ts";
 
-/** The connections, as `ServerHealth` needs them. */
+/** The balancer's operations that `ServerHealth` uses. */
 export interface HealthHost {
   /** Connected servers, in no order. */
   readonly ready: () => readonly ServerConnection[];
@@ -10,7 +10,7 @@ export interface HealthHost {
   readonly changed: () => void;
 }
 
-/** `unknown`: a check is running, and there is no recent result. */
+/** `unknown` means that a check is running and there is no recent result. */
 export type HealthState = "serving" | "not-serving" | "unknown";
 
 interface Health {
@@ -20,16 +20,16 @@ interface Health {
   check: Promise<CheckResult> | undefined;
   /** A call has used the server since the last tick. */
   isUsed: boolean;
-  /** The running calls. Each function asks its call to leave the server. */
+  /** The running calls. `leave` asks a call to switch to another server. */
   readonly calls: Set<{ readonly leave: (() => void) | undefined }>;
 }
 
 /**
- * Finds the servers that should not get reads, with gRPC's health check, which all releases answer.
- * A server fails it while it has no cluster or no leader, is behind, or does not answer in time.
+ * Finds the servers that should not get reads, with gRPC's health check, which all releases support. A server fails it
+ * while it has no cluster or no leader, is behind, or does not respond in time.
  *
- * Only the servers that reads use are checked regularly. `Watch` would need no polling, but it would
- * keep the process alive, and would not notice a server that hangs.
+ * Only the servers that reads use are checked regularly. `Watch` would need no polling, but it would keep the process
+ * alive, and would not notice a server that hangs.
  */
 export class ServerHealth {
   readonly #host: HealthHost;

@@ -24,7 +24,7 @@ export async function queryServers(server: ServerConnection): Promise<ServerList
   return decodeGetServersResponse(answer);
 }
 
-/** `silent`: there was no response in time. */
+/** `silent` means that the check timed out. */
 export type CheckResult = "serving" | "not-serving" | "silent";
 
 /** The result of gRPC's health check. A server or proxy that does not offer it counts as serving. */

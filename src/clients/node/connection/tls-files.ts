@@ -18,7 +18,7 @@ export class TlsFiles implements Disposable {
   #changed: string | undefined;
   readonly #loop: BackgroundLoop;
 
-  /** `material` is what was read before. If `onChange` throws, the old material stays in use. */
+  /** `material` is the initial content of the files. If `onChange` throws, the old material stays in use. */
   constructor(tls: ClientTls, material: TlsMaterial, onChange: (material: TlsMaterial) => void) {
     this.#tls = tls;
     this.#inUse = contentOf(material);
@@ -61,7 +61,7 @@ export class TlsFiles implements Disposable {
     const isSettled = signature === this.#changed;
     this.#changed = signature;
     if (!isSettled || signature === this.#seen) return;
-    // A read error can end without a change to the files, so the next check reads them again.
+    // A read error can go away without a change to the files, so the next check reads them again.
     const material = await this.#readAll().catch(() => undefined);
     if (material === undefined || this.#loop.signal.aborted) return;
     try {
@@ -69,7 +69,7 @@ export class TlsFiles implements Disposable {
       if (content !== this.#inUse) this.#onChange(material);
       this.#inUse = content;
     } catch {
-      // A partly written file, or a key without its certificate: wait for the next change.
+      // A file is partly written, or the key does not match the certificate yet. Wait for the next change.
     }
     this.#seen = signature;
   }

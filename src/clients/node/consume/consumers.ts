@@ -29,7 +29,7 @@ import { heldByOldServer } from "./held-by-old-server.ts";
 import { leaseKeepersOf } from "./lease-keeper.ts";
 import { WorkStreams } from "./work-streams.ts";
 
-/** The consumers of a client. Their calls take no slots from its other calls. */
+/** The consumers of a client. Their calls do not count towards the client's concurrency limits. */
 export class ClientConsumers {
   readonly #connection: Connection;
   readonly #ports: WorkerPorts;
@@ -74,8 +74,8 @@ export class ClientConsumers {
   }
 
   /**
-   * Closes the running consumers, and then calls `disconnect`. Like `Consumer.close`, it does not wait for
-   * a handler that may be its caller. `disconnect` then follows later, because the result must be sent.
+   * Closes the running consumers, and then calls `disconnect`. Like `Consumer.close`, it does not wait for a handler
+   * that may be its caller. In that case `disconnect` is deferred until the handler's result has been sent.
    */
   async close(disconnect: () => Promise<void>): Promise<void> {
     const last = (): Promise<void> => {
@@ -92,7 +92,7 @@ export class ClientConsumers {
   #started(consumer: RunningConsumer): () => void {
     const release = keepAlive();
     this.#running.add(consumer);
-    // The consumer can be closed only when it has completed its start.
+    // Defer the close, because a consumer cannot be closed until it has finished starting.
     if (this.#isClosing) queueMicrotask(() => void consumer.close());
     return () => {
       release();
@@ -105,7 +105,7 @@ export class ClientConsumers {
 
   #work(request: WorkRequest, signal: AbortSignal): Promise<WorkResponse> {
     const bytes = encodeWorkRequest(request);
-    // A call serves many records, so it is no part of the trace of the handler that finished last.
+    // A call serves many records, so it is not part of the trace of the handler that finished last.
     return context.with(ROOT_CONTEXT, async () => {
       if (request.results.length > 0 && this.#followsClosely()) {
         return decodeAnswer(decodeWorkResponse, await this.#streams.call(bytes, signal));

@@ -45,7 +45,8 @@ export function startHandlerSpan(
     "proglog.offset": record.offset,
     "proglog.attempt": record.attempt,
   };
-  // Otherwise a schedule, or a handler that delays its next run, would extend one trace forever.
+  // A record with a trace link starts a new trace. Otherwise a schedule, or a handler that delays its next run, would
+  // extend one trace forever.
   const origin = hasTraceLink(record.headers) ? trace.getSpanContext(parent) : undefined;
   const linked = origin && { root: true, links: [{ context: origin }] };
   const span = trace
@@ -63,7 +64,8 @@ export function startHandlerSpan(
       const { headers = [] } = output;
       const added: RecordHeader[] = [];
       propagation.inject(own, added, setter);
-      // A handler that passes on the headers of its record would otherwise leave out its own span.
+      // Replace existing trace headers, so that the handler's span is in the trace even if it copies its record's
+      // headers.
       const kept = headers.filter((header) => !added.some((each) => each.key === header.key));
       return withHeadersIfRoom(output, [...kept, ...added]);
     },

@@ -4,8 +4,8 @@ import * as limits from "../limits.ts";
 import { listTopic } from "../topics/partition-counts.ts";
 
 /**
- * The offsets behind the open transactions of a topic. Servers of 0.3.0 do not name them in the
- * responses of Work and Search. The read itself has succeeded, so a failure of this call does not fail it.
+ * Returns the offset ranges that open transactions hold back in a topic, because 0.3.0 servers omit them from Work and
+ * Search responses. Errors are ignored, since the read itself has succeeded.
  */
 export async function heldByOldServer(
   connection: Connection,

@@ -20,7 +20,7 @@ export function leaseKeepersOf(connection: Connection): (() => LeaseKeeper) | un
     : undefined;
 }
 
-/** One worker's use of the `LeaseThread`. */
+/** One worker's handle to the shared `LeaseThread`. */
 class ThreadKeeper implements LeaseKeeper {
   readonly #connection: Connection;
   #plan: Plan | undefined;

@@ -21,7 +21,7 @@ const WORDS = { serial: 0, requestBytes: 1, delayMs: 2 } as const;
 
 interface PlanAnswer {
   readonly serial: number;
-  /** When the call was sent, from the time at which the thread saw its plan. */
+  /** The time between the thread first seeing the plan and sending the call. */
   readonly afterMs: number;
   readonly response: Uint8Array;
 }
@@ -136,7 +136,7 @@ export class Plan {
     );
   }
 
-  /** The calls begin after `delayMs`. There are none for an empty request. */
+  /** Replaces the request. The thread starts sending it after `delayMs`. An empty request stops the calls. */
   set(request: Uint8Array, delayMs: number, access: DirectAccess): void {
     if (access !== this.#access) this.#port.postMessage((this.#access = access));
     Atomics.add(this.#words, WORDS.serial, 1);

@@ -35,7 +35,7 @@ export interface ResolvedRange extends ReadRange, IncompleteOptions {
   readonly heldBack: readonly HeldRange[];
 }
 
-/** The calls that read one partition. `Topic` describes them. */
+/** The calls that read one partition. They are documented in `Topic`. */
 export class PartitionReader implements TopicPartition {
   readonly topic: string;
   readonly partition: number;
@@ -130,7 +130,8 @@ export class PartitionReader implements TopicPartition {
     const offsets = await this.offsetsOfOneServer(withFields(options, { timestampMs }));
     const needed = neededEnd(this.#ownEnd, offsets.topicEpoch, options.minOffset);
     const ofOneServer = { partition: this.partition, offsets, needed };
-    // Records acknowledged to other clients matter only in these two cases.
+    // The linearizable end, which covers other clients' appends, is needed only if `from` is beyond this server's end
+    // or the caller asked for it.
     const isShort = typeof from === "number" && isBeyondEnd(from, ofOneServer);
     const isLinearizable = options.consistency === "linearizable";
     const latest = isShort || isLinearizable ? await this.#linearizableEnd(options) : offsets;

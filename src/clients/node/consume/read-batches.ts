@@ -21,15 +21,15 @@ export interface ReadRange extends RequestedTopic {
   readonly from: number;
   /** Infinity: wait for new records at the end of the log. */
   readonly end: number;
-  /** End early, with the batch that has this number of records. */
+  /** Stop after the batch in which this record count is reached. */
   readonly limit?: number;
-  /** Continue after the offset that was the end of the log at the start. */
+  /** Keep reading records that are appended after the read has started. */
   readonly follow: boolean;
   readonly linearizable: boolean;
   readonly decode?: boolean | undefined;
   readonly minOffset: number | undefined;
   readonly signal: AbortSignal | undefined;
-  /** End early, after about this number of bytes. */
+  /** Stop after about this many bytes. */
   readonly bytesMax?: number | undefined;
 }
 
@@ -37,11 +37,11 @@ export interface ReadRange extends RequestedTopic {
 export type BatchSource = AsyncGenerator<readonly Uint8Array[], void, undefined>;
 
 /**
- * How far the batches of a partition have arrived.
+ * The position up to which a partition's batches have been received.
  *
- * After a broken connection, reading continues at the next offset. Batches cover all offsets, also
- * those without a record, so no record is skipped or repeated as long as the log is the same. To
- * detect a log that was restored from an older copy, the last batch is requested again and compared.
+ * After a broken connection, reading continues at the next offset. Batches cover all offsets, even those without a
+ * record, so no record is skipped or repeated as long as the log is the same. To detect a log that was restored from an
+ * older copy, the last batch is requested again and compared.
  */
 export class BatchCursor {
   next: number;
@@ -67,14 +67,14 @@ export class BatchCursor {
     if (first === undefined) return batches;
     const known = this.#awaited;
     this.#awaited = undefined;
-    // The stream of a topic leaves out a last batch that was deleted.
+    // A whole-topic stream does not repeat the last batch if it has been deleted, so check whether it was repeated.
     if (known !== undefined && batchBaseOffset(first) < this.next) {
       checkContinues(first, this.next - 1);
       const isSame = isDecoded
         ? mayHaveSameSource(readBatchHeader(first), known)
         : isIncompleteBatch(first) || isSameBatch(readBatchHeader(first), known);
       if (!isSame) throw wasSetBack(this.next - 1);
-      // Batches without records may have been merged.
+      // Drop the repeated batch, unless it now covers more offsets because empty batches were merged.
       if (batchEndOffset(first) === this.next) batches.shift();
     }
     this.next = batches.reduce((next, batch) => checkContinues(batch, next), this.next);
@@ -83,7 +83,7 @@ export class BatchCursor {
     return batches;
   }
 
-  /** Forgets the last batch if the error may concern only that one. The batches after it may still exist. */
+  /** Forgets the last batch if the error may concern only that batch, because the batches after it may still exist. */
   forgetsLast({ code }: ProglogError): boolean {
     if (this.#awaited === undefined || !GONE.includes(code)) return false;
     this.last = undefined;
@@ -102,7 +102,7 @@ export function readBatches(
 ): BatchSource {
   const { follow, signal, bytesMax } = range;
   let left = range.limit ?? Infinity;
-  // Servers count offsets, so a limit can be passed on only as long as each offset has a record.
+  // Servers count offsets rather than records, so the limit can be sent to the server only while there are no gaps.
   let hasGaps = false;
   // Pin the epoch: if the topic is recreated, its offsets refer to other records.
   let { topicEpoch } = range;
@@ -138,7 +138,7 @@ export function readBatches(
         return true;
       }
       if (bytesMax === undefined || !asked.hasMessages) return false;
-      // The repeated batch has used up the limit: an erasure can make it larger.
+      // The repeated batch alone has used up `bytesMax` (an erasure can enlarge a batch), so do not request it again.
       if (cursor.next === asked.from) cursor.last = undefined;
       left = 0;
       return true;
@@ -155,7 +155,7 @@ export const MAY_BE_HELD = ": an open transaction may hold it back";
  */
 const GONE: readonly ErrorCode[] = ["OFFSET_OUT_OF_RANGE", "DATA_LOSS"];
 
-/** Counts the records from an offset on. The count is too low if the offset is within a batch with gaps. */
+/** Counts the records at or after an offset. The count is too low if the offset is within a batch with gaps. */
 export function countRecords(batches: readonly Uint8Array[], from: number): number {
   let count = 0;
   for (const batch of batches) {
@@ -170,7 +170,7 @@ function isSameBatch(one: BatchHeader, other: BatchHeader): boolean {
   return one.baseOffset === baseOffset && one.leaderEpoch === leaderEpoch && one.crc === crc;
 }
 
-/** Each read cuts decoded batches differently, so their stored batches are compared. */
+/** Compares the stored batches behind two decoded batches, because each read splits decoded batches differently. */
 function mayHaveSameSource(one: BatchHeader, other: BatchHeader): boolean {
   const [crc, otherCrc] = [storedCrcOf(one), storedCrcOf(other)];
   if (crc === undefined || otherCrc === undefined) return true;

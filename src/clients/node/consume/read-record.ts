@@ -28,7 +28,7 @@ export interface ReadRecord extends LogRecord, TopicPartition, ValueReader {}
 export type RecordAt = (cursor: RecordCursor, term: number, of: TopicPartition) => ReadRecord;
 
 /**
- * `plain` makes object literals. `shared` costs a tenth: the methods are on a prototype, which strict
+ * `plain` makes object literals. `shared` is ten times cheaper, but its methods are on a prototype, which strict
  * comparisons detect.
  */
 export interface RecordMakers {
@@ -36,7 +36,7 @@ export interface RecordMakers {
   readonly shared: RecordAt;
 }
 
-/** Released programs compare and print these records, so their enumerable fields stay the same. */
+/** Existing applications compare and print these records, so their enumerable fields must stay the same. */
 export const PARTITION_RECORDS: RecordMakers = {
   plain: (cursor, term, of) => located(readable(dataAt(cursor, term)), of),
   shared: (cursor, term, of) => new SharedRecord(cursor, term, of),
@@ -101,7 +101,10 @@ class SharedRecord implements ReadRecord {
   }
 }
 
-/** Released programs may add fields of these names to a record. */
+/**
+ * Shadows an accessor with an own property, because existing applications may assign `topic` or `partition` to a
+ * record.
+ */
 function setOwn(record: object, name: string, value: unknown): void {
   Object.defineProperty(record, name, {
     value,
@@ -139,6 +142,6 @@ class SharedTopicRecord implements ReadRecord {
 
 for (const { prototype } of [SharedRecord, SharedTopicRecord]) {
   readable(prototype);
-  // With this constructor, most test frameworks print and compare it like an object literal.
+  // With this constructor, most test frameworks print and compare a record like an object literal.
   Object.defineProperty(prototype, "constructor", { value: Object });
 }

@@ -16,13 +16,13 @@ import { PARTITION_RECORDS, type ReadRecord, type RecordMakers } from "./read-re
 
 /** How far a stream has returned the records of a partition. */
 export interface PartitionProgress extends TopicPartition {
-  /** The offset after the last returned record, at first the start. The stream updates it. */
+  /** The offset after the last returned record, initially the start offset. The stream updates it. */
   position: number;
   /** Records from this offset on are not returned. */
   readonly end: number;
 }
 
-/** The batches of one partition in a message of a server. */
+/** One partition's batches in a response message. */
 export interface Part {
   readonly progress: PartitionProgress;
   readonly batches: readonly Uint8Array[];
@@ -140,7 +140,7 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
       if (this.#isReturned) return DONE;
       return await this.#failWith(error);
     } finally {
-      // Before the caller continues, so that its next call does not have to wait.
+      // Decrement before the caller resumes, so that its next call can take the fast path.
       this.#queued -= 1;
     }
   }

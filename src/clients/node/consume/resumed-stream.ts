@@ -6,7 +6,7 @@ import type { Routing } from "../connection/route.ts";
 import { Backoff } from "../retry.ts";
 import { Silence, type Watched } from "./silence.ts";
 
-/** A read that knows its position, so that one stream after another can serve it. */
+/** A read that tracks its position, so that a new stream can resume it. */
 export interface ResumableRead<T> extends Watched {
   readonly method: LogMethodName;
   readonly signal: AbortSignal | undefined;
@@ -15,18 +15,18 @@ export interface ResumableRead<T> extends Watched {
   request(): Buffer;
   /** Moves the position. Returns undefined if the message has nothing new. */
   take(message: Buffer): T | undefined;
-  /** The stream has ended, with this error if any. Returns true if the end does not count as a failure. */
+  /** Called when the stream ends, with its error if any. Returns true if the end does not count as a failure. */
   acceptsEnd(error?: ProglogError): boolean;
-  /** What has not arrived in this time, for an error message. */
+  /** Describes the data that has not arrived within `silentMs`, for an error message. */
   overdue(silentMs: number): string;
 }
 
 /**
  * Opens streams until the read is done.
  *
- * A stream that waits leaves a server that is not ready, if another one is. It also leaves a server
- * that sends nothing for the client's `timeoutMs` although the records exist. Without `follow`, reading
- * fails if there is no leader for that long.
+ * A waiting read switches servers if its server is not ready and another one is. It also switches if its server sends
+ * nothing for the client's `timeoutMs` although the records exist. Without `follow`, reading fails if there is no
+ * leader for that long.
  */
 export async function* resumedStream<T>(
   { connection, retry, followRetry, timeoutMs: patienceMs }: Calls,
@@ -98,13 +98,13 @@ export async function* resumedStream<T>(
   }
 }
 
-/** Ends a stream that continues on another server. Programs never get it. */
+/** An internal error that closes a stream so that the read continues on another server. Applications never see it. */
 const SERVER_NOT_READY = new Error("the server is not ready");
 
 /** The error codes that a proxy's timeout causes, through HTTP 502 to 504, a reset stream or a closed connection. */
 const OF_PROXIES: readonly ErrorCode[] = ["UNAVAILABLE", "DEADLINE_EXCEEDED", "INTERNAL"];
 
-/** Whether a stream that had begun ended with a status that no server of proglog has sent. */
+/** Whether a stream that had begun ended with a status that did not come from a proglog server. */
 function isEndedByProxy(caught: unknown, { code, notAppended }: ProglogError): boolean {
   if (caught instanceof ProglogError || notAppended) return false;
   return OF_PROXIES.includes(code) && !hasErrorInfo(caught);

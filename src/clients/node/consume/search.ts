@@ -23,7 +23,7 @@ export function search(
   const topic = target.log || DEFAULT_TOPIC;
   const call = (request: Buffer): Promise<SearchPage> => {
     if (!follow) return calls.read("Search", request, decodeSearchResponse, { signal });
-    // Like a stream that follows the log, it outlasts the restart of a server.
+    // With `follow`, a search retries like a stream does, so that it survives a server restart.
     const { followRetry: policy, budget, connection } = calls;
     const timeoutMs = limits.attemptTimeoutMs;
     return retrying(

@@ -20,16 +20,15 @@ export interface Watched {
 
 interface SilenceOptions {
   readonly patienceMs: number;
-  /** The streams in a row that were left because of their silence. */
+  /** The number of consecutive streams that were abandoned because they sent nothing. */
   readonly silentStreams: number;
-  /** The streams in a row that were left because their server was not ready. */
+  /** The number of consecutive streams that were abandoned because their server was not ready. */
   readonly moves: number;
 }
 
 /**
- * Tells when one stream has sent nothing for too long, although its next record exists. Without
- * `follow` it always exists. With `follow` there may be no new record for any length of time, so the
- * leader is asked.
+ * Detects that a stream has sent nothing for too long, although its next record exists. Without `follow` the record
+ * always exists. With `follow` there may be no new record for any length of time, so the leader is asked.
  */
 export class Silence {
   readonly #read: Watched;
@@ -46,7 +45,7 @@ export class Silence {
   ) {
     this.#read = read;
     this.#onTooLong = () => onTooLong(this.#limitMs);
-    // On a slow connection, one message can need longer than the first limit.
+    // The timeout doubles after each silent stream, because one message can take longer on a slow connection.
     const grownMs = Math.max(patienceMs, limits.followSilenceMsMin) * 2 ** silentStreams;
     this.#limitMs = read.follow ? Math.min(grownMs, baseLimits.timerMsMax) : patienceMs;
     this.#unreadyMs = limits.followSilenceMsMin * 2 ** moves;
@@ -76,7 +75,7 @@ export class Silence {
     this.#timer = setTimeout(due, this.#limitMs);
   }
 
-  /** A record has arrived, or the stream has ended. */
+  /** Stops the timer, when a record arrives or the stream ends. */
   end(): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;
@@ -86,7 +85,7 @@ export class Silence {
     const timer = this.#timer;
     const exists = await this.#read.leaderHasMore();
     if (timer !== this.#timer) return;
-    // A record that was appended just now may be on its way.
+    // Allow a grace period, because a record that was just appended may still be in flight.
     if (exists === true) this.#timer = setTimeout(this.#onTooLong, limits.followSilenceMsMin);
     else this.#wait();
   }

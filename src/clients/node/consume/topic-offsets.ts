@@ -9,7 +9,7 @@ import type { Calls } from "../calls.ts";
 import type { OffsetsOptions } from "../options.ts";
 import { PartitionReader } from "./partition-reader.ts";
 
-/** The offsets of all partitions of a topic, which is known to have at least `countMin`. */
+/** The offsets of all partitions of a topic, which is known to have at least `countMin` partitions. */
 export function topicOffsets(
   calls: Calls,
   { log, topicEpoch }: RequestedTopic,
@@ -23,7 +23,7 @@ export function topicOffsets(
     for (let partition = 0; partition < count; partition++) {
       topicEpochMin = Math.max(topicEpochMin, calls.ownEnd({ log, partition }).topicEpoch ?? 0);
     }
-    // A server that does not know the last partition catches up first.
+    // Ask for the last partition, so that a server that does not know it yet catches up first.
     const target = { log, partition: count - 1, topicEpoch, topicEpochMin };
     const request = encodeGetOffsetsRequest(
       withFields(target, { linearizable, timestampMs: undefined, allPartitions: true }),
@@ -31,7 +31,8 @@ export function topicOffsets(
     const all = await calls.read("GetOffsets", request, decodeOffsetsOfPartitions, options);
     if (all.length > 0 && options.timestampMs === undefined) return all;
 
-    // Each search by time needs a time limit of its own, and servers up to 0.3.0 answer for one partition.
+    // Query each partition separately: a lookup by timestamp needs its own timeout, and servers up to 0.3.0 return only
+    // one partition.
     const { topicEpoch: epoch } =
       all[0] ??
       (await new PartitionReader(calls, target).offsetsOfOneServer(options, linearizable));

@@ -66,7 +66,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
   signal: AbortSignal | undefined;
   readonly #calls: Calls;
   readonly #options: TopicRecordsOptions;
-  /** All calls name the epoch, so that they fail if another topic gets the name. */
+  /** All calls include the topic epoch, so that they fail if the topic is deleted and recreated. */
   #target: RequestedTopic;
   readonly #partitions: Partition[] = [];
   readonly #heldBack: HeldRange[] = [];
@@ -97,7 +97,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
     await this.#addPartitions(from);
     if (limit === 0) return;
     const first = this.#partitions[0] as Partition;
-    // `default` never gains partitions, and `ListTopics` does not report its end.
+    // Read `default` as a single partition: it never gains partitions, and `ListTopics` does not report its end.
     if (first.topic === DEFAULT_TOPIC) yield* this.#readOne(first, first.end);
     while (this.#partitions.some(isUnfinished)) {
       if (this.#hasGrown) await this.#addPartitions("start", this.#count);
@@ -146,7 +146,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
         const known = knownOf(offsets, partition);
         const position = isList(from) ? (from[partition] ?? "start") : from;
         const { start, end, heldBack } = planRead(known, position, this.#options);
-        // A read that follows may name an offset that this server does not have yet.
+        // With `follow`, a read may start at an offset that this server does not have yet.
         if (!this.follow || typeof position !== "number") checkStart(start, known);
         this.#heldBack.push(...heldBack);
         return { topic: log, partition, position: start, end, cursor: new BatchCursor(start) };
@@ -181,7 +181,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
     const taken: Part[] = [];
     for (const { partition = 0, batches: bytes } of parts) {
       const progress = this.#partitions[partition];
-      // The next stream reads an added partition, when its start is known.
+      // Skip a newly added partition. The next stream reads it, once its start offset is known.
       if (progress === undefined) continue;
       try {
         const batches = progress.cursor.take(bytes, this.#options.decode === true);
@@ -202,7 +202,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
     const named = this.#partitions[Number(error.details["partition"])];
     if (named === undefined) return false;
     if (named.cursor.forgetsLast(error)) return true;
-    // Over gRPC, this error has a fixed text.
+    // Over gRPC this error has a fixed message, so the client adds the partition.
     if (error.code === "OFFSET_OUT_OF_RANGE") throw inPartition(error, named.partition);
     return false;
   }
@@ -253,7 +253,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
     const { follow, signal } = this;
     const { decode } = this.#options;
     const range = { partition, from: cursor.next, end, bytesMax, follow, signal, decode };
-    // The range already includes what the read must see.
+    // No consistency options are needed, because the range already covers every record that the read must see.
     const target = withFields(this.#target, { linearizable: false, minOffset: undefined });
     try {
       for await (const batches of readBatches(this.#calls, withFields(target, range), cursor)) {
@@ -264,7 +264,10 @@ class WholeTopicReader implements ResumableRead<Part[]> {
     }
   }
 
-  /** Empty if the answering server is behind. Rejects if the topic is gone. */
+  /**
+   * Polls for the partitions' end offsets. Returns an empty list if the responding server lags, and rejects if the
+   * topic was deleted.
+   */
   async #poll(): Promise<number[]> {
     const { signal } = this;
     const backoff = new Backoff(this.#calls.followRetry);

@@ -8,8 +8,8 @@ interface Waiter {
 }
 
 /**
- * Streams for the calls of busy workers. A unary call takes more CPU time than 64 records. A stream carries one call at
- * a time, and ends after an error or a short pause.
+ * Streams for the calls of busy workers. A unary call takes more CPU time than handling 64 records. A stream carries
+ * one call at a time, and ends after an error or a short pause.
  */
 export class WorkStreams {
   readonly #connection: Connection;
@@ -19,7 +19,7 @@ export class WorkStreams {
     this.#connection = connection;
   }
 
-  /** It has no timeout: the caller aborts the signal. */
+  /** Sends one request. There is no timeout, so the caller must abort the signal to give up. */
   async call(request: Buffer, signal: AbortSignal): Promise<Buffer> {
     const [idle] = this.#idle;
     const stream = idle ?? new ClientWorkStream(this.#connection, this.#idle);
@@ -67,7 +67,7 @@ class ClientWorkStream {
     });
   }
 
-  /** Has no effect during a call. */
+  /** Ends the stream if it is idle. */
   end(): void {
     if (this.#idle.delete(this)) this.#call.end();
   }

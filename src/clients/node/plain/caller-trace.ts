@@ -1,6 +1,9 @@
 import { type Context, context, ROOT_CONTEXT } from "@opentelemetry/api";
 
-/** An OpenTelemetry context; undefined outside of any. Opaque, so that the declarations need no dependency. */
+/**
+ * An OpenTelemetry context; undefined outside of any. Opaque, so that the type declarations do not depend on
+ * OpenTelemetry.
+ */
 export type CallerTrace = object | undefined;
 
 export function activeTrace(): CallerTrace {

@@ -28,7 +28,7 @@ export interface LaneHost {
   onIdle(key: string): void;
 }
 
-/** A producer is retired long before a sequence wraps: the servers accept 0 as a first batch. */
+/** A producer is retired long before its sequence wraps to 0, which the servers would accept as a first batch. */
 const SEQUENCE_MAX = 2 ** 30;
 
 const OF_STAMP: ReadonlySet<ErrorCode> = new Set([
@@ -39,17 +39,18 @@ const OF_STAMP: ReadonlySet<ErrorCode> = new Set([
 ] as const);
 
 /**
- * The plain appends of a client to one partition, as batches of its transient producer. Unlike the
- * records of a `Producer`, each call has its own deadline, signal and outcome.
+ * The partition queue: sends a client's plain appends (`produce()` calls) to one partition, as batches of its transient
+ * producer. Unlike the records of a `Producer`, each call has its own deadline, signal and outcome.
  *
- * 1. At most `producerBatchesMax` batches are open, counted from the oldest that is not stored: the
- *    servers remember no more.
- * 2. After a failure nothing is sent until all attempts have ended. The oldest batch then decides.
+ * 1. At most `producerBatchesMax` batches are open, counted from the oldest that is not stored, because the servers
+ * remember only that many.
+ * 2. After a failure nothing is sent until all attempts have ended. The oldest batch's error then determines the
+ * recovery.
  * 3. A batch that may be stored is only ever sent again unchanged, unless its topic was deleted since.
- * 4. If a batch is certainly not stored, no later one is, because sequences have no gaps. Their calls
- *    return to the queue.
- * 5. A sequence is used for other records only if no earlier attempt with it can still arrive.
- *    Otherwise the producer is retired.
+ * 4. If a batch is certainly not stored, no later one is, because sequences have no gaps. Their calls return to the
+ * queue.
+ * 5. A sequence is used for other records only if no earlier attempt with it can still arrive. Otherwise the producer
+ * is retired.
  * 6. An unstamped call waits until no batch is open, or it would overtake calls that are sent again.
  */
 export class Lane {
@@ -59,7 +60,7 @@ export class Lane {
   readonly #batches: StampedBatch[] = [];
   #isScheduled = false;
   #pause: NodeJS.Timeout | undefined;
-  /** The end of the last pause. */
+  /** When the most recent backoff pause ends or ended. */
   #resumeAtMs = 0;
   /** How often the servers have rejected the producer since the last stored batch. */
   #renewals = 0;
@@ -79,7 +80,7 @@ export class Lane {
     this.#queue.push(call);
     if (call.given.signal !== undefined) call.watch(call.given.signal, this.#schedule);
     if (this.#pause !== undefined) {
-      // A new call does not wait for the long pauses of earlier ones.
+      // Shorten the pause, so that a new call does not inherit the long backoff of earlier calls.
       const soonMs = performance.now() + baseLimits.retryDelayMsMin;
       if (soonMs < this.#resumeAtMs) this.#pauseUntil(soonMs);
     }
@@ -162,7 +163,7 @@ export class Lane {
       registration.request(target.log, deadlineMs - nowMs, this.#registered);
       return false;
     }
-    // A request carries one trace, so traced calls share a batch only if they would have to wait.
+    // A request carries only one trace, so a traced call gets its own batch unless that would make calls wait.
     if (first.given.trace !== undefined && this.#queue.length <= room) first.batchRecordsMax = 1;
     const { sequences } = producer;
     const batch = new StampedBatch(this.#queue, producer, sequences.get(this.#key) ?? 0, nowMs);
@@ -179,7 +180,8 @@ export class Lane {
   /** Resends the due batches, even those whose calls have ended, because later batches need their sequences. */
   #resend(oldest: StampedBatch, nowMs: number): void {
     const deadlineMs = lastDeadlineOf(this.#batches.flatMap(({ calls }) => calls));
-    // Servers that have forgotten a partition reject every sequence there except 0.
+    // Only sequence 0 risks a duplicate: a server that has forgotten the producer in this partition rejects all other
+    // sequences.
     const mayBeForgotten =
       oldest.stamp.sequence === 0 && nowMs - oldest.stampedAtMs > limits.produceRememberedMs;
     if (deadlineMs <= nowMs || mayBeForgotten) this.#giveUp(oldest.error as ProglogError);
@@ -215,7 +217,8 @@ export class Lane {
   #settle(batch: StampedBatch, outcome: AppendOutcome): void {
     if (outcome instanceof ProglogError) batch.fail(outcome);
     else if (outcome.duplicate && !batch.mayBeStored) {
-      // The stored records may be another client's identical records: a restored log can assign an epoch again.
+      // No earlier attempt explains this duplicate. The stored records may be another client's identical records,
+      // because a restored log can assign the same producer epoch again.
       const message = `the server already has this append: either the request was delivered twice, or another client uses producer ${batch.stamp.id}. Read offset ${outcome.baseOffset} before you retry`;
       this.#host.registration.retire(batch.producer);
       batch.state = "stored";
@@ -236,7 +239,7 @@ export class Lane {
     if (error === undefined) return;
     if (maySucceedLater(error)) this.#retryLater(error, performance.now());
     else if (error.code === "PERMISSION_DENIED" || error.code === "UNAUTHENTICATED") {
-      // The appends need the same permission, and would be audited as further denials.
+      // Do not fall back to unstamped appends: they need the same permission, and would be audited as further denials.
       for (const call of this.#queue) call.fail(error);
     } else this.#sendQueuedUnstamped();
   };
@@ -247,7 +250,7 @@ export class Lane {
 
   // --- failures ------------------------------------------------------------------------------------
 
-  /** Leaves only batches that are due or stored. */
+  /** Handles the failure of the oldest batch. Afterwards, every remaining batch is either due or stored. */
   #recover(oldest: StampedBatch, nowMs: number): void {
     const { rejection, wasAborted, wasPipelined, first } = oldest;
     const error = oldest.error as ProglogError;
@@ -258,7 +261,7 @@ export class Lane {
       this.#dissolveFrom(0);
       return;
     }
-    // The leader looks for a duplicate before it checks these conditions.
+    // These errors prove that the batch is not stored, because the leader checks for a duplicate first.
     const isDisproved =
       error.code === "OFFSET_MISMATCH" || partitionCountIn(error, first.target.log) !== undefined;
     const unstoredFrom = isDisproved
@@ -298,7 +301,7 @@ export class Lane {
     else for (const call of calls) call.fail(error);
   }
 
-  /** Removes the batches from `position` on, and requeues their calls. See invariants 4 and 5. */
+  /** Removes the batches at and after `position`, and requeues their calls. See invariants 4 and 5. */
   #dissolveFrom(position: number): void {
     const batches = this.#batches.splice(position);
     const { producer, stamp } = batches[0] as StampedBatch;
@@ -316,7 +319,7 @@ export class Lane {
     }
   }
 
-  /** The calls of all batches fail with an unknown outcome. */
+  /** Retires the producer, and fails the calls of all batches with an unknown outcome. */
   #giveUp(error: ProglogError): void {
     const isOfRetry = OF_STAMP.has(error.code) || error.message === NO_RECORD_MESSAGE;
     const message = `the response to the append was lost, and the server cannot tell whether it is stored: ${error.message}`;
@@ -327,7 +330,7 @@ export class Lane {
     }
   }
 
-  /** Counts the failure for each call by its own policy, and pauses until the first of them is due. */
+  /** Counts the failure against each call's own backoff, and pauses until the earliest retry is due. */
   #retryLater(error: ProglogError, nowMs: number): void {
     const { retry, budget } = this.#host.calls;
     const earliestMs = nowMs + budget.take(nowMs);

@@ -17,17 +17,17 @@ interface Calls extends LaneCalls {
 }
 
 /**
- * The calls of `produce()` of a client. Each takes a slot and enters the `Lane` of its partition, which
- * makes it idempotent. The lane returns the calls that get no stamp: conditional ones, and all while the
- * servers offer no transient producer.
+ * Runs a client's `produce()` calls. Each call takes a slot and enters its partition queue, which makes it idempotent.
+ * The queue hands back the calls that get no producer stamp: conditional appends, and every call while the servers do
+ * not support transient producers.
  */
 export class PlainAppends implements LaneHost {
   readonly calls: Calls;
   readonly groups: ProduceGroups;
   readonly registration: Registration;
-  /** The lanes with calls or in-flight batches, and the lane of the latest call. */
+  /** The partition queues that have calls or in-flight batches, plus the queue of the latest call. */
   readonly #lanes = new Map<string, Lane>();
-  /** Saves the lookup for consecutive calls of one topic. */
+  /** Caches the partition key for consecutive calls with the same target. */
   #last: { readonly target: RequestedTopic; readonly key: string } | undefined;
   /** One deadline timer for all calls. It fails calls that are queued, or that share a request with later calls. */
   #timer: NodeJS.Timeout | undefined;
@@ -45,7 +45,7 @@ export class PlainAppends implements LaneHost {
     else slot.then(() => this.#enter(call, backoff), call.reject);
   }
 
-  /** Call this when the connection rejects calls. The lanes then get that error without a pause. */
+  /** Call this once the connection rejects new calls. It cuts backoffs short, so that queued calls fail immediately. */
   close(): void {
     clearTimeout(this.#timer);
     this.registration.close();

@@ -16,20 +16,20 @@ export interface ProduceCall {
   /** Whether the call has an `expectedOffset`. */
   readonly isConditional: boolean;
   readonly trace: CallerTrace;
-  /** A time of `performance.now()`, for all attempts together. */
+  /** The deadline for all attempts together, on the `performance.now()` clock. */
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
   readonly resolve: (answer: ProduceAnswer) => void;
   readonly reject: (error: unknown) => void;
 }
 
-/** The state of a call in its `Lane`. It holds a slot of `Calls.appends` until it is over. */
+/** The state of a call in its partition queue. It holds a slot of `Calls.appends` until it is over. */
 export class PlainCall {
   given: ProduceCall;
   isOver = false;
   /** The record is in a batch that may be in the log. */
   isSent = false;
-  /** The most records in its batch. It is halved until an invalid record is alone. */
+  /** The maximum record count of this call's batch. It is halved after a rejection, to isolate the invalid record. */
   batchRecordsMax: number = apiLimits.produceRecordsMax;
   backoff: Backoff | undefined;
   lastError: ProglogError | undefined;
@@ -56,7 +56,7 @@ export class PlainCall {
     this.given.resolve({ offset, term, timestampMs, duplicate });
   }
 
-  /** The caller gets the outcome of all attempts, whatever `error` says about the last one. */
+  /** Rejects the call. Its `notAppended` reflects all attempts, regardless of what `error` says about the last one. */
   fail(error: ProglogError): void {
     if (!this.leave()) return;
     this.#slots.release();
@@ -71,7 +71,7 @@ export class PlainCall {
     this.given = withFields(given, { reject });
   }
 
-  /** Ends the call here, but keeps its slot. Returns false if it was already over. */
+  /** Marks the call as over for its partition queue, but keeps its slot. Returns false if it was already over. */
   leave(): boolean {
     if (this.isOver) return false;
     this.isOver = true;

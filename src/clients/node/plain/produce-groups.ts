@@ -29,7 +29,7 @@ export interface ProduceAttempt {
   readonly isUnary: boolean;
   /** The caller's context. Only a unary call can carry a trace. */
   readonly trace: CallerTrace;
-  /** A time of `performance.now()`. */
+  /** The deadline, on the `performance.now()` clock. */
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
   /** Called once, and never within `send`. */
@@ -43,7 +43,7 @@ interface Attempt {
   forget: (() => void) | undefined;
 }
 
-/** A stream, and its groups that are not answered. */
+/** A stream, with the request groups that await a response. */
 interface OpenStream extends OpenCall<DuplexCall> {
   readonly openedAtMs: number;
   readonly groups: PendingMap<readonly Attempt[]>;
@@ -53,15 +53,14 @@ interface OpenStream extends OpenCall<DuplexCall> {
 }
 
 /**
- * Sends calls of Produce on a shared stream. Calls made in the same turn of the event loop are sent
- * together at its end, in their order, so that they share a batch and an fsync. A single call after
- * an idle time is sent as a unary call.
+ * Sends `Produce` calls on a shared stream. Calls made in the same turn of the event loop are sent together at its end,
+ * in their order, so that they share a batch and an fsync. A single call after an idle time is sent as a unary call.
  *
- * Each call has its own outcome. If the stream breaks, the outcome of the sent calls is unknown,
- * unless the server said that it had answered everything it received.
+ * Each call has its own outcome. If the stream breaks, the outcome of the sent calls is unknown, unless the server said
+ * that it had responded to everything it received.
  *
  * A call that succeeds immediately has no timer and no promise besides that of its caller: they would cost more than
- * all other work for it.
+ * the rest of the call.
  */
 export class ProduceGroups {
   readonly #calls: Calls;
@@ -86,7 +85,7 @@ export class ProduceGroups {
     if (this.#queue.push(attempt) === 1) process.nextTick(this.#flush);
   }
 
-  /** Whether an attempt is still to be sent. Fails it if it is aborted or its time limit has passed. */
+  /** Whether an attempt is still to be sent. Fails it if it is aborted or its deadline has passed. */
   #isDue(attempt: Attempt, nowMs: number): boolean {
     const { signal, deadlineMs } = attempt.call;
     if (signal?.aborted) this.#settle(attempt, notSent(abortError(signal)));
@@ -130,7 +129,7 @@ export class ProduceGroups {
     }
   }
 
-  /** The unary call watches the time limit and the signal itself. */
+  /** Sends an attempt as a unary call, which enforces the deadline and the signal itself. */
   #sendAlone(attempt: Attempt): void {
     const { request, signal, deadlineMs, trace } = attempt.call;
     const timeoutMs = deadlineMs - performance.now();
@@ -224,7 +223,7 @@ export class ProduceGroups {
       const outcome =
         parts[at] ?? new ProglogError("INTERNAL", "the server's response has too few results");
       this.#settle(attempt, outcome);
-      // Another server may be the leader now.
+      // Use a new stream for later calls, because another server may be the leader now.
       if (outcome instanceof ProglogError && maySucceedLater(outcome)) this.#leave(stream);
     });
     if (stream.groups.size > 0) return;
@@ -232,7 +231,7 @@ export class ProduceGroups {
     else stream.release();
   }
 
-  /** Looks for late calls at this time of `performance.now()`, or before. */
+  /** Ensures that the deadline timer fires no later than `dueAtMs`, on the `performance.now()` clock. */
   #checkAt(stream: OpenStream, dueAtMs: number): void {
     if (dueAtMs >= stream.dueAtMs) return;
     stream.dueAtMs = dueAtMs;
@@ -244,7 +243,7 @@ export class ProduceGroups {
     );
   }
 
-  /** Fails the calls that were not answered in time. New calls then use another stream. */
+  /** Fails the calls whose deadline has passed. New calls then use another stream. */
   #failLate(stream: OpenStream): void {
     const nowMs = performance.now();
     let dueAtMs = Infinity;
@@ -262,7 +261,7 @@ export class ProduceGroups {
     this.#checkAt(stream, dueAtMs);
   }
 
-  /** New calls use another stream. Calls on this one are still answered. */
+  /** Stops using the stream for new calls. Its in-flight calls still get their responses. */
   #leave(stream: OpenStream): void {
     if (stream !== this.#stream) return;
     this.#stream = undefined;

@@ -25,14 +25,17 @@ type Listener = (error: ProglogError | undefined) => void;
 export class Registration {
   #current: TransientProducer | undefined;
   readonly #connection: Connection;
-  /** Maps each waiting listener to its topic. Each `Lane` has at most one listener. */
+  /** Maps each waiting listener to its topic. Each partition queue has at most one listener. */
   readonly #listeners = new Map<Listener, string>();
   #running: AbortController | undefined;
   #suspendedUntilMs = -Infinity;
   /** When `#current` was registered or last used, by the wall clock. */
   #usedAtMs = 0;
   #thawCount = 0;
-  /** Clones of a snapshotted process would share sequences, so a new record could pass for a duplicate. */
+  /**
+   * Drops the producer after a freeze. Clones of a snapshotted process would otherwise share sequences, and a new
+   * record could be mistaken for a duplicate.
+   */
   readonly #freezes = new FreezeWatch(() => {
     this.#current = undefined;
     this.#thawCount += 1;
@@ -60,7 +63,7 @@ export class Registration {
     this.#freezes.close();
   }
 
-  /** New appends are sent without a stamp. */
+  /** Whether new appends are currently sent without a producer stamp. */
   isSuspended(nowMs: number): boolean {
     return nowMs < this.#suspendedUntilMs;
   }
@@ -80,7 +83,7 @@ export class Registration {
     if (this.#running === undefined) void this.#register(log, timeoutMs);
   }
 
-  /** A request that no call waits for must not keep the process alive. */
+  /** Removes a listener. Aborts the request if no listener is left, so that it does not keep the process alive. */
   cancel(listener: Listener): void {
     if (!this.#listeners.delete(listener) || this.#listeners.size > 0) return;
     this.#running?.abort();
@@ -124,7 +127,10 @@ export class Registration {
   }
 }
 
-/** Servers up to 0.5.0 reject the name. The code alone could also mean that the topic is internal. */
+/**
+ * Whether the server lacks transient producers. Servers up to 0.5.0 reject the producer's name as too long. The message
+ * is matched because `INVALID_ARGUMENT` alone could also mean that the topic is internal.
+ */
 export function isUnsupported({ code, message }: ProglogError): boolean {
   return code === "UNKNOWN_METHOD" || (code === "INVALID_ARGUMENT" && /\b256 bytes/.test(message));
 }

@@ -4,7 +4,7 @@ import * as limits from "../limits.ts";
 import type { PlainCall, ProduceCall } from "./plain-call.ts";
 import type { TransientProducer } from "./registration.ts";
 
-/** Consecutive calls of a lane that share a stamp. Every attempt has the same records. */
+/** Consecutive calls of a partition queue that share a producer stamp. Every attempt has the same records. */
 export class StampedBatch {
   readonly calls: readonly PlainCall[];
   readonly first: ProduceCall;
@@ -20,7 +20,7 @@ export class StampedBatch {
   wasPipelined = false;
   /** The last attempt was ended by the signal of its calls. */
   wasAborted = false;
-  /** The error for which `probe` is sent instead of the records. */
+  /** The server's rejection of the records. While it is set, `probe` is sent instead of the records. */
   rejection: ProglogError | undefined;
 
   /** Takes at least one call from the queue. */
@@ -61,7 +61,8 @@ export class StampedBatch {
   fail(error: ProglogError): void {
     this.state = "failed";
     this.error = error;
-    // `DUPLICATE_SEQUENCE` lacks `notAppended` only because of earlier attempts.
+    // `DUPLICATE_SEQUENCE` does not mean that this attempt was stored: it lacks `notAppended` only because an earlier
+    // attempt may have been.
     this.mayBeStored ||= !error.notAppended && error.code !== "DUPLICATE_SEQUENCE";
     for (const call of this.calls) call.isSent = this.mayBeStored;
   }

@@ -2,7 +2,7 @@ import { BatchBuilder } from "#base";
 import type { BatchBuilderOptions } from "#base";
 import * as limits from "../limits.ts";
 
-/** Builders are reused, because each has a buffer. */
+/** A pool of batch builders, so that their buffers are reused. */
 export class Builders {
   readonly #options: BatchBuilderOptions;
   readonly #spare: BatchBuilder[] = [];
@@ -19,7 +19,7 @@ export class Builders {
     return builder;
   }
 
-  /** Takes back a builder without records. */
+  /** Returns an empty builder to the pool. */
   release(builder: BatchBuilder): void {
     const { capacityBytes } = builder;
     if (capacityBytes === 0 || this.#spareBytes + capacityBytes > limits.producerSpareBytesMax)

@@ -22,7 +22,7 @@ import { Destination, PendingBatch, Sent, withOutcome } from "./pending-batch.ts
 
 const SEQUENCES = 2 ** 31;
 
-/** A partition, or with `isWholeTopic` the partition of its topic that the key chooses. */
+/** The partition to send to. With `isWholeTopic`, each record's key selects the partition instead. */
 export interface SendTarget extends RequestedTarget {
   readonly isWholeTopic?: boolean;
 }
@@ -32,7 +32,7 @@ export interface BatchQueueOptions {
   readonly target: SendTarget;
   /** A batch is sealed when it reaches this size. */
   readonly batchBytesMax: number;
-  /** Bytes of the batches that are not acknowledged yet. */
+  /** The maximum total size of unacknowledged batches. */
   readonly bufferBytesMax: number;
   readonly recordBytesMax?: number;
   /** Default: `Date.now`. */
@@ -40,7 +40,7 @@ export interface BatchQueueOptions {
   readonly compressor: Compressor | undefined;
   /** Called when a compressed batch can be sent. */
   readonly compressed: () => void;
-  /** Called for each answered batch with a record that names no partition. */
+  /** Called for each acknowledged batch with a record that names no partition. */
   readonly unnamed: (topic: string, partitionCount: number | undefined) => void;
 }
 
@@ -62,19 +62,19 @@ interface Moving {
 interface WholeTopic {
   readonly target: SendTarget;
   readonly partitions: readonly Destination[];
-  /** Records without a key fill one batch, then one of the next partition. */
+  /** The batch that keyless records are filling. Once it is sealed, they move on to the next partition. */
   keyless: PendingBatch | undefined;
   keylessPartition: number;
 }
 
 /**
- * The buffer of a producer, in the order of sending: batches in flight, sealed batches, and the open
- * batch of each partition, which takes records.
+ * The buffer of a producer, in the order of sending: batches in flight, sealed batches, and the open batch of each
+ * partition, which takes records.
  *
- * - Batches are kept until they are answered, so that all of them can be sent again.
+ * - Batches are kept until they are acknowledged, so that all of them can be sent again.
  * - A batch is sealed once: it is sent again with the same bytes, and so with the same sequence.
  * - The batches of a whole topic state its number of partitions. If the server rejects a batch because that count is
- *   outdated, the records of all of them are placed again, in their order.
+ *   outdated, all buffered records of the topic are repartitioned, in their original order.
  * - The buffer is bounded in bytes and in records. It exceeds `bufferBytesMax` only for a single larger record.
  */
 export class BatchQueue {
@@ -104,7 +104,7 @@ export class BatchQueue {
   #openBytes = 0;
   #openRecords = 0;
   readonly #recordsMax: number;
-  /** The number of sealed batches, from the first, that are sent and not answered. */
+  /** The number of batches at the head of `#sealed` that are in flight. */
   #sentCount = 0;
   #stamping: "unknown" | "none" | ProducerIdentity = "unknown";
   /**
@@ -113,9 +113,9 @@ export class BatchQueue {
    */
   readonly #spare: Buffer[] = [];
   readonly #spareBytes: number;
-  /** The time read in this turn of the event loop; 0: not read yet. */
+  /** The cached time for this turn of the event loop, or 0 if the clock has not been read yet. */
   #turnMs = 0;
-  /** The bytes that were added to open batches since `steps` has changed. */
+  /** The bytes that were added to open batches since `steps` last changed. */
   #stepBytes = 0;
   /**
    * Changes when the sender should let the event loop run: after each sealed batch. Batches spread over many partitions
@@ -153,7 +153,7 @@ export class BatchQueue {
     this.#stamping = identity ?? "none";
   }
 
-  /** For a test server that was reset. The next batches wait for `stampWith`, and begin their sequences again. */
+  /** Called after a test server's reset. The next batches wait for `stampWith`, and restart their sequences at 0. */
   forgetIdentity(): void {
     assert(this.isEmpty, "the stamp is part of a sealed batch");
     this.#stamping = "unknown";
@@ -209,8 +209,8 @@ export class BatchQueue {
   }
 
   /**
-   * Places all records of a whole topic again, after the oldest batch was rejected and `rewind` was called. Returns
-   * false, and changes nothing, if that could append a record twice.
+   * Repartitions all buffered records of a whole topic, after the oldest batch was rejected and `rewind` was called.
+   * Returns false, and changes nothing, if that could append a record twice.
    *
    * The server detects a duplicate batch before it checks the partition count, and a stream has no gaps. So no batch
    * with the rejected count is in the topic. A batch with another count can be, if its response was lost and the oldest
@@ -285,12 +285,15 @@ export class BatchQueue {
     return this.#openRecords;
   }
 
-  /** Batches that were sent and are not answered. */
+  /** The number of batches in flight. */
   get sentCount(): number {
     return this.#sentCount;
   }
 
-  /** When these batches are settled, all are. Sealed batches settle in order. */
+  /**
+   * The last sealed batch and all open batches. Once they have settled, all batches have, because sealed batches settle
+   * in order.
+   */
   get newest(): readonly PendingBatch[] {
     const sealed = this.#sealed.peekLast();
     const newest = sealed === undefined ? [] : [sealed];
@@ -311,7 +314,7 @@ export class BatchQueue {
     const isUncounted = target.isWholeTopic === true && !this.#wholeTopics.has(target.log);
     if (!isUncounted && this.#uncounted.size === 0) return this.#place(record, target, nowMs);
     if (this.#unplacedTargets.length >= limits.producerUnplacedRecordsMax) return undefined;
-    // A partition beyond the limit must fail this call, not the later move of all records.
+    // Check the partition limit now, so that exceeding it fails this call rather than the later move of all records.
     if (target.isWholeTopic !== true) this.#destinationOf(target);
     if (!this.#add(this.#unplaced, record, nowMs)) return undefined;
     if (isUncounted && !this.#uncounted.has(target.log)) this.#uncounted.set(target.log, target);
@@ -392,8 +395,8 @@ export class BatchQueue {
   }
 
   /**
-   * The next batch to send. Open batches are sealed only if they are due. Undefined also if too many
-   * batches for the same partition are unanswered, or if the next one is being compressed.
+   * The next batch to send. Open batches are sealed only if they are due. Also returns undefined if too many batches
+   * for the same partition are in flight, or if the next one is being compressed.
    */
   take(isDue: boolean): Outgoing | undefined {
     if (isDue) this.#sealDue();
@@ -410,13 +413,14 @@ export class BatchQueue {
   }
 
   /**
-   * Seals open batches, the oldest first. A batch costs as much as dozens of records, so the remaining batches keep
-   * growing while the server is busy. Full batches of hot partitions can keep it busy forever, so
-   * `producerTurnoversMax` limits the wait.
+   * Seals open batches, the oldest first. The overhead of a batch equals the cost of dozens of records, so the
+   * remaining batches keep growing while the server is busy. Full batches of hot partitions can keep it busy forever,
+   * so `producerTurnoversMax` limits the wait.
    */
   #sealDue(): void {
     const areAllSent = this.#sentCount === this.#sealed.length;
-    // No open batch has aged since the last call, and finding the first element of a large `Set` is slow.
+    // Return early if no open batch has aged since the last call, because finding the first element of a large `Set` is
+    // slow.
     if (!areAllSent && this.#turnover === this.#checkedTurnover) return;
     for (const destination of this.#open) {
       const fraction = this.#fractionOf(this.#sealedBytes, this.#sealedRecords);
@@ -451,14 +455,14 @@ export class BatchQueue {
   }
 
   #reuse({ message, isSentAgain }: PendingBatch): void {
-    // grpc-js may still hold a message that was sent again, for the stream that broke.
+    // Never reuse the buffer of a resent message, because grpc-js may still hold it for the broken stream.
     if (message === undefined || isSentAgain || this.#options.compressor !== undefined) return;
     if (message.buffer.byteLength !== this.#spareBytes) return;
     if (this.#spare.length < baseLimits.producerBatchesMax)
       this.#spare.push(Buffer.from(message.buffer));
   }
 
-  /** After a broken stream: all unanswered batches are sent again. */
+  /** Marks all in-flight batches for resending, after a stream has failed. */
   rewind(error: ProglogError): void {
     this.#closeAttempts(error);
     for (const batch of this.#sealed.slice(0, this.#sentCount)) {
@@ -497,7 +501,7 @@ export class BatchQueue {
     return isCertain;
   }
 
-  /** If the error says that nothing was appended, that holds for all unanswered batches. */
+  /** If the error says that nothing was appended, that holds for all in-flight batches. */
   #closeAttempts({ notAppended }: ProglogError): void {
     if (!notAppended) return;
     for (const batch of this.#sealed.slice(0, this.#sentCount)) batch.openAttempts -= 1;

@@ -4,7 +4,7 @@ import * as limits from "../limits.ts";
 
 export type Compression = "none" | EncodedCodec;
 
-/** Undefined without compression. Throws `INVALID_ARGUMENT`. */
+/** Returns undefined for `"none"`. Throws `INVALID_ARGUMENT`. */
 export function compressorFor(compression: unknown = "none"): Compressor | undefined {
   if (compression === "none") return undefined;
   if (compression === "gzip" || compression === "lz4") return new Compressor(compression);
@@ -27,7 +27,7 @@ export class Compressor {
     throw new ProglogError("UNSUPPORTED_COMPRESSION", message, { notAppended: true });
   }
 
-  /** Never rejects: if zlib has no memory, the plain batch is just as valid. */
+  /** Never rejects. If compression fails, as when zlib runs out of memory, it returns the uncompressed batch. */
   compress(batch: Uint8Array, isNeeded: () => boolean): Promise<Uint8Array> {
     return this.#slots.run(async () =>
       isNeeded() ? compressBatch(batch, this.#codec).catch(() => batch) : batch,

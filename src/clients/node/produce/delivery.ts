@@ -22,7 +22,7 @@ import { withOutcome } from "./pending-batch.ts";
 export interface DeliveryOptions {
   readonly idempotent: boolean;
   readonly name: string;
-  /** The producer's own topic, whose permission it needs. */
+  /** The producer's own topic. Registering the producer requires permission for this topic. */
   readonly target: SendTarget;
   readonly lingerMs: number;
   /** The time limit for a call, and for the response to a batch. */
@@ -40,7 +40,7 @@ export interface DeliveryEvents {
   answered(answer: BatchAnswer, target: RequestedTarget): void;
   /** The buffer has more free space. */
   onRoom(): void;
-  /** The server has stated another number of partitions for a whole topic. */
+  /** The server has reported a different partition count for a whole topic. */
   corrected(topic: string, count: number): void;
   /** Batches failed; the producer continues. */
   lost(error: ProglogError): void;
@@ -49,13 +49,13 @@ export interface DeliveryEvents {
 }
 
 /**
- * Sends the batches of a queue: one task opens a stream, keeps a few batches in flight, and opens
- * another stream after a failure.
+ * Sends the batches of a queue: one task opens a stream, keeps a few batches in flight, and opens another stream after
+ * a failure.
  *
  * - At most `baseLimits.producerBatchesMax` batches for each partition are in flight, and
- *   `limits.producerBatchesSentMax` in total. They are answered in order.
+ *   `limits.producerBatchesSentMax` in total. They are acknowledged in order.
  * - Small batches share a message, once the server of the stream has said that it accepts that.
- * - Idempotent: unanswered batches of a broken stream are sent again unchanged, and the server
+ * - If the producer is idempotent, the in-flight batches of a broken stream are sent again unchanged, and the server
  *   detects duplicates. Otherwise they fail, unless the server said that nothing was appended.
  */
 export class Delivery {
@@ -77,7 +77,7 @@ export class Delivery {
   #isAwaited = false;
   #cancelDue: (() => void) | undefined;
   #wake: (() => void) | undefined;
-  /** Start of the time without a response on this stream while batches are in flight. */
+  /** When the current wait for a response on this stream began. */
   #waitingSinceMs = 0;
   /** Like `#waitingSinceMs`, but across all attempts. */
   #silentSinceMs = 0;
@@ -154,11 +154,11 @@ export class Delivery {
       together.push(batch.message);
       bytes += batch.bufferBytes;
     }
-    // A server sends one response per message until it receives `several`. If each response frees capacity for only one
-    // batch, that would never happen, so `several` is forced at the limit.
+    // A server sends one response per message until it receives a multi-batch (`several`) message. If each response
+    // frees capacity for only one batch, that would never happen, so `several` is forced at the limit.
     const isAtLimit = this.#queue.sentCount === limits.producerBatchesSentMax;
     write(call, together, isAtLimit && bytes <= bytesMax);
-    // Earlier batches are answered first, so that a missing topic does not fail them.
+    // Fetch partition counts only when no batch is in flight, so that a missing topic does not fail earlier batches.
     if (this.#queue.uncounted.size > 0 && this.#queue.sentCount === 0) void this.#countPartitions();
   }
 
@@ -174,7 +174,7 @@ export class Delivery {
         }),
       );
     } catch (cause) {
-      // The error says nothing about the batches that were sent meanwhile.
+      // Clear `notAppended`, because this error says nothing about the batches that were sent in the meantime.
       const { code, message, details } = ProglogError.from(cause);
       this.#failStream?.(new ProglogError(code, message, { cause, details, notAppended: false }));
       return;
@@ -261,7 +261,7 @@ export class Delivery {
     this.#events.onRoom();
   }
 
-  /** Undefined: batches are not stamped. */
+  /** Registers the producer. Returns undefined if it is not idempotent, so that batches are not stamped. */
   async #register(): Promise<ProducerIdentity | undefined> {
     const { idempotent, name, target, timeoutMs } = this.#options;
     if (!idempotent) return undefined;
@@ -290,7 +290,7 @@ export class Delivery {
     });
     const watch = this.#watch(call);
     this.#call = call;
-    // This stream may have reached an older server.
+    // Reset for each stream, because the new stream may reach an older server.
     this.#acceptsSeveral = false;
     try {
       this.pump();
@@ -314,7 +314,7 @@ export class Delivery {
     this.pump();
   }
 
-  /** Resets the time limits and the backoff after a response of the server. */
+  /** Resets the timeouts and the backoff after a server response. */
   #progressed(): void {
     this.#waitingSinceMs = performance.now();
     this.#silentSinceMs = this.#waitingSinceMs;
@@ -369,7 +369,8 @@ export class Delivery {
       this.#events.onRoom();
     }
     this.#queue.rewind(error);
-    // Without `notAppended`, the next stream gets a rejection that covers all batches.
+    // Repartition only if nothing was appended. Otherwise the batches are resent, and the next stream gets a rejection
+    // that covers all of them.
     if (correction !== undefined && error.notAppended) {
       const { topic, count } = correction;
       if (!this.#queue.placeAgain(topic, count)) return false;

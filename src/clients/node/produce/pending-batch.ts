@@ -27,9 +27,9 @@ export class Destination {
   builder: BatchBuilder | undefined;
   /** The sequence of the next record. Each partition has its own. */
   sequence = 0;
-  /** The offset that the next batch must get; undefined: any. */
+  /** The offset that the next batch must get, or undefined if any offset will do. */
   expectedOffset: number | undefined;
-  /** Batches that were sent and are not answered. */
+  /** The number of batches in flight. */
   sentCount = 0;
 
   /** Whether acknowledgements name the partition. */
@@ -42,7 +42,7 @@ export class Destination {
   }
 }
 
-/** The server's response, or the new positions of records that were placed later, or again. */
+/** The server's response or, if the records have moved to other batches, their new positions. */
 type Answer = BatchAnswer | Sent[];
 type Outcome = { readonly answer: Answer } | { readonly error: ProglogError };
 
@@ -54,10 +54,12 @@ export class PendingBatch {
   readonly destination: Destination;
   /** The encoded request, set when the batch is sealed and compressed. Retries send the same bytes. */
   message: Buffer | undefined;
-  /** Its share of the producer's buffer: the size of the request without compression. */
+  /** The batch's share of the producer's buffer: the size of the request without compression. */
   bufferBytes = 0;
   recordCount = 0;
-  /** The turnover of the producer's buffer when the batch got its first record. */
+  /**
+   * The queue's `#turnover` (total sealed data, in multiples of the buffer size) when the batch got its first record.
+   */
   readonly openedAt: number;
   /** Whether the batch has a record for which the caller named no partition. */
   hasUnnamed = false;
@@ -71,7 +73,7 @@ export class PendingBatch {
   sequence = 0;
   /** The batch was sent on more than one stream. */
   isSentAgain = false;
-  /** The number of streams on which it was sent and that did not report its outcome. */
+  /** The number of streams on which the batch was sent and that did not report its outcome. */
   openAttempts = 0;
   #outcome: Outcome | undefined;
   #answer: Deferred<Answer> | undefined;
@@ -87,7 +89,7 @@ export class PendingBatch {
 
   settle(outcome: Outcome): void {
     this.#outcome = outcome;
-    // The caller may keep a `Sent`, and with it this batch.
+    // Free this memory, because the caller may keep a `Sent`, which references this batch.
     this.placed = undefined;
     this.serials = undefined;
     if ("answer" in outcome) this.#answer?.resolve(outcome.answer);

@@ -1,4 +1,4 @@
-/** An append to several partitions, all or none. */
+/** Atomic appends to several partitions. */
 import {
   type BatchAnswer,
   decodeProduceAllResponse,
@@ -103,7 +103,7 @@ export async function produceAll(
   });
 }
 
-/** Repeats the call only if it certainly appended nothing. */
+/** Sends a `ProduceAll` request, and retries it only if it certainly appended nothing. */
 export async function sendParts(
   calls: Calls,
   parts: readonly Part[],
@@ -120,7 +120,7 @@ export async function sendParts(
   return answers;
 }
 
-/** For a whole topic, the part has the records of all partitions. */
+/** Validates and encodes one append. For a whole topic, the part holds the records of all partitions until `split`. */
 function partOf(calls: Calls, append: TopicAppend): Part {
   try {
     const { topic, partition = calls.defaultPartition, create, records, expectedOffset } = append;

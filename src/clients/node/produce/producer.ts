@@ -294,7 +294,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
 
   async #close(signal: AbortSignal | undefined): Promise<void> {
     try {
-      // The responses free space in the buffer, and calls of `send` that wait for it add more records.
+      // Loop, because responses free buffer space, which lets waiting `send` calls add more records.
       while (!this.#queue.isEmpty) await this.#settled(signal);
     } catch (error) {
       // `#throwUnreported` throws the failure with the outcome of the records.
@@ -315,7 +315,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     this.#delivery.sendAll();
     const settled = Promise.allSettled(newest.map((batch) => batch.answered()));
     await unlessAborted(settled, signal);
-    // The records may only have moved to other batches.
+    // A batch also settles when its records move to other batches, so wait again for the new batches.
     if (this.#queue.moves !== moves) await this.#settled(signal);
   }
 
@@ -336,7 +336,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     return withTrace(inBytes(input), this.#calls.traceHeaders());
   }
 
-  /** Undefined: the producer's own partition, or its whole topic. */
+  /** Returns undefined if the record goes to the producer's own partition or whole topic. */
   #targetOf({ topic, partition, create }: SendOptions): SendTarget | undefined {
     if (topic === undefined) {
       if (partition === undefined && create === undefined) return undefined;

@@ -41,7 +41,7 @@ const ID_BYTES = 12;
 
 type Target = Omit<ScheduleRequest, "changes">;
 
-/** What is needed of the client's `Calls`. */
+/** The part of a client's `Calls` that is needed here. */
 interface Calls {
   readonly connection: Connection;
   readonly timeoutMs: number;
@@ -55,7 +55,10 @@ interface Waiting {
   readonly change: ScheduleChange;
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
-  /** A retry adds no record. Like a slow first attempt, it overwrites concurrent changes of its id. */
+  /**
+   * Whether a retry cannot add a second record. Like a slow first attempt, a retry can still overwrite concurrent
+   * changes to the same id.
+   */
   readonly isIdempotent: boolean;
   /** An attempt has had an unknown outcome. */
   mayBeApplied?: true;
@@ -80,7 +83,7 @@ export class Schedules {
     const bytes = inBytes(withoutRepeatedDelay(input, options));
     const record = withTrace(bytes, this.#calls.traceHeaders());
     const given = changeOf(record, partition, options, warnings);
-    // The server would generate another id for each attempt.
+    // Generate the id here, because the server would generate a different id for each attempt.
     const needsId = (given.id ?? given.dedupeId) === undefined && this.#outlastsCall(given);
     const change = needsId
       ? withFields(given, { id: randomBytes(ID_BYTES).toString("hex") })
@@ -122,7 +125,7 @@ export class Schedules {
     await nextTurn();
     while (queue.length > 0) {
       await this.#send(target, takeGroup(queue));
-      // The callers that were just answered add their next changes meanwhile.
+      // Yield, so that the callers that just got their results can queue their next changes.
       await nextTurn();
     }
     this.#queues.delete(key);
@@ -138,7 +141,7 @@ export class Schedules {
     const isRepeatable = (error: ProglogError): boolean => {
       if (!error.notAppended) {
         for (const each of open) each.mayBeApplied = true;
-        // Retrying only some changes of an id could undo a later one.
+        // Fail the changes to an id together, because retrying only some of them could undo a later one.
         const ids = new Set(
           open
             .filter((each) => !each.isIdempotent || each.change.dedupeId !== undefined)

@@ -5,7 +5,7 @@ import { limits, recordBytes, type RecordHeader, type RecordInput } from "#base"
 const PARENT = "traceparent";
 const STATE = "tracestate";
 
-/** Undefined without an active span. Bypasses the program's propagator, which would also store its baggage. */
+/** Returns undefined without an active span. Bypasses the program's propagator, which would also store its baggage. */
 export function activeTraceHeaders(): RecordHeader[] | undefined {
   const active = context.active();
   const span = active === ROOT_CONTEXT ? undefined : trace.getSpanContext(active);
@@ -30,7 +30,9 @@ export function withTrace(
   return withHeadersIfRoom(record, [...headers, ...added]);
 }
 
-/** A trace must never make an append fail. */
+/**
+ * Replaces the record's headers unless that would exceed its limits, because tracing must never make an append fail.
+ */
 export function withHeadersIfRoom(
   record: RecordInput,
   headers: readonly RecordHeader[],

@@ -29,7 +29,7 @@ export interface IncomingBatch {
   readonly stream: number;
   /** Appends the batch, unless its stamp says that it is a duplicate. */
   append(): void;
-  /** Answers the batch, which must have been appended. */
+  /** Acknowledges the batch, which must have been appended. */
   answer(): void;
   /** Ends the stream with this error. */
   fail(error: ProglogError): void;
@@ -60,24 +60,24 @@ export class FakeLogServer implements AsyncDisposable {
   readonly calls: Map<string, number> = new Map<string, number>();
   /** The number of open streams. */
   open = 0;
-  /** Decides what happens to each batch. Default: it is appended and answered. */
+  /** Decides what happens to each batch. Default: it is appended and acknowledged. */
   onBatch: (batch: IncomingBatch) => void = (batch) => {
     batch.append();
     batch.answer();
   };
-  /** Called first in each call with one request. What it throws is the call's error. */
+  /** Called at the start of each single-request call. Throw to fail the call. */
   onCall: (name: string, request: Buffer) => void = () => undefined;
-  /** If true, calls of `Produce` are accepted and never answered. */
+  /** If true, `Produce` calls are accepted but never get a response. */
   holds = false;
   /** The status that health checks return. If undefined, they and all other unary calls except `Produce` hang. */
   health: api.HealthStatus | undefined = "SERVING";
-  /** The response of `GetServers`, which may be wrong. What it throws is the call's error. */
+  /** The response of `GetServers`, which may be wrong. Throw to fail the call. */
   onGetServers: () => api.ServerListings = () => ({ clusterId: "c", term: 7, servers: [] });
-  /** Called before each message of a read. What it throws ends the stream. */
+  /** Called before each message of a read. Throw to fail the stream. */
   onMessage: (batch: Uint8Array) => void = () => undefined;
-  /** The epoch of the topic; undefined: the log is `default`. */
+  /** The topic's epoch, or undefined for the topic `default`. */
   topicEpoch: number | undefined;
-  /** Called when a reader has reached the end. What it rejects with ends the stream. */
+  /** Called when a reader has reached the end. Reject to fail the stream. */
   onWait: () => Promise<void> = () => Promise.resolve();
 
   readonly #credentials: ServerCredentials;
@@ -123,7 +123,7 @@ export class FakeLogServer implements AsyncDisposable {
     this.#wakeTails();
   }
 
-  /** Listens again, after `kill` at the same port. */
+  /** Starts listening. After `kill`, it reuses the same port. */
   async restart(): Promise<void> {
     this.#server = new Server();
     this.#server.addService(api.LOG_METHODS, this.#handlers());

@@ -31,7 +31,7 @@ import { listTopic, listTopics } from "./partition-counts.ts";
 
 const jobCalls = new WeakMap<Calls, JobCalls>();
 
-/** The same object for all topics of a client, so that their waits share calls. */
+/** Returns the one `JobCalls` that all topics of a client use, so that concurrent waits share requests. */
 export function jobsOf(calls: Calls): JobCalls {
   const jobs = jobCalls.get(calls) ?? new JobCalls(adminPorts(calls));
   jobCalls.set(calls, jobs);
@@ -61,7 +61,7 @@ async function call<Name extends ControlMethodName>(
   const attempt = (timeoutMs: number): Promise<ControlResponse<Name>> =>
     calls.connection.unary(name, bytes, decodeResponse, { signal, timeoutMs });
   if (longPoll) {
-    // Like a stream that follows a topic, a long poll takes no read slot, and outlasts the restart of a server.
+    // Like a stream that follows a topic, a long poll takes no read slot, and survives a server restart.
     const isRepeatable = ({ retryable }: ProglogError): boolean => retryable;
     return retrying(
       {
@@ -84,7 +84,7 @@ async function call<Name extends ControlMethodName>(
   const options = { signal, isRepeatable: isNotAppended, slots: calls.appends, timeoutMs };
   if (scope !== "topic") return calls.attempts(options, attempt);
 
-  // The cached partition count is outdated, even if the outcome is unknown.
+  // Invalidate the cached partition count even if the call fails, because the change may still have been applied.
   const { name: topic, partitions } = request as ControlRequest<"SetTopic">;
   const response = await calls.attempts(options, attempt).finally(() => {
     calls.counts.forget(topic);

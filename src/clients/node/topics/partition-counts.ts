@@ -168,7 +168,8 @@ export class PartitionCounts {
       if (count !== this.known(log)) this.set(log, count);
       return true;
     }
-    // The topic is missing, or a server up to version 0.3.0 lacks the partition.
+    // The error has no count: either the topic is missing, or a server up to 0.3.0 lacks the partition. A retry helps
+    // only if the count came from the cache.
     if (wasCached) for (const { log } of targets) this.#known.delete(log);
     return wasCached;
   }
@@ -235,7 +236,7 @@ export class PartitionCounts {
     return creating;
   }
 
-  /** Concurrent appends share one request, so it has no caller's signal. */
+  /** Fetches the partition count. Concurrent appends share the request, so no caller's signal may cancel it. */
   #askShared(topic: string): Promise<number> {
     if (topic === DEFAULT_TOPIC) return Promise.resolve(1);
     const running = this.#asking.get(topic);
@@ -280,8 +281,8 @@ async function askCount(
 }
 
 /**
- * Creates a topic, unless it exists, by an append for an offset that it cannot have. Unlike
- * `CreateTopic`, that needs only the permission to produce. It may be repeated.
+ * Creates a topic, unless it exists, by sending an append with an impossible `expectedOffset`. Unlike `CreateTopic`,
+ * that needs only the permission to produce. It is safe to retry.
  */
 async function createByAppend(
   connection: Connection,

@@ -24,8 +24,8 @@ export class PlacementOrder {
   readonly #topics = new Map<string, TopicCalls>();
 
   /**
-   * Undefined if the append can be sent now. Otherwise resolves with the partition count to use. Unless it rejects,
-   * call `leave` after the append. `serial` is the position of the call among all calls.
+   * Returns undefined if the append can be sent now. Otherwise resolves with the partition count to use. Unless it
+   * rejects, call `leave` after the append. `serial` is the position of the call among all calls.
    */
   enter(
     topic: string,

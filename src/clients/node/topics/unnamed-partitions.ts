@@ -9,15 +9,15 @@ import { listTopics, type PartitionCounts } from "./partition-counts.ts";
 const warnings = processWarnings();
 
 /**
- * Warns if a program uses a topic with several partitions without naming one, and so only partition 0.
+ * Warns if a program uses a topic with several partitions without naming one, and therefore uses only partition 0.
  *
- * Topics are looked up beside the program's calls, one request at a time and many topics in each. No
- * call waits for a lookup or fails with it, and pauses do not keep the process alive.
+ * Topics are looked up in the background, one request at a time and many topics in each. No call waits for a lookup or
+ * fails with it, and pauses do not keep the process alive.
  */
 export class UnnamedPartitions {
   readonly #connection: Connection;
   readonly #counts: PartitionCounts;
-  /** Emptied regularly, because topics are created and get more partitions. */
+  /** The topics already checked. Cleared periodically, because topics can be created or gain partitions. */
   readonly #seen = new Set<string>();
   readonly #waiting = new Set<string>();
   #running: Promise<void> | undefined;
@@ -55,12 +55,12 @@ export class UnnamedPartitions {
     else warnIfSeveral(log, count);
   }
 
-  /** This client has changed the topic. */
+  /** Called when this client changes a topic, so that its next use checks it again. */
   forget(topic: string): void {
     this.#seen.delete(topic);
   }
 
-  /** Gives the open lookups a short time, so that a short program gets its warning. */
+  /** Waits briefly for pending lookups, so that a short-lived program still gets its warning. */
   close(): Promise<void> | undefined {
     const wasClosed = this.#isClosed;
     this.#isClosed = true;
@@ -77,7 +77,7 @@ export class UnnamedPartitions {
   }
 
   async #run(): Promise<void> {
-    // The topics of calls that are made together share the first request.
+    // Yield first, so that calls made together share the first request.
     await Promise.resolve();
     do {
       try {
@@ -104,7 +104,7 @@ export class UnnamedPartitions {
     return this.#lookupsCount < limits.unnamedLookupsBurstMax;
   }
 
-  /** Lists one page, which decides at least the first waiting topic. */
+  /** Fetches one page of topics, which resolves at least the first waiting topic. */
   async #lookUp(): Promise<void> {
     const names = [...this.#waiting].sort();
     const options = { timeoutMs: limits.unnamedLookupTimeoutMs, isBackground: true };
@@ -119,13 +119,13 @@ export class UnnamedPartitions {
   }
 }
 
-/** A list that begins at the first of the sorted names. */
+/** Builds a request whose page starts at the first of the sorted names. */
 function requestFor(names: readonly string[]): ListTopicsRequest {
   const [first = ""] = names;
   if (names.length === 1) return { prefix: first, after: "", limit: 1 };
   let prefix = first;
   while (names.at(-1)?.startsWith(prefix) === false) prefix = prefix.slice(0, -1);
-  // "~" is above all characters of names, so no name lies between this text and the first name.
+  // "~" sorts after every character allowed in a name, so no name lies between `after` and the first name.
   const after = `${first.slice(0, -1)}${String.fromCharCode(first.charCodeAt(first.length - 1) - 1)}~`;
   return { prefix, after, limit: limits.unnamedListedPerTopic * names.length };
 }

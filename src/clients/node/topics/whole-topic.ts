@@ -132,7 +132,7 @@ export class WholeTopic {
   }
 
   /**
-   * Returns what has become of a record in a worker group, by the position that `produce()` returned. Delayed and
+   * Returns the state of a record in a worker group, by the position that `produce()` returned. Delayed and
    * deduplicated appends return no position.
    */
   jobState(group: string, position: JobPosition, options: CallOptions = {}): Promise<JobStatus> {

@@ -67,8 +67,8 @@ export const JSON_OPTIONS: Readonly<Record<keyof JsonOptions, true>> = {
 };
 
 /**
- * The codec for the argument of `typed`. In JavaScript, that can be a schema without `json()`, and those of
- * zod and ArkType have an `encode` and a `decode` that know nothing of bytes.
+ * Returns the codec for the argument of `typed`. JavaScript callers may pass a schema without wrapping it in `json()`.
+ * zod and ArkType schemas look like codecs, but their `encode` and `decode` do not handle bytes.
  */
 export function codecOf(given: Codec<never, unknown>): Codec<never, unknown> {
   const vendor = (given as Partial<StandardSchema> | null)?.["~standard"]?.vendor;

@@ -23,12 +23,14 @@ export async function versionFor(
   const path = versionsPath(subject);
   const call = async (method: string, path: string, schema?: string): Promise<Version> => {
     const { encodeRequest, decodeResponse } = CONTROL_METHODS.CallSchemaRegistry;
-    // The objects of these libraries are open, and the strict rules allow no new property in such an object.
+    // Use `LENIENT`, because these libraries generate open objects, to which the strict policy forbids adding a
+    // property.
     const fields = { schemaType: "JSON", schema, compatibilityPolicy: "LENIENT" };
     const request = encodeRequest({ method, path, body: schema ? JSON.stringify(fields) : "" });
-    // A registration is retried like a read, because a repeated one finds its version.
+    // A registration is retried like a read, because repeating it returns the same version.
     const answer = await calls.reading(signal, (timeoutMs) => {
-      // Each server answers from its own log. If one has lost schemas, an operator can make another one the leader.
+      // Ask the leader. Each server responds from its own log, so if one has lost schemas, an operator can make another
+      // the leader.
       const options = { signal, timeoutMs, route: "leader" } as const;
       return calls.connection.unary("CallSchemaRegistry", request, decodeResponse, options);
     });
@@ -67,7 +69,10 @@ function refusalOf(caught: unknown): ProglogError {
   throw caught;
 }
 
-/** A default such as `() => Date.now()` differs at each start, and cannot be told from a constant. */
+/**
+ * Parses a schema and drops its defaults, because a default such as `() => Date.now()` differs at each start and is
+ * indistinguishable from a constant.
+ */
 function withoutDefaults(text: string): unknown {
   return JSON.parse(text, (key, value: unknown) => (key === "default" ? undefined : value));
 }

@@ -2,17 +2,17 @@ import { invalid, ProglogError } from "#base";
 import { differences, patched } from "./json-value.ts";
 import type { StandardJsonSchema } from "./standard-schema.ts";
 
-/** A schema of zod or one of its checks. A format, such as `z.email()`, is both. */
+/** A zod schema or one of its checks. A format, such as `z.email()`, is both. */
 interface ZodPart {
   readonly _zod?: { readonly def?: { readonly pattern?: RegExp; readonly checks?: ZodPart[] } };
 }
 
 /**
- * The JSON Schema to register, and the library's own, which proglog 0.4.0 has registered. The first has no pattern
- * whose flags were lost, because it would reject valid values, and no default that was generated.
+ * Returns the corrected JSON Schema to register, and the library's verbatim one, which proglog 0.4.0 registered. The
+ * corrected schema omits generated defaults, and also patterns whose flags were lost, which would reject valid values.
  *
- * They describe the input, because values are stored as they are passed. All of Confluent's clients know
- * draft 7.
+ * Both describe the input type, because values are stored as they are passed. They use draft 7, which all Confluent
+ * clients support.
  */
 export function jsonSchemasOf(schema: StandardJsonSchema): [corrected: string, verbatim: string] {
   const standard = (
@@ -23,7 +23,7 @@ export function jsonSchemasOf(schema: StandardJsonSchema): [corrected: string, v
       "registerSchema() needs a schema that implements Standard JSON Schema, as those of zod and ArkType do. For Valibot, pass toStandardJsonSchema(schema) of @valibot/to-json-schema",
     );
   }
-  // ArkType leaves out a pattern with flags, and Valibot rejects it.
+  // Only zod needs this correction: ArkType omits a pattern with flags, and Valibot rejects it.
   const flagged = new Set<unknown>();
   const override = ({ zodSchema }: { readonly zodSchema: ZodPart }): void => {
     for (const part of [zodSchema, ...(zodSchema._zod?.def?.checks ?? [])]) {

@@ -23,8 +23,8 @@ export function jsonText(value: unknown): string {
 }
 
 /**
- * What a reader gets from the JSON of the value. It is the same object if JSON changes nothing, or with
- * `keepsUndefined`, if it only leaves out fields that are `undefined`.
+ * Returns the value after a JSON round trip. Returns the same object if the round trip would change nothing or, with
+ * `keepsUndefined`, would only drop `undefined` fields.
  */
 export function asJson(value: unknown, keepsUndefined = false): unknown {
   return isPlain(value, 0, keepsUndefined) ? value : JSON.parse(jsonText(value));
@@ -78,7 +78,7 @@ function compare(
     if (!areMethods && !Object.is(before, after)) found.push({ path: path.slice(), before, after });
     return;
   }
-  // What a transformation returns can have cycles.
+  // Stop at a cycle, which the output of a transformation can contain.
   if (parents.includes(before)) return;
   parents.push(before);
   if (Array.isArray(before) && Array.isArray(after) && before.length === after.length) {
@@ -108,7 +108,7 @@ function compare(
   parents.pop();
 }
 
-/** A field may have the name of something that all objects inherit, such as `constructor`. */
+/** Reads a field, ignoring properties that all objects inherit, such as `constructor`. */
 function fieldOf(value: Container, name: string | number): unknown {
   return name in Object.prototype && !Object.hasOwn(value, name) ? undefined : value[name];
 }

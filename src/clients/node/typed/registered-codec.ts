@@ -1,8 +1,8 @@
 /**
  * The codec of a registered schema. A library accepts more than its JSON Schema: it trims, coerces, and has fallbacks.
- * So such values are checked as the server would check them. If one fails, and the topic validates its records, the
- * codec stores the library's output, or rejects the value: a rejection by the server would stop a whole producer. Other
- * topics get the value as it was passed.
+ * Such values are therefore checked as the server would check them. If one fails, and the topic validates its records,
+ * the codec stores the library's output, or rejects the value: a rejection by the server would stop a whole producer.
+ * Other topics get the value as it was passed.
  */
 import {
   headerList,
@@ -98,7 +98,7 @@ export function headersOf(
   return [...(headerList(given) ?? []).filter(({ key }) => key !== SCHEMA_HEADER), own];
 }
 
-/** Whether a topic validates its values. Most programs never need to know, so it asks on demand. */
+/** Whether a topic validates its values. Most programs never need to know, so the setting is fetched on demand. */
 class TopicValidation {
   readonly #calls: Calls;
   readonly #topic: string;
@@ -115,7 +115,7 @@ class TopicValidation {
     return this.#isOn === false && performance.now() < this.#knownUntilMs;
   }
 
-  /** Undefined if no server has listed the topic yet. */
+  /** Returns undefined if no server has listed the topic yet. */
   isOn(): boolean | undefined | Promise<boolean | undefined> {
     if (performance.now() < this.#knownUntilMs) return this.#isOn;
     return (this.#asking ??= this.#ask());

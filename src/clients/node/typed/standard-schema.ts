@@ -81,7 +81,7 @@ export function validateJson(
     if (first.issues === undefined) return first;
     const dates: Difference[] = [];
     for (const issue of first.issues) {
-      // A coercion would make a number of the `Date`.
+      // Skip numeric fields, because coercion would turn the `Date` into a number.
       const { expected } = issue as { expected?: unknown };
       if (expected === "number" || expected === "bigint") continue;
       const path = pathOf(issue);
@@ -95,7 +95,7 @@ export function validateJson(
 }
 
 const DATE_TEXT = /^(\d{4}|[+-]\d{6})-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/;
-/** An invalid record can have any depth. */
+/** Limits recursion, because an invalid record can be nested arbitrarily deep. */
 const DATE_DEPTH_MAX = 32;
 
 /** Searches recursively for date strings, because a union's issue has the union's path, not the field's. */

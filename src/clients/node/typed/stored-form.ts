@@ -1,11 +1,11 @@
 /**
- * Decides what is stored for a value of a schema, so that a read returns what the schema made of it.
+ * Decides what to store for a value, so that a read returns the same output that the schema produced at write time.
  *
- * The schema's output cannot be stored, because a transformation would then apply twice. So the passed
- * value is stored, with those parts of the output that a read could not repeat: the defaults. Standard
- * Schema does not tell a default from a computed field, nor a stripped field from a renamed one. Both
- * are found out by validating changed copies, once for each field. That only chooses the changes: unless
- * it is certain how the stored value is read, it is read back and compared before it is sent.
+ * The schema's output cannot be stored, because a transformation would then apply twice. So the input is stored, plus
+ * the parts of the output that a read could not reproduce: the defaults. Standard Schema does not distinguish a default
+ * from a computed field, or a stripped field from a renamed one. Both are detected by probing, that is, by validating
+ * modified copies, once per field. Probing only selects the changes. Unless the result is certain, the value is also
+ * read back and compared before it is sent.
  */
 import { errorText, invalid, printable, withFields } from "#base";
 import { isTemporary } from "#clients/core";
@@ -59,11 +59,11 @@ export interface Stored {
   readonly isOutput?: boolean;
   /** Why `value` fails the check. */
   readonly problem?: string;
-  /** With a problem: a value that passes the check and is read as the same, if there is one. */
+  /** If `problem` is set, an alternative value that passes the check and reads back the same, if one exists. */
   readonly fitting?: unknown;
 }
 
-/** Work that yields each validation, so that it is synchronous if the schema is. */
+/** A generator that yields each validation, so that it can run synchronously if the schema is synchronous. */
 type Steps<T> = Generator<ReturnType<typeof validateJson>, T, Validation<unknown>>;
 
 /** The state of encoding one value. */
@@ -72,30 +72,30 @@ interface Encoding {
   /** `given` after a round trip through JSON. */
   readonly passed: unknown;
   readonly output: unknown;
-  /** From `passed` to `output`. */
+  /** The differences between `passed` and `output`. */
   readonly changes: Difference[];
 }
 
-/** `passed` with some of the changes, and how it is read. */
+/** A candidate to store (`passed` with some of the changes applied), and the result of reading it back. */
 interface Trial {
   readonly applied: readonly Difference[];
   readonly value: unknown;
   readonly read: Validation<unknown>;
-  /** Where the read has issues, or differs from the output. */
+  /** The paths at which the read has issues, or differs from the output. */
   readonly wrong: readonly Path[];
 }
 
 interface Known {
   traits?: Traits;
-  /** Validates the changed copies, once the schema has returned a promise. */
+  /** The schema to use for probing, once the original has turned out to be asynchronous. */
   asynchronous?: StandardSchema;
-  /** By `fieldOf`: whether to apply the change. */
+  /** Whether to apply a change, keyed by `fieldOf`. */
   readonly decisions: Map<string, boolean>;
 }
 
 /** A value that no typed schema accepts. If a field accepts it, the schema does not validate that field. */
 const PROBE = Symbol("probe");
-/** By schema, because a program may make a codec for each call. */
+/** Cached per schema rather than per codec, because a program may create a codec for each call. */
 const known = new WeakMap<StandardSchema, Known>();
 /** Separate from other warnings, so that values with many distinct field names do not exhaust their limit. */
 const fieldWarnings = processWarnings();
@@ -121,7 +121,7 @@ export class StoredForm {
     return (this.#known.traits ??= traitsOf(this.schema));
   }
 
-  /** Throws or rejects if the value is invalid, or would be when it is read. */
+  /** Throws or rejects if the value is invalid, or would be invalid when read back. */
   of(given: unknown, check?: Check): Stored | Promise<Stored> {
     const first = this.schema["~standard"].validate(given);
     if (first instanceof Promise) this.#known.asynchronous ??= withoutSynchronousTry(this.schema);
@@ -151,7 +151,10 @@ export class StoredForm {
     return kept === 0 ? { value: output } : kept === changes.length ? { value: passed } : undefined;
   }
 
-  /** zod does not validate a default, but a read does. The schema of its field is enough to find out. */
+  /**
+   * Whether a default reads back unchanged. zod does not validate a default, but a read validates the stored copy.
+   * Checking it against the field's own schema is enough.
+   */
   #isReadAsItself({ path, after: value }: Difference): boolean {
     if (!isPlain(value)) return false;
     const read = partAt(this.schema, path)?.["~standard"].validate(value);
@@ -193,7 +196,8 @@ export class StoredForm {
       const field = fieldOf(change);
       const earlier = this.#known.decisions.get(field);
       let applies = probed.get(field) ?? earlier;
-      // The earlier value may have had another branch of a union, which uses a field that this one strips.
+      // Probe again, because the cached decision may come from another branch of a union, which uses a field that this
+      // branch strips.
       const isDoubtful = isRemoval && unknownFields === "drop" && earlier === false;
       const mayProbe =
         probed.size < limits.probedFieldsMax && this.#known.decisions.size < limits.knownFieldsMax;
@@ -238,7 +242,10 @@ export class StoredForm {
     return (yield* this.#try(encoding, [change])).read.issues === undefined;
   }
 
-  /** A function of the schema may throw for a value that it does not expect. */
+  /**
+   * Validates a value, and reports an exception as an issue, because a schema's callbacks may throw on unexpected
+   * input.
+   */
   *#probe(value: unknown): Steps<Validation<unknown>> {
     try {
       return yield validateJson(this.#known.asynchronous ?? this.schema, value);
@@ -273,14 +280,15 @@ export class StoredForm {
     let trial = first;
     for (let round = 0; round < limits.storedFormRoundsMax && trial.wrong.length > 0; round++) {
       const isWrong = touching(trial.wrong);
-      // An issue of a whole object must not bring back the fields that were dropped from it.
+      // Keep the removals, because an issue with a whole object must not restore the fields that were dropped from it.
       const rest = trial.applied.filter((each) => each.after === undefined || !isWrong(each.path));
       if (rest.length === trial.applied.length) break;
       trial = yield* this.#try(encoding, rest);
     }
     const drops = trial.applied.filter((each) => each.after === undefined);
     if (trial.wrong.length === 0 || drops.length === 0) return trial;
-    // A transformation may use a field that is not checked, and put the result anywhere.
+    // A transformation may use an unvalidated field and put the result anywhere. So undo all removals, and then reapply
+    // them one field at a time.
     let best = yield* this.#try(
       encoding,
       trial.applied.filter((each) => each.after !== undefined),
@@ -294,13 +302,16 @@ export class StoredForm {
     return best;
   }
 
-  /** Uses the output wherever it is read as itself: a trimmed text, a coerced number, a fallback. */
+  /**
+   * Looks for a value that passes `check`, by substituting the parts of the output that read back unchanged, such as a
+   * trimmed string, a coerced number or a fallback.
+   */
   *#fit(encoding: Encoding, first: Trial, check: Check, firstPath: Path): Steps<unknown> {
     const tried = new Set(first.applied);
     let trial = first;
     let failedPath = firstPath;
     for (let round = 0; round < limits.storedFormRoundsMax; round++) {
-      // A check names only its first failure, so all replacements are tried at once.
+      // A check names only its first failure, so all replacements are tried together.
       const untried = encoding.changes.filter((each) => !tried.has(each));
       const hasFailed = touching([failedPath]);
       let failed: Set<string> | undefined;
@@ -366,7 +377,10 @@ function run<T>(steps: Steps<T>, first = steps.next()): T | Promise<T> {
   return step.value;
 }
 
-/** Whether the schema has made the change. What a `toJSON` hides must not be stored from the output. */
+/**
+ * Whether the change comes from the schema rather than from JSON serialization. Data that a `toJSON` hides must not be
+ * copied from the output and stored.
+ */
 function isOfSchema({ given, passed }: Encoding, { path, before }: Difference): boolean {
   return given === passed || differences(valueAt(given, path), before).length === 0;
 }

@@ -31,7 +31,7 @@ export class TypedConsumer<T> implements Consumer<TypedDelivery<T>> {
   }
 
   run(handler: (record: TypedDelivery<T>) => unknown, options?: RunOptions): Promise<void> {
-    // The untyped consumer reports this mistake.
+    // Let the untyped consumer report the invalid handler.
     if (typeof handler !== "function") return this.#consumer.run(handler, options);
     return this.#consumer.run(async (record) => {
       const typed = await this.#decode(record);

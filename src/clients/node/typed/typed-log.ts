@@ -62,7 +62,7 @@ export interface BytesLog {
 
 type BytesProducer<A extends Ack> = Pick<Producer<A>, "send" | "flush" | "close">;
 
-/** What a partition and a whole topic of bytes have in common. */
+/** The methods that the untyped `Topic` and `WholeTopic` have in common. */
 interface BytesMethods extends Pick<BytesLog, "produce"> {
   readonly name: string;
   read?: BytesLog["read"];
@@ -243,7 +243,7 @@ export class TypedLog<Input, Output = Input> {
   }
 }
 
-/** Without a key, the record would delete nothing. */
+/** Builds a tombstone. The key is required, because the record would otherwise delete nothing. */
 function tombstone(key: unknown): ProducerRecord {
   if (typeof key === "string" || ArrayBuffer.isView(key)) {
     return { key: key as string | Uint8Array, value: null };
@@ -345,7 +345,7 @@ async function recordOf<Input>(
   };
 }
 
-/** Never throws. The bytes come without a promise if the codec is synchronous. */
+/** Never throws: errors become rejected promises. Returns the bytes directly if the codec is synchronous. */
 function encode<Input>(
   codec: Codec<Input, unknown>,
   value: Input,
@@ -380,14 +380,14 @@ function looksLikeRecord(value: unknown): boolean {
   return Object.keys(value).every((name) => RECORD_FIELDS.includes(name));
 }
 
-/** The `WholeTopic` below a typed one. */
+/** The `WholeTopic` that a `TypedTopic` wraps. */
 interface BytesTopic extends BytesMethods {
   records(options: TopicRecordsOptions): TopicStream;
 }
 
 export type TypedTopicStream<T> = ClosableStream<T> & Pick<TopicStream, "position">;
 
-// The methods of `TypedLog` pass on the answers of a whole topic, which name the partition.
+// The methods of `TypedLog` pass on the responses of a whole topic, which name the partition.
 // oxlint-disable-next-line typescript/no-unsafe-declaration-merging, no-unused-vars -- it narrows inherited methods, and needs the parameters of the class
 export interface TypedTopic<Input, Output> {
   /** Appends a value after a delay, on a cron schedule, or unless it is a duplicate. */

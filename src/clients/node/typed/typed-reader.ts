@@ -87,7 +87,7 @@ export class TypedReader<Output> {
     });
   }
 
-  /** Corrects the position of the stream of bytes, so that a read from there skips no record. */
+  /** Rewinds the untyped stream's position to the record being decoded, so that resuming from it skips no record. */
   positionOf(position: number[]): number[] {
     const pending = this.#pending;
     return pending === undefined ? position : position.with(pending.partition, pending.offset);

@@ -20,7 +20,7 @@ const UNKNOWN: Traits = { keepsValues: false, ignoresUndefined: false, fitsJsonS
 const PLAIN =
   /^(string|number|boolean|null|enum|literal|template_literal|object|array|tuple|record|union|intersection|optional|nullable|default|prefault|readonly|lazy|never|date|url)$/;
 
-/** zod checks these formats with code, which accepts more than the pattern that it states. */
+/** zod checks these formats with code, which accepts more than the pattern in its JSON Schema. */
 const INEXACT_FORMAT = /^(ipv6|cidrv6|includes)$/;
 
 export function traitsOf(schema: StandardSchema): Traits {
@@ -38,7 +38,10 @@ export function traitsOf(schema: StandardSchema): Traits {
   return { keepsValues, ignoresUndefined, fitsJsonSchema };
 }
 
-/** The schema of a field. Undefined within a union, or in another part that does not simply name it. */
+/**
+ * Returns the schema of the field at `path`, or undefined if the path crosses a union or another node without a single
+ * schema for that field.
+ */
 export function partAt(schema: StandardSchema, path: Path): StandardSchema | undefined {
   let part: unknown = schema;
   for (const step of path) {
@@ -51,8 +54,8 @@ export function partAt(schema: StandardSchema, path: Path): StandardSchema | und
 }
 
 /**
- * For a schema that is known to be asynchronous. zod's `validate` first tries it synchronously, and abandons the first
- * promise that it meets. If that promise rejects, the unhandled rejection crashes the process.
+ * Wraps a schema that is known to be asynchronous. zod's `validate` first tries it synchronously, and abandons the
+ * first promise that it meets. If that promise rejects, the unhandled rejection crashes the process.
  */
 export function withoutSynchronousTry(schema: StandardSchema): StandardSchema {
   const standard = schema["~standard"];
@@ -68,24 +71,28 @@ interface ZodParser {
   safeParseAsync(value: unknown): Promise<{ data?: unknown; error?: { issues: Issue[] } }>;
 }
 
-/** The types of all parts, as zod's core documents them for libraries, and the checks that matter here. */
+/**
+ * Collects the types of all schema nodes and the relevant checks, through the internals that zod documents for library
+ * authors.
+ */
 function kindsIn(schema: object): string[] | undefined {
   const kinds = new Set<string>();
   const parts = new Set<unknown>([schema]);
-  // The set grows. A function that makes a recursive schema anew at each level lets it grow forever.
+  // The set grows during the loop. Its size is limited, because a recursive schema that is rebuilt at each level would
+  // never end.
   for (const part of parts) {
     if (parts.size > limits.schemaPartsMax) return undefined;
     const { _zod: internals } = part as Partial<ZodPart>;
     if (internals === undefined) return undefined;
     const { def } = internals;
     const { type, check, format, coerce, inclusive, discriminator, values, shape } = def;
-    // Reading the default would call its function.
+    // Skip `defaultValue`, because reading it would call the user's function.
     const rest = Object.keys(def).map((name) => (name === "defaultValue" ? undefined : def[name]));
     if (typeof type === "string") kinds.add(type);
     if (check === "overwrite") kinds.add(check);
     // zod's `multiple_of` check tolerates rounding errors.
     if (check === "multiple_of" || INEXACT_FORMAT.test(String(format))) kinds.add("inexact");
-    // Earlier versions accept that such a field is missing, and describe it as required.
+    // Before 4.6, zod allows an `any` or `unknown` field to be missing, but marks it as required in the JSON Schema.
     if ((type === "any" || type === "unknown") && (internals.version?.minor ?? 0) < 6)
       kinds.add("omissible");
     // A URL is trimmed before the checks that follow it.

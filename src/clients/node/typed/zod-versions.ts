@@ -79,7 +79,7 @@ function setRequired({ zodSchema, jsonSchema }: Described, { mayOmitPreprocessed
   else delete jsonSchema.required;
 }
 
-/** The schema that checks the result of `preprocess`, if the property begins with that. */
+/** The schema that checks the result of `preprocess`, if the property starts with a `preprocess` step. */
 function preprocessedBy({ _zod: { def } }: ZodNode): ZodNode | undefined {
   if (def.in?._zod.def.type === "transform") return def.out;
   const first = def.type === "nullable" || def.type === "readonly" ? def.innerType : def.in;

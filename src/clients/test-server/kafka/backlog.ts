@@ -1,8 +1,8 @@
 /**
- * What Kafka's consumer groups have left to do.
+ * Infers the unfinished work of Kafka consumer groups.
  *
  * A fetch names no group, and clients send it on a connection of its own. So the members that own a partition are
- * compared with the connections that fetch it under the same client id: three owners need three positions.
+ * compared with the connections that fetch it under the same client id: three owners need three fetch positions.
  */
 import { decodeAssignment } from "#protocols/kafka";
 import type { PartitionReader, Topics } from "#server/service";
@@ -23,7 +23,7 @@ type Group = NonNullable<ReturnType<Coordinator["describe"]>>;
 
 interface Owner extends Member {
   readonly group: string;
-  /** −1 without a commit. */
+  /** The committed offset, or −1 if there is none. */
   readonly committed: number;
 }
 
@@ -64,7 +64,8 @@ export function* kafkaBacklog(
     const hasSurvivors = hasConnectedMember(group, traffic);
     for (const { memberId, clientId, log } of assignmentsOf(coordinator, topics, group)) {
       const session = traffic.sessions.of(memberId);
-      // A dead member has no position, so as an owner it would make the other groups look unfinished.
+      // Handle a dead member separately. It has no fetch position, so counting it as an owner would make the other
+      // groups look unfinished.
       if (session?.disconnectedAtMs !== undefined) {
         if (hasSurvivors || scope === "available") {
           yield* deadMemberBacklog({ coordinator, topics }, session, log, hasSurvivors);
@@ -169,7 +170,8 @@ class PartitionBacklog {
     const { owners } = this.#readers;
     const behind = this.#positions.filter((position) => !this.#isAtEnd(position));
     const lagging = owners.filter(({ committed }) => committed < 0 || this.#lagFrom(committed) > 0);
-    // A consumer that has left its group can leave a position, which must not hide a running handler.
+    // A consumer that has left its group can leave a stale fetch position behind, which must not hide a running
+    // handler.
     const isRunning =
       this.#isHeld && (this.#scope === "delivered" || (behind.length > 0 && lagging.length > 0));
     if (!isRunning && this.#positions.length - behind.length >= owners.length)
@@ -202,7 +204,10 @@ class PartitionBacklog {
     );
   }
 
-  /** A member that began at the end has received nothing, and so commits nothing. */
+  /**
+   * Returns the prefetching members that have yet to commit. A member that started at the end is exempt, because it has
+   * received nothing to commit.
+   */
   #uncommitted(): Unfinished[] {
     const { clientId, log, owners } = this.#readers;
     const deliveredAtMs = this.#traffic.fetches.deliveredAtMs(clientId, log);
@@ -218,7 +223,10 @@ class PartitionBacklog {
       .map((owner) => this.#unfinished(owner, owner.committed, reason));
   }
 
-  /** Whether each connection that has received records is matched by its own group that has caught up since. */
+  /**
+   * Whether each connection that has received records can be paired with a distinct group that has caught up since
+   * then.
+   */
   #areDeliveriesCommitted(latestMs: number, fetchedTo: number): boolean {
     const deliveries = this.#positions
       .flatMap(({ deliveredAtMs }) => deliveredAtMs ?? [])
@@ -242,7 +250,7 @@ class PartitionBacklog {
   #unfinished({ group, committed }: Owner, offset: number, reason: string): Unfinished {
     const { clientId, log } = this.#readers;
     const producedAtMs = this.#traffic.producedAtMs.get(clientId);
-    // A commit at the end says nothing about a consumer that has rewound.
+    // Ignore a commit at the end of the partition, because the consumer may have rewound since.
     const from = Math.max(offset, this.#lagFrom(committed) > 0 ? committed : 0, log.lowestOffset);
     return {
       id: `${keyOf(log)} ${group}`,

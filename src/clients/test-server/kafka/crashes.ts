@@ -15,10 +15,10 @@ import type { Members } from "./members.ts";
 import { remember } from "./recent.ts";
 import type { Broker, DepartureKind, Session, Sessions } from "./sessions.ts";
 
-/** A position that may be the departed member's. */
+/** A fetch position that may belong to the departed member. */
 interface Candidate {
   readonly position: Position;
-  /** The first record that it had received and not finished at the departure, if any. */
+  /** The first record that the connection had received and not finished at the departure, if any. */
   readonly offset: number | undefined;
 }
 
@@ -34,7 +34,7 @@ interface Departure {
 }
 
 export interface Crash {
-  /** More than one if a shared client id leaves open which of them has failed. */
+  /** The suspected groups. There are several if they share a client id, so that the failed one cannot be identified. */
   readonly groups: readonly string[];
   readonly message: string;
 }
@@ -52,15 +52,18 @@ export class Crashes {
   readonly #fetches: Fetches;
   readonly #members: Members;
   readonly #sessions: Sessions;
-  /** The departures that are not decided yet. */
+  /** The departures that have not yet been classified as crashes or clean exits. */
   readonly #departures = new Map<string, Departure>();
   /** The crashes that `take` has not returned yet, by group and partition. */
   readonly #found = new Map<string, Crash>();
-  /** By group: where its partitions ended when its latest member crashed. */
+  /** For each group, the end offsets of its partitions at the time of its latest crash. */
   readonly #endsAtCrash = new Map<string, readonly (TopicPartition & { readonly end: number })[]>();
-  /** By group and partition: the offset of a reported refetch. Giving up on that record is the same failure. */
+  /**
+   * By group and partition: the offset of a reported refetch. If the consumer then crashes on that record, it is not
+   * reported again.
+   */
   readonly #refetched = new Map<string, number>();
-  /** Each position explains only one crash. */
+  /** The fetch positions already attributed to a crash, so that none is used twice. */
   readonly #attributed = new WeakSet<Position>();
 
   constructor(fetches: Fetches, members: Members, sessions: Sessions) {
@@ -156,7 +159,7 @@ export class Crashes {
     }
   }
 
-  /** For `clear`, which deletes the records in question. */
+  /** Drops all unreported departures and crashes, because `clear` deletes the records that they refer to. */
   forget(): void {
     this.#departures.clear();
     this.#found.clear();
@@ -164,7 +167,7 @@ export class Crashes {
 
   #culpritOf(departure: Departure, isSettled: boolean): Candidate | undefined {
     const { session, kind, atMs, hasFetched } = departure;
-    // The client may reconnect.
+    // A disconnect is not a crash if the client has reconnected, or may still do so.
     if (kind === "disconnected" && (!isSettled || session.disconnectedAtMs === undefined)) {
       return undefined;
     }
@@ -178,7 +181,7 @@ export class Crashes {
     return silent.every(({ offset }) => offset !== undefined) ? silent[0] : undefined;
   }
 
-  /** A dead member keeps its partitions until its session expires, so later records wait for it in vain. */
+  /** Reports records that are stuck because a dead member keeps its partitions until its session expires. */
   #reportAbandoned(session: Session, broker: Broker): void {
     if (this.#sessions.connected.some(({ group }) => group === session.group)) return;
     for (const log of logsOf(session, broker)) {
@@ -187,7 +190,10 @@ export class Crashes {
     }
   }
 
-  /** An exception in a loop over Platformatic's stream closes the fetch connection, but the member stays in its group. */
+  /**
+   * Reports a member that has stopped fetching. An exception in a loop over Platformatic's stream closes the fetch
+   * connection, but the member stays in its group.
+   */
   #reportStopped(session: Session, broker: Broker, settledMs: number): void {
     const { clientId, memberId } = session;
     const { prefetches, assignedAtMs } = this.#members.of(memberId);

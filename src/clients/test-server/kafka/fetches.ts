@@ -13,13 +13,15 @@ export interface Position {
   offset: number;
   atMs: number;
   isCommittedOnly: boolean;
-  /** If the response had records and no fetch has followed: the end of the partition at that time. Otherwise 0. */
+  /**
+   * The partition's high watermark at the last response, if that had records and no fetch has followed. Otherwise 0.
+   */
   heldTo: number;
-  /** When this connection has last received records of the partition. */
+  /** When this connection last received records from the partition. */
   deliveredAtMs?: number;
   /** From the first offset that this connection has received to the end of its latest delivery. */
   delivered?: { readonly from: number; readonly to: number };
-  /** The offset of its latest delivery, and how often in a row it has received that offset again. */
+  /** The start offset of the latest delivery, and the number of consecutive times that it was redelivered. */
   refetches?: { readonly offset: number; readonly count: number } | undefined;
   /** Infinity while the connection is open. */
   closedAtMs: number;
@@ -41,7 +43,7 @@ export class Fetches {
   readonly #onChange: () => void;
   readonly #onRefetches: RefetchListener;
   readonly #byConnection = new Map<object, Fetcher>();
-  /** By partition and client id. */
+  /** The last positions of closed connections, by partition and client id. */
   readonly #closedPositions = new Map<string, readonly Position[]>();
   /**
    * The time of the latest delivery, by partition and client id, because prefetched records outlast their connection.
@@ -67,14 +69,14 @@ export class Fetches {
     return this.#closedPositions.get(`${keyOf(log)} ${clientId}`) ?? [];
   }
 
-  /** After finished work or a rebalance, fetching a record again is not a retry. */
+  /** Resets the refetch counts, because fetching a record again after finished work or a rebalance is not a retry. */
   forgetRefetches(): void {
     for (const { positions } of this.#byConnection.values()) {
       for (const position of positions.values()) position.refetches = undefined;
     }
   }
 
-  /** The current connections will leave no closed positions. */
+  /** Stops tracking the current connections, so that they are not added to `#closedPositions` when they close. */
   forgetConnections(): void {
     this.#byConnection.clear();
   }
@@ -92,7 +94,7 @@ export class Fetches {
   /** The fetches that should follow `renew`. */
   *awaited(): Generator<Expected, void> {
     for (const { askedAtMs, answeredAtMs, running } of this.#byConnection.values()) {
-      // A suspended fetch delivers nothing, wherever it begins.
+      // Do not wait during a suspension, because a fetch then delivers nothing, whatever its offset.
       if (askedAtMs >= this.#renewedAtMs || this.#suspension !== undefined) continue;
       yield {
         untilMs:
@@ -112,7 +114,10 @@ export class Fetches {
     };
   }
 
-  /** Fetches skip the cleared offsets. After OFFSET_OUT_OF_RANGE, a client could jump past the next test's records. */
+  /**
+   * Makes later fetches skip the cleared offsets. Otherwise a client would get OFFSET_OUT_OF_RANGE, and could jump past
+   * the next test's records.
+   */
   noteCleared(log: PartitionReader): void {
     remember(this.#clearedTo, keyOf(log), log.lowestOffset);
   }
@@ -122,12 +127,12 @@ export class Fetches {
     call: KafkaCall,
     answer: (request: FetchRequest) => Promise<FetchResponse>,
   ): Promise<FetchResponse> {
-    // A follower rejects the fetch, after which the client may rejoin and start elsewhere.
+    // Do not track fetches on a follower. It rejects them, after which the client may rejoin and start elsewhere.
     if (!call.topics.isLeading) return answer(withoutSession(request));
     const fetcher = this.#noteRequest(request, call);
     if (this.#suspension !== undefined)
       await sleep(systemClock, limits.emptyFetchMs, this.#suspension);
-    // Only full fetches show all positions of a client.
+    // Disable fetch sessions, because only full fetches show all of a client's positions.
     const changed = withoutSession(this.#withoutCleared(request, call));
     const timer = setInterval(() => {
       if (isEmpty(changed, call)) call.memory.giveWay?.();
@@ -162,7 +167,8 @@ export class Fetches {
           heldTo: 0,
         });
         fetcher.positions.set(keyOf(log), position);
-        // `clear` is about to delete the record, so this retry cannot succeed.
+        // Report a retry during a suspension immediately: `clear` is about to delete the record, so the retry cannot
+        // succeed.
         const from = Math.max(offset, log.lowestOffset);
         if (this.#suspension !== undefined && isRefetch(position, from)) {
           position.refetches = undefined;
@@ -209,7 +215,7 @@ export class Fetches {
         const position = log && positions.get(keyOf(log));
         if (log === undefined || position === undefined) continue;
         position.heldTo = log.highWatermark;
-        // Clients commit nothing for markers and aborted records.
+        // Transaction markers and aborted records do not count as a delivery, because clients commit nothing for them.
         if (position.offset >= endOf(log, position.isCommittedOnly)) continue;
         position.deliveredAtMs = systemClock.monotonic();
         remember(this.#deliveredAtMs, `${keyOf(log)} ${clientId}`, position.deliveredAtMs);
@@ -245,7 +251,10 @@ export class Fetches {
   }
 }
 
-/** After a failure in the middle of a batch, the client continues inside its previous delivery. */
+/**
+ * Whether `offset` lies within the previous delivery, which is where a client resumes after failing in the middle of a
+ * batch.
+ */
 function isRefetch({ refetches, delivered }: Position, offset: number): boolean {
   return refetches !== undefined && offset >= refetches.offset && offset < (delivered?.to ?? 0);
 }
@@ -257,7 +266,7 @@ export function endOf(log: PartitionReader, isCommittedOnly: boolean): number {
     : log.highWatermark;
 }
 
-/** Newer versions of Fetch have the id of a topic in place of its name. */
+/** Looks up a partition by topic name or, for newer Fetch versions, by topic id. */
 function logOf(
   call: KafkaCall,
   named: Pick<FetchResponse["responses"][number], "topic" | "topicId">,

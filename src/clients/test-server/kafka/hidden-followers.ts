@@ -26,7 +26,10 @@ export class HiddenFollowers {
     }
   }
 
-  /** `isAssigning`: a member with this client id is between JoinGroup and SyncGroup, and may ask on any connection. */
+  /**
+   * Removes the followers from a Metadata response. `isAssigning` means that a member with this client id is between
+   * JoinGroup and SyncGroup, and may ask on any connection.
+   */
   filter(
     { topics }: MetadataRequest,
     response: MetadataResponse,
@@ -36,7 +39,7 @@ export class HiddenFollowers {
     const isKafkajs = version === KAFKAJS_VERSION && !connection.software;
     const isConsumer = this.#isConsumer.get(connection);
     this.#isConsumer.set(connection, isConsumer ?? false);
-    // An admin client may call each broker. Its `describeCluster()` names no topics.
+    // Admin clients get the full list, because they may call each broker. Their `describeCluster()` names no topics.
     if (!isKafkajs || !topics?.length || (isConsumer === false && !isAssigning)) return response;
     const leaderId = response.topics.flatMap(({ partitions }) => partitions)[0]?.leaderId;
     const brokers = response.brokers.filter(({ nodeId }) => nodeId === leaderId);

@@ -1,4 +1,7 @@
-/** What the requests of group members show beyond the state of the coordinator. All times are monotonic. */
+/**
+ * Tracks facts about group members that their requests reveal and the coordinator does not keep. All times are
+ * monotonic.
+ */
 import { systemClock } from "#base";
 import type { KafkaCall } from "#protocols/kafka";
 import * as limits from "../limits.ts";
@@ -37,12 +40,13 @@ export interface Member {
   readonly assignedAtMs: number;
 }
 
-/** A member from before a restart with the same `dataDir`. */
+/** The defaults for a member that joined before a restart with the same `dataDir`. */
 const UNKNOWN: Member = { prefetches: true, joinedAtMs: 0, assignedAtMs: 0 };
 const GROUP_KEY = 0;
 const MEMBER_ID_REQUIRED = 79;
 /**
- * kafkajs sends no software name, and neither do some other clients. Unlike them, it offers none of these assignors.
+ * Used to recognize kafkajs. Some other clients also send no software name, but only kafkajs offers none of these
+ * assignors.
  */
 const STANDARD_ASSIGNORS = new Set(["range", "roundrobin", "sticky", "cooperative-sticky"]);
 
@@ -92,7 +96,10 @@ export class Members {
     }
   }
 
-  /** Admin clients look up coordinators too. The next request about the group shows what the client wanted. */
+  /**
+   * Expects a join after a coordinator lookup. Admin clients look up coordinators too, so only the next request about
+   * the group shows what the client wanted.
+   */
   #noteNewcomer(
     { api, clientId, connection }: KafkaCall,
     request: GroupRequest,

@@ -33,7 +33,7 @@ export class NewConnections {
 
   *awaited(): Generator<Expected, void> {
     for (const { openedAtMs, activeAtMs } of this.#byName.values()) {
-      // Some clients keep a connection just for refreshing metadata.
+      // Skip old connections, because some clients keep one just for refreshing metadata.
       if (activeAtMs - openedAtMs > limits.joinWaitMs) continue;
       yield { untilMs: activeAtMs + limits.newConnectionWaitMs };
     }

@@ -4,7 +4,8 @@ import type { KafkaTraffic } from "./traffic.ts";
 
 /**
  * A consumer without a commit restarts at the end when it rejoins after a failover, and would skip what the test has
- * produced by then. Call this before the failover. The result tells whether those consumers fetch from the new leader.
+ * produced by then. Call this before the failover. The returned function tells whether those consumers fetch from the
+ * new leader.
  */
 export function watchRecovery(
   former: Broker,
@@ -19,7 +20,7 @@ export function watchRecovery(
       const log = former.topics.partition(partition);
       if (log === undefined || former.coordinator?.table?.offset(group, log) !== undefined)
         return [];
-      // A running handler may be waiting for the test.
+      // Ignore consumers with a running handler, because the handler may be waiting for the test.
       const fetching = positionsOf(former, clientId, partition).filter(
         ({ heldTo }) => heldTo === 0,
       );

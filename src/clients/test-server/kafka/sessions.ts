@@ -14,10 +14,10 @@ export interface Session {
   readonly group: string;
   readonly memberId: string;
   readonly clientId: string;
-  /** Its open connections to the coordinator. */
+  /** The member's open connections to the coordinator. */
   readonly connections: Set<object>;
   topics: readonly string[];
-  /** Its latest assignment that was not empty, because a member may give up its partitions before it leaves. */
+  /** The member's latest non-empty assignment, because a member may give up its partitions before it leaves. */
   partitions: readonly TopicPartition[];
   /** The monotonic time at which the client closed its last connection without leaving the group. */
   disconnectedAtMs: number | undefined;
@@ -100,14 +100,14 @@ export class Sessions {
       idsByGroup.set(group, ids);
       if (ids.has(session.memberId)) continue;
       this.#byMemberId.delete(session.memberId);
-      // Another member may be the same client, which has rejoined with a new id.
+      // Report the expiry only if the group is empty, because another member may be the same client with a new id.
       if (ids.size === 0 && session.disconnectedAtMs === undefined) {
         this.#onDeparture(session, "expired", broker);
       }
     }
   }
 
-  /** The closing of the current connections will not count as a departure. */
+  /** Stops tracking the current connections, so that closing them does not count as a departure. */
   forgetConnections(): void {
     for (const { connections } of this.all) connections.clear();
   }

@@ -1,4 +1,4 @@
-/** What Metadata requests for missing topics show about misspelt subscriptions. */
+/** Tracks Metadata requests for missing topics, to detect misspelt subscriptions. */
 import type { KafkaCall, MetadataRequest } from "#protocols/kafka";
 import type { Topics } from "#server/service";
 import { remember } from "./recent.ts";
@@ -10,7 +10,7 @@ export interface Requester {
 }
 
 export class TopicLookups {
-  /** Topic ids by name. */
+  /** The ids of auto-created topics, by name. */
   readonly #autoCreated = new Map<string, number>();
   /** By topic: the latest client that did not find it. */
   readonly #failed = new Map<string, Requester>();

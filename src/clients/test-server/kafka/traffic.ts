@@ -53,7 +53,10 @@ export class KafkaTraffic {
     this.newConnections.add(socket);
   }
 
-  /** Includes groups without members, because librdkafka does not join while none of its topics exists. */
+  /**
+   * Yields each group's subscribed topics. Includes groups without members, because librdkafka does not join while none
+   * of its topics exists.
+   */
   *subscriptions(): Generator<Pick<Session, "group" | "topics">, void> {
     const { connected } = this.sessions;
     yield* connected;
