@@ -59,7 +59,7 @@ export function checkRecords({ from, limit, minOffset, onIncomplete }: RecordsOp
     throw invalid('"onIncomplete" must be a function');
   if (minOffset !== undefined) checkOffset(minOffset, "minOffset");
   if (limit !== undefined && !(limit >= 0))
-    throw invalid(`"limit" must be a number from 0 on, not ${limit}`);
+    throw invalid(`"limit" must be a non-negative number, not ${limit}`);
   if (typeof from === "number") checkOffset(from, "from");
   else if (from instanceof Date && Number.isNaN(from.getTime()))
     throw invalid('"from" is an invalid Date');

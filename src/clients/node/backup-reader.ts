@@ -91,7 +91,7 @@ export class BackupReader {
     if (state.clusterId === this.#clusterId) return state;
     this.close();
     throw misconfigured(
-      "the address led to another cluster during the backup. Give the servers of one cluster",
+      "the backup reconnected to a server of another cluster: use addresses from one cluster only",
     );
   }
 
@@ -114,7 +114,7 @@ export class BackupReader {
     if (session === undefined) throw new ProglogError("CLOSED", "the backup is closed");
     let silence: ProglogError | undefined;
     const timer = setTimeout(() => {
-      const message = `${serverOf(session.call)} has not answered within ${this.#timeoutMs / 1000} s`;
+      const message = `${serverOf(session.call)} did not respond within ${this.#timeoutMs / 1000} s`;
       silence = new ProglogError("UNAVAILABLE", message);
       session.release();
     }, this.#timeoutMs);
@@ -125,7 +125,7 @@ export class BackupReader {
       if (next.done === true) throw new ProglogError("UNAVAILABLE", "the server ended the backup");
       const response = decodeAnswer(decodeBackupResponse, next.value);
       if (kinds.includes(response.kind as Kind)) return response as BackupResponse & { kind: Kind };
-      throw new ProglogError("INTERNAL", `the server sent ${response.kind} out of turn`);
+      throw new ProglogError("INTERNAL", `the server sent an unexpected ${response.kind} message`);
     } catch (caught) {
       this.close();
       throw silence ?? explained(this.#connection.errorOf(caught, signal));
@@ -140,8 +140,8 @@ function explained(error: ProglogError): ProglogError {
   if (error.code !== "UNKNOWN_METHOD") return error;
   return new ProglogError(
     error.code,
-    "the server cannot send backups, because it has proglog 0.2.0 or earlier. Upgrade one server " +
-      "and give its address, or copy the records with `proglog log export --all-topics`",
+    "the server cannot send backups, because it runs proglog 0.2.0 or earlier. Upgrade one server " +
+      "and use its address, or copy the records with `proglog log export --all-topics`",
     { cause: error },
   );
 }

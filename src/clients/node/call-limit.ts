@@ -30,7 +30,7 @@ export function slotOf(
 }
 
 export function timedOutInQueue(): ProglogError {
-  const message = "the time limit passed while earlier calls of this client were running";
+  const message = "the call timed out while queued behind this client's earlier calls";
   return new ProglogError("DEADLINE_EXCEEDED", message, { notAppended: true });
 }
 

@@ -30,7 +30,7 @@ export function kafkaListenerOf(
   if (own === undefined) {
     throw misconfigured(
       `"host" is ${host}, but this machine has no IPv4 address besides loopback: ` +
-        "set it to the name or address under which the container reaches this machine",
+        "set it to the name or address at which the container reaches this machine",
     );
   }
   return { host, advertisedHost: own.address };

@@ -50,7 +50,7 @@ export class SelfScheduling {
     if (endMs - this.#clock.now() <= this.#patienceMs) return;
     throw new ProglogError(
       "DEADLINE_EXCEEDED",
-      `advance() cannot reach its end. ${causeIn(topic)}`,
+      `advance() cannot reach its target time. ${causeIn(topic)}`,
     );
   }
 }

@@ -347,7 +347,7 @@ function checkReplicas(count: unknown, settings: Partial<AgentConfig> = {}): voi
   if (count !== 3) throw invalid(`"replicas" must be 1 or 3, not ${JSON.stringify(count)}`);
   if ((settings.kafkaExternalPort ?? 0) !== 0) {
     throw misconfigured(
-      '"kafkaExternalPort" needs an address for each replica, and the settings have one: remove it, or "replicas"',
+      '"kafkaExternalPort" needs an address for each replica, but the settings hold only one: remove either that setting or "replicas"',
     );
   }
   const { bootstrap = true, bootstrapExpect = 0, startJoinAddrs = [] } = settings;
@@ -396,7 +396,7 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
   const reset = async (): Promise<void> => {
     if (config.dataDir !== undefined || config.archive) {
       throw misconfigured(
-        'reset() deletes all data, so it refuses a server with "dataDir" or "archive": remove that option',
+        'reset() deletes all data, so it is not allowed on a server with "dataDir" or "archive": remove that option',
       );
     }
     const unseen = failures.takeUnseen();
@@ -437,7 +437,7 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
     kafka: first.kafkaAddress ?? "",
     client,
     advance: async (ms, options) => {
-      checkMs("the time of advance()", ms, limits.advanceMsMax);
+      checkMs("the duration passed to advance()", ms, limits.advanceMsMax);
       const request = waitRequestOf("advance()", options);
       await inOrder(() => waits.advance(ms, request));
     },

@@ -35,13 +35,13 @@ export function checkTopics(given: unknown): TestTopic[] {
     const topic = (typeof each === "object" && each !== null ? each : { name: each }) as TestTopic;
     const problem = unknownOptions("a topic", topic, FIELDS);
     if (problem !== undefined) throw invalid(problem);
-    if (typeof topic.name !== "string") throw invalid('each of "topics" needs a name');
+    if (typeof topic.name !== "string") throw invalid('each entry in "topics" needs a name');
     checkTopicName(topic.name);
     checkNotInternal(topic.name);
-    if (names.has(topic.name)) throw invalid(`"topics" has "${topic.name}" more than once`);
+    if (names.has(topic.name)) throw invalid(`"topics" lists "${topic.name}" more than once`);
     names.add(topic.name);
     if (typeof (topic.partitions ?? 1) !== "number")
-      throw invalid(`the partitions of the topic "${topic.name}" must be a number`);
+      throw invalid(`the partition count of the topic "${topic.name}" must be a number`);
     if (topic.partitions !== undefined) checkPartitionCount(topic.partitions);
     for (const [name, value] of Object.entries(topic.settings ?? {})) {
       if (typeof value === "string") continue;

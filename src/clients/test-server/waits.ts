@@ -269,7 +269,7 @@ export class Waits {
   /** Yields a function that describes each unfinished item, because only an error needs the text. */
   *#unfinished(activity: Activity | undefined, wait: Wait): Generator<() => string, void> {
     if (activity === undefined) {
-      yield () => "no leader has read the state of the consumers";
+      yield () => "no leader has loaded the consumer state yet";
       return;
     }
     const nowMs = this.#replicas.clock.now();
@@ -292,7 +292,7 @@ export class Waits {
       yield () => `a worker of the group "${group}" of "${topic}" ${reason}`;
     }
     if (activity.releaseAtMs <= nowMs) yield () => "delayed records are due";
-    if (activity.isBusy) yield () => "the leader is committing calls of workers";
+    if (activity.isBusy) yield () => "the leader is committing worker requests";
     yield* this.#absentGroups(activity, wait);
   }
 

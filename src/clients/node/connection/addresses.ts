@@ -59,7 +59,7 @@ export function parseSeeds(address: string): HostPort[] {
   }
   if (seeds.size > limits.clientServersMax) {
     throw invalid(
-      `${seeds.size} addresses are too many: at most ${limits.clientServersMax} are allowed`,
+      `too many addresses (${seeds.size}): at most ${limits.clientServersMax} are allowed`,
     );
   }
   return [...seeds.values()];
@@ -68,9 +68,9 @@ export function parseSeeds(address: string): HostPort[] {
 function remedy(part: string): string {
   const scheme = /^[a-z][a-z\d+.-]*:\/\//i.exec(part)?.[0];
   if (scheme !== undefined) {
-    return `: remove ${scheme} and give the port for gRPC, by default ${DEFAULT_PORT}`;
+    return `: remove ${scheme} and use the gRPC port, by default ${DEFAULT_PORT}`;
   }
-  return PORT_ALONE.test(part) ? `: write localhost:${part} for a server on this machine` : "";
+  return PORT_ALONE.test(part) ? `: use localhost:${part} for a server on this machine` : "";
 }
 
 /** `host:port`, `[::1]:port`, or a host alone; undefined for anything else. */

@@ -24,20 +24,20 @@ export interface ConnectFacts {
 const CAUSES: readonly (readonly [pattern: RegExp, text: string, tls?: TlsProblem])[] = [
   [
     /^(connect ECONNREFUSED .*)$/,
-    "nothing listens there ($1): start the server or correct the address",
+    "nothing is listening there ($1): start the server or correct the address",
   ],
-  [/^(getaddrinfo ENOTFOUND .*)$/, "there is no host of this name ($1): correct the address"],
+  [/^(getaddrinfo ENOTFOUND .*)$/, "the host name cannot be resolved ($1): correct the address"],
   [
     /^Hostname\/IP does not match certificate's altnames: (\S+) is not among (.*)$/,
-    "its certificate is for $2, not for $1: use one of these names, or give it as the server's name " +
+    "its certificate is for $2, not for $1: use one of these names, or set one as the TLS server name " +
       "(tls.serverName, --tls-server-name)",
     "server-certificate",
   ],
   [/^(Hostname\/IP does not match .*)$/, "$1", "server-certificate"],
   [
     /^(unable to (?:verify the first|get (?:local )?issuer) certificate|self[- ]signed certificate[^;]*)(?:;.*)?$/,
-    "its certificate is signed by an authority that this client does not trust ($1): give the certificate of " +
-      "that authority (tls.caFile, --tls-ca-file)",
+    "its certificate is signed by a CA that this client does not trust ($1): provide that CA's " +
+      "certificate (tls.caFile, --tls-ca-file)",
     "server-certificate",
   ],
   [/^certificate has expired$/, "its certificate has expired", "server-certificate"],
@@ -55,7 +55,7 @@ const CAUSES: readonly (readonly [pattern: RegExp, text: string, tls?: TlsProble
   [/alert protocol version/, "it does not support TLS 1.3", "protocol"],
   [
     /wrong version number|packet length too long/,
-    "it does not use TLS: connect without certificates, or to its port with TLS",
+    "it does not use TLS: connect without certificates, or to its TLS port",
     "protocol",
   ],
   [
@@ -83,12 +83,12 @@ const OPENSSL = /^.*?error:[0-9A-F]+:[^:]*:[^:]*:([^:]+).*$/;
 export const CERTIFICATE_REFUSED: ConnectProblem = {
   text:
     "it closes each connection after the TLS handshake: it does not accept the client certificate. Perhaps " +
-    "another authority signed it, it has expired, or it was not issued for clients",
+    "another CA signed it, it has expired, or it was not issued for clients",
   tls: "client-certificate",
 };
 
 export const NEEDS_TLS: ConnectProblem = {
-  text: "it requires TLS: give the certificate of its authority (tls.caFile, --tls-ca-file)",
+  text: "it requires TLS: provide its CA certificate (tls.caFile, --tls-ca-file)",
   tls: "protocol",
 };
 
@@ -108,11 +108,11 @@ export function connectProblem(
   if (text === "") return { text: "the connection failed" };
   if (TIME.test(line) && HUNG_UP.test(text)) {
     const hint = isPlaintext
-      ? ": perhaps it requires TLS, this is the port for HTTP or for Kafka clients, or the server has reached its limit of connections"
+      ? ": perhaps it requires TLS, this is the HTTP or Kafka port, or the server has reached its connection limit"
       : hasCertificate
         ? " after the TLS handshake: perhaps it does not accept the client certificate"
         : "";
-    return { text: `it closed the connection at once${hint}`, hungUp: true };
+    return { text: `it closed the connection immediately${hint}`, hungUp: true };
   }
   for (const [pattern, words, tls] of CAUSES) {
     const found = pattern.exec(text);

@@ -271,7 +271,7 @@ export class Connection {
     if (this.#closed) return closedError(caught);
     const error = fromServiceError(caught);
     if (error.code === "UNKNOWN_METHOD") {
-      const message = `${error.message}: it may have an earlier version of proglog`;
+      const message = `${error.message}: it may be running an earlier version of proglog`;
       return new ProglogError(error.code, message, { cause: caught, details: error.details });
     }
     if (error.code === "DEADLINE_EXCEEDED" && NEVER_SENT.test(error.message)) {
@@ -280,7 +280,7 @@ export class Connection {
     }
     const [, seconds, address] = NOT_ANSWERED.exec(error.message) ?? [];
     if (error.code === "DEADLINE_EXCEEDED" && address !== undefined) {
-      const message = `${address} has not answered within ${seconds} s`;
+      const message = `${address} did not respond within ${seconds} s`;
       return new ProglogError(error.code, message, { cause: caught });
     }
     const neverBegan = NEVER_BEGAN.test(error.message);

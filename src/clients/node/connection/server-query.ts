@@ -78,7 +78,7 @@ async function query(
       0,
     );
     const timer = setTimeout(() => {
-      const message = `${address} has not answered ${method} within ${timeoutMs} ms`;
+      const message = `${address} did not respond to ${method} within ${timeoutMs} ms`;
       reject(new ProglogError("DEADLINE_EXCEEDED", message));
       call.cancelWithStatus(STATUS.CANCELLED, message);
     }, timeoutMs);

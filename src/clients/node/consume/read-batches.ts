@@ -148,7 +148,7 @@ export function readBatches(
   });
 }
 
-export const MAY_BE_HELD = ": an open transaction may hold it back";
+export const MAY_BE_HELD = ": an open transaction may be holding it back";
 
 /**
  * Errors of a server that no longer has the last batch: it was deleted by retention, or is damaged.
@@ -178,7 +178,7 @@ function mayHaveSameSource(one: BatchHeader, other: BatchHeader): boolean {
 }
 
 function wasSetBack(offset: number): ProglogError {
-  const message = `the log was restored from an older copy: offset ${offset} now has another record than the one read before`;
+  const message = `the log was restored from an older copy: offset ${offset} no longer holds the record that was read earlier`;
   return new ProglogError("DATA_LOSS", message, { details: { offset: String(offset) } });
 }
 

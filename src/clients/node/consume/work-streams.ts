@@ -55,7 +55,7 @@ class ClientWorkStream {
     call.on("data", (answer: Buffer) => this.#answered(answer));
     call.on("error", (error) => this.#ended(error));
     call.on("end", () => {
-      this.#ended(new ProglogError("UNAVAILABLE", "the server has ended the stream of a worker"));
+      this.#ended(new ProglogError("UNAVAILABLE", "the server ended the worker's stream"));
     });
   }
 

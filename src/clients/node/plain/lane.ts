@@ -101,7 +101,7 @@ export class Lane {
       const { deadlineMs } = call.given;
       if (deadlineMs > nowMs) nextMs = Math.min(nextMs, deadlineMs);
       else {
-        const message = `the server has not answered within ${this.#host.calls.timeoutMs / 1_000} s`;
+        const message = `the server did not respond within ${this.#host.calls.timeoutMs / 1_000} s`;
         call.fail(new ProglogError("DEADLINE_EXCEEDED", message, { cause: call.lastError }));
       }
     }

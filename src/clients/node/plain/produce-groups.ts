@@ -253,7 +253,7 @@ export class ProduceGroups {
         dueAtMs = Math.min(dueAtMs, deadlineMs);
         continue;
       }
-      const message = `${serverOf(stream.call)} has not answered within ${this.#calls.timeoutMs / 1_000} s`;
+      const message = `${serverOf(stream.call)} did not respond within ${this.#calls.timeoutMs / 1_000} s`;
       this.#settle(attempt, new ProglogError("DEADLINE_EXCEEDED", message));
       this.#leave(stream);
     }

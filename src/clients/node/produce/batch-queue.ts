@@ -380,7 +380,7 @@ export class BatchQueue {
     let destination = this.#destinations[target.partition ?? 0]?.get(target.log || DEFAULT_TOPIC);
     if (destination !== undefined) return destination;
     if (this.#othersCount >= baseLimits.partitionsMax) {
-      const message = `a producer can write to ${baseLimits.partitionsMax} partitions: open another producer`;
+      const message = `a producer can write to at most ${baseLimits.partitionsMax} partitions: open another producer`;
       throw new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
     }
     destination = new Destination(target, this.#options.target.isWholeTopic === true);
@@ -444,7 +444,7 @@ export class BatchQueue {
     if (batch?.recordCount !== answer.recordCount) {
       throw new ProglogError(
         "INTERNAL",
-        "the server acknowledged another number of records than the oldest batch has",
+        "the number of records that the server acknowledged does not match the oldest batch in flight",
       );
     }
     this.#forget(1);

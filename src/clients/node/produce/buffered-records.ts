@@ -16,7 +16,7 @@ export async function storeBuffered(
   if (outcomes !== undefined && failure === undefined) return;
   const reason = failure
     ? ProglogError.from(failure.reason).message
-    : `no answer within ${limits.closeFlushMs} ms`;
+    : `no response within ${limits.closeFlushMs} ms`;
   warn(`A client was closed before its producer, and records may be lost: ${reason}`);
   await nextTurn();
 }

@@ -335,7 +335,7 @@ export class Delivery {
       timer = setInterval(() => {
         if (this.#queue.sentCount === 0) return;
         if (performance.now() - this.#waitingSinceMs < patienceMs) return;
-        const message = `${serverOf(call)} has not answered for ${patienceMs} ms`;
+        const message = `${serverOf(call)} has not responded for ${patienceMs} ms`;
         reject(new ProglogError("UNAVAILABLE", message));
       }, patienceMs / 2);
     });

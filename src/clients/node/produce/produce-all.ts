@@ -124,7 +124,7 @@ export async function sendParts(
 function partOf(calls: Calls, append: TopicAppend): Part {
   try {
     const { topic, partition = calls.defaultPartition, create, records, expectedOffset } = append;
-    warnings.ofAppendOptions("an append of produceAll()", append, FIELDS);
+    warnings.ofAppendOptions("an append in produceAll()", append, FIELDS);
     const isWhole = partition === ALL_PARTITIONS;
     const target = checkTarget({ log: topic, partition: isWhole ? 0 : partition, create });
     if (topic === DEFAULT_TOPIC) {
@@ -185,6 +185,6 @@ function split(part: Part, count: number): Part[] {
 
 function add(builder: BatchBuilder, record: RecordInput, nowMs: number): void {
   if (builder.add(record, nowMs)) return;
-  const message = "the records do not fit into one append";
+  const message = "the records do not fit into one append: split them across several calls";
   throw new ProglogError("BATCH_TOO_LARGE", message, { notAppended: true });
 }

@@ -252,7 +252,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     if (this.#failure !== undefined) throwToCaller(this.#failure);
     if (this.#target.isWholeTopic === true) {
       throw rejected(
-        "expectOffset() needs a producer of one partition, because each has its own offsets",
+        "expectOffset() needs a producer for one partition, because each partition has its own offsets",
       );
     }
     if (!Number.isSafeInteger(offset) || offset < 0 || !this.#queue.isEmpty) {
@@ -340,7 +340,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   #targetOf({ topic, partition, create }: SendOptions): SendTarget | undefined {
     if (topic === undefined) {
       if (partition === undefined && create === undefined) return undefined;
-      throw notSent(invalid('"partition" and "create" need "topic"'));
+      throw notSent(invalid('the options "partition" and "create" require "topic"'));
     }
     const own = this.#target;
     if (own.isWholeTopic === true && topic === own.log && partition === undefined) return undefined;
@@ -380,7 +380,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     if (this.#waiting.length >= limits.producerWaitingMax) {
       throw new ProglogError(
         "RESOURCE_EXHAUSTED",
-        `${this.#waiting.length} calls of send() wait for space in the buffer: await each call before the next`,
+        `${this.#waiting.length} send() calls are already waiting for space in the buffer: await each call before the next`,
       );
     }
     return new Promise<Sent<A>>((resolve, reject) => {

@@ -115,7 +115,7 @@ export async function describeTopic(
   checkTarget({ log: name });
   if (name === DEFAULT_TOPIC) {
     throw invalid(
-      `the topic "${DEFAULT_TOPIC}" has one partition and no settings of a topic: use offsets()`,
+      `the topic "${DEFAULT_TOPIC}" has one partition and no topic settings to describe: use offsets()`,
     );
   }
   const count = await calls.counts.forRead(name, { signal });
@@ -127,7 +127,7 @@ export async function describeTopic(
     if (topic?.partitions.length === now) return topic;
     throw new ProglogError(
       "UNAVAILABLE",
-      `the server does not have the last change of the topic "${name}" yet`,
+      `the server does not have the latest change to the topic "${name}" yet`,
     );
   });
 }

@@ -135,7 +135,7 @@ function warnIfSeveral(topic: string, count: number): void {
   warnings.once(
     `the topic "${topic}" has ${count} partitions, and this client uses only partition 0. ` +
       `For all of them, use client.topic("${topic}", { partition: "all" }); ` +
-      "with { partition: 0 } there is no warning.",
+      "to silence this warning, pass { partition: 0 }.",
     topic,
   );
 }

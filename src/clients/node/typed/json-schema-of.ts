@@ -20,7 +20,7 @@ export function jsonSchemasOf(schema: StandardJsonSchema): [corrected: string, v
   )?.["~standard"];
   if (standard?.jsonSchema === undefined) {
     throw invalid(
-      "registerSchema() needs a schema that implements Standard JSON Schema, as those of zod and ArkType do. For Valibot, pass toStandardJsonSchema(schema) of @valibot/to-json-schema",
+      "registerSchema() needs a schema that implements Standard JSON Schema, as zod and ArkType schemas do. For Valibot, pass toStandardJsonSchema(schema) from @valibot/to-json-schema",
     );
   }
   // Only zod needs this correction: ArkType omits a pattern with flags, and Valibot rejects it.
@@ -49,7 +49,7 @@ export function jsonSchemasOf(schema: StandardJsonSchema): [corrected: string, v
   } catch (cause) {
     const reason = ProglogError.from(cause).message;
     const hint = /date/i.test(reason)
-      ? ". Pass times as text, with z.iso.datetime(), and add a transform to read them as a Date"
+      ? ". Pass times as strings, with z.iso.datetime(), and add a transform to read them as a Date"
       : "";
     const message = `JSON Schema cannot express this schema: ${reason}${hint}`;
     throw new ProglogError("INVALID_ARGUMENT", message, { cause });

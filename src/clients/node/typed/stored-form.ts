@@ -340,11 +340,11 @@ export class StoredForm {
     const part = path.length === 0 ? "the value" : `the field ${nameOf(path)}`;
     const problem =
       lost === undefined
-        ? `a transformation of the schema gives ${part} another value at each read`
+        ? `a schema transformation changes ${part} differently on each read`
         : `JSON changes ${part}, so it is read back as something else`;
     if (lossy === "refuse") throw invalid(problem);
     fieldWarnings.once(
-      `${problem}. Pass { lossy: "refuse" } to json() or registerSchema() to refuse such values, or "allow" to send them without this warning.`,
+      `${problem}. Pass { lossy: "refuse" } to json() or registerSchema() to reject such values, or "allow" to send them without this warning.`,
       `lossy ${String(path.findLast((step) => typeof step === "string"))}`,
     );
   }

@@ -279,7 +279,7 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
     options: RecordMeta<string | Uint8Array> & CallOptions = {},
   ): Promise<Sent<A>> {
     try {
-      warnings.ofAppendOptions("send() of values", options, SEND_OPTIONS);
+      warnings.ofAppendOptions("typed send()", options, SEND_OPTIONS);
     } catch (error) {
       return Promise.reject(ProglogError.from(error));
     }
@@ -353,8 +353,8 @@ function encode<Input>(
 ): Uint8Array | Promise<Uint8Array> {
   if (key === undefined && acceptsAnyValue(codec) && looksLikeRecord(value)) {
     warnings.once(
-      "typed() stores { key, value } whole, as the value of a record without a key. " +
-        "To set the key, use produce(value, { key }) or send(value, { key }); with { key: null } there is no warning.",
+      "typed() stores the whole { key, value } object as the value of a record without a key. " +
+        "To set the key, use produce(value, { key }) or send(value, { key }); to silence this warning, pass { key: null }.",
     );
   }
   try {

@@ -45,7 +45,7 @@ export function* kafkaBacklog(
   if (coordinator === undefined || !traffic.isUsed) return;
   const { table } = coordinator;
   if (table === undefined) {
-    yield { id: "coordinator", progress: 0, text: "no leader has read the Kafka groups" };
+    yield { id: "coordinator", progress: 0, text: "no leader has loaded the Kafka groups yet" };
     return;
   }
   yield* traffic.running;
