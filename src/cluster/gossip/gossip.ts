@@ -269,7 +269,7 @@ export class Gossip {
     const meta = this.#context.codec.encodeTags(tags);
     if (meta.length > limits.gossipMetaBytesMax) {
       const sentence =
-        `the encoded tags have ${meta.length} bytes; the limit is ${limits.gossipMetaBytesMax}. ` +
+        `the encoded tags are ${meta.length} bytes; the limit is ${limits.gossipMetaBytesMax}. ` +
         "They include all advertised addresses: use shorter host names, or fewer tags";
       throw new ProglogError("INVALID_ARGUMENT", sentence);
     }

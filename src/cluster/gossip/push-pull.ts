@@ -74,7 +74,7 @@ export class PushPuller {
       replied: (message) => {
         if (message.kind === "error") end.failed(message.text);
         else if (message.kind !== "push-pull") {
-          end.failed(`the peer answered with "${message.kind}" instead of its state`);
+          end.failed(`the peer responded with "${message.kind}" instead of its state`);
         } else if (this.#merge(message, join, ignoreOld)) end.done(message.members.length);
         else end.failed("the peer's protocol versions are not compatible");
       },

@@ -143,10 +143,10 @@ export class Queries {
       throw new ProglogError("DEADLINE_EXCEEDED", "the query has ended");
     }
     if (this.#answered.has(query)) {
-      throw invalid("the query was already answered");
+      throw invalid("a response to this query was already sent");
     }
     const response = this.#response(query, false, payload);
-    this.#checkSize("answer", response);
+    this.#checkSize("response", response);
     this.#answered.add(query);
     this.#reply(query, response);
   }
@@ -155,7 +155,7 @@ export class Queries {
     const bytes = this.#context.codec.encodeSerf(message).length;
     const bytesMax = limits.gossipQueryBytesMax;
     if (bytes <= bytesMax) return;
-    throw invalid(`the encoded ${what} has ${bytes} bytes; the limit is ${bytesMax}`);
+    throw invalid(`the encoded ${what} is ${bytes} bytes; the limit is ${bytesMax}`);
   }
 
   #receive(query: Query): void {

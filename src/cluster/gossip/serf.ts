@@ -194,7 +194,7 @@ export class Serf implements StatesListener {
   userEvent(name: string, payload: Uint8Array, coalesce: boolean): void {
     const bytes = new TextEncoder().encode(name).length + payload.length;
     if (bytes > baseLimits.gossipEventBytesMax) {
-      const sentence = `an event takes ${bytes} bytes; at most ${baseLimits.gossipEventBytesMax} are allowed`;
+      const sentence = `the event's name and payload total ${bytes} bytes; at most ${baseLimits.gossipEventBytesMax} are allowed`;
       throw new ProglogError("INVALID_ARGUMENT", sentence);
     }
     const time = this.clocks.events.increment();

@@ -102,7 +102,7 @@ export class Joiner {
       failures.push(`${host}: ${sentenceOf(error)}`);
       return [];
     });
-    if (found.length === 0) failures.push(`${host}: the name has no address`);
+    if (found.length === 0) failures.push(`${host}: the name does not resolve to an address`);
     const own = this.#keyOf(this.#deps.own);
     const others = found.map((ip) => ({ ip, port })).filter((to) => this.#keyOf(to) !== own);
     if (others.length < found.length)
@@ -171,7 +171,7 @@ export function parseSeed(text: string): Seed {
   const host = match?.[1] ?? match?.[2];
   const port = Number(match?.[3] ?? SERF_PORT);
   if (host === undefined || port > 65_535 || port === 0) {
-    throw invalid(`${text} is not an address of a server: use host:port`);
+    throw invalid(`${text} is not a valid server address: use host:port`);
   }
   return { host, port };
 }

@@ -423,9 +423,9 @@ export class Membership implements AsyncDisposable {
       }
       case "conflict-lost": {
         const { membersFor, membersAsked } = event;
-        const votes = `${membersFor} of ${membersAsked} say that it is this one`;
+        const votes = `${membersFor} of ${membersAsked} members attribute the name to this server`;
         this.#observer.log("error", "gossip.conflict-lost", { membersFor, membersAsked });
-        const sentence = `another member is called ${this.name}: ${votes}`;
+        const sentence = `another member is called ${this.name}: only ${votes}; give each server a unique name`;
         this.#onConflictLost(misconfigured(sentence));
         return;
       }

@@ -102,7 +102,7 @@ export class KeyQueries {
       answered += 1;
       if (said?.kind !== "key-response") {
         failed += 1;
-        messages.set(answer.from, "its answer has an unknown format");
+        messages.set(answer.from, "the member's response has an unknown format");
         continue;
       }
       if (!said.ok) failed += 1;

@@ -60,7 +60,7 @@ export class GossipSocket implements AsyncDisposable {
     const keyring = options.keyring ?? new Keyring([]);
     const ip = await addressOfHost(options.host);
     if (keyring.isEmpty && !isLoopbackIp(ip)) {
-      const sentence = `gossip on ${options.host} is not encrypted: beyond loopback a key is required`;
+      const sentence = `gossip on ${options.host} is not encrypted: a key is required on non-loopback addresses`;
       throw new ProglogError("CONFIGURATION", sentence);
     }
     return new GossipSocket(await bindBoth(ip, options.port), keyring, options);

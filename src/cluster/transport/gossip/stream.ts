@@ -77,12 +77,12 @@ export class StreamReader {
 
   /** Adds bytes. Call this until the result is not `more`. */
   push(chunk: Uint8Array): StreamVerdict {
-    if (this.#length + chunk.length > limits.gossipStreamBytesMax) return refused("too long");
+    if (this.#length + chunk.length > limits.gossipStreamBytesMax) return refused("message too long");
     this.#append(chunk);
     const bytes = this.#buffer.subarray(0, this.#length);
     const first = bytes[0];
     if (first === undefined) return "more";
-    if (first === TYPE.label) return refused("labelled");
+    if (first === TYPE.label) return refused("labelled streams are not supported");
     if (first === TYPE.encrypt) return this.#sealed(bytes);
     if (!this.#keyring.isEmpty)
       return refused("not encrypted: one side has a gossip key, the other has none");
@@ -94,7 +94,7 @@ export class StreamReader {
       return refused("encrypted: one side has a gossip key, the other has none");
     if (bytes.length < SEALED_HEAD_BYTES) return "more";
     const length = bytes.readUInt32BE(1);
-    if (length > limits.gossipStreamBytesMax - SEALED_HEAD_BYTES) return refused("too long");
+    if (length > limits.gossipStreamBytesMax - SEALED_HEAD_BYTES) return refused("message too long");
     if (bytes.length < SEALED_HEAD_BYTES + length) return "more";
     const head = bytes.subarray(0, SEALED_HEAD_BYTES);
     const body = bytes.subarray(SEALED_HEAD_BYTES, SEALED_HEAD_BYTES + length);
@@ -110,7 +110,7 @@ export class StreamReader {
     if (reader.state === "more") return this.#patience.more(reader.at);
     const packed = bytes.subarray(0, reader.at);
     const inflated = inflateMessage(packed, limits.gossipStreamInflatedBytesMax);
-    if (inflated === undefined) return refused("compression");
+    if (inflated === undefined) return refused("invalid or oversized compressed message");
     return whole(this.#message(inflated));
   }
 
@@ -124,13 +124,13 @@ export class StreamReader {
     const value = reader.value();
     if (reader.state === "more") return this.#patience.more(reader.at);
     const fields = new StructFields(value);
-    if (reader.state === "bad" || !fields.isValid()) return refused("message");
+    if (reader.state === "bad" || !fields.isValid()) return refused("invalid message");
     if (type === TYPE.user) return userMessage(bytes, reader.at, fields);
     if (type === TYPE.error) return { kind: "error", text: fields.text("Error").slice(0, 1_024) };
     const isKnown = type === TYPE.ping || type === TYPE.ack;
     const message = isKnown ? decodeFields(type, fields) : undefined;
     const isRight = message?.kind === "ping" || message?.kind === "ack";
-    return isRight && fields.isValid() ? message : refused("message");
+    return isRight && fields.isValid() ? message : refused("invalid message");
   }
 
   #append(chunk: Uint8Array): void {
@@ -152,7 +152,7 @@ class Patience {
   more(bytes: number): "more" | { readonly refused: string } {
     this.#readBytes += bytes;
     const isOver = this.#readBytes > limits.gossipStreamRereadBytesMax;
-    return isOver ? refused("too many pieces") : "more";
+    return isOver ? refused("the message arrived in too many fragments") : "more";
   }
 }
 
@@ -162,15 +162,15 @@ function refused(text: string): { readonly refused: string } {
 
 /** Converts `more` into a rejection, for input that is known to be complete: its message must be truncated. */
 function whole(verdict: StreamVerdict): StreamVerdict {
-  return verdict === "more" ? refused("cut short") : verdict;
+  return verdict === "more" ? refused("truncated message") : verdict;
 }
 
 function userMessage(bytes: Uint8Array, at: number, fields: StructFields): StreamVerdict {
   const length = fields.uint("UserMsgLen", limits.gossipStreamBytesMax);
-  if (!fields.isValid()) return refused("message");
+  if (!fields.isValid()) return refused("invalid message");
   if (bytes.length < at + length) return "more";
   const message = decodeSerf(bytes.subarray(at, at + length));
-  return message === undefined ? refused("message") : { kind: "user", message };
+  return message === undefined ? refused("invalid message") : { kind: "user", message };
 }
 
 /** Reads a push/pull row by row. Complete rows are not parsed again when more bytes arrive. */
@@ -192,7 +192,7 @@ class PartialPushPull {
       const rows = fields.uint("Nodes", limits.gossipRowsMax);
       const stateBytes = fields.uint("UserStateLen", limits.gossipSerfStateBytesMax);
       this.#head = { rows, stateBytes, join: fields.flag("Join") };
-      if (!fields.isValid()) return refused("head of a push/pull");
+      if (!fields.isValid()) return refused("invalid push/pull header");
     }
     const { rows, stateBytes, join } = this.#head;
     while (this.#rowsRead < rows) {
@@ -214,10 +214,10 @@ class PartialPushPull {
     const value: Value = reader.value();
     if (reader.state === "more") {
       const isTooLong = bytes.length - this.#at > limits.gossipRowBytesMax;
-      return isTooLong ? refused("row of a push/pull") : this.#patience.more(reader.at - this.#at);
+      return isTooLong ? refused("push/pull row too long") : this.#patience.more(reader.at - this.#at);
     }
     const fields = new StructFields(value);
-    if (reader.state === "bad" || !fields.isValid()) return refused("row of a push/pull");
+    if (reader.state === "bad" || !fields.isValid()) return refused("invalid push/pull row");
     this.#at = reader.at;
     return fields;
   }

@@ -96,7 +96,7 @@ export class GossipServer {
     while (this.#heldBytes > limits.gossipServedBytesMax) {
       const all = [...this.#served.values()];
       const most = all.reduce((one, other) => (other.heldBytes > one.heldBytes ? other : one));
-      most.refuse("stream_memory", "try later");
+      most.refuse("stream_memory", "too much gossip data is buffered; retry later");
     }
   }
 
@@ -185,7 +185,7 @@ export class GossipDialer {
         onInput({ kind: "stream-failed", stream, text: reply });
       }
     };
-    const cancelTimeout = clock.after(timeoutMs, () => end(`no answer within ${timeoutMs} ms`));
+    const cancelTimeout = clock.after(timeoutMs, () => end(`no response within ${timeoutMs} ms`));
     this.#sockets.add(socket);
     observer.count("gossip_streams_total", 1, OPENED);
     socket.write(encodeStream(message, keyring));
@@ -193,14 +193,14 @@ export class GossipDialer {
       if (isDone) return;
       const verdict = reader.push(chunk);
       if (verdict === "more") return;
-      if ("refused" in verdict) end(`the answer was not understood: ${verdict.refused}`);
+      if ("refused" in verdict) end(`the response could not be decoded: ${verdict.refused}`);
       else end(verdict);
     });
     socket.on("error", (error) => end(error.message));
-    socket.on("end", () => end("closed without an answer"));
+    socket.on("end", () => end("the connection closed without a response"));
     socket.on("close", () => {
       this.#sockets.delete(socket);
-      end("closed without an answer");
+      end("the connection closed without a response");
     });
   }
 

@@ -192,7 +192,7 @@ export class PeerCalls {
     return new Promise((resolve, reject) => {
       const cancelled = (): void => this.#fail(call, "CANCELLED", "the call was cancelled");
       const cancelTimer = this.#clock.after(timeoutMs, () =>
-        this.#fail(call, "DEADLINE_EXCEEDED", `${to.name} did not answer in time`),
+        this.#fail(call, "DEADLINE_EXCEEDED", `${to.name} did not respond in time`),
       );
       const end = (): void => {
         cancelTimer();

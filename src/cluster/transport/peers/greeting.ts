@@ -51,7 +51,7 @@ export function checkHello(own: Greeter, hello: Hello, role: PeerRole): Refused 
   if (to.replicaId !== 0 && to.replicaId !== own.replicaId) {
     return refused(
       "replica",
-      `this is replica ${own.replicaId}, not ${to.replicaId}: the server has a new data directory, and the leader replaces the former replica`,
+      `this is replica ${own.replicaId}, not ${to.replicaId}: the server has a new data directory, and the leader will replace the previous replica`,
     );
   }
   if (role.kind === "peer" && role.name !== from.name) {

@@ -146,7 +146,7 @@ export class IncomingConnection {
     const { socket, clock, greet } = this.#deps;
     const { answer, ends } = greet(hello);
     if (answer.kind === "refused") {
-      this.#reason = `refused (${answer.refusal})`;
+      this.#reason = `rejected (${answer.refusal})`;
       // The peer closes the connection after it has read the reason. Otherwise the timeout closes
       // it.
       this.#write(encodeAnswer(answer));

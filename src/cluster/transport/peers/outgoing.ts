@@ -37,7 +37,7 @@ export class OutgoingConnection {
     this.#deps = deps;
     const { socket, hello, clock } = deps;
     this.#cancelTimer = clock.after(baseLimits.handshakeTimeoutMs, () =>
-      this.cut("no answer within the time limit"),
+      this.cut("no handshake response within the time limit"),
     );
     socket.on("data", (chunk: Buffer) => this.#read(chunk));
     socket.on("drain", () => deps.onDrain());
@@ -102,7 +102,7 @@ export class OutgoingConnection {
     const answer = decodeAnswer(body);
     this.#cancelTimer();
     this.#deps.onAnswer(answer);
-    if (answer.kind === "refused") this.cut(`refused (${answer.refusal}): ${answer.text}`);
+    if (answer.kind === "refused") this.cut(`rejected (${answer.refusal}): ${answer.text}`);
     else this.#ping();
   }
 
@@ -113,7 +113,7 @@ export class OutgoingConnection {
   #ping(): void {
     this.#cancelTimer = this.#deps.clock.after(limits.peerPingIntervalMs, () => {
       if (this.#pingsUnanswered >= limits.peerPingsMissedMax) {
-        this.cut("no answer to pings");
+        this.cut("no response to pings");
         return;
       }
       this.#pingsUnanswered += 1;

@@ -205,7 +205,7 @@ export class RaftCodec {
 
   #entries(reader: FrameBodyReader): readonly Entry[] {
     const { body, count } = reader;
-    if (count * this.#wire.headerBytes > body.length - reader.at) throw corrupt("its entries");
+    if (count * this.#wire.headerBytes > body.length - reader.at) throw corrupt("its entry count does not fit its length");
     new ElementBudget(ENTRIES).spend(count);
     const entries: Entry[] = [];
     for (let read = 0; read < count; read++) {
@@ -242,7 +242,7 @@ export class RaftCodec {
     const configuration = decodeConfiguration(reader.take(membersBytes));
     const { voters, votersOutgoing, learners, learnersNext } = configuration;
     for (const group of [voters, votersOutgoing, learners, learnersNext]) {
-      if (group.length > raftLimits.raftMembersMax) throw corrupt("its members");
+      if (group.length > raftLimits.raftMembersMax) throw corrupt("its configuration has too many members");
     }
     return { index, term, configuration, data: this.#wire.decodeMarker(reader.rest()), ...piece };
   }
@@ -299,7 +299,7 @@ class FrameBodyReader {
   at = BODY_HEAD_BYTES;
 
   constructor(body: Uint8Array) {
-    if (body.length < BODY_HEAD_BYTES) throw corrupt("its head");
+    if (body.length < BODY_HEAD_BYTES) throw corrupt("its header is truncated");
     this.body = body;
     this.code = body[AT.code] as number;
     const flags = body[AT.flags] as number;
@@ -316,13 +316,13 @@ class FrameBodyReader {
   }
 
   number(): number {
-    if (this.body.length - this.at < 8) throw corrupt("its length");
+    if (this.body.length - this.at < 8) throw corrupt("its length does not match its contents");
     this.at += 8;
     return safe(getU64(this.body, this.at - 8));
   }
 
   take(length: number): Uint8Array {
-    if (length > this.body.length - this.at) throw corrupt("its length");
+    if (length > this.body.length - this.at) throw corrupt("its length does not match its contents");
     this.at += length;
     return this.body.subarray(this.at - length, this.at);
   }
@@ -332,12 +332,12 @@ class FrameBodyReader {
   }
 
   end(): void {
-    if (this.at !== this.body.length) throw corrupt("its length");
+    if (this.at !== this.body.length) throw corrupt("its length does not match its contents");
   }
 }
 
 function safe(number: number): number {
-  if (!Number.isSafeInteger(number)) throw corrupt("a number");
+  if (!Number.isSafeInteger(number)) throw corrupt("a number is out of range");
   return number;
 }
 

@@ -210,7 +210,7 @@ export class Mux implements AsyncDisposable {
   #makeRoom(): void {
     if (this.#undecided.size <= this.#handshakesMax) return;
     this.#closeOldestUndecided();
-    this.#refused("too many connections that say nothing");
+    this.#refused("too many connections have not completed a handshake");
   }
 
   /** Frees file descriptors for a new connection. */
@@ -270,12 +270,12 @@ export class Mux implements AsyncDisposable {
 
   #refusedFull(): void {
     reportLimit(this.#observer, "connections", undefined);
-    this.#refused("clients use all file descriptors that they may use");
+    this.#refused("all file descriptors available to clients are in use");
     if (this.#clock.monotonic() - this.#fullToldAt < baseLimits.shortageLogIntervalMs) return;
     this.#fullToldAt = this.#clock.monotonic();
     this.#observer.log("warn", "connections.full", {
       max: this.#slots.max,
-      remedy: "raise the limit of open files (ulimit -n, LimitNOFILE)",
+      remedy: "raise the open file limit (ulimit -n, LimitNOFILE)",
     });
   }
 
@@ -346,7 +346,7 @@ class Sniffing {
   };
 
   readonly #onEnd = (): void => {
-    this.#refuse("it was closed before its protocol was known");
+    this.#refuse("the connection was closed before its protocol was known");
   };
 
   #handOver(protocol: Protocol): void {

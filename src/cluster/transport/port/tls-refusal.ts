@@ -18,9 +18,9 @@ const CERTIFICATE_PROBLEMS: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: "has expired",
   CERT_NOT_YET_VALID: "is not valid yet",
   INVALID_PURPOSE: "is not for clients; issue a client certificate",
-  CERT_SIGNATURE_FAILURE: "has a wrong signature",
+  CERT_SIGNATURE_FAILURE: "has an invalid signature",
 };
-const UNKNOWN_AUTHORITY = "is signed by an authority that this server does not trust";
+const UNKNOWN_AUTHORITY = "is signed by a CA that this server does not trust";
 
 /** Descriptions of handshake failures, by OpenSSL's error code. */
 const HANDSHAKE_PROBLEMS: readonly (readonly [code: RegExp, reason: string])[] = [

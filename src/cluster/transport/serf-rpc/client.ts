@@ -36,13 +36,13 @@ export class IpcClient implements AsyncDisposable {
     const { host, port, authKey = "", timeoutMs } = options;
     const socket = connect({ host, port });
     socket.setTimeout(timeoutMs, () =>
-      socket.destroy(new Error(`no answer within ${timeoutMs} ms`)),
+      socket.destroy(new Error(`no response within ${timeoutMs} ms`)),
     );
     try {
       await once(socket, "connect");
     } catch (cause) {
       const reason = errorText(cause);
-      throw new ProglogError("UNAVAILABLE", `no agent answers at ${host}:${port}: ${reason}`, {
+      throw new ProglogError("UNAVAILABLE", `cannot connect to an agent at ${host}:${port}: ${reason}`, {
         cause,
       });
     }
@@ -104,7 +104,7 @@ export class IpcClient implements AsyncDisposable {
     const error = head.text("Error");
     if (error === "" && head.isValid()) return answer;
     const isDenied = error.includes("uthentication");
-    throw new ProglogError(isDenied ? "UNAUTHENTICATED" : "INVALID_ARGUMENT", error || "no answer");
+    throw new ProglogError(isDenied ? "UNAUTHENTICATED" : "INVALID_ARGUMENT", error || "invalid response");
   }
 
   async #next(): Promise<Value> {
@@ -118,7 +118,7 @@ export class IpcClient implements AsyncDisposable {
       const isTooLong = this.#bytes.length > limits.ipcAnswerBytesMax;
       const chunk = reader.state === "bad" || isTooLong ? undefined : await this.#read();
       if (chunk === undefined) {
-        throw new ProglogError("UNAVAILABLE", "this is not the RPC port of an agent");
+        throw new ProglogError("UNAVAILABLE", "no valid response: check that this is the RPC port of an agent");
       }
       this.#bytes = Buffer.concat([this.#bytes, chunk]);
     }
