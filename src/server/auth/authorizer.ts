@@ -16,14 +16,17 @@ export interface AuthorizerOptions {
   readonly rules: () => IdentityRules;
   /** If absent, every client may do everything. */
   readonly policy?: Current<Policy> | undefined;
-  /** Set if all ports accept passwords. Then TLS admits anonymous clients, and they may do nothing. */
+  /**
+   * Set if all ports accept passwords. TLS then admits clients without a certificate, but they have no permissions
+   * until they log in.
+   */
   readonly users?: Current<unknown> | undefined;
 }
 
-/** Why a caller may do nothing now, whatever the policy says. */
+/** Returns an error if the caller is not validly logged in. That error overrides the policy. */
 type LoginRefusal = () => ProglogError | undefined;
 
-/** Decisions about one list of actions, by topic. */
+/** The cached decisions for one list of actions, by topic. An undefined value means "allowed". */
 type Decisions = Map<string, ProglogError | undefined>;
 
 /** The identity of the client at the other end of a connection, and its permissions. */
@@ -50,8 +53,8 @@ export class AuthorizedCaller {
   }
 
   /**
-   * The client's name in log lines, and the owner of its producers. A certificate may have the name that stands for
-   * clients without one, so that name gets the prefix `CN=`, which no valid common name has.
+   * The client's name in log lines and as the owner of its producers. A certificate whose common name is `anonymous`
+   * gets the prefix `CN=`, to distinguish it from clients without a certificate. No valid common name has that prefix.
    */
   get subject(): string {
     const { kind, subject } = this.identity;
@@ -59,9 +62,8 @@ export class AuthorizedCaller {
   }
 
   /**
-   * Returns why the caller may do none of these actions on a log, or undefined if it may do at
-   * least one of them, or if the list is empty. Decisions are cached by the identity of the list,
-   * which must not change.
+   * Returns an error if the caller has none of these actions on the log. Returns undefined if it has at least one, or
+   * if the list is empty. Decisions are cached by array identity, so `actions` must not be modified.
    */
   refusal(actions: readonly Action[], log: string): ProglogError | undefined {
     const ofLogin = this.#loginRefusal?.();
@@ -82,7 +84,7 @@ export class AuthorizedCaller {
     return refusal;
   }
 
-  /** Like `refusal`, but only if the caller may do none of these actions on any topic. */
+  /** Like `refusal`, but returns an error only if the caller has none of these actions on any topic. */
   refusalEverywhere(actions: readonly Action[], log: string): ProglogError | undefined {
     const refusal = this.refusal(actions, log);
     if (refusal === undefined) return undefined;
@@ -94,8 +96,8 @@ export class AuthorizedCaller {
   }
 
   /**
-   * Whether the caller has one of these actions by a line that names the topic, or by one for all topics
-   * if no line can deny. Ask this only if `refusal` has allowed it.
+   * Whether one of these actions is granted by a policy line that names the topic or, in an allow-only policy, by a
+   * line for all topics. Call this only after `refusal` has allowed the access.
    */
   isAllowedByName(actions: readonly Action[], topic: string): boolean {
     if (this.#policy === undefined) return true;
@@ -136,7 +138,10 @@ export class AuthorizedCaller {
     return this.#notPermitted(actions, log);
   }
 
-  /** The book's sentence, with `*` for the log. If lines can deny, the message names the log. */
+  /**
+   * Builds the same error message as the book's Go server, with `*` in place of the log. If the model supports deny
+   * rules, the message names the log instead.
+   */
   #notPermitted(actions: readonly Action[], log: string): ProglogError {
     const named = this.#policy?.value.isAllowOnly === false ? log : ANY_LOG;
     const sentence = `${this.identity.subject} not permitted to ${actions.join(" or ")} to ${named}`;
@@ -152,20 +157,22 @@ export class AuthorizedCaller {
     const { kind, subject } = this.identity;
     if (policy === undefined || kind !== "client") return undefined;
     if (this.#loginRefusal?.() !== undefined) return undefined;
-    // If a policy allows everything that no line denies, a policy without the newer action
-    // `monitor` could not deny it.
+    // `monitor` is granted only if the policy mentions it. Otherwise an allow-by-default policy that predates this
+    // action would grant it to every client.
     const isNamed = (action: Action): boolean => action !== "monitor" || policy.namesMonitor;
     try {
       return actions.some((action) => isNamed(action) && question(policy, subject, action));
     } catch (error) {
-      // Casbin failed on a line that no trial had evaluated. Its message is not for clients.
+      // Casbin failed on a line that the trial requests at load time did not reach. Clients must not see its message.
       if (!(error instanceof ProglogError)) throw error;
       return undefined;
     }
   }
 }
 
-/** `backup` reads every topic, so no line that is older than this action may grant it. */
+/**
+ * `backup` can read every topic, so a line must name it explicitly: wildcards that predate the action do not grant it.
+ */
 function isAllowed(policy: Policy, subject: string, log: string, action: Action): boolean {
   return namesOf(log, policy).some(
     (name) =>
@@ -174,7 +181,7 @@ function isAllowed(policy: Policy, subject: string, log: string, action: Action)
   );
 }
 
-/** Identifies the client of each connection and decides about its permissions. */
+/** Identifies the client of each connection and determines its permissions. */
 export class Authorizer {
   readonly #options: AuthorizerOptions;
   readonly #callers = new WeakMap<Duplex, AuthorizedCaller>();
@@ -195,7 +202,10 @@ export class Authorizer {
     return caller;
   }
 
-  /** A client that has authenticated by a password on this connection. It has permissions while `isCurrent`. */
+  /**
+   * Returns the caller for a client that logged in with a password. It loses all permissions if `isCurrent` returns
+   * false.
+   */
   callerNamed(socket: Duplex, subject: string, isCurrent?: () => boolean): AuthorizedCaller {
     const refusal: LoginRefusal = () =>
       isCurrent?.() === false
@@ -219,7 +229,7 @@ export class Authorizer {
     );
   }
 
-  /** A client by its `AuthorizedCaller.subject`, which another server has verified. */
+  /** Returns the caller for an `AuthorizedCaller.subject` that another server has authenticated. */
   callerAt(subject: string, peer: string): AuthorizedCaller {
     const identity: Identity = { kind: "client", subject: subject.replace(/^CN=/, "") };
     return new AuthorizedCaller(identity, peer, this.#options.policy);

@@ -17,28 +17,29 @@ export interface BasicLoginsOptions {
 interface Attempt {
   readonly caller: AuthorizedCaller | Promise<AuthorizedCaller>;
   readonly isAccepted: boolean;
-  /** False if another check could have another result. */
+  /** Returns false if the cached result may be stale, so that the password must be checked again. */
   isCurrent(): boolean;
 }
 
 interface Connection {
   readonly socket: Duplex;
   readonly attempts: Map<string, Attempt>;
-  /** Undefined once the connection counts for a client. */
+  /**
+   * Attributes the connection to the first user who logs in. Undefined once the connection is attributed to a client.
+   */
   admit: ((subject: string) => boolean) | undefined;
 }
 
-/** The memory of a connection, which counts for a subject. */
+/** A connection's memory account, which is charged to `subject`. */
 interface Account {
   subject: string;
 }
 
 /**
- * Authenticates the requests of HTTP and gRPC by their header `Authorization`, with the check of SASL PLAIN.
- * Each request has its own caller, because pools and proxies use one connection for several users.
+ * Authenticates HTTP and gRPC requests by their `Authorization` header, using the same check as SASL PLAIN. Each
+ * request has its own caller, because pools and proxies use one connection for several users.
  *
- * Only the connection remembers the results. A cache for the whole server would answer guesses without the
- * limits of `Passwords`.
+ * Results are cached per connection. A server-wide cache would let password guesses bypass the limits of `Passwords`.
  */
 export class BasicLogins {
   readonly #options: BasicLoginsOptions;
@@ -51,8 +52,8 @@ export class BasicLogins {
   }
 
   /**
-   * Registers a new connection, and returns true if it has no client certificate. It then counts for its first user,
-   * and is closed if no user logs in within the time limit, or if `admit` rejects that user.
+   * Registers a new connection, and returns true if it has no client certificate. Such a connection is attributed to
+   * its first user, and is closed if no user logs in within the time limit, or if `admit` rejects that user.
    */
   accept(socket: Duplex, admit: (subject: string) => boolean): boolean {
     const { authorizer, clock } = this.#options;
@@ -68,7 +69,9 @@ export class BasicLogins {
     return true;
   }
 
-  /** The caller of a request. After a wrong password, it has no permission. Never rejects. */
+  /**
+   * Returns the caller of a request. A wrong password yields a caller without permissions; the promise never rejects.
+   */
   callerOf(
     socket: Duplex,
     authorization: string | undefined,
@@ -84,7 +87,7 @@ export class BasicLogins {
     const known = attempts.get(authorization);
     if (known?.isCurrent() === true) return known.caller;
     if (known === undefined && !makeRoom(attempts)) {
-      // This can run within a callback of HTTP/2, which still uses what `destroy` would free.
+      // Deferred, because this can run inside an HTTP/2 callback that still uses the state that `destroy` would free.
       setImmediate(() => socket.destroy());
       return authorizer.callerRefused(socket, busy());
     }
@@ -133,7 +136,10 @@ function makeRoom(attempts: Map<string, Attempt>): boolean {
   return oldest !== undefined && attempts.delete(oldest);
 }
 
-/** Without a colon the message is malformed, so that no password is logged as a name. */
+/**
+ * Converts Basic credentials to a SASL PLAIN message. Credentials without a colon deliberately yield a malformed
+ * message, so that a password is never logged as a user name.
+ */
 function plainMessageOf(authorization: string): Buffer {
   const text = Buffer.from(authorization.slice("Basic ".length), "base64").toString();
   const [, name = "", password = ""] = /^([^:]*):(.*)$/s.exec(text) ?? [];

@@ -13,8 +13,8 @@ export interface ExpiryOptions {
 }
 
 /**
- * Reports when the certificates in use expire: always as a metric, and once a day as a log event if
- * fewer than thirty days are left. Of several CAs or intermediates, the first to expire counts.
+ * Reports when the certificates in use expire: always as a metric, and once a day as a log event if fewer than thirty
+ * days are left. For several CAs or intermediates, the earliest expiry is reported.
  */
 export class ExpiryWatch implements Disposable {
   readonly #name: string;

@@ -14,9 +14,9 @@ export type ChainOrigin = "clients" | "peers" | "both" | "unknown";
 
 /**
  * The kind of CA that a certificate descends from. TLS has verified one path from the certificate to a trusted CA, but
- * Node does not tell which. This function therefore follows every path that TLS could have taken, by name and signature
- * alone, and gives an answer only if all of them agree. On each path the CA nearest to the certificate decides: a
- * cross-signature above it changes nothing.
+ * Node does not expose that path. This function therefore follows every path that TLS could have taken, by name and
+ * signature alone, and reports a single origin only if all of them agree. On each path the CA nearest to the
+ * certificate decides: a cross-signature above it changes nothing.
  *
  * `presented` are the other certificates that were sent with it, in any order.
  */
@@ -51,8 +51,8 @@ function presentedWith(certificate: X509Certificate): X509Certificate[] {
 }
 
 /**
- * Whether the CA's name and key match. Its own certificate may be a renewed one: `checkIssued` alone would reject that
- * where the signed certificate quotes the old serial number.
+ * Whether the CA issued the certificate, judged by name and key. `checkIssued` alone would reject a renewed CA
+ * certificate if the signed certificate refers to the CA's old serial number.
  */
 function hasSigned(authority: X509Certificate, certificate: X509Certificate): boolean {
   if (certificate.issuer !== authority.subject && !certificate.checkIssued(authority)) return false;

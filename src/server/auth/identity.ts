@@ -16,7 +16,7 @@ export type Identity =
 
 export interface IdentityRules extends SigningAuthorities {
   readonly clusterName: string;
-  /** Whether all servers of the cluster may share one certificate. Default: it is rejected. */
+  /** Whether all servers of the cluster may share one certificate. By default, a shared certificate is rejected. */
   readonly allowsSharedPeers?: boolean | undefined;
 }
 
@@ -53,8 +53,8 @@ export function peerUri(clusterName: string, name: string): string {
 }
 
 /**
- * The identity in a certificate. TLS must have verified the certificate before. `presented` are the
- * certificates that came with it; by default those that Node has linked to it.
+ * Returns the identity in a certificate that TLS has already verified. `presented` is the chain that was sent with the
+ * certificate, and defaults to the chain that Node has linked to it.
  */
 export function identityOf(
   certificate: X509Certificate,

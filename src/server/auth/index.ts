@@ -7,13 +7,13 @@
  *
  * Invariants:
  * - A server is never a client, and a client never a server, whatever their names are.
- * - A certificate that could be read in two ways is rejected.
+ * - A certificate with an ambiguous identity is rejected.
  * - Files that cannot be used are reported once, and the previous ones stay in force.
  * - A decision holds for one version of the policy.
- * - A server without certificates for clients and without a policy does no work here for a call.
+ * - Without client certificates and a policy, this folder adds no per-call overhead.
  *
- * Not in this folder: which call needs which permission (one table in `service`), revocation lists
- * (issue short-lived certificates, and remove the name from the policy), and tokens.
+ * Not in this folder: which call needs which permission (one table in `service`), revocation lists (issue short-lived
+ * certificates, and remove the name from the policy), and tokens.
  */
 export { Authorizer } from "./authorizer.ts";
 export { BasicLogins } from "./basic-logins.ts";

@@ -17,7 +17,7 @@ export type CertificateKind = "server" | "client" | "peer";
 
 export interface ValidityOptions {
   readonly days?: number | undefined;
-  /** Default: a little before now, for clocks that are behind. */
+  /** Defaults to slightly in the past, to allow for clock skew. */
   readonly notBefore?: Date | undefined;
 }
 
@@ -31,7 +31,7 @@ export interface IssueOptions extends ValidityOptions {
   readonly name: string;
   /** Names and addresses of a server or a peer. */
   readonly hosts?: readonly string[] | undefined;
-  /** For peers. */
+  /** Used only for peer certificates. */
   readonly clusterName?: string | undefined;
 }
 
@@ -122,7 +122,7 @@ function common(
   const end =
     notBefore.getTime() + (days ?? daysIfNotGiven) * DAY_MS + limits.certificateClockSkewMs;
   const serial = randomBytes(16);
-  // Positive, and of full length (RFC 5280, 4.1.2.2).
+  // The serial number must be positive (RFC 5280, 4.1.2.2). Setting the next bit keeps it at full length.
   serial[0] = ((serial[0] ?? 0) & 0x7f) | 0x40;
   return {
     notBefore,

@@ -20,16 +20,16 @@ export interface PemPair {
   /** The other certificates of the same file: intermediate CAs. */
   readonly chain: readonly X509Certificate[];
   readonly key: KeyObject;
-  /** For a TLS context. */
+  /** The PEM texts, for creating a TLS context. */
   readonly pem: { readonly cert: string; readonly key: string };
 }
 
-/** OpenSSL reads certificates under all three names. */
+/** OpenSSL accepts all three of these PEM labels for a certificate. */
 const CERTIFICATE = /-----BEGIN ((?:X509 |TRUSTED )?CERTIFICATE)-----[^-]*-----END \1-----/g;
 const CERTIFICATE_BEGIN = /-----BEGIN (?:X509 |TRUSTED )?CERTIFICATE-----/g;
 const BLOCK_NAME = /-----BEGIN ([A-Z0-9 ]{1,40})-----/;
 const ENCRYPTED_KEY = /-----BEGIN ENCRYPTED PRIVATE KEY-----|^Proc-Type: 4,ENCRYPTED/m;
-/** DER of a PKCS #12 archive begins with version 3, that of PKCS #7 with its object identifier. */
+/** In DER, a PKCS #12 archive begins with its version (3), and a PKCS #7 file with its object identifier. */
 const PKCS12_START = Buffer.from([0x02, 0x01, 0x03]);
 const PKCS7_START = Buffer.from([0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07]);
 
@@ -37,7 +37,7 @@ const PKCS7_START = Buffer.from([0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d,
 export function readCertificates(source: PemSource): X509Certificate[] {
   const text = pemText(source, "a certificate");
   const blocks = text.match(CERTIFICATE) ?? [];
-  // In a truncated file, a certificate has a beginning without an end.
+  // A BEGIN line without a matching END line means that the file is truncated.
   if (blocks.length !== (text.match(CERTIFICATE_BEGIN) ?? []).length) {
     throw misconfigured(`${source.name} is cut off in a certificate`);
   }

@@ -16,7 +16,7 @@ const TAG = {
   explicit0: 0xa0,
 } as const;
 
-/** Object identifiers, in their encoding. */
+/** DER-encoded object identifiers, in hex. */
 const OID = {
   data: "2a864886f70d010701", // 1.2.840.113549.1.7.1
   friendlyName: "2a864886f70d010914", // 1.2.840.113549.1.9.20
@@ -37,7 +37,7 @@ const MAC_PURPOSE = 3;
 
 export interface Pkcs12 {
   readonly bytes: Buffer;
-  /** Random. */
+  /** The randomly generated password that protects the file. */
   readonly password: string;
 }
 

@@ -24,12 +24,11 @@ export interface Current<T> {
 }
 
 /**
- * A value that is loaded from files, and loaded again when they change. The files are checked with
- * `stat`, because file notifications miss the way in which Kubernetes replaces files (it swaps a
- * symbolic link above the directory). A change is read after two checks with the same result, so
- * that files that are replaced one after the other are read together. If the new files are invalid,
- * that is reported once, and the old value stays. Unreadable files are also retried, because a read
- * error can end without a change to the files.
+ * A value that is loaded from files, and loaded again when they change. The files are checked with `stat`, because file
+ * notifications miss the way in which Kubernetes replaces files (it swaps a symbolic link above the directory). A
+ * change is read after two checks with the same result, so that files that are replaced one after the other are read
+ * together. If the new files are invalid, that is reported once, and the old value stays. Unreadable files are also
+ * retried, because a read error can clear up without a change to the files.
  */
 export class Reloaded<T> implements Current<T>, Disposable {
   readonly #options: ReloadedOptions<T>;
@@ -40,7 +39,7 @@ export class Reloaded<T> implements Current<T>, Disposable {
   #version = 1;
   /** The signature of the files when they were last read, successfully or not. */
   #seen: string;
-  /** Whether that read failed before the contents could be checked. */
+  /** Whether the last read failed before the contents could be validated. */
   #isUnread = false;
   #changed: string | undefined;
 

@@ -15,13 +15,13 @@ export interface SaslStep {
   readonly user?: string | undefined;
 }
 
-/** One authentication. */
+/** One SASL authentication attempt. */
 export interface SaslExchange {
   /** The user that the client claims to be; empty before the first message. */
   readonly claimed: string;
   /**
-   * Rejects with `UNAUTHENTICATED`, or `UNAVAILABLE` if too many checks wait. The message is for the log,
-   * because it says more than a client may know.
+   * Rejects with `UNAUTHENTICATED`, or `UNAVAILABLE` if too many checks wait. The error message is only for the server
+   * log, because it reveals details that a client must not see.
    */
   next(message: Uint8Array): Promise<SaslStep>;
   /** Whether the user still exists with the same password. */
@@ -93,14 +93,14 @@ abstract class SaslLogin implements SaslExchange {
     );
   }
 
-  /** Looks up the claimed user. The stand-in is always computed, so that the time does not show which users exist. */
+  /** Looks up the claimed user. Dummy keys are always computed, so that timing does not reveal which users exist. */
   protected findKeys(mechanism: ScramMechanism): ScramKeys {
     this.user = this.users.value.find(this.claimed);
     const standIn = this.users.value.standIn(this.claimed, mechanism);
     return this.user?.keys[mechanism] ?? standIn;
   }
 
-  /** Unknown users take the same steps as known ones until here. */
+  /** Unknown users are not rejected until this point, so that they go through the same steps as known users. */
   protected accept(isRight: boolean, answer: string): SaslStep {
     if (this.user === undefined) throw refused(`there is no user ${shown(this.claimed)}`);
     if (!isRight) throw refused(`the password of ${this.user.name} is wrong`);
@@ -137,7 +137,7 @@ class ScramLogin extends SaslLogin {
   }
 }
 
-/** RFC 4616. */
+/** The PLAIN mechanism (RFC 4616). */
 class PlainLogin extends SaslLogin {
   readonly #inSlot: InSlot;
 

@@ -5,7 +5,7 @@
 import { createHash, createHmac, timingSafeEqual } from "node:crypto";
 import { ProglogError } from "#base";
 
-/** What the server stores for a password and one hash function. */
+/** The credentials that the server stores for a password and one hash function. */
 export interface ScramKeys {
   readonly salt: Buffer;
   readonly iterations: number;
@@ -23,8 +23,8 @@ export interface ScramOpening {
 }
 
 /**
- * The authorization identity, then the attributes. `y`: the client could do channel binding. Kafka's
- * extensions have longer names than the RFC allows.
+ * The client's first message: the authorization identity, then the attributes. The flag `y` means that the client
+ * supports channel binding. Kafka's extensions have longer names than the RFC allows.
  */
 const OPENING = /^([ny],(?:a=([^,]+))?,)(n=([^,]+),r=([!-+\--~]+)(?:,[A-Za-z]+=[^,]*)*)$/;
 const CLOSING = /^(c=([A-Za-z0-9+/=]+),r=([!-+\--~]+)(?:,[A-Za-z]+=[^,]*)*),p=([A-Za-z0-9+/]+=*)$/;
@@ -70,12 +70,12 @@ export class ScramExchange {
 
   /**
    * Checks the proof in the client's last message, and returns the response, which proves that the server knows the
-   * user. Undefined: the password is wrong. Throws `UNAUTHENTICATED` for a malformed message.
+   * user. Returns undefined if the password is wrong. Throws `UNAUTHENTICATED` for a malformed message.
    */
   finish(message: string): string | undefined {
     const [, unproved = "", binding = "", nonce = "", proof = ""] = CLOSING.exec(message) ?? [];
     const header = Buffer.from(binding, "base64").toString();
-    // librdkafka before 2.6.1 sends its nonce twice. The proof still covers the server's one.
+    // librdkafka before 2.6.1 sends its nonce twice. The proof still covers the server's nonce.
     const isSame = nonce === this.#nonce || nonce === this.#opening.nonce + this.#nonce;
     if (unproved === "" || header !== this.#opening.header || !isSame) {
       throw refused("the last SCRAM message is malformed, or belongs to another exchange");
@@ -91,7 +91,7 @@ export class ScramExchange {
   }
 }
 
-/** A name in which `=2C` stands for a comma and `=3D` for an equals sign; undefined for other escapes. */
+/** Decodes a name in which `=2C` stands for a comma and `=3D` for an equals sign; undefined for other escapes. */
 function unescaped(name: string): string | undefined {
   if (/=(?!2C|3D)/.test(name)) return undefined;
   return name.replaceAll("=2C", ",").replaceAll("=3D", "=");

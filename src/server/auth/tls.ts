@@ -13,7 +13,10 @@ export interface TlsPaths {
   readonly caFile: string;
 }
 
-/** The use of a certificate: servers present one to clients, and peers use one at both ends. */
+/**
+ * The purpose of a certificate: a `server` certificate is presented to clients, and a `peer` certificate is used at
+ * both ends of a connection between servers.
+ */
 export type TlsRole = "server" | "peer";
 
 /** A certificate with its key and the trusted CAs, checked to belong together. */
@@ -56,9 +59,9 @@ export function openTlsFiles(
 }
 
 /**
- * Checks what Node would report only at a handshake, or never: that each file has the expected
- * contents, that key and certificate belong together, and that the certificate is valid now and for
- * this role. Throws `CONFIGURATION` with a message that names the file.
+ * Catches problems that Node would report only during a handshake, or never. Checks that each file has the expected
+ * contents, that key and certificate belong together, and that the certificate is valid now and for this role. Throws
+ * `CONFIGURATION` with a message that names the file.
  */
 export function loadTlsMaterial(
   { certFile, keyFile, caFile }: TlsPaths,

@@ -19,13 +19,13 @@ const HASH_BYTES: Readonly<Record<ScramMechanism, number>> = {
 const MECHANISMS = Object.keys(SCRAM_HASHES) as ScramMechanism[];
 const SALT_BYTES = 16;
 
-/** As in RFC 5803, which stores SCRAM's keys in directories; PostgreSQL has the same form. */
+/** The format of stored SCRAM keys from RFC 5803, which PostgreSQL also uses. */
 const VERIFIER =
   /^(SCRAM-SHA-\d+)\$(\d{1,9}):([A-Za-z0-9+/]+=*)\$([A-Za-z0-9+/]+=*):([A-Za-z0-9+/]+=*)$/;
 
 export interface User {
   readonly name: string;
-  /** Changes with the password. */
+  /** The user's line in the users file. Comparing it detects a password change. */
   readonly line: string;
   readonly keys: Readonly<Record<ScramMechanism, ScramKeys>>;
 }
@@ -47,7 +47,7 @@ export function saltedPassword(
   );
 }
 
-/** The line of a user for the file. Throws `INVALID_ARGUMENT` for a name that no client can have. */
+/** Builds a user's line for the users file. Throws `INVALID_ARGUMENT` for a name that no client can have. */
 export async function userLine(name: string, password: string): Promise<string> {
   if (!isClientName(name)) throw invalid(`${shown(name)} ${NAME_RULE}`);
   const iterations = limits.scramIterations;
@@ -65,7 +65,7 @@ const NAME_RULE =
   "cannot be the name of a user: use up to 64 letters, digits, spaces and ._@:/-, begin with a letter " +
   "or a digit, and not with node:";
 
-/** The users of a file. */
+/** The parsed users file. */
 export class Users {
   readonly #users: ReadonlyMap<string, User>;
   readonly #all: readonly User[];
@@ -75,7 +75,7 @@ export class Users {
   private constructor(users: ReadonlyMap<string, User>, secret: string) {
     this.#users = users;
     this.#all = [...users.values()];
-    // HMAC would hash the whole file again for each login.
+    // Hash once here, because HMAC would otherwise hash the whole file as its key on every login.
     this.#secret = createHash("sha512").update(secret).digest();
   }
 
@@ -122,13 +122,13 @@ export class Users {
   }
 
   /**
-   * Keys for a name without a user, so that the server's responses do not show which users exist. They are the same
-   * each time, and no password matches them.
+   * Returns dummy keys for an unknown user name, so that the server's responses do not show which users exist. They are
+   * the same each time, and no password matches them.
    */
   standIn(name: string, mechanism: ScramMechanism): ScramKeys {
     const bytes = (purpose: string): Buffer =>
       createHmac("sha512", this.#secret).update(`${purpose} ${mechanism} ${name}`).digest();
-    // Users may have different iterations.
+    // Users can have different iteration counts, so copy the parameters of a real user.
     const model = this.#all[bytes("model").readUInt32BE() % this.#all.length];
     const { salt, iterations = limits.scramIterations } = model?.keys[mechanism] ?? {};
     const length = HASH_BYTES[mechanism];

@@ -83,12 +83,14 @@ function replacesTimestamps(topics: Topics, { topicEpoch }: AppendAnswer): boole
 /** The append of one record, as a protocol has decoded it. */
 export interface RecordAppend extends Pick<AppendOptions, "expectedOffset" | "stamp"> {
   readonly record: RecordInput;
-  /** Replaces `record`: several records, packed with 0 for missing timestamps. */
+  /**
+   * If set, this batch of several records is appended instead of `record`. A timestamp of 0 means that none was given.
+   */
   readonly batch?: Uint8Array | undefined;
   readonly to: AppendTarget;
 }
 
-/** Small records without conditions, for one partition. */
+/** Small, unconditional appends to one partition, which share a Raft proposal. */
 interface Run {
   readonly to: AppendTarget;
   readonly records: RecordInput[];
@@ -98,10 +100,10 @@ interface Run {
 }
 
 /**
- * Carries out separate appends, and resolves with their outcomes in the same order. An error in place
- * of an append is its outcome. The appends to one partition are proposed in their order, and small
- * ones without conditions share a proposal. Like `appendRecord`, it keeps no record with many headers
- * while it waits.
+ * Performs independent appends, and resolves with their outcomes in the same order. An element of `appends` that is
+ * already an error becomes its own outcome. The appends to one partition are proposed in their order, and small ones
+ * without conditions share a proposal. Like `appendRecord`, it encodes records with many headers early, to save memory
+ * while they wait.
  */
 export async function appendRecords(
   topics: Topics,
@@ -155,7 +157,8 @@ export async function appendRecords(
     }
     const { record, to, expectedOffset, stamp } = append;
     const bytes = recordSize(record);
-    // A decoded record is invalid only by its size or its headers, so it fails alone.
+    // Only its size or its headers can make a decoded record invalid. Records at risk are proposed separately, so that
+    // they cannot fail other appends.
     const isSmall = bytes <= limits.recordRunBytesMax && !hasManyHeaders(record);
     if (!isSmall || append.batch || expectedOffset !== undefined || stamp !== undefined) {
       proposeRuns();

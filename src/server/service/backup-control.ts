@@ -5,6 +5,6 @@ export interface BackupControl {
   /** Resolves when this server has everything that was acknowledged before the call. */
   barrier(signal: AbortSignal): Promise<BackupState>;
   cursorAt(index: number, signal: AbortSignal): Promise<BackupCursor | undefined>;
-  /** The content of a pack, in chunks that fit into a message. It reads only when asked for more. */
+  /** Streams the content of a pack in chunks that each fit into a message. The log is read only on demand. */
   stream(fromIndex: number, lastIndex: number, signal: AbortSignal): AsyncIterable<Uint8Array>;
 }

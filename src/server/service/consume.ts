@@ -24,13 +24,13 @@ import type { PartitionTails, Tails } from "./tails/tails.ts";
 import { isBehind, tailsOf } from "./targets.ts";
 import type { PartitionReader } from "./topics.ts";
 
-/** A read request with offsets that a log can have. */
+/** A read request whose offsets are safe integers. */
 export interface ReadRequest extends ConsumeRequest {
   readonly offset: number;
   readonly minOffset: number | undefined;
 }
 
-/** Rejects offsets above 2^53−1, which are decoded as bigint. Others can still be outside of this log. */
+/** Rejects offsets above 2^53−1, which are decoded as bigint. Smaller offsets can still be out of range. */
 export function checkOffsets(log: PartitionReader, request: ConsumeRequest): ReadRequest {
   const { offset, minOffset } = request;
   if (typeof offset === "bigint") throw offsetOutOfRange(offset, log);
@@ -44,7 +44,7 @@ type InSlot<T> = (make: () => Promise<T | undefined>) => Promise<T | undefined>;
 
 /** The call that reads a single record. */
 export interface RecordReader<T> {
-  /** Default: a client without a name. */
+  /** Defaults to an anonymous client. */
   readonly subject?: string | undefined;
   readonly span?: Span | undefined;
   readonly inSlot?: InSlot<T> | undefined;
@@ -81,7 +81,7 @@ export async function readRecord<T>(
       await error.fetch(subject ?? "", signal());
     }
   }
-  // With the detail `offset`, clients would get the message for an offset outside of the log.
+  // Omit the `offset` detail, because clients would then get the generic out-of-range message.
   const details = { lowest: String(log.lowestOffset), next: String(end) };
   const message = `there is no record at or after offset ${offset}: the offsets up to the end are a gap, such as the marker of a transaction or compacted records`;
   throw new ProglogError("OFFSET_OUT_OF_RANGE", message, { details });
@@ -104,7 +104,7 @@ async function readStable<T>(
   if (at.fetches === 0) source.countRead(1);
   if (encoded !== undefined) return encoded;
   for (let next = offset; next < log.stableOffset;) {
-    // A gap can have many batches.
+    // After the first batch, read in larger chunks, because a gap can span many batches.
     const maxBytes = next === offset ? 1 : baseLimits.readChunkBytes;
     const { found, endOffset, isLarge } = await all.recordReads.run(
       async () => {
@@ -119,7 +119,7 @@ async function readStable<T>(
       },
       readQueueOf(subject, log),
     );
-    // This may wait long, so it does not hold a slot of `recordReads`.
+    // Reading a large record can involve a long wait, so it runs without holding a `recordReads` slot.
     const range = { offset: next, endOffset };
     const { chunk: record, nextOffset } = isLarge
       ? await readLargeRecord(source, range, encode, signal(), subject)

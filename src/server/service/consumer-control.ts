@@ -19,9 +19,12 @@ import type {
 
 /** The client of a call. The port has checked its permissions. */
 export interface WorkCaller {
-  /** Its groups, lanes, polls and dead-letter topics count for this subject. Empty if clients have no names. */
+  /**
+   * The subject that is charged for the client's groups, lanes, polls and dead-letter topics. Empty if clients are
+   * anonymous.
+   */
   readonly subject: string;
-  /** Ends a wait. Results may still be committed. */
+  /** Aborts waiting. The results in the request may still be committed. */
   readonly signal?: AbortSignal | undefined;
   /** For a forwarded poll: how long it waits on the follower after a response without leases. */
   readonly heldMs?: number | undefined;
@@ -31,11 +34,14 @@ export interface WorkCaller {
 export interface WorkControl {
   /** A call that failed can be retried with the same `requestId`, whatever its outcome was. */
   work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse>;
-  /** After a failure without `notAppended`, the changes may be applied. The request has passed `checkSchedule`. */
+  /**
+   * After a failure without `notAppended`, the changes may still have been applied. The request has passed
+   * `checkSchedule`.
+   */
   schedule(request: ScheduleRequest, caller: WorkCaller): Promise<ScheduleResult[]>;
 }
 
-/** A group of consumers is a name and a topic. One name can have several topics. */
+/** A consumer group is identified by its name and its topic. The same name can be used with several topics. */
 export interface ConsumerKey {
   readonly group: string;
   readonly topic: string;
@@ -62,11 +68,13 @@ export interface ConsumerDescription extends ConsumerSummary {
 export interface ConsumerReset extends ConsumerKey {
   /** Partitions that are missing here keep their progress. */
   readonly offsets: readonly { readonly partition: number; readonly offset: number }[];
-  /** With another order, the other partitions continue at their lowest unfinished offset. */
+  /**
+   * If this changes the group's order, the partitions missing from `offsets` resume at their lowest unfinished offset.
+   */
   readonly order?: ConsumerOrder | undefined;
 }
 
-/** The first record of a lane. The topic of a redriven one is `deadTopic`. */
+/** The position of a lane's first record. For a redriven record, the topic is the group's `deadTopic`. */
 export interface LanePosition extends TopicPartition {
   readonly offset: number;
 }
@@ -76,16 +84,19 @@ export interface ConsumerChange extends ConsumerKey, Omit<ChangeGroupRequest, "t
 }
 
 /**
- * The groups of consumers, as the leader has them. Changes resolve when they are committed. They reject
- * with `UNKNOWN_GROUP`, and with `NOT_LEADER` if another server leads. Callers check the permissions.
+ * The leader's view of the consumer groups. Changes resolve when they are committed. They reject with `UNKNOWN_GROUP`,
+ * and with `NOT_LEADER` if another server leads. Callers check the permissions.
  */
 export interface ConsumerTable {
-  /** Each name once. */
+  /** The distinct group names. */
   readonly names: Iterable<string>;
   /** Empty if no consumer has the name. Includes groups whose creation is not committed yet. */
   topicsOf(group: string): readonly string[];
   namesReading(topic: string): readonly string[];
-  /** The groups of a topic. A dead-letter queue has its group too, for which only redriven records are unfinished. */
+  /**
+   * The progress of each group in a partition. For a dead-letter queue, this includes the queue's own group, for which
+   * only redriven records count as unfinished.
+   */
   progressIn(topic: TopicState, partition: number): GroupProgress[];
   /** Calls `read` at a moment when this table has no uncommitted changes. It appends nothing. */
   whenCommitted<T>(read: () => T | Promise<T>): Promise<T>;
@@ -97,20 +108,20 @@ export interface ConsumerTable {
   reset(request: ConsumerReset): Promise<void>;
   /** The group's dead-letter topic remains, either indefinitely or for `deadKeptMs`. */
   delete(key: ConsumerKey): Promise<void>;
-  /** Lets the group handle its dead letters, up to their present end. Resolves with their number. */
+  /** Redelivers all of the group's current dead letters. Resolves with their count. */
   redrive(key: ConsumerKey): Promise<number>;
-  /** Makes the first record of a lane a dead letter now. */
+  /** Dead-letters the first record of a lane immediately. */
   skip(key: ConsumerKey, lane: LanePosition): Promise<void>;
   /** Raises the log to `CONTROLS_LEVEL` first, and rejects if a server does not support that. */
   change(request: ConsumerChange): Promise<ChangeGroupResponse>;
 }
 
-/** The stored groups of consumers, for the coordinator of Kafka's groups and for operators. */
+/** The stored consumer groups, for the Kafka group coordinator and for operators. */
 export interface ConsumerControl {
   /** Undefined unless this server leads and has read the stored groups. */
   readonly table: ConsumerTable | undefined;
-  /** Why this leader cannot read the stored groups until they are repaired or deleted, if that is so. */
+  /** Set if this leader cannot read the stored groups. The error persists until they are repaired or deleted. */
   readonly damage?: ProglogError | undefined;
-  /** Waits until this server has read the stored groups. Rejects with `NOT_LEADER`, or like `damage`. */
+  /** Waits until this server has read the stored groups. Rejects with `NOT_LEADER`, or with the error in `damage`. */
   loaded(signal?: AbortSignal): Promise<ConsumerTable>;
 }

@@ -21,7 +21,10 @@ export function refusalOf(caught: unknown): ProglogError {
   return new ProglogError(code, message, { cause: failure, details, notAppended: true });
 }
 
-/** The error of `inflateBatch` for a reader. `CORRUPT_BATCH` would blame the reader's request. */
+/**
+ * Converts `CORRUPT_BATCH` from `inflateBatch` to `DATA_LOSS`, because the stored batch is at fault, not the reader's
+ * request.
+ */
 export function storedBatchError(caught: unknown): unknown {
   if (!(caught instanceof ProglogError) || caught.code !== "CORRUPT_BATCH") return caught;
   return new ProglogError("DATA_LOSS", caught.message, { cause: caught, details: caught.details });

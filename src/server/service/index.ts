@@ -1,16 +1,15 @@
 /**
- * # server/service: what all protocols share
+ * # server/service: the logic that all protocols share
  *
  * `http`, `grpc` and `kafka` translate requests and responses. This folder has the rest: the interfaces to the topics
- * and to the operator's methods, reads that wait for new records, searches, the permission of each operation, and the
- * memory that a server holds for its callers.
+ * and to the admin methods, reads that wait for new records, searches, the permission of each operation, and the memory
+ * that a server holds for its callers.
  *
  * Invariants:
  *
  * - Records are passed as bytes between socket and log, without conversion.
  * - One table has the permissions of all ports, and one meter counts the memory of all ports.
- * - `limits` bounds the memory of each stream and server, and the time of each turn of the event
- *   loop.
+ * - `limits` bounds the memory of each stream and server, and the time of each turn of the event loop.
  * - The work for a call ends with the call.
  * - `notAppended` is set only for appends that were rejected before they were proposed.
  *

@@ -23,9 +23,9 @@ export interface LeaderSession<State> {
   fail(caught: unknown): void;
 }
 
-/** What follows a failure. By default, the state is read again immediately. */
+/** How to recover from a failed session. By default, the state is reloaded immediately. */
 export interface Recovery {
-  /** For the callers that wait. */
+  /** The error with which waiting callers are rejected. */
   readonly error: ProglogError;
   /** The time until the next session, during which callers are rejected. */
   readonly pauseMs?: number;
@@ -35,7 +35,7 @@ export interface Recovery {
 
 export interface LeaderStateOptions<State> {
   readonly topics: Pick<Topics, "isLeading" | "servers">;
-  /** Calls back when another server may lead. Returns a function that unsubscribes. */
+  /** Calls back when the leader may have changed. Returns a function that unsubscribes. */
   readonly onLeaderChange: (listener: () => void) => () => void;
   readonly clock: Clock;
   readonly notLeader: () => ProglogError;
@@ -86,7 +86,7 @@ export class LeaderState<State> {
     });
   }
 
-  /** Reads the state again, unless that has happened since `state` was current. */
+  /** Fails the session and reloads the state, unless `state` has already been replaced. */
   fail(state: State, caught: unknown): void {
     if (this.current === state) this.#session?.fail(caught);
   }
@@ -158,8 +158,8 @@ export class LeaderState<State> {
 }
 
 /**
- * The changes that the next leader would have to read. Their number counts as well as their size: changes that
- * arrive slowly lie far apart among the records of other topics, so each of them needs a read of the disk.
+ * Tracks the state changes that the next leader would have to read. Their number counts as well as their size: changes
+ * that arrive slowly lie far apart among the records of other topics, so each of them needs its own disk read.
  */
 export class StateGrowth {
   readonly #clock: Clock;
@@ -168,7 +168,7 @@ export class StateGrowth {
   #changes = 0;
   #sinceMs: number;
 
-  /** The changes may be larger than the state by `slackBytes`. */
+  /** A rewrite is due once the changes exceed the size of the state by more than `slackBytes`. */
   constructor(clock: Clock, slackBytes: number) {
     this.#clock = clock;
     this.#slackBytes = slackBytes;
@@ -197,8 +197,8 @@ export class StateGrowth {
 }
 
 /**
- * Passes the batches of an internal topic to `onBatch`, with the offset from which their records count.
- * Resolves with the offset of the next record.
+ * Passes the batches of an internal topic to `onBatch`, with the offset of the first record to process. Resolves with
+ * the offset of the next record.
  */
 export async function scanTopic(
   log: PartitionReader,
@@ -214,7 +214,7 @@ export async function scanTopic(
       onBatch(batch, next);
       next = batchEndOffset(batch);
     }
-    // Records in memory are read without a turn of the event loop.
+    // Yield explicitly, because reading cached records does not yield to the event loop.
     await nextTurn();
     signal.throwIfAborted();
   }

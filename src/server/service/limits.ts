@@ -1,12 +1,12 @@
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** Topics in one response to a client that lists them. */
+/** The maximum number of topics in one list response. */
 export const topicsListedMax = 1_000;
-/** The approximate size of a response that lists topics. */
+/** The approximate maximum size of a response that lists topics. */
 export const topicsListedBytesMax: number = 1 * MiB;
 
-/** The buffer of a stream before its source is paused. */
+/** The bytes that a stream may buffer before its source is paused. */
 export const streamBufferBytesMax: number = 1 * MiB;
 /** The time per event loop turn for serving waiting streams. */
 export const tailTurnMs = 2;
@@ -25,15 +25,15 @@ export const callsMax = 200_000;
 /** A connection with less unread data than this receives responses even above the memory limit. */
 export const answersBytesMin: number = 64 * KiB;
 /**
- * The responses per check that are sent despite the memory limit on a connection that reads none. Its client may read
- * one stream only after it has received data on another.
+ * How many responses per check bypass the memory limit on a connection whose client is not reading. This avoids a
+ * deadlock if the client reads one stream only after receiving data on another.
  */
 export const answersForcedPerCheck = 8;
 /** After this many bytes of responses, a connection's further responses wait for the next event loop turn. */
 export const answersBytesPerTurn: number = 8 * MiB;
 /** While memory is short, one large response to a worker is allowed through after this time. */
 export const workAnswerPatienceMs = 1_000;
-/** The time from a revoked permission to closing a stream whose client does not read. */
+/** After a permission is revoked, a stream whose client is not reading is closed after this delay. */
 export const revokedLingerMs = 500;
 /** The interval and the timeout of pings on gRPC connections without traffic. */
 export const keepaliveIntervalMs = 30_000;
@@ -43,13 +43,19 @@ export const drainTimeoutMs = 10_000;
 
 /** Large batches of maximum size that a server holds for its readers. */
 export const largeBatchesMax = 2;
-/** The share of the memory for callers that one large batch, or one large record, waits for. */
+/**
+ * A large batch or record waits until enough memory is free, but for no more than this fraction of the memory for
+ * callers.
+ */
 export const largeBatchMeterFraction: number = 1 / 3;
-/** `heldEntries` take at most this fraction of the meter, so that a small server can still serve their readers. */
+/**
+ * `heldEntries` count for at most this fraction of the memory for callers, so that a small server can still serve the
+ * readers of those entries.
+ */
 export const heldEntriesMeterFraction: number = 1 / 2;
 /**
- * While others wait, a large batch stays in memory for this time, or for this multiple of the time
- * of its decompression, which limits the fraction of repeated work.
+ * While other batches wait, a large batch stays in memory for `largeBatchStayMs` or for `largeBatchStayPerLoad` times
+ * its load time, whichever is longer. This bounds the share of time spent on repeated decompression.
  */
 export const largeBatchStayMs = 1_000;
 export const largeBatchStayPerLoad = 16;
@@ -68,25 +74,28 @@ export const timeSpanBytes: number = 1 * MiB;
 /** A step of a search by timestamp ends with the batch that brings its decompressed bytes to this size. */
 export const timeStepInflatedBytesMax: number = 16 * MiB;
 /**
- * The spans of one index, and of all indexes in a process. The total allows one span for each of the two indexes of
- * every partition.
+ * The maximum number of spans per timestamp index and per process. The total allows one span for each of the two
+ * indexes of every partition.
  */
 export const timeSpansPerIndexMax = 16_384;
 export const timeSpansMax = 500_000;
-/** Searches by time of one subject that wait for their next step. */
+/** The maximum number of timestamp searches that one subject may have queued for their next step. */
 export const timeSearchesWaitingPerSubjectMax = 10_000;
-/** The time for the searches of one ListOffsets request. Kafka's clients wait for 30 s by default. */
+/** The time limit for the searches of one ListOffsets request. Kafka's clients wait for 30 s by default. */
 export const kafkaSearchMs = 20_000;
-/** One read of the stored groups or consumers. */
+/** The read size for loading the stored state of groups or consumers. */
 export const stateReadBytes: number = 256 * KiB;
 /**
- * The stored state of groups or consumers is rewritten after this many changes, and one more for each
- * `stateBytesPerChange` of its size. That is about what a small change takes on the disk, so rewrites add about as many
- * bytes as the changes.
+ * The stored state of groups or consumers is rewritten after this many changes, plus one for each `stateBytesPerChange`
+ * of its size. `stateBytesPerChange` is roughly the size of a small change on disk, so rewrites add about as many bytes
+ * as the changes.
  */
 export const stateChangesMin = 128;
 export const stateBytesPerChange = 256;
-/** Within this time after a rewrite, only the size of the changes counts, because they lie close together. */
+/**
+ * For this long after a rewrite, only the size of the changes can trigger another one. Their number is ignored, because
+ * they are close together on disk.
+ */
 export const stateRewritePauseMs = 5_000;
 /** Records that a search looks at in one turn of the event loop. */
 export const searchRecordsPerTurn = 20_000;
@@ -103,16 +112,19 @@ export const searchesMax = 4;
 export const searchesPerSubjectMax = 2;
 export const searchesWaitingPerSubjectMax = 64;
 
-/** Single records that share a proposal. The log does not split them, so this bounds their batch. */
+/**
+ * The maximum total size of single-record appends that share a Raft proposal. The log does not split them, so this
+ * bounds their batch.
+ */
 export const recordRunBytesMax: number = 16 * KiB;
-/** Topics of a list whose permissions are checked in one turn of the event loop. */
+/** When listing topics, the number of permission checks per event loop turn. */
 export const topicChecksPerTurn = 256;
-/** Subjects for which the server remembers the topics that lists hide from them, in up to 9 bytes for each topic. */
+/** The maximum number of subjects in the `HiddenTopics` cache. Each takes up to 9 bytes per topic. */
 export const listSubjectsMax = 64;
 
-/** The characters of a client's pattern for names, and the instructions that it compiles to. */
+/** The maximum size of a client's name pattern, both in characters and in compiled instructions. */
 export const namePatternSizeMax = 4_096;
-/** The estimated instructions beyond which a pattern is not compiled. */
+/** A pattern whose estimated compilation cost exceeds this many instructions is rejected. */
 export const namePatternCostMax = 20_000;
-/** Instructions times characters that are matched in one turn of the event loop. */
+/** The pattern-matching work per event loop turn, measured as instructions times characters. */
 export const namePatternStepsPerTurn = 500_000;

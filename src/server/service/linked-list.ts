@@ -1,8 +1,8 @@
 import { RoundRobinQueue } from "#base";
 
 /**
- * A member of at most one list at a time. Tens of thousands of waiting streams move between lists
- * with every commit, and leave at any position. The links are in the members, so that this needs
+ * A member of an intrusive linked list, which is in at most one list at a time. Tens of thousands of waiting streams
+ * move between lists with every commit, and leave at any position. The links are in the members, so that this needs
  * neither a search nor an allocation.
  */
 export class Linked {
@@ -18,7 +18,7 @@ export class Linked {
     return this.#next !== this;
   }
 
-  /** Leaves its list, if it is in one. */
+  /** Removes this member from its list, if any. */
   unlink(): void {
     this.#previous.#next = this.#next;
     this.#next.#previous = this.#previous;
@@ -26,7 +26,7 @@ export class Linked {
     this.#next = this;
   }
 
-  /** Enters before `other`; at the end of the list if `other` is the list itself. */
+  /** Inserts this member before `other`, or at the end of the list if `other` is the list itself. */
   linkBefore(other: Linked): void {
     this.unlink();
     this.#previous = other.#previous;
@@ -74,12 +74,14 @@ export class LinkedList<T extends Linked> extends Linked {
   }
 }
 
-/** The same queue, in which subjects are served round robin. */
+/** A queue like `LinkedList` that serves subjects round robin. */
 export class LinkedRoundRobin<T extends Linked> {
-  /** One list for each subject. Members leave at any time, so it can be empty. */
+  /** One list per subject. A list can be empty, because members can unlink themselves at any time. */
   readonly #lists = new RoundRobinQueue<LinkedList<T>>();
 
-  /** The list to which the members of a subject are added. Do not keep it. */
+  /**
+   * The list to which the members of a subject are added. Do not keep a reference, because empty lists are discarded.
+   */
   of(subject: string): LinkedList<T> {
     let list = this.#lists.lastOf(subject);
     if (list === undefined) this.#lists.push(subject, (list = new LinkedList()));

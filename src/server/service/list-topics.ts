@@ -28,7 +28,7 @@ import { checkReadable, findPartition } from "./targets.ts";
 import { TopicIds } from "./topic-ids.ts";
 import type { ListedTopic, Topics } from "./topics.ts";
 
-/** The permission of a list; undefined without access control. */
+/** The permission checks for listing topics; undefined without access control. */
 type ListAccess = Pick<CallAccess, "allows" | "hiddenAmong"> | undefined;
 
 /** The size of a topic in a response, excluding its strings, and the size of a partition. */
@@ -98,7 +98,7 @@ async function searchTotals(
     if (steps >= limits.topicChecksPerTurn) {
       steps = 0;
       await nextTurn();
-      // The ACL may have changed.
+      // Fetch the marks again, because the ACL may have changed while yielding.
       hidden = access?.hiddenAmong(sorted);
     }
     if (hidden?.[at] === 1) continue;
@@ -108,7 +108,7 @@ async function searchTotals(
       if (hidden !== undefined) hidden[at] = 1;
       continue;
     }
-    // The response repeats the sums that it was sorted by, because the next page begins after them.
+    // The response must report the same sums that were used for sorting, because they are the cursor for the next page.
     const sums = sort === "name" ? undefined : sumsOf(from, topic);
     steps += sums?.partitions ?? 0;
     page.add({
@@ -151,7 +151,7 @@ async function findPage(
     const topic = sorted[at] as ListedTopic;
     if (access !== undefined && ++checks % limits.topicChecksPerTurn === 0) {
       await nextTurn();
-      // The ACL may have changed.
+      // Fetch the marks again, because the ACL may have changed while yielding.
       hidden = access.hiddenAmong(sorted);
     }
     if (hidden !== undefined && access?.allows(topic.name) === false) {
@@ -167,12 +167,15 @@ async function findPage(
   return { found, more: false };
 }
 
-/** The first topic whose name passes a test that all later ones pass too; the length if there is none. */
+/**
+ * Binary search for the index of the first topic whose name satisfies `passes`, or the length if none does. All later
+ * names must satisfy it too.
+ */
 function firstIndex(sorted: readonly ListedTopic[], passes: (name: string) => boolean): number {
   return firstIndexWhere(sorted.length, (at) => passes((sorted[at] as ListedTopic).name));
 }
 
-/** One topic of the list, with every change that was acknowledged before. Rejects with `UNKNOWN_LOG`. */
+/** Describes one topic, including every change that was acknowledged before the call. Rejects with `UNKNOWN_LOG`. */
 export async function describeTopic(
   from: Topics,
   name: string,

@@ -1,4 +1,4 @@
-/** Answers the methods of operators, for gRPC and HTTP alike. */
+/** Handles the admin methods for both gRPC and HTTP. */
 import { checkNotInternal, DEFAULT_TOPIC, ProglogError } from "#base";
 import type { ServerStatus } from "#base";
 import { isLeaderMethod, METHODS, topicFieldOf } from "#api/methods";
@@ -16,21 +16,21 @@ import type { RegistryControl } from "./schema-registry.ts";
 import type { Topics } from "./topics.ts";
 
 /**
- * The methods that the leader answers, implemented by the agent. The permission is checked before the
- * call, except for consumer groups: only the leader knows their topics, and checks `access`. Methods that
- * change something reject with `NOT_LEADER` if no leader is reachable.
+ * The methods that the leader handles, implemented by the agent. The permission is checked before the call, except for
+ * consumer groups: only the leader knows their topics, and checks `access`. Methods that change something reject with
+ * `NOT_LEADER` if no leader is reachable.
  */
 export interface ClusterControl {
   ask<Name extends LeaderMethodName>(
     name: Name,
     request: ControlRequest<Name>,
     access?: CallAccess,
-    /** Aborted at the deadline of the caller. It ends the attempts to transfer the leadership. */
+    /** Aborted at the caller's deadline, which stops any attempts to transfer leadership. */
     signal?: AbortSignal,
   ): Promise<ControlResponse<Name>>;
 }
 
-/** What a server needs for the methods. A log that belongs to no cluster has only `topics`. */
+/** The dependencies of the admin methods. A log that is not part of a cluster has only `topics`. */
 export interface MethodHost {
   readonly topics: Topics;
   readonly control: ClusterControl | undefined;
@@ -80,7 +80,7 @@ export async function callMethod<Name extends ControlMethodName>(
   return answer as ControlResponse<Name>;
 }
 
-/** Where `log` names no topic, it names the whole log, which is also called `default`. */
+/** In methods that take no topic, the `log` field refers to the whole log, so it must be empty or `default`. */
 function checkLogName(name: string): void {
   if (name === "" || name === DEFAULT_TOPIC) return;
   throw new ProglogError("UNKNOWN_LOG", `there is no log named ${JSON.stringify(name)}`, {

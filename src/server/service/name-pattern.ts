@@ -5,7 +5,7 @@ import * as limits from "./limits.ts";
 
 /** A compiled pattern can cache 8 MiB of states, so discard it after one use. */
 export interface NamePattern {
-  /** The items whose whole name matches. Lets other work run in between. */
+  /** The items whose whole name matches. Yields to the event loop periodically. */
   filter<Item>(items: Iterable<Item>, nameOf: (item: Item) => string): Promise<Item[]>;
 }
 

@@ -1,7 +1,7 @@
 /**
- * Finds records by their own timestamps, which producers set in any order, for ListOffsets and for resets
- * of groups. The log has an index only for the times of appends. So a search reads the records that the
- * partition's `TimestampIndex` cannot exclude, and notes there what it has seen.
+ * Finds records by their own timestamps, which producers set in any order, for ListOffsets and for group resets. The
+ * log has an index only for append times. So a search reads the records that the partition's `TimestampIndex` cannot
+ * exclude, and adds the timestamps that it sees to that index.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
@@ -36,13 +36,13 @@ export interface TimedOffset {
 }
 
 export interface TimeSearch {
-  /** Empty if it is not known. */
+  /** The client's name; empty if unknown. */
   readonly subject: string;
   /** With `uncommitted`, the records of open and aborted transactions count too. */
   readonly isolation: Isolation;
   /**
-   * After this time, by `performance.now()`, the search rejects with `DEADLINE_EXCEEDED` if it must read
-   * more. The next one continues its work.
+   * The deadline, as a `performance.now()` value. A search that still has to read after it rejects with
+   * `DEADLINE_EXCEEDED`. A retry resumes where the search stopped.
    */
   readonly endMs: number;
   readonly signal?: AbortSignal | undefined;
@@ -62,7 +62,7 @@ const SEARCH_MEMORY_BYTES = baseLimits.batchBytesMax + baseLimits.smallInflatedB
 const budget = new SpanBudget();
 const slots = new SearchSlots(limits.timeSearchesWaitingPerSubjectMax);
 const largeLock = new Semaphore(1);
-/** A topic that is created again has other readers, and so other indexes. */
+/** Keyed by reader, so a recreated topic, which has new readers, gets new indexes. */
 const indexes: Record<Isolation, WeakMap<PartitionReader, TimestampIndex>> = {
   committed: new WeakMap(),
   uncommitted: new WeakMap(),
@@ -83,7 +83,7 @@ export async function newestRecord(
   search: TimeSearch,
 ): Promise<TimedOffset | undefined> {
   const end = endOf(log, search);
-  // A search that finds no record at the upper bound has lowered that bound.
+  // The loop terminates, because each search that finds no record at the upper bound lowers that bound.
   for (;;) {
     const boundMs = indexOf(log, search).newestBefore(end);
     if (boundMs < 0) return undefined;
@@ -126,7 +126,7 @@ async function firstBefore(
         const { to, newestMs, bytes } = step;
         if (to > next) budget.note(indexOf(log, search), next, { to, newestMs, bytes });
         next = to;
-        // A read from memory does not pass through the event loop.
+        // Yield explicitly, because a read from memory does not yield to the event loop.
         await nextTurn();
         return step.found;
       },
@@ -152,12 +152,12 @@ function unfinished({ topic, partition }: PartitionReader, at: number): ProglogE
 }
 
 /**
- * One read of a search. It looks at every record, because the newest time in a header can be the
- * producer's claim: in batches that release 0.2.0 has stored, and in those with snappy, lz4 or zstd.
+ * One read of a search. It examines every record, because the maximum timestamp in a batch header is unverified in
+ * batches stored by 0.2.0 and in batches compressed with snappy, lz4 or zstd.
  */
 class Step {
   found: TimedOffset | undefined;
-  /** The span of the batches that it has passed; it stays empty if a record is found. */
+  /** The exclusive end offset of the batches scanned so far. It does not advance if a record is found. */
   to: number;
   newestMs = -Infinity;
   bytes = 0;
@@ -192,7 +192,7 @@ class Step {
       if (reached === this.#end || this.bytes >= limits.timeStepInflatedBytesMax) break;
     }
     this.to = reached;
-    // A gap batch does not tell how much was read for it.
+    // The size of a gap batch does not reflect the bytes that were read for it, so assume a full read.
     if (reached < this.#end && batches.some(isGapBatch))
       this.bytes = Math.max(this.bytes, limits.timeSpanBytes);
   }
@@ -208,7 +208,7 @@ class Step {
       this.bytes += limits.timeSpanBytes;
     }
     if (this.to > this.#from) return;
-    // A longer read-ahead would carry the search through records that it can skip.
+    // Limit the fetch to this span. A longer read-ahead would make the search scan records that it could skip.
     const limit = spans.find(({ to }) => to > this.#from)?.to;
     throw new ColdRead((subject, signal) => cold.fetch(subject, signal, limit));
   }
@@ -221,7 +221,7 @@ class Step {
     } catch (error) {
       if (!isUnreadable(error)) throw error;
       this.bytes += limits.timeStepInflatedBytesMax;
-      // Without its records, the batch counts as a whole, so that a consumer misses none of them.
+      // The records are unreadable, so match the whole batch by its header. That way a consumer skips none of them.
       const { attributes, baseOffset, baseTimestamp, maxTimestamp } = readBatchHeader(batch);
       const isStamped = (attributes & BATCH_ATTRIBUTES.logAppendTime) !== 0;
       const timestamp = isStamped ? maxTimestamp : Math.max(baseTimestamp, maxTimestamp);

@@ -1,7 +1,7 @@
 import type { CallSchemaRegistryRequest, CallSchemaRegistryResponse } from "#base";
 import type { CallAccess } from "./access/call-access.ts";
 
-/** Confluent's REST API for schemas. HTTP has its routes, and gRPC carries them in one method. */
+/** Confluent's Schema Registry REST API. HTTP serves its routes directly, and gRPC tunnels them through one method. */
 export interface RegistryControl {
   /**
    * Checks the permissions for the subjects of the request. Errors that the API defines are returned as responses; the

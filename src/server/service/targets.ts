@@ -1,4 +1,4 @@
-/** The partition that a request of gRPC or HTTP names. */
+/** Resolves the partition that a gRPC or HTTP request names. */
 import type { RequestedTarget, RequestedTopic } from "#api/codecs";
 import {
   checkNotInternal,
@@ -15,12 +15,12 @@ import type { CallAccess } from "./access/call-access.ts";
 import type { PartitionTails, Tails } from "./tails/tails.ts";
 import type { PartitionReader, Topics } from "./topics.ts";
 
-/** What a call may use; undefined without access control. */
+/** The permission checks of a call; undefined without access control. */
 export type Access = Pick<CallAccess, "allows" | "check"> | undefined;
 
 /**
- * The partition that a request names; an empty name means `default`. That topic never gets more
- * partitions, so `UNKNOWN_LOG` for another one is thrown here, without asking the leader.
+ * The partition that a request names; an empty name means `default`. That topic never gets more partitions, so
+ * `UNKNOWN_LOG` for any partition but 0 is thrown here, without asking the leader.
  */
 export function partitionIn({
   log,
@@ -35,8 +35,8 @@ export function partitionIn({
 }
 
 /**
- * The partition for an append. The leader finds out whether the topic exists. Throws
- * `PERMISSION_DENIED`, `INVALID_ARGUMENT` for an internal topic, and like `partitionIn`.
+ * The partition for an append. The leader finds out whether the topic exists. Throws `PERMISSION_DENIED`,
+ * `INVALID_ARGUMENT` for an internal topic, and the errors of `partitionIn`.
  */
 export function targetOf(
   request: RequestedTarget,
@@ -50,7 +50,7 @@ export function targetOf(
   return partitionIn(isInternalName(log) ? { log, partition } : request);
 }
 
-/** Throws `UNAVAILABLE` if this server must not answer reads: its log may be empty or far behind. */
+/** Throws `UNAVAILABLE` if this server must not serve reads: its log may be empty or far behind. */
 export function checkReadable(topics: Topics): void {
   const refusal = topics.readRefusal?.();
   if (refusal !== undefined) throw refusal;
@@ -59,7 +59,8 @@ export function checkReadable(topics: Topics): void {
 /**
  * The readers of the partition that a request names. Returns a promise if this server must first catch up: for a
  * linearizable request, and if it does not know the topic, or only an earlier one with its name. Throws or rejects with
- * `PERMISSION_DENIED`, like `checkReadable`, and with `UNKNOWN_LOG` as well if another topic has the name now.
+ * `PERMISSION_DENIED`, the error of `checkReadable`, or `UNKNOWN_LOG`, which includes the case that the topic was
+ * deleted and recreated.
  */
 export function tailsOf(
   tails: Tails,
@@ -70,7 +71,7 @@ export function tailsOf(
   access?.check(request.log);
   const of = partitionIn(request);
   checkReadable(tails.topics);
-  // The topic that this server knows may have been deleted and created again.
+  // A linearizable request skips the local lookup, because the topic may have been deleted and recreated.
   const known = request.linearizable === true ? undefined : tails.topics.partition(of);
   const isMeant = known !== undefined && epochFits(known, request);
   return isMeant ? tails.of(known) : findTails(tails, of, request, signal);
@@ -85,28 +86,28 @@ function epochFits(
   return epoch === undefined || (epoch >= topicEpochMin && (asked ?? epoch) === epoch);
 }
 
-/** Whether this server does not have the record yet that a request waits for. */
+/** Whether this server is still missing the record that the request waits for. */
 export function isBehind(log: PartitionReader, request: Freshness): boolean {
   return neededEnd(log, request) > log.highWatermark;
 }
 
 /**
- * Where a read ends that does not follow the log: before the first open transaction, unless the request
- * needs records behind that, for which it then waits.
+ * The end offset of a read that does not follow the log. The read stops before the first open transaction, unless the
+ * request needs later records, in which case it waits for them.
  */
 export function endOfRead(log: PartitionReader, request: Freshness): number {
   if (request.linearizable === true) return log.highWatermark;
   return Math.max(log.stableOffset, neededEnd(log, request));
 }
 
-/** What a request must see. */
+/** How up to date the data for a request must be. */
 export interface Freshness extends RequestedTopic {
   readonly minOffset: number | undefined;
   readonly linearizable?: boolean | undefined;
 }
 
 function neededEnd({ topicId }: PartitionReader, { minOffset, topicEpochMin }: Freshness): number {
-  // The offset is that of an earlier topic with this name.
+  // Ignore `minOffset`, because it refers to an earlier topic with the same name.
   if (topicEpochMin !== undefined && topicEpochMin < topicId) return 0;
   return minOffset === undefined ? 0 : minOffset + 1;
 }

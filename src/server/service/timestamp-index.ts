@@ -1,15 +1,15 @@
 /**
- * What searches by time have learned about partitions. A committed record never changes its timestamp,
- * and no record is inserted before it. So the largest timestamp that a search has seen in a range of
- * offsets stays an upper bound after retention, compaction and erasure, and nothing must be invalidated.
+ * An in-memory index that timestamp searches build as they read a partition. A committed record never changes its
+ * timestamp, and no record is inserted before it. So the largest timestamp that a search has seen in a range of offsets
+ * stays an upper bound after retention, compaction and erasure, and nothing needs to be invalidated.
  *
- * The newest time in a batch's header can be wrong, so an index on the disk would need a decompression for every
- * append. The price of this one is that the first search on each leader reads the partition.
+ * The maximum timestamp in a batch's header can be wrong, so an index on the disk would need a decompression for every
+ * append. The drawback of the in-memory index is that the first search on each leader reads the partition.
  */
 import { firstIndexWhere } from "#base";
 import * as limits from "./limits.ts";
 
-/** The offsets from the end of the previous span on. */
+/** A range of offsets that starts at the end of the previous span. */
 export interface Span {
   /** The exclusive end offset of the span. */
   readonly to: number;
@@ -47,7 +47,7 @@ export class TimestampIndex {
     return next;
   }
 
-  /** No record before the offset `end` has a later timestamp. */
+  /** Returns an upper bound for the timestamps of all records before the offset `end`. */
   newestBefore(end: number): number {
     let [next, newestMs] = [this.#from, -Infinity];
     for (const span of this.#spans) {
@@ -58,7 +58,7 @@ export class TimestampIndex {
     return next < end ? Infinity : newestMs;
   }
 
-  /** Replaces what is known of the offsets from `from` to the end of `read`. */
+  /** Records the result of a read, replacing the spans from `from` to the end of `read`. */
   note(from: number, read: Span): void {
     const spans = this.#spans;
     if (read.to <= this.#from || from > (spans.at(-1)?.to ?? this.#from)) return;
@@ -83,11 +83,11 @@ export class TimestampIndex {
   shrinkTo(countMax: number): void {
     if (this.spanCount <= countMax) return;
     const totalBytes = this.#spans.reduce((sum, { bytes }) => sum + bytes, 1);
-    // Any two neighbours that stay apart have more bytes than this, which limits their number.
+    // Any two neighbours that are not joined exceed this size together, which bounds the number of spans.
     this.#spans = joined(this.#spans, (2 * totalBytes) / (countMax - 1));
   }
 
-  /** The position of the span with an offset, or the number of spans. */
+  /** The position of the span that contains `offset`, or the number of spans if none does. */
   #positionOf(offset: number): number {
     return firstIndexWhere(this.#spans.length, (at) => (this.#spans[at] as Span).to > offset);
   }
@@ -108,12 +108,12 @@ function joined(spans: readonly Span[], bytesMax: number): Span[] {
 }
 
 /**
- * Keeps the spans of all indexes below a limit. The largest indexes become coarser, and none is dropped:
- * a request for more partitions than a cache holds would read all of them each time.
+ * Keeps the spans of all indexes below a limit. The largest indexes become coarser, but none is evicted. With eviction,
+ * a request for more partitions than the cache holds would reread all of them each time.
  */
 export class SpanBudget {
   readonly #spansMax: number;
-  /** An index lives as long as its partition. */
+  /** Weak references, so that an index lives only as long as its partition. */
   #indexes: WeakRef<TimestampIndex>[] = [];
   #added = 0;
 
@@ -134,7 +134,7 @@ export class SpanBudget {
     this.#grow(Math.max(0, index.spanCount - before));
   }
 
-  /** One half of the limit is for what a shrink leaves, and the other for the growth until the next. */
+  /** Shrinks the indexes to half of the limit, which leaves the other half for growth until the next shrink. */
   #grow(count: number): void {
     const half = this.#spansMax / 2;
     this.#added += count;

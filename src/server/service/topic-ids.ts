@@ -37,7 +37,7 @@ export class TopicIds {
     return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
   }
 
-  /** The number of the topic with this id; undefined if the id is of another cluster. */
+  /** The number of the topic with this id; undefined if the id belongs to another cluster. */
   numberIn(id: string): number | undefined {
     const { numbers } = this.#cluster;
     const known = numbers.get(id);

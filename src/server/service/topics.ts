@@ -21,10 +21,10 @@ import type {
 } from "#base";
 
 /**
- * The topics of the cluster, as every protocol uses them. `default` is one of them, with the id 0 and
- * one partition. `ClusterLog` implements this; the agent connects them.
+ * The topics of the cluster, as every protocol uses them. `default` is one of them, with the id 0 and one partition.
+ * `ClusterLog` implements this; the agent passes it to the protocols.
  *
- * Lookups see what this server knows to be committed, and return undefined for the rest.
+ * Lookups see only the state that this server knows to be committed, and otherwise return undefined.
  */
 export interface Topics {
   named(name: string): TopicState | undefined;
@@ -37,8 +37,8 @@ export interface Topics {
   partition(of: TopicPartition): PartitionReader | undefined;
 
   /**
-   * The records of a partition from an offset up to `to` or the stable offset, without markers and
-   * aborted records. It answers from memory, and so estimates where old transactions are.
+   * Counts the records of a partition from an offset up to `to` or the stable offset, without markers and aborted
+   * records. It uses only in-memory state, so the positions of old transactions are estimated.
    */
   countRecords(
     of: Pick<PartitionReader, "topicId" | "partition">,
@@ -91,12 +91,12 @@ export interface Topics {
   readBarrier(signal?: AbortSignal): Promise<void>;
 
   /**
-   * Why clients must not read records, offsets and topics from this server now: it has no cluster, or
-   * is behind. Undefined if they may.
+   * Returns an error if clients must not read records, offsets or topics from this server now, because it has not
+   * joined a cluster or is behind.
    */
   readRefusal?(): ProglogError | undefined;
 
-  /** For records that are accepted now, and appended later with `isChecked`. */
+  /** Validates records that are accepted now but appended later with `isChecked`. */
   readonly validator?: RecordValidator | undefined;
 
   servers(): ServersInfo;
@@ -107,7 +107,7 @@ export interface Topics {
   /** Whether the log has `LARGE_RECORDS_LEVEL`, or all servers support it. */
   readonly takesLargeRecords?: boolean;
 
-  /** Whether the leader is known, and any leader rejects appends with an outdated `partitionCount`. */
+  /** Whether the leader is known, and every possible leader rejects appends with an outdated `partitionCount`. */
   readonly isPlacementAlwaysChecked?: boolean;
 
   /**
@@ -122,13 +122,13 @@ export interface Topics {
   /** The retention of `default`, which has no settings; 0: no limit. */
   readonly retention: RetentionSettings;
 
-  /** The removed records on this server's disk. */
+  /** The status of removed records that still take up space on this server's disk. */
   readonly reclaimStatus: ReclaimStatus;
 }
 
 /**
- * The topics that lists show, with their sizes. Lists omit `default`, because programs delete all
- * topics that they get.
+ * The topics that appear in listings, with their sizes. `default` is omitted, because some programs delete every topic
+ * that is listed.
  */
 export interface TopicList {
   /** In the order of their creation. */
@@ -146,7 +146,7 @@ export interface ListedTopic extends TopicState {
     readonly lowestOffset: number;
     readonly nextOffset: number;
     readonly stableOffset: number;
-    /** With the records that compaction has kept. */
+    /** Includes the records that compaction has kept. */
     readonly sizeBytes: number;
     /** The first offset that no round of compaction has covered, and the size from there on. */
     readonly ownLowestOffset: number;
@@ -167,7 +167,7 @@ export interface PartitionReader extends TopicPartition {
   /** One past the highest committed offset. */
   readonly highWatermark: number;
   /**
-   * The first offset of the oldest open transaction, but at least the lowest offset. Without one, it is
+   * The first offset of the oldest open transaction, but at least the lowest offset. With no open transaction, it is
    * the high watermark.
    */
   readonly stableOffset: number;
@@ -218,10 +218,10 @@ export interface PartitionReader extends TopicPartition {
    */
   readonly erasures: number;
 
-  /** Use `isOutdated`. */
+  /** Do not call this directly; use `isOutdated`. */
   hasChanged?(erasures: number, from: number, to: number): boolean;
 
-  /** Whether this or another server may have packed the records into other batches. */
+  /** Whether this or another server may have repacked the records into different batches. */
   readonly isCompacted?: boolean;
 
   /** Whether a record was erased. In its batch, it looks like one that was appended without content. */
@@ -230,7 +230,9 @@ export interface PartitionReader extends TopicPartition {
   /** The number of erased offsets in a range. */
   erasedIn?(range: { readonly from: number; readonly to: number }): number;
 
-  /** The batches of a read at `offset`, or the first of them, with gaps in place of the erased records. */
+  /**
+   * Replaces erased records with gaps in the batches of a read at `offset`. May return only the first of the batches.
+   */
   skipErased?(batches: readonly Uint8Array[], offset: number): Promise<readonly Uint8Array[]>;
 
   /** The index of the latest erasure in this partition, the same on all servers; undefined without one. */
@@ -238,7 +240,7 @@ export interface PartitionReader extends TopicPartition {
 
   /** If this is a result of `Tails.decoded`: the same view of another partition. */
   viewOf?(other: PartitionReader): PartitionReader;
-  /** In a decoded view: the size that a replaced record of a batch from `read` has in the log. */
+  /** In a decoded view, returns the stored size of a record that was decoded. `batch` must come from `read`. */
   storedBytesOf?(batch: Uint8Array, offset: number): number | undefined;
 }
 
@@ -276,9 +278,9 @@ export async function offsetsSince(
 }
 
 /**
- * Whether batches must be read again, because their records may have been erased or compacted since
- * `log.erasures` had this value. That number alone also changes with other records and topics. Without
- * batches, each change of the partition counts.
+ * Whether batches must be read again, because their records may have been erased or compacted since `log.erasures` was
+ * `erasures`. Comparing the counter is not enough, because it also changes for other records and topics. If `batches`
+ * is empty, any change to the partition counts.
  */
 export function isOutdated(
   log: PartitionReader,

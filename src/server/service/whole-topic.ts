@@ -52,9 +52,9 @@ export function inPartition(error: ProglogError, partition: number): ProglogErro
 const keylessRequests = new WeakMap<PartitionReader | Topics, number>();
 
 /**
- * The number of partitions for which to place keys; the append must state it. If every leader checks it,
- * a guess is enough, so a server that is behind does not wait. Otherwise, a missing topic is created
- * if `create` is set.
+ * Returns the partition count to use for partitioning keys, which the append must then include. If every leader
+ * validates that count, a guess is enough, so a lagging server does not wait. If not, this server catches up first, and
+ * creates a missing topic if `create` is set.
  */
 export async function partitionCountFor(
   topics: Topics,
@@ -76,8 +76,8 @@ export async function partitionCountFor(
 }
 
 /**
- * Chooses the partitions for the records of one request. Those without a key share one partition,
- * and those of the next request get the next one.
+ * Chooses the partitions for the records of one request. All keyless records go to the same partition, which rotates
+ * from request to request.
  */
 export function partitionerOf(
   topics: Topics,
@@ -97,8 +97,8 @@ export function partitionerOf(
 }
 
 /**
- * Creates a topic, unless it exists, by an append for an offset that it cannot have. An append tells the
- * leader to which subject's share the topic counts, and may use the reserve.
+ * Creates a topic if it does not exist, by sending an append with an impossible expected offset. An append is used
+ * because it tells the leader which subject's share the topic counts against, and may use the reserved capacity.
  */
 export async function createByAppend(
   topics: Topics,

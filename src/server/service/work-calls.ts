@@ -1,4 +1,4 @@
-/** What gRPC and HTTP do around the call of a worker: permissions, the end of a wait, and memory. */
+/** The handling of worker calls that gRPC and HTTP share: permissions, cancellation of polls, and memory accounting. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   checkSchedule,
@@ -45,7 +45,7 @@ export interface WorkCallsOptions {
   readonly clock?: Pick<Clock, "monotonic"> | undefined;
 }
 
-/** One call at its port. */
+/** The transport-specific context of one worker call. */
 export interface WorkCall<T> {
   /** Undefined without access control. */
   readonly access: CallAccess | undefined;
@@ -57,7 +57,7 @@ export interface WorkCall<T> {
   readonly encode: (response: WorkResponse) => T;
 }
 
-/** The objects of a decoded result, output or header, or of a leased record. An estimate. */
+/** The estimated heap size of a decoded result, output or header, or of a leased record. */
 const OBJECT_BYTES = 200;
 
 let workLimit: ElementLimit | undefined;
@@ -73,7 +73,7 @@ export function workBudget(): ElementBudget {
   return new ElementBudget(workLimit);
 }
 
-/** Whether a call waits if there is no lease for it. */
+/** Whether the call is a long poll, which waits if no lease is available. */
 export function isPoll({ results, waitMs, maxLeases }: WorkRequest): boolean {
   return results.length === 0 && waitMs > 0 && maxLeases > 0;
 }
@@ -89,7 +89,7 @@ export class WorkCalls {
   readonly #polls = new Set<AbortController>();
   #stopped: ProglogError | undefined;
   #largeAnswerAtMs = -Infinity;
-  /** The objects of the requests that the consumers have not finished. */
+  /** The memory of the decoded requests that `WorkControl` is still processing. */
   #runningBytes = 0;
 
   constructor({
@@ -154,7 +154,10 @@ export class WorkCalls {
     );
   }
 
-  /** The meter forgets a request when its connection closes, but the consumers keep it until it is finished. */
+  /**
+   * Limits the memory of running requests separately: the meter stops counting a request when its connection closes,
+   * but `WorkControl` keeps the request until it finishes.
+   */
   async #run<T>(bytes: number, subject: string, run: () => Promise<T>): Promise<T> {
     if (this.#runningBytes + bytes > this.#meter.bytesMax) {
       const message = "the server does not have enough memory for the request: retry it later";
@@ -232,8 +235,9 @@ export class WorkCalls {
   }
 
   /**
-   * One append can complete thousands of polls, and the meter would then close the connections of workers that do read.
-   * An occasional response is allowed anyway, so that the meter closes the connections that hold the memory.
+   * Rejects a large response while memory is short. One append can complete thousands of polls, and the meter would
+   * then close the connections of workers that do read. An occasional response is allowed anyway, so that the meter
+   * closes the connections that hold the memory.
    */
   #checkMemory(bytes: number, subject: string | undefined): void {
     const nowMs = this.#clock.monotonic();

@@ -1,8 +1,8 @@
 /**
- * Every case in which a server's response depends on the client's library. Each row names the defect, and
- * recognizes the client as narrowly as the protocol allows, because a workaround for one client can break another.
+ * Every case in which a server's response depends on the client's library. Each entry names the defect, and recognizes
+ * the client as narrowly as the protocol allows, because a workaround for one client can break another.
  *
- * `npm run prove -- client-matrix` runs each row against the real client.
+ * `npm run prove -- client-matrix` runs each entry against the real client.
  */
 import type { Isolation } from "#base";
 
@@ -12,7 +12,7 @@ export interface ClientSoftware {
   readonly version: string;
 }
 
-/** What a Kafka request and its connection reveal about the client. */
+/** The facts that a Kafka request and its connection reveal about the client. */
 export interface KafkaClientTraits {
   /** The version of the request. */
   readonly version: number;
@@ -25,11 +25,11 @@ const PLATFORMATIC = "platformatic-kafka";
 
 export const WORKAROUNDS = {
   /**
-   * `@platformatic/kafka` 1.x crashes with a TypeError if Metadata omits its former coordinator. Dead brokers harm
+   * `@platformatic/kafka` 1.x crashes with a TypeError if Metadata omits its previous coordinator. Dead brokers harm
    * other clients: franz-go keeps dialing its coordinator, and admin clients ask each broker for its groups.
    *
-   * The client names itself only to its first server. The others recognize it because it always asks for authorized
-   * operations, unlike franz-go 1.18, which also leaves connections unnamed (twmb/franz-go#1298). Early
+   * The client identifies itself only to its first server. The other servers recognize it because it always asks for
+   * authorized operations, unlike franz-go 1.18, which also leaves connections unnamed (twmb/franz-go#1298). Early
    * releases of 2.x ask for them too, so they match on servers that have not seen their name.
    */
   listDeadBrokers({ version, software }: KafkaClientTraits, asksForOperations: boolean): boolean {

@@ -22,7 +22,7 @@ interface KindState {
   /** By status code; each has its own series. */
   readonly outcomes: Map<string, Labels>;
   inFlight: number;
-  // Since the last collection. Updating the registry for every message would be too slow.
+  // These counters accumulate between collections. Updating the registry for every message would be too slow.
   receivedMessages: number;
   receivedBytes: number;
   sentMessages: number;

@@ -16,7 +16,7 @@ export interface Definition {
 const CALL = ["service", "method"];
 /** Only the oldest 200 partitions have metrics of their own. */
 const TOPIC = ["topic", "partition"];
-/** In each gauge, only the pairs with the largest values have a series. */
+/** Each gauge exports series only for the group and topic pairs with the largest values. */
 const GROUP = ["group", "topic"];
 
 /**

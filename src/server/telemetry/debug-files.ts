@@ -21,7 +21,7 @@ export class DebugFiles {
   readonly #timer: NodeJS.Timeout;
   #hasFailed = false;
 
-  /** Throws the error of the file system when the directory cannot be written to. */
+  /** Throws the file system error if the directory is not writable. */
   constructor(directory: string, render: () => string, log: Observer["log"]) {
     mkdirSync(directory, { recursive: true });
     const name = `${process.pid}-${randomBytes(4).toString("hex")}.log`;

@@ -1,14 +1,14 @@
-/** From a read in memory to a typical timeout: 100 µs to 10 s. */
+/** Latency buckets, from an in-memory read to a typical timeout: 100 µs to 10 s. */
 export const SECONDS_BOUNDS: readonly number[] = [
   0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10,
 ];
 
-/** From a small record to the largest message: 64 B to 4 MiB. */
+/** Size buckets, from a small record to the largest message: 64 B to 4 MiB. */
 export const BYTES_BOUNDS: readonly number[] = [
   64, 256, 1_024, 4_096, 16_384, 65_536, 262_144, 1_048_576, 4_194_304,
 ];
 
-/** For numbers of items in a group. */
+/** Buckets for item counts. */
 export const COUNT_BOUNDS: readonly number[] = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 5_000];
 
 /**

@@ -60,8 +60,7 @@ export class LineWriter {
       this.#hasFailed = true;
       this.#onDropped(lines.length);
     };
-    // A disk that fills up usually takes the first part of a line: the next one must not be joined
-    // to it.
+    // A write to a full disk usually leaves a partial line, so start on a new line after a failure.
     const text = (this.#hasFailed ? "\n" : "") + lines.join("");
     this.#hasFailed = false;
     try {
@@ -80,6 +79,6 @@ const survived = new WeakSet<EventEmitter>();
 function surviveErrorsOf(stream: EventEmitter): void {
   if (survived.has(stream)) return;
   survived.add(stream);
-  // The callback of the write that failed has counted its lines.
+  // The error can be ignored, because the callback of the failed write counts the lost lines.
   stream.on("error", () => undefined);
 }

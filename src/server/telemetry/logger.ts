@@ -22,7 +22,7 @@ export class Logger {
   readonly #writer: LineWriter;
 
   constructor(options: LoggerOptions) {
-    // Loaded here, because a server inside a program has no logs by default.
+    // Loaded lazily, because an embedded server does not log by default.
     const { pino } = require("pino") as typeof Pino;
     const { level, format, onDropped } = options;
     const writer = new LineWriter(options.sink, onDropped);
@@ -31,7 +31,7 @@ export class Logger {
     this.#pino = pino(
       {
         level,
-        // Without process id and host name: the collector of the logs adds the source.
+        // Omit the process id and host name, because the log collector adds the source.
         base: null,
         messageKey: "event",
         timestamp: pino.stdTimeFunctions.isoTime,
@@ -49,7 +49,7 @@ export class Logger {
   log(level: LogLevel, event: string, fields: Fields = {}): void {
     if (!this.isEnabled(level)) return;
     this.#pino[level](redacted(fields), event);
-    // After an error the process may end before the next turn of the event loop.
+    // Flush immediately, because the process may exit before the next event loop turn.
     if (level === "error") this.flush();
   }
 
@@ -61,7 +61,7 @@ export class Logger {
 /** The fixed fields of a line; the others belong to the event. */
 const FRAME: ReadonlySet<string> = new Set(["level", "time", "event"]);
 
-/** `proglog: warn log.torn-tail-cut bytes=17`. */
+/** Formats a JSON log line as text, such as `proglog: warn log.torn-tail-cut bytes=17`. */
 function asText(line: string): string {
   const fields = JSON.parse(line) as Record<string, string | number | boolean>;
   const facts = Object.entries(fields)

@@ -74,7 +74,7 @@ function unsupported(variable: string, value: string, expected: string): Proglog
   return misconfigured(`${variable}: ${JSON.stringify(value)} is not supported: use ${expected}`);
 }
 
-/** `team=storage,zone=a`, with values in percent encoding. */
+/** Parses a list such as `team=storage,zone=a`, whose values are percent-encoded. */
 function readPairs(text: string): Record<string, string> {
   const pairs: Record<string, string> = {};
   for (const pair of text.split(",")) {

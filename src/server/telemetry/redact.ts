@@ -16,7 +16,7 @@ export function redacted(fields: Fields): Record<string, string | number | boole
   const clean: Record<string, string | number | boolean> = {};
   for (const [name, value] of Object.entries(fields)) {
     if (value === undefined) continue;
-    // A number of records is a count, not their content.
+    // A numeric `records` field is a count, not record content, so it is not redacted.
     const isCount = typeof value === "number" && name.endsWith("records");
     if (!isCount && SECRET.test(name.toLowerCase())) clean[plainText(name)] = REDACTED;
     else clean[plainText(name)] = typeof value === "string" ? plainText(value) : value;

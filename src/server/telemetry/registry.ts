@@ -21,7 +21,7 @@ export interface Metric {
 }
 
 const NO_LABELS: Labels = Object.freeze({});
-/** The label value of the series for all labels beyond the limit. */
+/** The label value of the overflow series, which collects all label sets beyond the series limit. */
 const OTHER = "other";
 
 /**
@@ -109,7 +109,8 @@ class SeriesOfMetric {
       return this.#findOrAdd(Object.fromEntries(Object.keys(labels).map((name) => [name, OTHER])));
     }
     const series = this.#findOrAdd(labels);
-    // Callers that create new label objects each time are found by text, so this map needs a limit.
+    // Some callers create a new label object each time, so this identity cache needs a limit. Their series are still
+    // found by text.
     if (this.#byLabels.size < 2 * baseLimits.metricSeriesMax) this.#byLabels.set(labels, series);
     return series;
   }

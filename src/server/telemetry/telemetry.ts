@@ -59,7 +59,7 @@ export interface Telemetry {
   close(): Promise<void>;
 }
 
-/** Throws the error of the file system if the debug directory cannot be written to. */
+/** Throws the file system error if the debug directory is not writable. */
 export function startTelemetry(options: TelemetryOptions): Telemetry {
   const registry = new Registry();
   const logger = loggerOf(options, registry);

@@ -9,7 +9,7 @@ import type { CallFacts, CallKind, Fields, Span } from "#base";
 import * as limits from "./limits.ts";
 import { plainText } from "./redact.ts";
 
-// The SDK is loaded at the start of a server that has an exporter.
+// The SDK is loaded lazily, and only by a server that has an exporter.
 const require = createRequire(import.meta.url);
 
 interface TracingOptions {
@@ -151,8 +151,8 @@ const GRPC_SERVER_ERRORS: ReadonlySet<string> = new Set([
 const CLIENT_LEFT = "499";
 
 /**
- * The outcome of a call for its span. Source: the same conventions. A status that the client caused
- * is not an error of a server span.
+ * The outcome of a call for its span. Source: OpenTelemetry semantic conventions. A status that the client caused is
+ * not an error of a server span.
  */
 export function outcomeOf(system: CallKind["system"], code: string): Outcome {
   if (system === "kafka") return { isError: code !== "OK", fields: {} };
@@ -181,7 +181,7 @@ interface TraceContext {
 
 const TRACEPARENT = /^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/;
 
-/** Parses a header `traceparent`; undefined if it is invalid. */
+/** Parses a `traceparent` header; undefined if it is invalid. */
 export function parseTraceparent(header: string | undefined): TraceContext | undefined {
   // No supported version of the header is longer.
   if (header === undefined || header.length > 128) return undefined;

@@ -17,7 +17,7 @@ type MatchRule = (match: Match, name: string, pattern: string) => boolean;
 const EVERY_NAME = /^\^?\.?[*+]+\$?$/;
 const QUOTED = /(?<=["'])[^"']+(?=["'])/g;
 
-/** Casbin with a model and its lines, of which it evaluates only those that can match. */
+/** Wraps a Casbin enforcer so that it evaluates only the policy lines that can match a request. */
 export class PolicyEnforcer {
   readonly #enforcer: Enforcer;
   readonly #lines: readonly Line[];
@@ -25,7 +25,7 @@ export class PolicyEnforcer {
   readonly #index: LineIndex;
   readonly #bySubject: LineIndex;
   #matchRule: MatchRule | undefined;
-  /** A line that allows ends the evaluation. */
+  /** Whether evaluation stops at the first line that allows the request. */
   readonly #endsAtAllow: boolean;
   /** Sets the lines that Casbin evaluates. */
   readonly #show: (lines: readonly Line[]) => void;
@@ -46,7 +46,7 @@ export class PolicyEnforcer {
     this.#show = (lines) => {
       if (assertion !== undefined) assertion.policy = lines as Line[];
     };
-    // `addFunction` does not replace a function of Casbin.
+    // Patch the function map directly, because `addFunction` does not replace Casbin's built-in functions.
     const { fm } = enforcer as unknown as { fm: { getFunctions(): Map<string, Match> } };
     for (const [title, match] of fm.getFunctions()) {
       if (!title.includes("Match")) continue;
@@ -82,9 +82,9 @@ export class PolicyEnforcer {
   }
 
   /**
-   * Whether there is a topic for which the subject has the action, even one that does not exist yet. Casbin decides
-   * only about names, so this tries the names and patterns in the subject's lines. False after
-   * `limits.policyLinesTriedMax` evaluated lines. Throws like `decide`.
+   * Whether there is a topic for which the subject has the action, even one that does not exist yet. Casbin can only
+   * evaluate concrete names, so this tries the names and patterns in the subject's lines. Gives up and returns false
+   * after `limits.policyLinesTriedMax` evaluated lines. Throws like `decide`.
    */
   allowsSomewhere(subject: string, action: Action): boolean {
     const { matcher, fields, request: parts } = this.#model;
@@ -96,7 +96,7 @@ export class PolicyEnforcer {
         (linesLeft -= lines.length) >= 0 &&
         this.#enforce(request, lines, standingFor(object, sample))[0];
       if (isTopicName(object)) return allowsAs(object);
-      // A model that only compares names takes a pattern for a name, which no topic can have.
+      // A model that only compares names treats a pattern as a literal name, which no topic can have.
       const isPattern = matcher.includes(`(${parts[1]},`) || matcher.includes("eval(");
       return (
         isPattern &&
@@ -105,7 +105,7 @@ export class PolicyEnforcer {
           .some(allowsAs)
       );
     };
-    // A matcher can add to a name, as in `keyMatch(r.obj, r.sub + "-*")`.
+    // A matcher can add a prefix or suffix to a name, as in `keyMatch(r.obj, r.sub + "-*")`.
     const inMatcher = matcher.match(QUOTED) ?? [];
     const added = matcher.includes("+") ? inMatcher : [];
     const formsOf = (name: string): string[] => [
@@ -124,8 +124,8 @@ export class PolicyEnforcer {
   }
 
   /**
-   * Whether a line allows the request that names its object, or that is for all objects in a policy
-   * where no line can deny. Throws like `decide`.
+   * Whether the request is allowed by a line that names its object or, in an allow-only policy, by a line for all
+   * objects. Throws like `decide`.
    */
   allowsByName(request: Request): boolean {
     const [, object] = request;
@@ -138,8 +138,8 @@ export class PolicyEnforcer {
   }
 
   /**
-   * Whether an allowing line matches the request because it names the action: it matches no other
-   * action in its place, and a pattern in it has the action as a word. Throws like `decide`.
+   * Whether an allow line matches the request and names its action explicitly. The line must not match an arbitrary
+   * action, and a pattern must contain the action as a whole word. Throws like `decide`.
    */
   namesAction(request: Request): boolean {
     const [subject, object, action] = request;
@@ -148,7 +148,8 @@ export class PolicyEnforcer {
       (name !== action || pattern.split(/[()|^$]/).includes(action)) && match(name, pattern);
     return this.#index.candidates(request).some((line) => {
       if (line[effect] === "deny") return false;
-      // If the model has deny rules, Casbin may report a match only for a deny line, so the line is tried as one.
+      // If the model has deny rules, Casbin may report a match only for a deny line, so evaluate this line as a deny
+      // line.
       const tried = this.#model.isAllowOnly || effect === -1 ? line : line.with(effect, "deny");
       const matches = (name: string): boolean =>
         this.#enforce([subject, object, name as Action], [tried], rule)[1].length > 0;
@@ -157,9 +158,9 @@ export class PolicyEnforcer {
   }
 
   /**
-   * Whether a line denies the request because of its object. A line that also matches `default`, such as
-   * a last line that denies everything, does not count, unless it misses `derived`: a topic with copies of
-   * the object's records. Throws like `decide`.
+   * Whether a line denies the request because of its object. A line that also matches `default`, such as a last line
+   * that denies everything, does not count, unless it fails to match `derived`, a topic that holds copies of the
+   * object's records. Throws like `decide`.
    */
   deniesObject(request: Request, derived: string = DEFAULT_TOPIC): boolean {
     if (this.#model.isAllowOnly) return false;
@@ -176,7 +177,7 @@ export class PolicyEnforcer {
     return this.#index.candidates(request).length <= limits.policyLinesPerTurn;
   }
 
-  /** Evaluates all lines, in several turns, to find those that Casbin cannot evaluate. */
+  /** Evaluates all lines, over several event loop turns, to find those that Casbin cannot evaluate. */
   async tryAll(request: Request): Promise<void> {
     for (let from = 0; from < this.#lines.length; from += limits.policyLinesPerTurn) {
       const some = this.#lines.slice(from, from + limits.policyLinesPerTurn);
@@ -198,8 +199,9 @@ export class PolicyEnforcer {
 }
 
 /**
- * Lets a pattern stand for one of its names. It matches itself, so that its own line applies even if the
- * sample is wrong, and the patterns that match the sample.
+ * Returns a rule under which the pattern `object` represents `sample`, a name that it should match. `object` then
+ * matches every pattern that matches the sample. It also matches itself, so that its own line applies even if the
+ * sample is wrong.
  */
 function standingFor(object: string, sample: string): MatchRule {
   return (match, name, pattern) =>
@@ -207,7 +209,8 @@ function standingFor(object: string, sample: string): MatchRule {
 }
 
 /**
- * Lets Casbin order the lines by priority itself. The roles are built in turns of the event loop.
+ * Loads the lines through an adapter, so that Casbin sorts them by priority itself. Role links are built over several
+ * event loop turns.
  */
 async function load(model: Model, lines: readonly PolicyLine[]): Promise<Enforcer> {
   const { newEnforcer, PolicyOp } = await import("casbin");

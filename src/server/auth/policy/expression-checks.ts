@@ -1,6 +1,6 @@
 /**
- * What the text of a Casbin expression says: a model's matcher, or a rule for `eval` in a policy
- * line. Casbin writes `r.sub` as `r_sub`.
+ * Static checks of a Casbin expression, which is a model's matcher, or a rule for `eval` in a policy line. Casbin
+ * writes `r.sub` as `r_sub`.
  */
 import { shown } from "../untrusted-text.ts";
 
@@ -14,9 +14,9 @@ const REPLACEMENT = "[^/]+";
 const LITERAL = /"[^"]*"|'[^']*'/g;
 
 /**
- * Returns what Casbin would not report about an expression, or undefined. Casbin takes an unknown
- * function's result and an unknown attribute for undefined: `!isBlocked(r.sub)` is true for every
- * subject, and a line that denies by `r.sub.Team` never matches.
+ * Returns a mistake in the expression that Casbin would silently accept, or undefined. Casbin treats an unknown
+ * function's result and an unknown attribute as undefined: `!isBlocked(r.sub)` is true for every subject, and a line
+ * that denies by `r.sub.Team` never matches.
  */
 export function problemOfExpression(
   expression: string,

@@ -11,9 +11,7 @@ const EFFECTS = ["allow", "deny"] as const;
 /** Returns why a field of a policy line cannot be used, or undefined if it can. */
 export type FieldCheck = (field: string) => string | undefined;
 
-/**
- * The word that each kind of line begins with (`p`, `g`), and one check for each field after it.
- */
+/** Maps each line type (`p`, `g`) to the checks for its fields, one per field. */
 export function fieldChecksOf(model: PolicyModel): ReadonlyMap<string, readonly FieldCheck[]> {
   const checks = new Map<string, readonly FieldCheck[]>();
   for (const [name, { tokens }] of model.casbin.model.get("p") ?? []) {
@@ -30,8 +28,8 @@ export function fieldChecksOf(model: PolicyModel): ReadonlyMap<string, readonly 
 }
 
 /**
- * The positions of the fields in which `*` is a name like any other. Casbin's functions, such as
- * `keyMatch`, would take it for every name.
+ * The positions of the fields in which `*` is a literal name. Only Casbin's functions, such as `keyMatch`, treat it as
+ * a wildcard.
  */
 export function nameFieldsOf({ roles, request, fields, matcher }: PolicyModel): number[] {
   const [subject, object] = request;
@@ -54,9 +52,7 @@ function checkOfField(model: PolicyModel, field: string): FieldCheck {
   return (pattern) => problemOfPattern(matcher, pattern);
 }
 
-/**
- * Casbin evaluates only lines of `p` unless the program asks for others, which a server does not.
- */
+/** The server evaluates only `p` lines, so a deny rule of another type (such as `p2`) would be silently ignored. */
 function checkOfUnusedField(_model: PolicyModel, field: string): FieldCheck {
   if (!field.endsWith("_eft")) return acceptAll;
   return (effect) => (effect === "deny" ? "denies, but only lines of p are evaluated" : undefined);
@@ -64,7 +60,7 @@ function checkOfUnusedField(_model: PolicyModel, field: string): FieldCheck {
 
 const acceptAll: FieldCheck = () => undefined;
 
-/** Casbin reads priorities with `parseInt`. One that is not a number leaves the order undefined. */
+/** Casbin reads priorities with `parseInt`. A non-numeric priority leaves the order undefined. */
 const checkPriority: FieldCheck = (field) =>
   /^-?\d{1,15}$/.test(field) ? undefined : `has the priority ${shown(field)}, not an integer`;
 

@@ -5,30 +5,28 @@ import type { PolicyModel } from "./model.ts";
 import { alternativesOf } from "./terms.ts";
 import type { Term } from "./terms.ts";
 
-/** A subject, an object and an action. */
 export type Request = readonly [subject: string, object: string, action: Action];
 /** The fields of a `p` line. */
 export type Line = string[];
 
 const OBJECT = 1;
 
-/** Lines by what a request must have to match them. */
+/** Line positions, keyed by the values that a request needs for `terms` in order to match the line. */
 interface TermTable {
   readonly terms: readonly Term[];
   readonly positions: Map<string, number[]>;
 }
 
 /**
- * Finds the few lines that can match a request, because Casbin takes microseconds for each line
- * that it evaluates. Whether a line does match, and what follows from it, remains Casbin's
- * decision.
+ * Finds the few lines that can match a request, because Casbin takes microseconds for each line that it evaluates.
+ * Casbin still decides whether a line really matches, and with what effect.
  */
 export class LineIndex {
   readonly #lines: readonly Line[];
   readonly #tables: readonly TermTable[] | undefined;
   /** Subjects that the matcher itself names: every line can match them. */
   readonly #named: ReadonlySet<string>;
-  /** By role definition and name: the roles that the name has directly. */
+  /** The directly assigned roles, keyed by role definition and name. */
   readonly #roles = new Map<string, string[]>();
 
   private constructor(lines: readonly Line[], model: PolicyModel, ignoresObject: boolean) {
@@ -78,7 +76,7 @@ export class LineIndex {
         for (const position of known.get(key) ?? []) positions.add(position);
       }
     }
-    // Casbin evaluates an empty policy in another way than one without a match.
+    // Return one non-matching line, because Casbin treats an empty policy differently from a policy without a match.
     if (positions.size === 0) return this.#lines.slice(0, 1);
     return [...positions].sort((a, b) => a - b).map((position) => this.#lines[position] as Line);
   }

@@ -7,7 +7,7 @@ import type { PolicyModel } from "./model.ts";
 
 /** A line of a policy: `p, root, *, produce` has the section `p` and three fields. */
 export interface PolicyLine {
-  /** For errors: counted from 1. */
+  /** The 1-based line number, for error messages. */
   readonly number: number;
   readonly text: string;
   readonly section: string;
@@ -43,7 +43,7 @@ export async function parseLines(text: string, model: PolicyModel): Promise<Poli
           : `begins with none of ${[...definitions.keys()].join(", ")}`,
       );
     }
-    // Spreadsheets fill up all lines to the number of cells of the longest one.
+    // Spreadsheets pad every row with empty cells to the length of the longest row.
     while (fields.length > checks.length && fields.at(-1) === "") fields.pop();
     if (fields.length !== checks.length) {
       refuse(`has ${fields.length} fields after the first, not ${checks.length}`);
@@ -89,10 +89,7 @@ function checkStars(lines: readonly PolicyLine[], model: PolicyModel): void {
 /** A CSV cell, either unquoted or in double quotes with `""` for a quote, followed by a comma or the end. */
 const CELL = /\s*(?:"((?:[^"]|"")*)"|([^,"]*))\s*(?:,|$)/y;
 
-/**
- * The cells of a line in which some are quoted, as spreadsheets write them; undefined for other
- * quotes.
- */
+/** Splits a line with quoted cells, as spreadsheets write them. Returns undefined if the quoting is not valid CSV. */
 function splitQuoted(line: string): string[] | undefined {
   const cells: string[] = [];
   CELL.lastIndex = 0;

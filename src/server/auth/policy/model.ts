@@ -17,15 +17,17 @@ export interface PolicyModel {
   readonly request: readonly [subject: string, object: string, action: string];
   /** The names of the fields of a `p` line, such as `p_sub`. */
   readonly fields: readonly string[];
-  /** Without white space. */
+  /** The matcher expression, with whitespace removed. */
   readonly matcher: string;
   /** The names of the role definitions, such as `g`. */
   readonly roles: readonly string[];
-  /** What expressions can call: Casbin's functions and the role definitions. */
+  /** The functions that expressions can call: Casbin's functions and the role definitions. */
   readonly functions: ReadonlySet<string>;
-  /** The effect ignores lines that deny, so that a line can only add permissions. */
+  /** Whether the model's effect ignores deny lines, so that a line can only add permissions. */
   readonly isAllowOnly: boolean;
-  /** The first line that matches decides: in the order of the file, of priorities, or of roles. */
+  /**
+   * Unless this is `none`, the first matching line decides. Lines are then in file, priority or role hierarchy order.
+   */
   readonly order: "none" | "priority" | "subject";
 }
 

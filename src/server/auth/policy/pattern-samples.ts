@@ -1,10 +1,10 @@
-/** The samples of one pattern. Lines that deny must cover all of them to deny the whole pattern. */
+/** The maximum number of sample names per pattern. A pattern counts as denied only if all of its samples are denied. */
 const SAMPLES_MAX = 8;
 const LETTERS = ["x", "5", "X", "m", "0", "z", "9", "a", "Q", "_", "-", "."];
 
 /**
- * Some names that a regular expression or a glob pattern probably matches. They take its alternatives
- * one after another, and different characters for its wildcards.
+ * Generates names that a regular expression or glob pattern probably matches, by cycling through its alternatives and
+ * substituting different characters for its wildcards.
  */
 export function samplesOf(pattern: string): string[] {
   return [...new Set(Array.from({ length: SAMPLES_MAX }, (_, n) => sampleOf(pattern, n)))];

@@ -17,22 +17,22 @@ import type { UnmatchedLine } from "./warnings.ts";
 
 export { ACTIONS, type Action } from "./fields.ts";
 
-/** Lines of a new policy that are tried before it is used. */
+/** The number of lines from which trial requests are built to test a new policy before it takes effect. */
 const TRIALS_MAX = 20;
 /** A subject that probably no line names, so that a decision about it evaluates all lines. */
 const UNKNOWN_SUBJECT = "unknown subject";
 
 /** One version of an ACL. */
 export interface Policy {
-  /** Lines can only add permissions; there are none that deny. */
+  /** Whether lines can only add permissions, and never deny. */
   readonly isAllowOnly: boolean;
-  /** The model compares the log's name with patterns, in which `*` already stands for every log. */
+  /** Whether the model compares the log's name with patterns, in which `*` already stands for every log. */
   readonly matchesObjectByPattern: boolean;
-  /** A line names the action `monitor`, which is newer than the others. */
+  /** Whether a line names the action `monitor`, which is newer than the others. */
   readonly namesMonitor: boolean;
   /** The subject, object and action of each line, if the model is the built-in one. */
   readonly plainLines: readonly (readonly string[])[] | undefined;
-  /** What Casbin decides. Throws `CONFIGURATION` if it cannot evaluate a line for this request. */
+  /** Returns Casbin's decision. Throws `CONFIGURATION` if it cannot evaluate a line for this request. */
   allows(subject: string, object: string, action: Action): boolean;
   /** See `PolicyEnforcer` for these four. They throw like `allows`. */
   allowsSomewhere(subject: string, action: Action): boolean;
@@ -48,7 +48,10 @@ export interface Policy {
 /** Means every log in the lines of a policy, as in the book's `p, root, *, produce`. */
 export const ANY_LOG = "*";
 
-/** Without lines, Casbin would evaluate the matcher with empty fields, and some models would allow everything. */
+/**
+ * Used for a policy without lines, for which Casbin would evaluate the matcher with empty fields. Some models would
+ * then allow everything.
+ */
 const DENY_ALL: Policy = {
   isAllowOnly: true,
   matchesObjectByPattern: false,
@@ -64,10 +67,9 @@ const DENY_ALL: Policy = {
 };
 
 /**
- * The names of a log in requests to the policy. The book's model compares names with `==`, and its
- * policy names `*`, so both the log and `*` are tried. That is not done if lines can deny: a line
- * that denies `default` does not match `*`, so it would be evaded. The same applies to a pattern
- * that excludes the log.
+ * The names of a log in requests to the policy. The book's model compares names with `==`, and its policy names `*`, so
+ * both the log and `*` are tried. `*` is not tried if lines can deny: a line that denies `default` does not match `*`,
+ * so it would be bypassed. The same applies to a pattern that excludes the log.
  */
 export function namesOf(
   log: string,
@@ -77,14 +79,12 @@ export function namesOf(
 }
 
 /**
- * Creates a policy from a Casbin model and its lines. It decides like Casbin with the same two
- * files. Rejects with `CONFIGURATION` if that is not possible, or if Casbin would silently ignore a
- * part of them.
+ * Creates a policy from a Casbin model and its lines. It decides like Casbin with the same two files. Rejects with
+ * `CONFIGURATION` if that is not possible, or if Casbin would silently ignore a part of them.
  *
- * The work is spread over turns of the event loop: with thousands of lines it takes longer than an
- * election timeout. Recent decisions of the previous version are made in advance, because all
- * clients need them as soon as the new version is in force. Errors begin with the file's name, if
- * `files` has it.
+ * The work is spread over turns of the event loop: with thousands of lines it takes longer than an election timeout.
+ * The requests that the previous version decided recently are evaluated in advance, because all clients need those
+ * decisions as soon as the new version is in force. Errors begin with the file's name, if `files` has it.
  */
 export async function parsePolicy(
   modelText: string,
@@ -102,7 +102,7 @@ async function makePolicy(
   previous: Policy | undefined,
 ): Promise<Policy> {
   const lines = await parseLines(policyText, model);
-  // Removing the last line must take effect. An empty file is more likely one that was truncated.
+  // Removing the last rule must take effect, but a completely empty file was more likely truncated by accident.
   if (lines.length === 0 && (previous === undefined || policyText.trim() === "")) {
     const remedy =
       previous === undefined ? "" : ": to deny everything, leave a comment in the file";
@@ -117,7 +117,7 @@ async function makePolicy(
   return policy;
 }
 
-/** Adds the file to an error. */
+/** Prefixes the error message with the file's path. */
 async function inFile<T>(file: string | undefined, reading: Promise<T>): Promise<T> {
   try {
     return await reading;
@@ -127,9 +127,7 @@ async function inFile<T>(file: string | undefined, reading: Promise<T>): Promise
   }
 }
 
-/**
- * Whether a line names the action `monitor`. Clients, their roles and logs may have the same name.
- */
+/** Whether a line names `monitor` as an action, as opposed to a client, role or log that has the same name. */
 function isMonitorNamed(model: PolicyModel, lines: readonly PolicyLine[]): boolean {
   const { request, fields: columns, matcher } = model;
   const [subject, object, action] = request;
@@ -181,7 +179,7 @@ class CasbinPolicy implements Policy {
   }
 
   allows(subject: string, object: string, action: Action): boolean {
-    // A subject can have spaces, and an object is what a client sends. No subject has a line break.
+    // Separate with a newline, which no subject contains. A subject can contain spaces, and the object is client input.
     const key = `${action} ${subject}\n${object}`;
     const known = this.#decisions.get(key);
     if (known !== undefined) return known.isAllowed;
@@ -220,9 +218,7 @@ class CasbinPolicy implements Policy {
     return answer;
   }
 
-  /**
-   * Makes decisions in advance, except slow ones: most clients of the previous version may be gone.
-   */
+  /** Precomputes decisions. Slow ones are skipped, because most clients of the previous version may be gone. */
   async prepare(requests: Iterable<Request>): Promise<void> {
     let count = 0;
     for (const request of requests) {

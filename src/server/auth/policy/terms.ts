@@ -11,7 +11,7 @@ export interface Term {
 
 /** One side of an `||` in the matcher. */
 export type Alternative =
-  /** Only lines that meet all terms can match. There is at least one. */
+  /** Only lines that meet all terms can match. `terms` is never empty. */
   | { readonly terms: readonly Term[] }
   /** Every line matches, but only for this subject. */
   | { readonly subject: string };
@@ -21,8 +21,8 @@ const UNSUPPORTED = /[\\?]|\bin\b|\beval\(/;
 const LITERAL = /"[^"]*"|'[^']*'/g;
 
 /**
- * Says which lines can match a request at all, or returns undefined if that can be any line. A
- * condition that is not understood is left out: then more lines remain than can match, never fewer.
+ * Derives from the matcher which lines can match a request, or returns undefined if any line can. Unrecognized
+ * conditions are ignored, which can add candidate lines but never removes any.
  */
 export function alternativesOf(model: PolicyModel): Alternative[] | undefined {
   const matcher = model.casbin.model.get("m")?.get("m")?.value ?? "";
@@ -81,7 +81,7 @@ function split(expression: string, operator: "||" | "&&"): string[] {
   return [...parts, code.slice(start)];
 }
 
-/** Takes off parentheses around the whole expression. */
+/** Strips parentheses that enclose the whole expression. */
 function unwrap(expression: string): string {
   const code = expression.trim();
   let isWrapped = code.startsWith("(");

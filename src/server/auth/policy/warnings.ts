@@ -10,7 +10,7 @@ import { splitMatcher, type Term, termOf } from "./terms.ts";
 
 /** A line that no request can match, so that it allows and denies nothing. */
 export interface UnmatchedLine {
-  /** Counted from 1. */
+  /** The 1-based line number. */
   readonly line: number;
   readonly reason: string;
 }
@@ -23,10 +23,9 @@ interface Condition extends Pick<Term, "part" | "field"> {
 type Match = (requested: string, value: string) => unknown;
 
 /**
- * Finds lines that no request can match, such as those with an unknown action, and with `*` where
- * the matcher compares names. `objects`: names that are asked for and that no topic needs to have.
- * Conditions that are not understood count as met, so a line that can match is never reported. The
- * work is spread over turns of the event loop.
+ * Finds lines that no request can match, such as those with an unknown action, and with `*` where the matcher compares
+ * names. `objects` lists names that occur in requests even if no topic has them. Conditions that are not understood
+ * count as met, so a line that can match is never reported. The work is spread over turns of the event loop.
  */
 export async function findUnmatchedLines(
   model: PolicyModel,
@@ -71,7 +70,7 @@ async function conditionsOf(
       return by === "==" || isRole ? { part, field, canHold } : undefined;
     }
     if (part === 1 && !isRole) {
-      // A pattern can match the name of some topic.
+      // A pattern could match some topic's name, so only `==` is checked.
       if (by !== "==") return undefined;
       return { part, field, canHold: (value) => isTopicName(value) || objects.includes(value) };
     }
@@ -90,8 +89,7 @@ async function conditionsOf(
     };
   };
   const sides = splitMatcher(model);
-  // A side without a field of the policy, such as that of a superuser, does not depend on the
-  // lines.
+  // Skip alternatives that use no policy field, such as a superuser check, because they do not depend on the lines.
   const ofLines = sides.filter((side) =>
     model.fields.some((field) => side.some((text) => text.includes(field))),
   );
@@ -112,7 +110,7 @@ function remembering(test: (value: string) => boolean): (value: string) => boole
     try {
       result = test(value);
     } catch {
-      // Casbin cannot evaluate it, which is reported elsewhere.
+      // Casbin cannot evaluate this pattern. That error is reported elsewhere.
     }
     known.set(value, result);
     return result;

@@ -9,9 +9,9 @@ const DAY_MS = 86_400_000;
 
 export interface AuthorityOptions {
   readonly name: string;
-  /** The key pair of the authority. Default: a new one. */
+  /** The key pair of the CA. Default: a new one. */
   readonly keyOf?: KeyPairPem | undefined;
-  /** The authority that signs the certificate. Default: self-signed. */
+  /** The CA that signs the certificate. Default: self-signed. */
   readonly signedBy?: KeyPairPem | undefined;
   /**
    * Whether the certificate contains its issuer's name and serial number, as those of easy-rsa do.
@@ -21,10 +21,7 @@ export interface AuthorityOptions {
   readonly notAfter?: Date | undefined;
 }
 
-/**
- * Creates an authority that `createAuthority` cannot: an intermediate, a renewed or a cross-signed
- * one.
- */
+/** Creates a CA that `createAuthority` cannot: an intermediate, a renewed or a cross-signed one. */
 export async function makeAuthority(options: AuthorityOptions): Promise<KeyPairPem> {
   const { name, keyOf = await createAuthority(name), signedBy } = options;
   const now = Date.now();

@@ -24,7 +24,7 @@ export interface Caller {
   readonly peer: string;
   /** The reason why the caller has none of these actions for a topic; undefined if it has one. */
   refusal(actions: readonly Action[], topic: string): ProglogError | undefined;
-  /** Like `refusal`, but only if the caller has none of the actions for any topic. */
+  /** Like `refusal`, but returns an error only if the caller has none of the actions for any topic. */
   refusalEverywhere(actions: readonly Action[], topic: string): ProglogError | undefined;
   /** Whether an action is allowed by a line that names this topic, or by a line for all topics if no line can deny. */
   isAllowedByName(actions: readonly Action[], topic: string): boolean;
@@ -32,11 +32,11 @@ export interface Caller {
   isDeniedFor(actions: readonly Action[], topic: string, derived?: string): boolean;
 }
 
-/** What decides about the permission for a consumer group. */
+/** The properties of a consumer group that determine who may use it. */
 export interface GroupClaims {
   /** The topics that the group reads. Each list keeps its identity until a topic is added. */
   readonly topics: readonly Iterable<string>[];
-  /** Empty if it is not known. */
+  /** The subject that owns the group; empty if unknown. */
   readonly owner: string;
   /** Whether a group without topics is reserved for its owner. Otherwise, any consumer can take it. */
   readonly isTaken: boolean;
@@ -52,7 +52,7 @@ export interface Decision {
   readonly error?: ProglogError | undefined;
 }
 
-/** What all calls share. */
+/** The access control state that all calls share. */
 export interface AccessContext {
   readonly auditAll: boolean;
   /**
@@ -90,8 +90,8 @@ const UNKNOWN_CALLER: Caller = {
 };
 
 /**
- * The permission of one call or request, by the rules of `permissions.ts`. Only its first denial is
- * logged, because it can name thousands of topics. Methods that begin with `allows` log nothing.
+ * Checks the permissions of one call or request, following `permissions.ts`. Only the first denial is logged, because a
+ * request can name thousands of topics. Methods whose names begin with `allows` log nothing.
  */
 export class CallAccess {
   readonly caller: Caller;
@@ -124,12 +124,13 @@ export class CallAccess {
   }
 
   /**
-   * Why the call is denied whatever it is about: the caller may use no topic or group in this way. The
-   * topics and groups that it names must be checked as well.
+   * Returns an error if the caller may not perform this operation on any topic or group. Even if this check passes, the
+   * topics and groups in the request must still be checked.
    */
   refusalAtStart(): ProglogError | undefined {
     const error = this.#refusalEverywhere();
-    // Health checks are frequent, and allowed topics and groups are logged when they are known.
+    // Log an allowed call here only for cluster operations: health checks are too frequent, and other calls are logged
+    // once their topic or group is known.
     if (this.#permission?.scope === "cluster") this.#report("denied", DEFAULT_TOPIC, error);
     else if (error !== undefined) this.#report("denied", ANY_TOPIC, error);
     return error;
@@ -165,7 +166,7 @@ export class CallAccess {
     return this.#context.hidden.marksOf(this.caller.subject, topics);
   }
 
-  /** Checks again what was allowed before, by default the last topic, since the policy may have changed. */
+  /** Rechecks a previously allowed topic (by default the last one), because the policy may have changed. */
   refusalAfterWait(topic: string | undefined = this.#topic): ProglogError | undefined {
     const error =
       topic === undefined ? this.#refusalEverywhere() : this.#refusalFor(this.#permission, topic);
@@ -184,8 +185,8 @@ export class CallAccess {
   }
 
   /**
-   * Why the caller may not use the group. Without claims, there is no such group, and it may create it.
-   * `added`: what the request brings into the group.
+   * Returns an error if the caller may not use the group. Undefined `claims` mean that the group does not exist, so the
+   * caller may create it. `added` holds the claims that the request would add to the group.
    */
   groupRefusal(
     group: string,
@@ -194,7 +195,7 @@ export class CallAccess {
   ): ProglogError | undefined {
     const obstacle = this.#obstacleIn(claims) ?? (added && this.#obstacleIn(added));
     const name = JSON.stringify(group.slice(0, baseLimits.topicNameCharsMax));
-    // Only the log names the topic.
+    // The denied topic appears only in the server log, not in the client's error.
     const why =
       obstacle?.topic === undefined
         ? "it reads no topic, and belongs to another client"
@@ -212,12 +213,15 @@ export class CallAccess {
     return this.#obstacleIn(claims)?.topic !== undefined;
   }
 
-  /** Whether a list may have the group. Other clients can take a group that is not used, but do not see it. */
+  /**
+   * Whether the caller may see the group in listings. Clients other than the owner can claim an unused group, but
+   * cannot see it.
+   */
   allowsToSee(claims: GroupClaims | undefined): boolean {
     return this.#obstacleIn(claims && withFields(claims, { isTaken: true })) === undefined;
   }
 
-  /** Checks long lists in several turns of the event loop, so that `groupRefusal` finds the result. */
+  /** Checks long topic lists over several event loop turns, and caches the result for `groupRefusal`. */
   async prepareFor({ topics }: Pick<GroupClaims, "topics">): Promise<void> {
     if (this.allowsAllGroups) return;
     const { consumers } = this.#context;
@@ -232,7 +236,7 @@ export class CallAccess {
     }
   }
 
-  /** The error as the caller may see it: its "did you mean" names no topic that a list would not have. */
+  /** Removes the "did you mean" hint from an error if it names a topic that the caller may not list. */
   shown(error: ProglogError): ProglogError {
     const similar = error.code === "UNKNOWN_LOG" ? error.details["similar"] : undefined;
     const isHidden =
@@ -259,11 +263,12 @@ export class CallAccess {
     if (scope === "none") return undefined;
     const error = this.#refusalOfActions(actions, scope === "cluster" ? DEFAULT_TOPIC : topic);
     const isInternal = isInternalName(topic, this.#context.topics);
-    // Deleting such a topic deletes all groups.
+    // Deleting an internal topic deletes all groups, so this requires the permission for the cluster.
     if (isInternal && permission === OPERATIONS.administerTopic) {
       return caller.refusal(actions, DEFAULT_TOPIC);
     }
-    // The name does not show which lines cover the pending records, so only `ListDelayed` returns them.
+    // The name of a delayed-records topic does not show which ACL lines apply to its records, so they can be read only
+    // through `ListDelayed`.
     if (isInternal && sourceIdOfDelayed(topic) !== undefined) {
       if (scope !== "group" && this.#has(operators)) return undefined;
       return denied(`${caller.subject} not permitted to use ${topic}, which has delayed records`);
@@ -280,7 +285,7 @@ export class CallAccess {
     return this.#isSourceDenied(actions, topic) ? error : undefined;
   }
 
-  /** A line that denies an action for a topic denies it for the server's copies of its records too. */
+  /** A line that denies an action on a topic also denies it on derived topics, which hold copies of its records. */
   #refusalOfActions(actions: readonly Action[], topic: string): ProglogError | undefined {
     const { caller } = this;
     const error = caller.refusal(actions, topic);
@@ -301,7 +306,10 @@ export class CallAccess {
       .some((source) => this.caller.isDeniedFor(actions, source, topic));
   }
 
-  /** The records of an internal topic are about all groups, so a pattern that happens to match is not enough. */
+  /**
+   * An internal topic holds the data of all groups, so an ACL pattern that happens to match its name does not grant
+   * access.
+   */
   #refusalOfAllGroups(topic: string): ProglogError | undefined {
     const { actions, operators } = OPERATIONS.describeGroup;
     if (this.#has(operators) || this.caller.isAllowedByName(actions, topic)) return undefined;
@@ -310,7 +318,10 @@ export class CallAccess {
     );
   }
 
-  /** Undefined if the caller may use the group. `topic` is one that it may not consume, if that is the reason. */
+  /**
+   * Returns undefined if the caller may use the group. If a topic that the caller may not consume prevents this, the
+   * result names that topic.
+   */
   #obstacleIn(claims: GroupClaims | undefined): { readonly topic?: string } | undefined {
     if (this.allowsAllGroups) return undefined;
     if (this.#permission?.scope !== "group") return {};
@@ -329,7 +340,7 @@ export class CallAccess {
     if (hasTopics) return undefined;
     if (!this.allowsSomething) return {};
     if (claims?.isTaken !== true || claims.owner === subject) return undefined;
-    // A group of 0.2.0 gets its owner by the next request of a member.
+    // A group created by 0.2.0 has no owner until a member's next request sets one.
     if (claims.owner === "" && this.#permission === OPERATIONS.joinGroup) return undefined;
     // Without an ACL, every client is an administrator.
     return this.#has(OPERATIONS.administerCluster.actions) ? undefined : {};
@@ -343,7 +354,7 @@ export class CallAccess {
     return actions.length > 0 && this.#refusalOfActions(actions, topic) === undefined;
   }
 
-  /** Without an error, the call is allowed. */
+  /** Logs an access decision. An undefined `error` means that the call was allowed. */
   #report(
     refusal: "denied" | "revoked",
     topic: string,

@@ -4,7 +4,7 @@ import type { CallAccess } from "./call-access.ts";
 import { OPERATIONS } from "./permissions.ts";
 import type { Operation } from "./permissions.ts";
 
-/** What a client may do, by the checks of the operations themselves. Logs no denials. */
+/** Reports a client's permissions, using the same checks as the operations themselves. Logs no denials. */
 export function permissionsOf(
   access: CallAccess | undefined,
   names: readonly string[],

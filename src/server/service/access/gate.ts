@@ -10,18 +10,24 @@ import { HiddenTopics } from "./hidden-topics.ts";
 import { OPERATIONS } from "./permissions.ts";
 import type { Permission } from "./permissions.ts";
 
-/** Maps connections to callers. Implemented by `auth`, connected by the agent. */
+/** Maps connections to callers. Implemented by `auth`, and wired up by the agent. */
 export interface Authorizer {
   callerOf(socket: Duplex): Caller;
-  /** A client that another server has identified, by the `subject` and the `peer` that it had there. */
+  /**
+   * Returns the caller for a client that another server has authenticated, given its `subject` and `peer` on that
+   * server.
+   */
   callerAt(subject: string, peer: string): Caller;
   /** Calls back when permissions may have changed. Returns a function that unsubscribes. */
   onChange(listener: () => void): () => void;
 }
 
-/** Maps requests to callers by their header `Authorization`. Implemented by `auth`. */
+/** Maps requests to callers by their `Authorization` header. Implemented by `auth`. */
 export interface Logins {
-  /** A promise only while a password is checked. It never rejects. `account` is that of the connection. */
+  /**
+   * Returns a promise only while a password is being checked; the promise never rejects. `account` is the connection's
+   * memory account.
+   */
   callerOf(
     socket: Duplex,
     authorization: string | undefined,
@@ -33,7 +39,7 @@ type GateTopics = TopicLookup & Partial<Pick<Topics, "partition">>;
 
 export interface GateOptions {
   readonly authorizer: Authorizer;
-  /** Tells an internal or a derived topic from a user's topic. Absent: the name decides. */
+  /** Distinguishes internal and derived topics from user topics. If absent, topics are classified by name. */
   readonly topics?: GateTopics | undefined;
   readonly logins?: Logins | undefined;
   readonly observer?: Observer | undefined;
@@ -42,11 +48,11 @@ export interface GateOptions {
 }
 
 /**
- * Gives each call of any port the object that checks its permission, and logs the denials. When
- * permissions change, it ends open calls that are no longer allowed.
+ * Creates the `CallAccess` for each call on any port, and logs denials. When permissions change, it terminates open
+ * calls that are no longer allowed.
  */
 export class Gate {
-  /** Undefined: HTTP and gRPC accept no passwords, so all requests of a connection have its caller. */
+  /** Undefined if HTTP and gRPC accept no passwords. All requests on a connection then have the same caller. */
   readonly logins: Logins | undefined;
   readonly #authorizer: Authorizer;
   readonly #observer: Observer;
@@ -86,7 +92,7 @@ export class Gate {
   }
 
   /**
-   * Whether the lines for the topic itself let a subject produce. Used for records that the server writes on the
+   * Whether the ACL lines for the topic itself let a subject produce. Used for records that the server writes on the
    * subject's behalf.
    */
   mayProduce(subject: string, topic: string): boolean {
@@ -110,7 +116,7 @@ export class Gate {
     return new CallAccess(this.#context, caller, permission, method);
   }
 
-  /** Calls `revoke` once if the call loses its permission. The result ends the registration. */
+  /** Calls `revoke` once if the call loses its permission. Returns a function that stops watching. */
   watch(access: CallAccess, revoke: (error: ProglogError) => void): () => void {
     const id = ++this.#lastId;
     this.#open.set(id, { access, revoke });
@@ -125,7 +131,8 @@ export class Gate {
     if (log === undefined) return sources;
     this.#watched.add(topic);
     const settings = topics?.named(topic)?.settings;
-    // The topic's source is set by an entry before its first copied record, and this listener runs before any reader's.
+    // No reader can get ahead of this recheck: the entry that sets the topic's source precedes the first copied record,
+    // and this listener runs before those of readers.
     const unsubscribe = log.onCommit(() => {
       const isSame = topics?.partition?.(log) === log;
       if (isSame && topics.named(topic)?.settings === settings) return;

@@ -10,11 +10,11 @@ interface Marked {
 }
 
 /**
- * The topics that lists have hidden from each subject, under one version of the ACL. Otherwise, a client with few of
- * 100,000 topics would cause as many decisions with each request.
+ * Caches which topics each subject may not list, for one version of the ACL. Without this cache, a client that may see
+ * only a few of 100,000 topics would cause 100,000 ACL decisions per request.
  */
 export class HiddenTopics {
-  /** The most recently used is the last. */
+  /** In LRU order, with the most recently used subject last. */
   readonly #bySubject = new Map<string, Marked>();
 
   /** A byte for each of `topics`, which the caller sets to 1 if the subject may not see the topic. */

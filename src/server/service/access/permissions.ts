@@ -1,7 +1,7 @@
 /**
- * The permission that each operation requires, and the operation of each method, route and request. All
- * ports use these tables, and `Gate` applies them. The methods of operators name their
- * operation in their rows (`methods/table.ts`). No other code decides this.
+ * The permission that each operation requires, and the operation of each method, route and request. All ports use these
+ * tables, and `Gate` applies them. Admin methods name their operation in their rows (`methods/table.ts`). No other code
+ * decides this.
  */
 import { BACKUP_METHODS, CLUSTER_METHODS, LOG_METHODS } from "#api/codecs";
 import type { LogMethodName } from "#api/codecs";
@@ -9,10 +9,10 @@ import { METHOD_NAMES, METHODS } from "#api/methods";
 
 export type Action = "produce" | "consume" | "monitor" | "administer" | "backup";
 
-/** The rule of an operation. One action of a list is enough. */
+/** The permission that an operation requires. Any one action from a list is sufficient. */
 export interface Permission {
   /**
-   * What `actions` are needed for:
+   * The resource on which the caller needs one of `actions`:
    *
    * - `none`: nothing is needed.
    * - `cluster`: the topic `default`, which stands for the whole cluster.
@@ -117,14 +117,15 @@ const ROUTES: Readonly<Record<string, Operation>> = {
   ),
 };
 
-/** The APIs of the Kafka protocol that this server answers. */
+/** The Kafka APIs that this server implements. */
 export type KafkaApiName = keyof typeof KAFKA;
 
 const KAFKA = {
   ApiVersions: "connect",
   SaslHandshake: "connect",
   SaslAuthenticate: "connect",
-  // These five only say that the ACL and the users are files, and that there are no quotas.
+  // These five need no permission: they only report that the ACL and the users are managed in files, and that there are
+  // no quotas.
   CreateAcls: "connect",
   DeleteAcls: "connect",
   AlterUserScramCredentials: "connect",
@@ -143,12 +144,13 @@ const KAFKA = {
   ListPartitionReassignments: "list",
   InitProducerId: "createProducer",
   Produce: "produce",
-  // A transactional id also belongs to its first subject, and offsets need both of their permissions.
+  // In addition, a transactional id belongs to the first subject that used it, and committing offsets in a transaction
+  // needs both the producer and the group permission.
   AddPartitionsToTxn: "produce",
   AddOffsetsToTxn: "createProducer",
   TxnOffsetCommit: "joinGroup",
   EndTxn: "createProducer",
-  // For the client's own ids. With `monitor`, it sees all.
+  // These two show only the client's own transactional ids, unless the client has `monitor`.
   DescribeTransactions: "createProducer",
   ListTransactions: "createProducer",
   DescribeProducers: "consume",
@@ -172,7 +174,8 @@ const KAFKA = {
   DescribeGroups: "describeGroup",
   ConsumerGroupDescribe: "describeGroup",
   ListGroups: "describeGroup",
-  // Tools remove members and reset offsets by the requests that members use.
+  // Operators may send these too, because admin tools remove members and reset offsets with the same requests as
+  // members.
   LeaveGroup: "changeGroup",
   OffsetCommit: "changeGroup",
   OffsetDelete: "changeGroup",
@@ -192,8 +195,7 @@ export function permissionOfKafka(api: KafkaApiName): Permission {
 }
 
 /**
- * The permission for a gRPC method. Undefined: the method is not in the table, and calls are
- * denied.
+ * The permission for a gRPC method. Returns undefined for a method that is not in the table, so its calls are denied.
  */
 export function permissionOfMethod(path: string): Permission | undefined {
   const operation = GRPC.get(path) ?? SERVICES.find(([prefix]) => path.startsWith(prefix))?.[1];

@@ -12,7 +12,7 @@ import type { Account } from "./meter.ts";
  * memory, several share it, and capacity always remains for the next one. A connection that holds almost nothing always
  * has capacity.
  *
- * That half can be hundreds of megabytes, which take seconds to copy. So a connection gets only
+ * Half of the memory can be hundreds of megabytes, which take seconds to copy. So a connection gets only
  * `limits.answersBytesPerTurn` in one turn of the event loop.
  */
 export class AnswerSlots {
@@ -20,7 +20,7 @@ export class AnswerSlots {
   readonly #waiting = new LinkedList<Waiter>();
   /** Reserved slots whose responses are not counted yet. */
   #reservedCount = 0;
-  /** The unsent bytes of the account when they were last read. */
+  /** The last observed value of the account's unsent bytes. */
   #unread = 0;
   /** The response bytes produced since the last yield to the event loop. */
   #producedBytes = 0;
@@ -63,9 +63,9 @@ export class AnswerSlots {
   }
 
   /**
-   * Lets some responses through despite the memory limit, on a connection that reads none. Its client may read one
-   * stream only after it has received data of another. If it reads nothing at all, it soon holds the most memory and is
-   * closed.
+   * Admits a few responses despite the memory limit, for a connection whose client is not reading. The client may be
+   * waiting for data on one stream before it reads another. If it never reads, its connection soon holds the most
+   * memory and is closed.
    */
   force(): void {
     for (let count = 0; count < limits.answersForcedPerCheck; count++) this.#admit();
@@ -87,7 +87,7 @@ export class AnswerSlots {
 
   #isFull(): boolean {
     const { unread, meter, isClosed } = this.#account;
-    // A closed account counts no responses, so it would never fill up.
+    // Treat a closed account as full. It no longer counts responses, so it would otherwise admit all of them.
     if (isClosed) return true;
     const coming = this.#reservedCount * baseLimits.recordBytesMax;
     return unread + coming >= Math.max(limits.answersBytesMin, meter.free - coming);
@@ -148,7 +148,7 @@ export class AnswerSlot {
     this.#onReserved = onReserved;
   }
 
-  /** If it returns false, `onReserved` follows. */
+  /** Returns false if no slot is free yet, in which case `onReserved` is called later. */
   reserve(): boolean {
     if (this.#isReserved) return true;
     if (this.#waiter !== undefined) return false;
@@ -163,7 +163,7 @@ export class AnswerSlot {
     return this.#isReserved;
   }
 
-  /** Call it when the part is counted, or when the stream has ended. */
+  /** Call this once the meter has counted the response part, or when the stream has ended. */
   release(): void {
     this.#waiter?.unlink();
     this.#waiter = undefined;

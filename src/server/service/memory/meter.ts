@@ -77,7 +77,7 @@ export class Meter {
     return account;
   }
 
-  /** Counts memory for short work, which cannot give it back before its end. */
+  /** Charges `bytes` while `work` runs. The memory cannot be reclaimed earlier, so the work must be short. */
   async during<T>(bytes: number, work: () => Promise<T>): Promise<T> {
     const account = this.open(() => undefined);
     try {
@@ -108,13 +108,13 @@ export class Meter {
     );
   }
 
-  /** For accounts: changes the number of running calls and their initial cost. */
+  /** Called by accounts to adjust the number of running calls and their initial cost. */
   changeCalls(subject: string, calls: number, bytes: number): void {
     this.#calls.add(subject, calls);
     this.#callsBytes.add(subject, bytes);
   }
 
-  /** For accounts: changes the growth of calls, in bytes. */
+  /** Called by accounts to adjust the bytes held for requests and unsent responses. */
   change(bytes: number): void {
     this.#changes += 1;
     this.#bytes += bytes;
@@ -143,7 +143,7 @@ export class Meter {
 /** The memory held for one connection. Nothing is counted after `close`. */
 export class Account {
   readonly meter: Meter;
-  /** Empty for the server itself, and for clients without a name. */
+  /** Empty for the server itself, and for anonymous clients. */
   #subject: string;
   readonly #onCut: () => void;
   #calls = 0;
@@ -166,7 +166,7 @@ export class Account {
     return this.#subject;
   }
 
-  /** The open calls move to the new subject. */
+  /** Transfers the cost of the open calls to the new subject. */
   set subject(subject: string) {
     if (this.#isClosed) return;
     this.meter.changeCalls(this.#subject, -this.#calls, -this.#callsBytes);
@@ -174,7 +174,7 @@ export class Account {
     this.#subject = subject;
   }
 
-  /** The growth of the connection's calls in bytes, including responses. */
+  /** The bytes held for the connection's requests and unsent responses. */
   get held(): number {
     return this.#held;
   }
@@ -209,7 +209,7 @@ export class Account {
     this.meter.changeCalls(this.subject, -1, -bytes);
   }
 
-  /** Changes the held memory. */
+  /** Adds to the held memory. A negative value releases memory. */
   hold(bytes: number): void {
     if (this.#isClosed || bytes === 0) return;
     this.#held += bytes;
@@ -253,7 +253,7 @@ export class Account {
 export class Holding {
   readonly #account: Account;
   readonly #callBytes: number;
-  /** There was no memory for the call. It must be answered with an error, or closed. */
+  /** True if there was no memory for the call, which must then be failed with an error or closed. */
   readonly isRefused: boolean;
   #held = 0;
   #unread = 0;
@@ -264,11 +264,12 @@ export class Holding {
     this.#account = account;
     this.#callBytes = bytes;
     this.isRefused = !account.begin(bytes);
-    // Rejected calls count as growth. Otherwise a client that does not read the errors could fill the memory.
+    // A rejected call still counts as held memory. Otherwise a client that does not read the errors could fill the
+    // memory.
     if (this.isRefused) this.hold(bytes);
   }
 
-  /** Changes the held memory. */
+  /** Adds to the held memory. A negative value releases memory. */
   hold(bytes: number): void {
     if (this.#isOver) return;
     this.#held += bytes;
@@ -300,12 +301,12 @@ export function processMeter(): Meter {
 }
 
 /**
- * The name and value as strings, an entry in a map, and a list. Measured: 120 to 200 bytes plus the
+ * The heap overhead of one header: two strings, an entry in a map, and a list. Measured: 120 to 200 bytes plus the
  * text.
  */
 const HEADER_BYTES = 200;
 
-/** The heap memory of parsed headers. `raw`: names and values alternately. */
+/** The heap memory of parsed headers. `raw` alternates between names and values. */
 export function headersCost(raw: readonly string[]): number {
   let chars = 0;
   for (let at = 0; at < raw.length; at++) chars += (raw[at] as string).length;

@@ -56,7 +56,10 @@ export function copyRecord(
   };
 }
 
-/** The first headers that fit as a whole. A record can have a million, so the others are not visited. */
+/**
+ * Copies the leading headers that fit completely. The remaining headers are not visited, because a record can have a
+ * million.
+ */
 function copyHeaders(
   { bytes, headersStart, headerCount }: RecordCursor,
   bytesMax: number,
@@ -71,7 +74,7 @@ function copyHeaders(
     reader.at += keyLength;
     const valueLength = reader.read();
     const valueEnd = reader.at + Math.max(0, valueLength);
-    // A name that is not UTF-8 becomes longer.
+    // Measure the decoded name, because replacement characters make invalid UTF-8 longer.
     const size = Buffer.byteLength(key) + valueEnd - reader.at;
     if (total + size > bytesMax) break;
     headers.push({

@@ -7,9 +7,12 @@ export class SearchRange {
   readonly log: PartitionReader;
   from: number;
   to: number;
-  /** No record of the range ranks before this. It only rises, which keeps the order of the partition. */
+  /**
+   * A lower bound for the rank (sort key) of the remaining records. It only increases, which preserves the partition's
+   * order.
+   */
   rank: number = -Infinity;
-  /** A record of the range did not fit into the response, so the next page continues there. */
+  /** Set if a record of the range did not fit into the response, so the next page continues there. */
   isClosed = false;
   deleted = 0;
   readonly #isBackward: boolean;
@@ -46,7 +49,7 @@ export class SearchRange {
       return;
     }
     this.from = offset;
-    // The next page counts what was deleted since.
+    // Reset the count, because the next page will count the records deleted since this page began.
     this.deleted = this.#deletedAtFirst;
   }
 
@@ -60,8 +63,8 @@ export class SearchRange {
   }
 
   /**
-   * The next batches in the order of the search, and the boundary that is reached after them. Reads only
-   * go forward, so a search backward guesses where to begin. If that was too early, it gets no batches.
+   * The next batches in the order of the search, and the boundary that is reached after them. Reads only go forward, so
+   * a search backward guesses where to begin. If the guess is too far back, no batches are returned.
    */
   async read(signal: AbortSignal): Promise<RangeRead> {
     const { log } = this;
@@ -78,7 +81,7 @@ export class SearchRange {
       return { batches: [], boundary: this.to, bytes };
     }
     const first = Math.min(start, batchBaseOffset(all[0] as Uint8Array));
-    // Half of what would fit, because the sizes of records vary.
+    // Step back by only half of the offsets that would fit into the next read, because record sizes vary.
     this.#readOffsets = Math.ceil((((end - first) / bytes) * this.#readBytes) / 2);
     return { batches: batches.reverse(), boundary: first, bytes };
   }
@@ -87,6 +90,6 @@ export class SearchRange {
 export interface RangeRead {
   readonly batches: readonly Uint8Array[];
   readonly boundary: number;
-  /** All that was read. */
+  /** The total bytes read, including batches that are not returned. */
   readonly bytes: number;
 }

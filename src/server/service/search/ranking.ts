@@ -7,15 +7,17 @@ interface Entry extends SizedRecord {
 }
 
 /**
- * The records of one response: those with the lowest ranks, as many as fit, but at least one. Of equal ranks, the
- * earlier added comes first.
+ * The records of one response: those with the lowest ranks, as many as fit, but at least one. Records of equal rank
+ * keep their insertion order.
  */
 export class Ranking {
   readonly #countMax: number;
   readonly #onDropped: (record: FoundRecord) => void;
   readonly #entries: Entry[] = [];
   #bytes = 0;
-  /** The lowest rank that was dropped. A smaller record behind it must not take its place. */
+  /**
+   * The lowest rank that was dropped. A record that ranks later must not be added, even if it is small enough to fit.
+   */
   #droppedRank = Infinity;
 
   constructor(countMax: number, onDropped: (record: FoundRecord) => void) {
@@ -33,7 +35,7 @@ export class Ranking {
     return rank < (last?.rank ?? this.#droppedRank);
   }
 
-  /** Calls `onDropped` for each record that is not kept, from the last one on. */
+  /** Calls `onDropped` for each record that is not kept, starting with the last. */
   add({ record, bytes }: SizedRecord, rank: number): void {
     if (!this.wants(rank)) {
       this.#onDropped(record);

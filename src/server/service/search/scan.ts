@@ -33,20 +33,20 @@ export interface ScanHost {
 
 /** The memory of a response, or of the matches of one batch. */
 export const ANSWER_MEMORY_BYTES: number = limits.searchAnswerBytesMax + baseLimits.recordBytesMax;
-/** One read, a small batch after decompression, and its matches. */
+/** The memory for one step: one read, a small batch after decompression, and its matches. */
 const STEP_MEMORY_BYTES =
   baseLimits.readChunkBytes +
   baseLimits.batchBytesMax +
   baseLimits.smallInflatedBytesMax +
   ANSWER_MEMORY_BYTES;
 
-/** The work for a record besides its bytes, as a number of bytes. */
+/** The fixed cost of scanning a record, expressed in bytes. */
 const RECORD_WORK_BYTES = 64;
 
 /**
- * The work for one page of a search. It always continues in the range whose next record comes first by its time, until
- * no range can improve the response. So it merges any number of partitions, and holds only one read and the response in
- * memory.
+ * Scans for one page of search results. It always continues in the range whose next record comes first in timestamp
+ * order, until no range can improve the response. So it merges any number of partitions, and holds only one read and
+ * the response in memory.
  */
 export class SearchScan {
   readonly #host: ScanHost;
@@ -58,7 +58,7 @@ export class SearchScan {
   readonly #endsAtMs: number;
   #turnEndsAtMs: number;
   #spentBytes = 0;
-  /** Limits apply only after some progress, so that every search comes to its end. */
+  /** Limits apply only after some progress, so that every search eventually finishes. */
   #hasAdvanced = false;
 
   constructor(host: ScanHost, query: SearchQuery, ranges: readonly SearchRange[]) {
@@ -81,8 +81,8 @@ export class SearchScan {
   }
 
   /**
-   * Returns the limit at which it has ended, if the ranges have records left. Without `mayFetch`, it
-   * rejects with `ColdRead` at the first records in the archive, and a further call continues there.
+   * Returns the limit that stopped the scan, which is meaningful only if the ranges have records left. Without
+   * `mayFetch`, it rejects with `ColdRead` at the first records in the archive, and the next call resumes there.
    */
   async run(mayFetch: boolean): Promise<SearchLimit> {
     const { subject, signal } = this.#host;
@@ -96,7 +96,7 @@ export class SearchScan {
         if (!(caught instanceof ProglogError) || (caught instanceof ColdRead && !mayFetch))
           throw caught;
         if (caught.code === "OFFSET_OUT_OF_RANGE" && range.skipDeleted()) continue;
-        // The records before a batch that cannot be read are not lost: the next page has the error.
+        // Return the records found before the unreadable batch. The next page will report the error.
         if (this.records.length > 0 && !signal.aborted) return "answer";
         throw inPartition(storedBatchError(caught) as ProglogError, range.log.partition);
       }
@@ -151,7 +151,7 @@ export class SearchScan {
     for (const batch of batches) {
       const { baseTimestamp, maxTimestamp, recordCount } = readBatchHeader(batch);
       if (recordCount === 0) continue;
-      // If the header is wrong, the records only come on a later page.
+      // A wrong timestamp in the header is harmless: it only moves the records to a later page.
       const bestRank = this.#rankOf(this.#query.newestFirst ? maxTimestamp : baseTimestamp);
       range.rank = Math.max(range.rank, bestRank);
       if (!this.#ranking.wants(range.rank)) return;
@@ -190,7 +190,7 @@ export class SearchScan {
     const to = Math.min(range.to, endOffset);
     this.#spentBytes += inflated?.length ?? 0;
     const cursor = cursorIn(batch, inflated);
-    // One match more than the response can take is kept: it closes the range at the right offset.
+    // Keep one more match than the response can hold, because dropping that match closes the range at the right offset.
     const matches = new Deque<SizedRecord>();
     const findsLast = newestFirst && this.#finder === undefined && recordCount > lastOffsetDelta;
     cursor.skipTo(Math.max(range.from, findsLast ? to - this.#countMax - 1 : 0));

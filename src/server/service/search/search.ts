@@ -1,7 +1,7 @@
 /**
- * Searches the records of one partition or of all, for HTTP and gRPC. A request is answered with one
- * page, within limits of bytes and time, and with the range that remains. The server keeps no state
- * between pages, so any server can continue. A search ends at the stable offset, and never waits for new records.
+ * Searches the records of one partition or of all, for HTTP and gRPC. Each response has one page, limited in bytes and
+ * time, and the range that remains to be searched. The server keeps no state between pages, so any server can continue.
+ * A search ends at the stable offset, and never waits for new records.
  */
 import {
   ALL_PARTITIONS,
@@ -27,14 +27,14 @@ import { ANSWER_MEMORY_BYTES, SearchScan } from "./scan.ts";
 import type { ScanHost } from "./scan.ts";
 
 export interface SearchCaller {
-  /** Empty if it is not known. */
+  /** The client's name; empty if unknown. */
   readonly subject: string;
   readonly signal: AbortSignal;
   readonly holding: Pick<Holding, "hold"> | undefined;
   readonly access?: CallAccess | undefined;
 }
 
-/** The caller checks the permission, and the request with `searchQueryOf`. */
+/** The caller must check the permission, and validate the request with `searchQueryOf`. */
 export async function searchRecords(
   tails: Tails,
   request: SearchRequest,
@@ -43,7 +43,7 @@ export async function searchRecords(
   const partitions = await partitionsOf(tails, request, signal);
   const isAhead = (log: PartitionReader, at: number): boolean =>
     [request.from, request.to].some((bound) => (offsetIn(bound, at) ?? 0) > log.stableOffset);
-  // The offsets may be from a server that has more records.
+  // The offsets may come from a server that is ahead of this one, so catch up first.
   if (partitions.some(isAhead)) await tails.topics.readBarrier(signal);
   const ranges: SearchRange[] = [];
   const held: HeldRange[] = [];
@@ -141,7 +141,7 @@ async function rangeOf(
   if (from > log.highWatermark) throw inPartition(offsetOutOfRange(from, log), log.partition);
   const asked = request.to === "end" ? Infinity : await resolve(request.to);
   const to = Math.max(from, Math.min(asked, log.stableOffset));
-  // A search from the end asks for no record that exists.
+  // A search that starts at the end covers no existing records, so none are held back.
   const isShort = to < asked && request.from !== "end";
   const held = isShort ? heldRange(log.partition, partitionEnds(log), to) : [];
   return [new SearchRange(log, from, to, request.newestFirst), held];

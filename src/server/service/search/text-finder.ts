@@ -3,7 +3,7 @@ import type { RecordCursor, SearchField, SearchQuery } from "#base";
 import * as limits from "../limits.ts";
 
 const NO_BYTES: Uint8Array = new Uint8Array(0);
-/** The most bytes of a character in UTF-8. */
+/** The maximum length of a UTF-8 character. */
 const CHARACTER_BYTES_MAX = 4;
 
 /**
@@ -15,7 +15,7 @@ const CHARACTER_BYTES_MAX = 4;
 export class TextFinder {
   readonly #pattern: RegExp;
   readonly #fields: Readonly<Record<SearchField, boolean>>;
-  /** The pieces of a long field overlap by this much, so that a match lies within one of them. */
+  /** The chunks of a long field overlap by this much, so that a match lies within one of them. */
   readonly #overlapBytes: number;
   #bytes = NO_BYTES;
   /** A part of `#bytes`, with one character for each byte. */
@@ -37,7 +37,10 @@ export class TextFinder {
     };
   }
 
-  /** For a record of at most `limits.searchWindowBytes`. The records of a batch must come in order. */
+  /**
+   * Whether the record contains the text. For records of at most `limits.searchWindowBytes`. The records of a batch
+   * must come in order.
+   */
   isIn(cursor: RecordCursor): boolean {
     const { bytes } = cursor;
     const { key, value, headers } = this.#fields;
@@ -76,7 +79,7 @@ export class TextFinder {
     if (this.#fields.value) yield [cursor.valueStart, cursor.valueEnd];
     if (!this.#fields.headers) return;
     const reader = new VarintReader(cursor.bytes, cursor.headersStart, cursor.bytes.length);
-    // Each header is a name and a value, both after their length, which is −1 for null.
+    // Each header is a name and a value, both prefixed with their length, which is −1 for null.
     for (let left = 2 * cursor.headerCount; left > 0; left--) {
       const length = Math.max(0, reader.read());
       yield [reader.at, reader.at + length];

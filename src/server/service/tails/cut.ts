@@ -1,9 +1,9 @@
 /**
- * Compaction packs records into other batches, so a stream of batches can find its position within one.
- * The client of release 0.2.0 would return the earlier records of that batch again.
+ * Compaction repacks records into new batches, so a batch stream's position can fall in the middle of a batch. Unless
+ * the batch is split there, the 0.2.0 client would return the earlier records of that batch again.
  *
- * After a reconnect, clients request the last offset that they have. They drop the first batch if it ends
- * there, and compare its checksum with their last one, unless it has the attribute `erased`.
+ * After a reconnect, clients request the last offset that they have. They drop the first batch if it ends there, and
+ * compare its checksum with that of their last batch, unless it has the attribute `erased`.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
@@ -41,8 +41,8 @@ import type { Run } from "./page.ts";
 const largeLock = new Semaphore(1);
 
 /**
- * The batches of a read at `offset`. The first one is replaced by one for `offset` alone, and one for
- * the later offsets, if it has any. Both have the attribute `erased`.
+ * Returns the batches of a read at `offset`, with the first batch split in two: a batch for `offset` alone, and a batch
+ * for its later offsets, if any. Both have the `erased` attribute.
  */
 export async function cutRun(
   read: readonly Uint8Array[],
@@ -57,7 +57,7 @@ export async function cutRun(
 }
 
 /**
- * A batch stays whole if clients cannot decode it, or if its pieces do not fit into a message. Neither happens to a
+ * A batch stays whole if clients cannot decode it, or if its chunks do not fit into a message. Neither happens to a
  * batch of several records that compaction has produced.
  */
 async function cut(batch: Uint8Array, offset: number, subject?: string): Promise<Uint8Array[]> {
@@ -105,7 +105,7 @@ async function pieceOf(
   const cursor = cursorIn(batch, inflated);
   cursor.skipTo(from);
   const { bytes } = cursor;
-  // Offset deltas only get smaller.
+  // The original size is enough, because the rewritten offset deltas can only be smaller.
   const block = new Uint8Array(to === from + 1 ? cursor.nextRecordBytes || 0 : cursor.unreadBytes);
   let length = 0;
   let count = 0;
@@ -120,7 +120,7 @@ async function pieceOf(
   }
   const { leaderEpoch } = readBatchHeader(batch);
   if (count === 0) return gapBatch(from, to, leaderEpoch);
-  // The producer's sequence does not fit a piece.
+  // Clear the producer fields, because the sequence number is not valid for a part of the batch.
   const header = portableBatch(batch.subarray(0, BATCH_OVERHEAD_BYTES));
   const view = new DataView(header.buffer);
   view.setInt32(23, to - from - 1);

@@ -13,9 +13,9 @@ export function asPlainRun(batches: readonly Uint8Array[]): Run | undefined {
 }
 
 /**
- * Decompresses batches outside of the event loop. The run ends early when it has the size of an
- * ordinary read, and before a batch that is large or unreadable. If that is the first one, the run
- * has only this batch and `isLarge`, or this rejects.
+ * Decompresses batches outside of the event loop. The run ends early when it has the size of an ordinary read, and
+ * before a batch that is large or unreadable. If the first batch is large, the run contains only that batch and has
+ * `isLarge` set. If the first batch is unreadable, the promise rejects.
  */
 export async function inflateRun(batches: readonly Uint8Array[], subject?: string): Promise<Run> {
   const inflated = new Map<Uint8Array, Uint8Array>();

@@ -16,7 +16,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Account, Meter } from "../memory/meter.ts";
 
-/** Whether a batch is too large for a page even as it is stored. */
+/** Whether a batch is too large for a page even without decompression. */
 export function isStoredLarge(batch: Uint8Array): boolean {
   return batch.length > baseLimits.batchBytesMax;
 }
@@ -38,7 +38,7 @@ export interface Content {
   readonly records: Uint8Array;
 }
 
-/** A batch for all of its readers: waiting for memory, in memory, or failed. */
+/** A large batch, shared by all of its readers. It is waiting for memory, loaded, or failed. */
 export class LargeBatch {
   readonly log: PartitionReader;
   /** The offset of one of its records. */
@@ -47,13 +47,13 @@ export class LargeBatch {
   /** Readers with the same key can share the batch. */
   readonly key: string;
   readonly readers: Set<LargeReader> = new Set<LargeReader>();
-  /** The subjects in whose queues it waits. */
+  /** The subjects in whose queues the batch waits. */
   readonly subjects: Set<string> = new Set<string>();
   content: Content | undefined;
   failure: { readonly error: unknown } | undefined;
   /** The log has replaced this batch by another batch. */
   #isGone = false;
-  /** `erasures` of the log at a time at which the batch was not outdated. */
+  /** The value of `log.erasures` when the batch was last known to be current. */
   #erasures: number;
   readonly #isRaw: boolean;
   chargedBytes = 0;
@@ -72,12 +72,12 @@ export class LargeBatch {
   get isOutdated(): boolean {
     const { log, content } = this;
     if (isOutdated(log, this.#erasures, content === undefined ? [] : [content.batch])) return true;
-    // This is asked for each record, so each change is compared only once.
+    // This getter runs for every record, so remember the value in order to check each change only once.
     this.#erasures = log.erasures;
     return false;
   }
 
-  /** Whether compaction has moved `offset` into another batch, so that its reader must look again. */
+  /** Whether compaction has moved `offset` into another batch, so that its reader must look up its batch again. */
   lacks(offset: number): boolean {
     const { content } = this;
     return this.#isGone || (content !== undefined && offset < batchBaseOffset(content.batch));
@@ -93,7 +93,7 @@ export class LargeBatch {
     this.#isGone =
       batchEndOffset(stored) !== endOffset || !(isCompressed(stored) || isStoredLarge(stored));
     if (this.#isGone) return undefined;
-    // A copy, because a small view would keep the whole buffer of the read.
+    // Copy a small batch, because a view would keep the whole read buffer alive.
     const batch = isStoredLarge(stored) ? stored : new Uint8Array(stored);
     if (this.#isRaw || !isCompressed(batch)) return { batch, records: new Uint8Array(0) };
     const [subject] = this.subjects;
@@ -112,7 +112,7 @@ export class LargeBatch {
  *   readers then wait for it again, so that a slow reader blocks no other one.
  */
 export class LargeBatches {
-  /** Lets one call for a single record continue in each turn of the event loop. */
+  /** Lets only one single-record read resume per event loop turn. */
   readonly turns: Semaphore = new Semaphore(1);
   readonly #clock: Clock;
   readonly #meter: Meter;
@@ -144,7 +144,10 @@ export class LargeBatches {
     this.#batchBytesMax = meter.largeBatchBytes;
   }
 
-  /** The batch that has `offset` and ends at `endOffset`. If it is not in memory, `wake` follows. */
+  /**
+   * Registers a reader of the batch that contains `offset` and ends at `endOffset`. If the batch is not in memory yet,
+   * `reader.wake` is called later.
+   */
   join(reader: LargeReader, log: PartitionReader, offset: number, endOffset: number): LargeBatch {
     const known = this.#known.get(log) ?? new Map<string, LargeBatch>();
     this.#known.set(log, known);
@@ -175,8 +178,8 @@ export class LargeBatches {
   }
 
   /**
-   * Whether a reader may make a response of this size now. If not, `wake` follows. The meter would close connections if
-   * all readers of a large record got it at once.
+   * Whether a reader may build a response of this size now. If not, `reader.wake` is called later. The meter would
+   * close connections if all readers of a large record received it at the same time.
    */
   hasRoomFor(reader: LargeReader, answerBytes: number): boolean {
     if (this.#called.delete(reader)) return true;
@@ -307,7 +310,7 @@ export class LargeBatches {
     this.#charge(large, 0);
   }
 
-  /** The meter does not report free memory, so it is checked at intervals. */
+  /** The meter does not signal when memory becomes free, so it is polled. */
   #schedule(): void {
     const isBusy = this.#waiting.size + this.#answers.size + this.#promisedBytes > 0;
     if (this.#held.size === 0 && this.#loading === undefined) {

@@ -6,13 +6,13 @@ import type { Holding } from "../memory/meter.ts";
 import type { PartitionReader } from "../topics.ts";
 import type { Content, LargeBatch, LargeBatches, LargeReader } from "./large-batches.ts";
 
-/** How a reader wants its records. */
+/** The encoding in which a reader receives its records. */
 export interface RecordEncoding<T> {
   /** Encodes the record at the cursor, which was accepted in `term`. */
   encode(cursor: RecordCursor, term: number): T;
   /**
-   * Like `encode`, but in one or more pieces, for an oversized record. The result must not keep the cursor or its
-   * bytes: it calls `bytes` for each piece.
+   * Like `encode`, but in one or more chunks, for an oversized record. The result must not keep the cursor or its
+   * bytes: it calls `bytes` for each chunk.
    */
   encodeInPieces?(cursor: RecordCursor, bytes: () => Uint8Array): Iterator<T, void>;
 }
@@ -27,14 +27,14 @@ export interface Step<T> {
   /** Undefined if there is nothing to write for the offsets before `nextOffset`. */
   readonly chunk: T | undefined;
   readonly nextOffset: number;
-  /** The chunk is a piece of a record, and more follow. */
+  /** Whether the chunk is only part of a record, and more chunks follow. */
   readonly isPartial: boolean;
 }
 
-/** A record that is written in pieces. */
+/** A record that is written in chunks. */
 interface Unfinished<T> {
   readonly pieces: Iterator<T, void>;
-  /** The next piece. It is made in advance, to know which one is the last. */
+  /** The next chunk. It is encoded in advance, to detect which chunk is the last. */
   piece: T;
   readonly offset: number;
   /** The checksum of its batch. */
@@ -46,7 +46,10 @@ export class LargeRead<T> implements LargeReader {
   readonly endOffset: number;
   readonly subject: string;
   readonly isRaw: boolean;
-  /** Compaction has replaced the batch. The last step has not advanced, and the reader must look again. */
+  /**
+   * Set if compaction has replaced the batch. The last step did not advance, and the reader must look up its batch
+   * again.
+   */
   isReplaced = false;
   readonly #all: LargeBatches;
   readonly #log: PartitionReader;
@@ -76,8 +79,8 @@ export class LargeRead<T> implements LargeReader {
   }
 
   /**
-   * The output for the first record at or after `offset`, which never decreases. If it is undefined,
-   * `onReady` is called when the reader should ask again. Throws if the batch cannot be read.
+   * The output for the first record at or after `offset`. `offset` must not decrease between calls. If the result is
+   * undefined, `onReady` is called when the reader should ask again. Throws if the batch cannot be read.
    */
   next(offset: number): Step<T> | undefined {
     const content = this.#open(offset);
@@ -138,7 +141,7 @@ export class LargeRead<T> implements LargeReader {
 
   #step(cursor: RecordCursor, offset: number, encoding: RecordEncoding<T>): Step<T> | undefined {
     if (this.#unfinished !== undefined) return this.#nextPiece(this.#unfinished);
-    // The cursor stays at a record that waits for memory.
+    // The cursor may already be at the record, if the previous attempt had to wait for memory.
     while (cursor.offset < offset) {
       if (!cursor.next()) return { chunk: undefined, nextOffset: this.endOffset, isPartial: false };
     }
@@ -193,7 +196,7 @@ export async function readLargeRecord<T>(
       const step = read.next(range.offset);
       if (step !== undefined) return step;
       await new Promise<void>((resolve) => (resume = resolve));
-      // All readers of a batch wake at once, and each of them looks for its record.
+      // All readers of a batch wake together and each scans for its record, so let only one run per event loop turn.
       await source.large.turns.run(nextTurn, subject);
     }
   } finally {
@@ -203,8 +206,8 @@ export async function readLargeRecord<T>(
 }
 
 /**
- * Runs `work` on a whole large batch, when it is in memory. If the batch is evicted before `work` ends, its memory
- * counts for the caller from then on. Resolves with false if compaction has replaced the batch.
+ * Runs `work` on a whole large batch, when it is in memory. If the batch is evicted before `work` ends, its memory is
+ * charged to the caller from then on. Resolves with false if compaction has replaced the batch.
  */
 export async function withLargeBatch(
   { large: all, log }: { readonly large: LargeBatches; readonly log: PartitionReader },
@@ -225,7 +228,7 @@ export async function withLargeBatch(
   const onDropped = (): void => {
     large = undefined;
     heldBytes = usedBytes;
-    // The meter may be closing accounts at this moment.
+    // Deferred, because the meter may be in the middle of closing accounts.
     queueMicrotask(() => holding?.hold(heldBytes));
     wake();
   };

@@ -34,9 +34,9 @@ export const BATCHES: BatchFormat = Object.freeze({ kind: "batches" });
 export interface Run {
   readonly batches: readonly Uint8Array[];
   readonly inflated: ReadonlyMap<Uint8Array, Uint8Array> | undefined;
-  /** The only batch is too large for a page, and is not decompressed: see `LargeBatches`. */
+  /** Set if the run is a single batch that is too large for a page, and is not decompressed. See `LargeBatches`. */
   readonly isLarge?: boolean;
-  /** A result of `cutRun`. */
+  /** Set if `cutRun` produced this run. */
   readonly isCut?: boolean;
 }
 
@@ -50,11 +50,11 @@ export interface Page {
   /** The approximate memory of the page; it grows with the chunks. */
   readonly bytes: number;
   /**
-   * The first chunk at or after an offset within the page; undefined if the rest of the page has no
-   * records. `keep`: other streams will need it too.
+   * The first chunk at or after an offset within the page; undefined if the rest of the page has no records. With
+   * `keep`, the chunk is cached for other streams.
    */
   chunkAt(offset: number, keep: boolean): Buffer | undefined;
-  /** The first offset after that chunk, or after the page. */
+  /** The offset after the chunk that `chunkAt(offset)` returns, or the end of the page if there is no such chunk. */
   after(offset: number): number;
 }
 
@@ -82,7 +82,7 @@ export class RecordPage implements Page {
   #batch = 0;
   #position = -1;
   #term = 0;
-  /** By offset. A page with gaps can have far more offsets than records. */
+  /** The cached chunks by offset. This is a map, because a page with gaps can have far more offsets than records. */
   #chunks: Map<number, Buffer> | undefined;
 
   constructor(format: RecordFormat, run: Run) {
@@ -233,7 +233,7 @@ export class PageCache {
   readonly #version: () => unknown;
   #seen: unknown;
 
-  /** All pages are dropped when `version` returns something else, because batches were replaced. */
+  /** All pages are dropped when the result of `version` changes, which means that batches were replaced. */
   constructor(kept: KeptPages, version: () => unknown = () => undefined) {
     this.#kept = kept;
     this.#version = version;

@@ -10,7 +10,7 @@ export class TailRead {
   readonly offset: number;
   run: Run | undefined;
   error: unknown;
-  /** `erasures` of the log when the read began. */
+  /** The value of `log.erasures` when the read began. */
   erasures = 0;
   /** The subjects that have requested a slot for this read, and the subject whose slot it uses. */
   readonly askers: Set<string> = new Set<string>();
@@ -36,7 +36,7 @@ export type ReadKind = TailFormat["kind"] | "cut";
 
 export interface TailReader {
   readonly subject: string;
-  /** The result is available. The reader calls `TailReads.release` when it is served next. */
+  /** Called when the result is available. The reader calls `TailReads.release` when it is served next. */
   onRead(): void;
 }
 
@@ -69,7 +69,7 @@ export class TailReads {
     return read;
   }
 
-  /** The reader has processed the result, or is closed. */
+  /** Call this when the reader has processed the result, or is closed. */
   release(read: TailRead, reader: TailReader): void {
     if (!read.waiting.delete(reader) || read.waiting.size > 0) return;
     const finished = this.#byOffset.get(read.offset) !== read;

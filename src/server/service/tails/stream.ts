@@ -24,7 +24,7 @@ export abstract class TailEntry extends Linked {
   }
 
   abstract serve(): void;
-  /** The server closes. */
+  /** Ends the entry with an error, for example at shutdown. */
   abstract fail(error: ProglogError): void;
 }
 
@@ -33,13 +33,13 @@ export interface TailHost {
   readonly log: PartitionReader;
   readonly reads: Readonly<Record<ReadKind, TailReads>>;
   readonly large: LargeBatches;
-  /** The entry has everything that can be read. */
+  /** Parks an entry that has caught up until the next commit. */
   wait(entry: TailEntry): void;
-  /** The entry has work to do. */
+  /** Queues an entry that has work to do. */
   ready(entry: TailEntry): void;
-  /** The entry's sink is full, or it waits for a read. */
+  /** Parks an entry whose sink is full, or that is waiting for a read. */
   hold(entry: TailEntry): void;
-  /** The entry is closed. */
+  /** Removes a closed entry. */
   forget(entry: TailEntry): void;
   turnIsOver(): boolean;
   countRead(records: number): void;
@@ -50,11 +50,11 @@ export interface TailHost {
 /** The destination of a stream's chunks: a gRPC call or an HTTP response. */
 export interface TailSink {
   /**
-   * Called before each chunk, if it exists. If it returns false, there is no memory for a response yet, and the sink
-   * calls `TailStream.resume()` later.
+   * Called before each chunk. If it returns false, there is no memory for a response yet, and the sink calls
+   * `TailStream.resume()` later.
    */
   hasRoom?(): boolean;
-  /** Called instead of `write` if there is no chunk after all. */
+  /** Releases the memory that `hasRoom` reserved. Called instead of `write` if there turns out to be no chunk. */
   releaseRoom?(): void;
   /**
    * Writes a chunk. Other streams share the buffer, so it must not be modified. If it returns
@@ -62,26 +62,32 @@ export interface TailSink {
    * `isPartial`: the next chunk continues the same record; only for formats with `encodeInPieces`.
    */
   write(chunk: Buffer, isPartial?: boolean): boolean;
-  /** The stream has passed offsets without a record, up to `nextOffset`. Returns like `write`. */
+  /**
+   * Called when the stream has skipped offsets without records, up to `nextOffset`. Returns false if the sink is full.
+   */
   skipped?(nextOffset: number): boolean;
-  /** The stream has written all that can be read, and waits for new records. */
+  /** Called when the stream has written all that can be read, and waits for new records. */
   caughtUp?(): void;
-  /** The next record is in the archive. If this returns true, the sink has closed the stream, and fetches it. */
+  /**
+   * Called when the next record is in the archive. Returns true if the sink has closed the stream and will do the fetch
+   * itself.
+   */
   takesFetch?(cold: ColdRead): boolean;
-  /** The requested number of records or bytes has been written. */
+  /** Called when the requested number of records or bytes has been written. */
   end(): void;
-  /** The stream ends with an error, such as an offset out of range, data loss, or a shutdown. */
+  /** Called when the stream ends with an error, such as an offset out of range, data loss, or a shutdown. */
   fail(error: ProglogError): void;
 }
 
 export interface TailOptions {
-  /** The subject in whose share and queues the stream is. Default: a client without a name. */
+  /** The subject whose quota and queues the stream uses. Defaults to an anonymous client. */
   readonly subject?: string | undefined;
   readonly format: TailFormat;
   /** The first offset. If it cannot be read yet, the stream waits for it. */
   readonly offset: number;
   /**
-   * 0: no limit. For batches, this is a number of offsets, which includes those without a record.
+   * The maximum number of records, or 0 for no limit. For batches, this is a number of offsets, which includes those
+   * without a record.
    */
   readonly maxRecords?: number;
   /** Ends the stream before this offset. Default: no end. */
@@ -90,7 +96,7 @@ export interface TailOptions {
   readonly maxBytes?: number;
   /** Ends the stream after its first page or large batch, so that it reads the log at most once. */
   readonly isOneRead?: boolean;
-  /** False if the client does not compare the first batch with one that it has: see `cutRun`. */
+  /** False if the client will not compare the first batch with a batch that it already received. See `cutRun`. */
   readonly mayRepeat?: boolean;
 }
 
@@ -140,13 +146,13 @@ export class TailStream extends TailEntry implements TailReader {
     return this.#offset;
   }
 
-  /** The sink has room again. */
+  /** Called when the sink can accept data again. */
   resume(): void {
     if (!this.#ended && this.#read === undefined && this.#fetching === undefined)
       this.#tails.ready(this);
   }
 
-  /** The reader is closed. The sink is not called any more. */
+  /** Closes the stream. The sink receives no further calls. */
   close(): void {
     if (this.#ended) return;
     this.#ended = true;
@@ -184,7 +190,7 @@ export class TailStream extends TailEntry implements TailReader {
     this.#large?.close();
     this.#sink.releaseRoom?.();
     try {
-      // A part of a large record may have been written.
+      // Do not hand the fetch to the sink within a large batch, because a record may be partly written.
       if (this.#large === undefined && this.#sink.takesFetch?.(cold) === true) return;
       await cold.fetch(this.subject, this.#fetching.signal);
       this.#fetching = undefined;
@@ -261,7 +267,7 @@ export class TailStream extends TailEntry implements TailReader {
     return hasRoom;
   }
 
-  /** Returns like `#deliver`. */
+  /** Returns false if the stream has to pause or has ended. */
   #skipTo(nextOffset: number): boolean {
     this.#offset = nextOffset;
     this.#sink.releaseRoom?.();
@@ -301,7 +307,7 @@ export class TailStream extends TailEntry implements TailReader {
     return undefined;
   }
 
-  /** Undefined for a large batch, which waits in a queue with others. */
+  /** Returns the page for a run. For a large batch, it starts a queued `LargeRead` instead, and returns undefined. */
   #open(run: Run): Page | undefined {
     const first = run.batches[0] as Uint8Array;
     if (run.isLarge !== true && !isStoredLarge(first)) return this.#enter(this.#pageOf(run));
@@ -320,7 +326,7 @@ export class TailStream extends TailEntry implements TailReader {
     return undefined;
   }
 
-  /** A page of batches is one chunk, so it must begin at the offset. */
+  /** Looks up a cached page. A page of batches is one chunk, so it must begin at the offset. */
   #knownPage(): Page | undefined {
     const offset = this.#offset;
     if (this.#trims) return undefined;

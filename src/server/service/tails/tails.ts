@@ -28,22 +28,25 @@ import type { TailHost, TailOptions, TailSink } from "./stream.ts";
 export interface TailsOptions {
   /** Counts the records that readers get, and is notified of reads that a limit rejects. */
   readonly observer?: Observer | undefined;
-  /** A view with JSON in place of the keys and values whose schemas the caller may read. Default: the partition itself. */
+  /**
+   * Returns a view of the partition in which keys and values are decoded to JSON, if the caller may read their schemas.
+   * Defaults to the partition itself.
+   */
   readonly decoded?: (log: PartitionReader, access: CallAccess | undefined) => PartitionReader;
   readonly clock?: Clock;
-  /** Runs a task after the input and output of this turn of the event loop. */
+  /** Runs a task after the I/O phase of the current event loop turn. */
   readonly schedule?: (task: () => void) => void;
 }
 
 /**
- * All streams and calls that wait for the end of a partition, for every protocol. A commit moves them
- * to a queue. They are served for at most `limits.tailTurnMs` in one turn of the event loop, after
- * its input and output, so that ten thousand readers of one record do not delay other calls. A
- * record is encoded once for all readers with the same format, and read once for all readers at the
- * same offset.
+ * All streams and calls that wait for new records, for every protocol. A commit moves them to a queue. They are served
+ * for at most `limits.tailTurnMs` in one turn of the event loop, after its I/O phase, so that ten thousand readers of
+ * one record do not delay other calls. A record is encoded once for all readers with the same format, and read once for
+ * all readers at the same offset.
  *
- * All partitions share the turns of the event loop, the memory for pages and large batches, and the
- * number of reads from the disk. Subjects are served round robin in these, and each has a share of the entries.
+ * All partitions share the turns of the event loop, the memory for pages and large batches, and the number of reads
+ * from the disk. Subjects are served round robin for each of these resources, and each subject has a quota of waiting
+ * streams and calls.
  */
 export class Tails {
   readonly topics: Topics;
@@ -53,7 +56,7 @@ export class Tails {
   readonly pages: KeptPages = new KeptPages();
   readonly large: LargeBatches;
   readonly searches: SearchSlots = new SearchSlots();
-  /** Searches continue here once they need the archive, so that the others do not wait for it. */
+  /** A search moves to these slots once it needs the archive, so that it does not delay searches of local data. */
   readonly coldSearches: SearchSlots = new SearchSlots();
   readonly clock: Clock;
   /** The partitions with readers. */
@@ -114,7 +117,10 @@ export class Tails {
     endAll(this.#ready, error);
   }
 
-  /** Counts slots in the share of whole topics, besides `admit`. Throws `RESOURCE_EXHAUSTED`. */
+  /**
+   * Takes slots from the quota for whole-topic streams, which applies in addition to `admit`. Throws
+   * `RESOURCE_EXHAUSTED`.
+   */
   takeShare(slots: number, subject = ""): void {
     this.#take(this.#wholeTopics, subject, slots, "read whole topics");
   }
@@ -125,7 +131,7 @@ export class Tails {
 
   // For `PartitionTails` and `WholeTopicStream`.
 
-  /** Counts a new entry. Throws `RESOURCE_EXHAUSTED`, or after `close` the error that it got. */
+  /** Counts a new entry. Throws `RESOURCE_EXHAUSTED`, or the error that was passed to `close`. */
   admit(subject = ""): void {
     if (this.#closed !== undefined) throw this.#closed;
     this.#take(this.#entries, subject, 1, "follow the log");
@@ -184,17 +190,17 @@ export class Tails {
   }
 }
 
-/** The streams and calls that wait for the end of one partition. */
+/** The streams and calls that wait for new records in one partition. */
 export class PartitionTails implements TailHost {
   /** The readers of all partitions. */
   readonly all: Tails;
   readonly log: PartitionReader;
   readonly reads: Readonly<Record<ReadKind, TailReads>>;
-  /** By subject, so that a commit moves all entries of each in one step. */
+  /** Grouped by subject, so that a commit moves all of a subject's entries to the ready queue in one step. */
   readonly #waiting = new Map<string, LinkedList<TailEntry>>();
   readonly #held = new LinkedList<TailEntry>();
   readonly #formats = new Map<TailFormat, { cache: PageCache; streams: number }>();
-  /** The streams and calls of this partition. */
+  /** The number of streams and calls of this partition. */
   #count = 0;
   /** Ends the subscription to commits. */
   #unsubscribe: (() => void) | undefined;
@@ -261,8 +267,8 @@ export class PartitionTails implements TailHost {
   }
 
   /**
-   * Tells the listener of each change of the partition or its topic, until the result is closed. It
-   * counts as a waiting stream, and throws like `follow`.
+   * Notifies the listener of each change to the partition or its topic, until the returned watch is closed. The watch
+   * counts as a waiting stream. Throws like `follow`.
    */
   watch(listener: ChangeListener): ChangeWatch {
     this.#admit(listener.subject);

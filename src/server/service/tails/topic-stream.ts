@@ -7,12 +7,12 @@ import type { TailFormat } from "./page.ts";
 import type { TailOptions, TailSink, TailStream } from "./stream.ts";
 import type { ChangeListener, ChangeWatch, Tails } from "./tails.ts";
 
-/** The objects for one partition of a stream, with those that its first reader creates. An estimate. */
+/** The estimated memory per partition of a stream, including the objects that the partition's first reader creates. */
 const PARTITION_BYTES = 2 * 1024;
 
 export interface TopicSink extends TailSink {
   /**
-   * The stream has `count` partitions now, and holds `moreBytes` more memory until it ends. If this
+   * Called when the stream has grown to `count` partitions, and holds `moreBytes` more memory until it ends. If this
    * throws, the stream fails with the error.
    */
   onPartitions(count: number, moreBytes: number): void;
@@ -26,14 +26,14 @@ export interface TopicStreamOptions extends Pick<TailOptions, "subject"> {
   /** The first offset of each partition. */
   readonly offsets: readonly number[];
   /**
-   * The offset of each partition before which the stream ends; some must be above their first offsets. Without them, it
-   * waits for new records, also in partitions that are added.
+   * The exclusive end offset of each partition. At least one must be above its start offset. If undefined, the stream
+   * waits for new records, including those in partitions that are added later.
    */
   readonly endOffsets: readonly number[] | undefined;
-  /** Over all partitions; 0: no limit. Only for formats of records. */
+  /** The record limit across all partitions, or 0 for no limit. Applies only to record formats. */
   readonly maxRecords: number;
   readonly formatOf: (partition: PartitionReader) => TailFormat;
-  /** Partitions whose first visit begins one offset earlier, if that still exists. */
+  /** Partitions whose first read starts one offset earlier, if that offset still exists. */
   readonly resumed?: readonly number[];
 }
 
@@ -46,8 +46,8 @@ interface Source {
 
 /**
  * Writes all partitions of a topic to one sink. Partitions with records are visited round robin, and a visit is one
- * read of the log. So the stream holds one page, read or large batch at a time, as the stream of a
- * partition does, and a client that stops reading holds none of the slots for reads.
+ * read of the log. So the stream holds one page, read or large batch at a time, like a single-partition stream, and a
+ * client that stops reading holds no read slot.
  */
 export class WholeTopicStream implements ChangeListener {
   readonly subject: string;
@@ -72,12 +72,15 @@ export class WholeTopicStream implements ChangeListener {
   #fetch:
     { readonly partition: number; readonly stop: AbortController; isDone: boolean } | undefined;
   #recordsLeft: number;
-  /** The visits that are left in this round, and the part of the limit that each of them gets. */
+  /** The partition visits left in this round, and the share of the record limit that each visit gets. */
   #roundVisits = 0;
   #roundRecords = 0;
-  /** The slots in the share of whole topics: one for the visits, and one for each watch. */
+  /** The slots taken from the whole-topic quota: one for reading, and one for each watch. */
   #shareSlots = 0;
-  /** Between visits, the stream keeps the slot that visits use, so that it continues on a full server. */
+  /**
+   * The stream keeps its slot between partition visits, so that it can continue even if the server reaches its stream
+   * limit.
+   */
   #keepsSlot = false;
   #isFull = false;
   #ended = false;
@@ -96,7 +99,7 @@ export class WholeTopicStream implements ChangeListener {
       tails.admit(this.subject);
       this.#keepsSlot = true;
       this.#add(options.partitions, options.offsets);
-      // The topic may have grown since the caller looked.
+      // Partitions may have been added since the caller listed them.
       if (this.#follows) this.#addNew();
       assert(this.#unfinishedCount > 0, "a stream that ends has records");
       this.#next();
@@ -115,13 +118,13 @@ export class WholeTopicStream implements ChangeListener {
     return this.#endOffsets === undefined;
   }
 
-  /** The sink has room again. */
+  /** Called when the sink can accept data again. */
   resume(): void {
     this.#isFull = false;
     this.#visit?.stream.resume();
   }
 
-  /** The reader is closed. The sink is not called any more. */
+  /** Closes the stream. The sink receives no further calls. */
   close(): void {
     this.#ended = true;
     this.#visit?.stream.close();
@@ -244,8 +247,8 @@ export class WholeTopicStream implements ChangeListener {
   }
 
   /**
-   * Ends a visit that needs the archive, so that other partitions send their new records meanwhile. The visit
-   * after the fetch waits by itself if it needs another one, which limits the attempts.
+   * Ends a visit that needs the archive, so that other partitions send their new records meanwhile. If the visit after
+   * the fetch needs another fetch, it waits instead of being postponed again, which bounds the attempts.
    */
   #postpone(cold: ColdRead): boolean {
     if (!this.#follows || this.#visit === undefined) return false;
@@ -261,7 +264,7 @@ export class WholeTopicStream implements ChangeListener {
     return true;
   }
 
-  /** Takes over the offset of the current visit, and returns its partition. */
+  /** Saves the offset that the current visit has reached, and returns its partition. */
   #advance(isInRecord: boolean): number {
     assert(this.#visit !== undefined, "only the stream of the visit calls its sink");
     const { partition, stream } = this.#visit;
@@ -291,7 +294,7 @@ export class WholeTopicStream implements ChangeListener {
   }
 
   readonly #visitSink: TailSink = {
-    // The sink can be full from the last record of the visit before.
+    // The sink may still be full from the last record of the previous visit.
     hasRoom: () => !this.#isFull && this.#sink.hasRoom?.() !== false,
     releaseRoom: () => this.#sink.releaseRoom?.(),
     write: (chunk, isPartial = false) => {
