@@ -133,7 +133,7 @@ export class AuthorizedCaller {
     );
     if (answer === true) return undefined;
     if (answer === undefined) {
-      return refused("PERMISSION_DENIED", `the access list cannot decide about ${subject}`);
+      return refused("PERMISSION_DENIED", `the ACL could not be evaluated for ${subject}: check the server's model and policy files`);
     }
     return this.#notPermitted(actions, log);
   }
@@ -209,7 +209,7 @@ export class Authorizer {
   callerNamed(socket: Duplex, subject: string, isCurrent?: () => boolean): AuthorizedCaller {
     const refusal: LoginRefusal = () =>
       isCurrent?.() === false
-        ? refused("UNAUTHENTICATED", `the user ${subject} was removed, or has another password`)
+        ? refused("UNAUTHENTICATED", `the user ${subject} was removed, or its password has changed`)
         : undefined;
     return new AuthorizedCaller(
       { kind: "client", subject },

@@ -73,15 +73,15 @@ export function identityOf(
     case "peers":
       return peer(names.find(({ kind }) => kind === "DNS")?.value ?? "", "its first DNS name");
     case "both":
-      return unidentified("its chain leads to an authority for clients and to one for servers");
+      return unidentified("its chain leads to both a client CA and a peer CA");
     case "unknown":
-      return unidentified("its chain does not lead to a trusted authority");
+      return unidentified("its chain does not lead to a trusted CA");
   }
 }
 
 function peerByUri(uri: string, { clusterName, allowsSharedPeers }: IdentityRules): Identity {
   const [, cluster, name = ""] = PEER_URI.exec(uri) ?? [];
-  if (cluster === undefined) return unidentified(`its URI ${shown(uri)} is not that of a server`);
+  if (cluster === undefined) return unidentified(`its URI ${shown(uri)} does not identify a server`);
   if (cluster !== clusterName) {
     return unidentified(`it is for the cluster ${shown(cluster)}, not ${shown(clusterName)}`);
   }
@@ -99,7 +99,7 @@ function peer(name: string, what: string): Identity {
 function client(certificate: X509Certificate): Identity {
   const names = commonNames(certificate.subject);
   const [name = ""] = names;
-  if (names.length !== 1) return unidentified(`it has ${names.length} common names, not one`);
+  if (names.length !== 1) return unidentified(`it has ${names.length} common names, but must have exactly one`);
   if (name.startsWith(PEER_PREFIX)) {
     return unidentified(`its common name ${shown(name)} is reserved for servers`);
   }

@@ -159,11 +159,11 @@ async function keyPem(key: webcrypto.CryptoKey): Promise<string> {
  */
 function readSigner({ cert, key }: KeyPairPem) {
   const pair = readAnyPair(
-    { name: "the authority's certificate", bytes: Buffer.from(cert) },
-    { name: "the authority's key", bytes: Buffer.from(key) },
+    { name: "the CA certificate", bytes: Buffer.from(cert) },
+    { name: "the CA key", bytes: Buffer.from(key) },
   );
   if (!pair.certificate.ca)
-    throw misconfigured("the authority's certificate belongs to a server or a client");
+    throw misconfigured("the signing certificate belongs to a server or a client, not to a CA");
   return pair;
 }
 
@@ -171,7 +171,7 @@ function algorithmOf(key: KeyObject): typeof ALGORITHM | typeof RSA_ALGORITHM {
   if (key.asymmetricKeyType === "rsa") return RSA_ALGORITHM;
   if (key.asymmetricKeyDetails?.namedCurve === "prime256v1") return ALGORITHM;
   throw misconfigured(
-    "the authority's key must use RSA or the curve P-256: create another authority with proglog certs init",
+    "the CA key must use RSA or the curve P-256: create a new CA with proglog certs init",
   );
 }
 

@@ -39,10 +39,10 @@ export function readCertificates(source: PemSource): X509Certificate[] {
   const blocks = text.match(CERTIFICATE) ?? [];
   // A BEGIN line without a matching END line means that the file is truncated.
   if (blocks.length !== (text.match(CERTIFICATE_BEGIN) ?? []).length) {
-    throw misconfigured(`${source.name} is cut off in a certificate`);
+    throw misconfigured(`${source.name} is truncated in the middle of a certificate`);
   }
   if (blocks.length === 0)
-    throw misconfigured(`${source.name} has ${contentOf(text)}, no certificate`);
+    throw misconfigured(`${source.name} has no certificate: it contains ${contentOf(text)}`);
   return blocks.map((block, at) => {
     try {
       return new X509Certificate(block);
@@ -73,7 +73,7 @@ export function readAnyPair(cert: PemSource, key: PemSource): PemPair {
     const isLater = chain.some((other) => other.checkPrivateKey(keyObject));
     throw misconfigured(
       isLater
-        ? `the first certificate in ${cert.name} is not that of the key in ${key.name}: move it to the front`
+        ? `the first certificate in ${cert.name} does not match the key in ${key.name}: move the matching certificate to the top of the file`
         : `${key.name} is not the key of the certificate in ${cert.name}`,
     );
   }
@@ -97,7 +97,7 @@ export function readAuthorities(
   const wrong = certificates.find((certificate) => !isUsable(certificate));
   const subject = wrong?.subject.replaceAll(/[^ -~]+/g, ", ").slice(0, 100);
   throw misconfigured(
-    `${source.name} has a certificate that is not an authority's (${subject}): give the certificate of the authority that signed it`,
+    `${source.name} has a certificate that is not a CA certificate (${subject}): use the certificate of the CA that signed it`,
   );
 }
 
@@ -113,11 +113,11 @@ function readKey(name: string, text: string): KeyObject {
   } catch (cause) {
     if (text.includes("PRIVATE KEY-----")) {
       throw misconfigured(
-        `${name} has a private key that cannot be read: it is damaged or cut off`,
+        `${name} has a private key that cannot be read: it is damaged or truncated`,
         cause,
       );
     }
-    throw misconfigured(`${name} has ${contentOf(text)}, no private key`, cause);
+    throw misconfigured(`${name} has no private key: it contains ${contentOf(text)}`, cause);
   }
 }
 
@@ -157,5 +157,5 @@ function derProblem(name: string, bytes: Buffer, wanted: string): string {
 /** Describes what a text contains instead of the expected block. */
 function contentOf(text: string): string {
   const [, block] = BLOCK_NAME.exec(text) ?? [];
-  return block === undefined ? "no PEM block" : `"${block}" in PEM`;
+  return block === undefined ? "no PEM block" : `a PEM block of type "${block}"`;
 }

@@ -62,8 +62,8 @@ export async function userLine(name: string, password: string): Promise<string> 
 }
 
 const NAME_RULE =
-  "cannot be the name of a user: use up to 64 letters, digits, spaces and ._@:/-, begin with a letter " +
-  "or a digit, and not with node:";
+  "is not a valid user name: use up to 64 letters, digits, spaces and ._@:/-, begin with a letter " +
+  "or a digit, and do not use the prefix node:";
 
 /** The parsed users file. */
 export class Users {
@@ -98,7 +98,7 @@ export class Users {
         return refuse("is incomplete or damaged: create it again with proglog kafka-user");
       }
       if (!isClientName(name)) refuse(`begins with ${shown(name)}, which ${NAME_RULE}`);
-      if (users.has(name)) refuse(`has the user ${name} again: remove one of the lines`);
+      if (users.has(name)) refuse(`defines the user ${name} again: remove one of the lines`);
       const weak = [first, second].find(({ iterations }) => !isStrength(iterations));
       if (weak !== undefined) {
         const { scramIterationsMin: min, scramIterationsMax: max } = limits;

@@ -89,7 +89,7 @@ function checkLogName(name: string): void {
 }
 
 function noCluster(): never {
-  throw new ProglogError("UNKNOWN_METHOD", "this server belongs to no cluster", {
+  throw new ProglogError("UNKNOWN_METHOD", "this server is not part of a cluster", {
     notAppended: true,
   });
 }

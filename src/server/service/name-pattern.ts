@@ -26,7 +26,7 @@ export async function compileNamePattern(text: string): Promise<NamePattern> {
     compiled = RE2JS.compile(text);
   } catch (error) {
     if (!(error instanceof RE2JSException)) throw error;
-    throw invalid(`the pattern is not a regular expression of RE2: ${error.message}`);
+    throw invalid(`the pattern is not a valid RE2 regular expression: ${error.message}`);
   }
   const size = compiled.programSize();
   if (size > limits.namePatternSizeMax) throw invalid(tooLarge);

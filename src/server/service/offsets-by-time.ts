@@ -144,7 +144,7 @@ async function firstBefore(
 function unfinished({ topic, partition }: PartitionReader, at: number): ProglogError {
   // Callers retry the search as long as this text changes, so it must change only with progress.
   const reached = `offset ${at} in partition ${partition} of ${topic}`;
-  const message = `the search by time has reached only ${reached}: try again, and it continues there`;
+  const message = `the timestamp search timed out at ${reached}: try again to resume from there`;
   return new ProglogError("DEADLINE_EXCEEDED", message, {
     notAppended: true,
     details: { reached },
@@ -235,7 +235,7 @@ class Step {
   ): Promise<void> {
     const meter = processMeter();
     if (meter.free < meter.largeBatchBytes) {
-      const message = "the server has no memory to search a large batch by time: try again";
+      const message = "the server does not have enough memory to search a large batch by timestamp: try again";
       throw reported(observer, limitError("read_memory", message, { notAppended: true }), subject);
     }
     return meter.during(meter.largeBatchBytes, async () =>

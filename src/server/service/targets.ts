@@ -122,7 +122,7 @@ async function findTails(
   const found = findPartition(tails.topics, of);
   if (epochFits(found, request)) return tails.of(found);
   const { topic } = of;
-  const message = `the topic "${topic}" was deleted, and another one has its name now`;
+  const message = `the topic "${topic}" was deleted, and a new topic was created with the same name`;
   throw new ProglogError("UNKNOWN_LOG", message, { details: { topic }, notAppended: true });
 }
 

@@ -182,7 +182,7 @@ export class WorkCalls {
     access?.check(topic);
     const control = this.#control;
     if (control === undefined) {
-      throw new ProglogError("UNKNOWN_METHOD", "this server has no consumers");
+      throw new ProglogError("UNKNOWN_METHOD", "this server does not support consumers");
     }
     return control;
   }
@@ -243,7 +243,7 @@ export class WorkCalls {
     const nowMs = this.#clock.monotonic();
     const isOverdue = nowMs - this.#largeAnswerAtMs >= limits.workAnswerPatienceMs;
     if (2 * bytes > this.#meter.free && !isOverdue) {
-      const message = "the server has not enough memory for the leased records: repeat the call";
+      const message = "the server does not have enough memory for the leased records: retry the call";
       throw reported(this.#observer, limitError("read_memory", message), subject);
     }
     this.#largeAnswerAtMs = nowMs;

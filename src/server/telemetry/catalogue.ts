@@ -53,12 +53,12 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge("log_lowest_offset", "The lowest offset of the topic `default` that can be read."),
   gauge("log_next_offset", "One past the highest committed offset of the topic `default`."),
   gauge("log_size_bytes", "Size of the log's segments, across all topics."),
-  gauge("retention_total_bytes", "This server's limit for these bytes; 0: none."),
+  gauge("retention_total_bytes", "This server's limit on the total log size; 0 if unlimited."),
   counter(
     "retention_total_deleted_records_total",
-    "Records that this limit deleted while this server led.",
+    "Records deleted by the total size limit while this server was the leader.",
   ),
-  gauge("log_segments", "Segments of the log."),
+  gauge("log_segments", "Number of log segments."),
   gauge("log_free_bytes", "Free space of the log's file system, at the last check."),
   seconds("log_fsync_duration_seconds", "Duration of one fsync or O_DSYNC write of a segment."),
   gauge(
@@ -99,7 +99,7 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge("has_leader", "1 while this server knows a leader, else 0."),
   counter("leader_changes_total", "Leader changes that this server observed."),
   counter("elections_total", "Elections that this server observed, successful or not."),
-  gauge("election_timeout_seconds", "The setting, or more while disks or the network are slow."),
+  gauge("election_timeout_seconds", "Effective election timeout, which rises while disks or the network are slow."),
   gauge(
     "commit_stalled_seconds",
     "On the leader: how long entries have waited without any progress.",
@@ -128,7 +128,7 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge("producers", "Registered idempotent producers."),
   gauge(
     "table_used_ratio",
-    "Utilization of a shared table, from 0 to 1. For groups: of the largest principal's share.",
+    "Utilization of a shared table, from 0 to 1. For groups, the utilization of the largest principal's share.",
     ["table"],
   ),
   counter("limit_reached_total", "Rejections and drops caused by a shared limit.", ["limit"]),
@@ -140,14 +140,14 @@ export const DEFINITIONS: readonly Definition[] = [
   ),
   gauge("archive_index", "On the leader: the last entry in the archive."),
   gauge("archive_damaged_objects", "On the leader: objects that are missing or damaged."),
-  gauge("archive_failing", "1 while the last attempt of this task has failed.", ["task"]),
+  gauge("archive_failing", "1 if the last attempt at this archive task failed.", ["task"]),
   counter("archive_repairs_total", "Repairs of the archive from this server's log."),
   counter("archive_uploads_total", "Objects that were uploaded to the archive.", ["object"]),
-  counter("archive_uploaded_bytes_total", "Bytes of these objects.", ["object"]),
+  counter("archive_uploaded_bytes_total", "Bytes uploaded to the archive.", ["object"]),
   counter("archive_failures_total", "Failed attempts to read or write the archive.", ["task"]),
   counter("backup_sent_bytes_total", "Bytes that this server has sent to backups."),
   counter("archive_gaps_total", "Ranges of entries that were deleted before they were archived."),
-  gauge("tiering_limit_bytes", "The local-bytes setting; 0: the whole log stays on the disk."),
+  gauge("tiering_limit_bytes", "The local-bytes setting; 0 if the whole log stays on the disk."),
   gauge("tiering_local_bytes", "Bytes of the log that are on the disk."),
   gauge("tiering_cold_bytes", "Bytes of the log that are only in the archive."),
   gauge(
@@ -159,8 +159,8 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("tiering_failed_fetches_total", "Failed downloads of cold records."),
   counter("tiering_fetched_bytes_total", "Bytes of cold records that were downloaded."),
   counter("tiering_fetch_seconds_total", "Time spent downloading cold records."),
-  gauge("topics", "Topics besides `default`."),
-  gauge("topic_partitions", "Partitions of all these topics."),
+  gauge("topics", "Number of topics, excluding `default`."),
+  gauge("topic_partitions", "Number of partitions, excluding the topic `default`."),
   gauge("topic_lowest_offset", "The lowest offset that can be read.", TOPIC),
   gauge("topic_next_offset", "One past the highest committed offset.", TOPIC),
   gauge("topic_bytes", "Bytes of all batches that were appended and are not removed.", TOPIC),
@@ -207,32 +207,32 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("delay_failures_total", "On the leader: failures to read or release delayed records."),
 
   // Compaction.
-  gauge("compaction_dirty_bytes", "Records of compacted topics that wait for a round."),
+  gauge("compaction_dirty_bytes", "Bytes in compacted topics that are waiting for compaction."),
   gauge(
     "compaction_oldest_due_seconds",
-    "On the leader: how long the oldest due round has waited.",
+    "On the leader: how long the oldest due compaction round has waited.",
   ),
   gauge(
     "compaction_round_cancellations",
-    "On the leader: how often a pending round was cancelled; the maximum of all partitions.",
+    "On the leader: how often a pending compaction round was cancelled; the maximum across all partitions.",
   ),
   gauge(
     "compaction_deferred_topics",
-    "On the leader: topics whose allowance keeps them behind max.compaction.lag.ms.",
+    "On the leader: topics whose compaction allowance delays compaction beyond max.compaction.lag.ms.",
   ),
-  counter("compaction_rounds_total", "On the leader: rounds, by outcome.", ["outcome"]),
-  counter("compaction_removed_records_total", "On the leader: records that rounds have removed."),
-  counter("compaction_removed_bytes_total", "On the leader: bytes that rounds have removed."),
+  counter("compaction_rounds_total", "On the leader: compaction rounds, by outcome.", ["outcome"]),
+  counter("compaction_removed_records_total", "On the leader: records removed by compaction."),
+  counter("compaction_removed_bytes_total", "On the leader: bytes removed by compaction."),
 
   // Transactions.
   gauge("transactions_open", "Open transactions."),
-  gauge("transaction_oldest_age_seconds", "The age of the oldest open transaction; 0 without one."),
+  gauge("transaction_oldest_age_seconds", "The age of the oldest open transaction; 0 if none."),
   counter("transactions_ended_total", "On the leader: ended transactions, by outcome.", [
     "outcome",
   ]),
 
   // Connections.
-  gauge("connections", "Open connections of the RPC port."),
+  gauge("connections", "Open connections on the RPC port."),
   counter("connections_refused_total", "Connections that were closed before the first request."),
   counter("kafka_connections_refused_total", "Kafka connections closed because of a request."),
   gauge("followers", "Streams and reads that follow the log."),
@@ -257,7 +257,7 @@ export const DEFINITIONS: readonly Definition[] = [
   ...["policy", "server_tls", "peer_tls", "kafka_users"].flatMap((name) => [
     counter(`${name}_reloads_total`, "Reloads of changed files."),
     counter(`${name}_reload_failures_total`, "Reloads that found invalid files."),
-    gauge(`${name}_reload_failed`, "1 while invalid files keep the previous ones in use."),
+    gauge(`${name}_reload_failed`, "1 while the files are invalid and the previous version remains in use."),
   ]),
 
   // Other replicas.
@@ -327,7 +327,7 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("cpu_seconds_total", "CPU time used, by all threads."),
   gauge("event_loop_delay_seconds", "Event loop lag since the last collection.", ["statistic"]),
   counter("event_loop_blocks_total", "Times that a timer ran more than 150 ms late."),
-  counter("event_loop_blocked_seconds_total", "The sum of those delays."),
+  counter("event_loop_blocked_seconds_total", "Total delay of timers that ran more than 150 ms late."),
   gauge(
     "event_loop_utilization_ratio",
     "Share of the time since the last collection in which the event loop was busy.",

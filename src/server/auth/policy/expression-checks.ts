@@ -25,7 +25,7 @@ export function problemOfExpression(
   const code = expression.replaceAll(LITERAL, "''");
   for (const [, name = ""] of code.matchAll(/(?<![\w$.])([A-Za-z_$][\w$]*)\s*\(/g)) {
     if (name === "in" || name === "eval" || functions.has(name)) continue;
-    return `calls ${shown(name)}, which is neither a function of Casbin nor a role definition`;
+    return `calls ${shown(name)}, which is neither a Casbin function nor a role definition`;
   }
   for (const [attribute, name = ""] of code.matchAll(/\b[rp]\d*[._]\w+\.(\w+)/g)) {
     if (name in String.prototype) continue;

@@ -55,7 +55,7 @@ function checkOfField(model: PolicyModel, field: string): FieldCheck {
 /** The server evaluates only `p` lines, so a deny rule of another type (such as `p2`) would be silently ignored. */
 function checkOfUnusedField(_model: PolicyModel, field: string): FieldCheck {
   if (!field.endsWith("_eft")) return acceptAll;
-  return (effect) => (effect === "deny" ? "denies, but only lines of p are evaluated" : undefined);
+  return (effect) => (effect === "deny" ? "is a deny rule, but only p lines are evaluated" : undefined);
 }
 
 const acceptAll: FieldCheck = () => undefined;
@@ -69,7 +69,7 @@ function oneOf(what: string, known: readonly string[]): FieldCheck {
   return (field) =>
     known.includes(field)
       ? undefined
-      : `has the unknown ${what} ${shown(field)}; there are ${list}`;
+      : `has the unknown ${what} ${shown(field)}; expected one of ${list}`;
 }
 
 function equations(part: string, field: string): string[] {

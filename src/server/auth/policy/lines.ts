@@ -32,7 +32,7 @@ export async function parseLines(text: string, model: PolicyModel): Promise<Poli
       throw misconfigured(`${shownPosition(position)} ${why}`);
     };
     if (position.number % limits.policyLinesPerTurn === 0) await nextTurn();
-    if (lines.length >= limits.policyLinesMax) refuse(`is beyond ${limits.policyLinesMax} lines`);
+    if (lines.length >= limits.policyLinesMax) refuse(`exceeds the limit of ${limits.policyLinesMax} lines`);
     const [section = "", ...fields] = splitFields(line);
     const checks = definitions.get(section);
     if (checks === undefined) {
@@ -40,16 +40,16 @@ export async function parseLines(text: string, model: PolicyModel): Promise<Poli
       return refuse(
         isOtherwiseSeparated
           ? "has no commas: save the file with commas between its cells"
-          : `begins with none of ${[...definitions.keys()].join(", ")}`,
+          : `must begin with one of: ${[...definitions.keys()].join(", ")}`,
       );
     }
     // Spreadsheets pad every row with empty cells to the length of the longest row.
     while (fields.length > checks.length && fields.at(-1) === "") fields.pop();
     if (fields.length !== checks.length) {
-      refuse(`has ${fields.length} fields after the first, not ${checks.length}`);
+      refuse(`has ${fields.length} fields after the first, but the model requires ${checks.length}`);
     }
     if (!fields.every((field) => /^[ -~]+$/.test(field) && !/["\\]/.test(field))) {
-      refuse("has a field that is empty, or not of plain ASCII characters without quotes");
+      refuse("has a field that is empty or invalid: use printable ASCII without double quotes or backslashes");
     }
     for (const [at, field] of fields.entries()) {
       const problem = checks[at]?.(field);
@@ -79,9 +79,9 @@ function checkStars(lines: readonly PolicyLine[], model: PolicyModel): void {
     const { section, fields } = line;
     const denies = section === "p" && fields[model.fields.indexOf("p_eft")] === "deny";
     if (!denies || !columns.some((column) => fields[column] === "*")) continue;
-    const remedy = "write a name, or use keyMatch in the matcher";
+    const remedy = "specify a name, or use keyMatch in the matcher";
     throw misconfigured(
-      `${shownPosition(line)} denies nothing: the model takes "*" for a name; ${remedy}`,
+      `${shownPosition(line)} denies nothing: the model treats "*" as a literal name; ${remedy}`,
     );
   }
 }

@@ -41,19 +41,19 @@ export async function parseModel(text: string): Promise<PolicyModel> {
   try {
     casbin = newModelFromString(text);
   } catch (cause) {
-    throw misconfigured(`the model: ${ProglogError.from(cause).message}`, cause);
+    throw misconfigured(`the model is invalid: ${ProglogError.from(cause).message}`, cause);
   }
   const [request, policy, effect, matcher] = ["r", "p", "e", "m"].map((name) =>
     casbin.model.get(name)?.get(name),
   );
   if (!request || !policy || !effect || !matcher) {
-    throw misconfigured("the model lacks a request, a policy, an effect or a matcher");
+    throw misconfigured("the model must define a request, a policy, an effect and a matcher");
   }
   const [subject, object, action, ...others] = request.tokens;
   if (!subject || !object || !action || others.length > 0) {
     const count = request.tokens.length;
     throw misconfigured(
-      `the model's request has ${count} parts, not 3: a subject, an object, an action`,
+      `the model's request has ${count} parts, but must have 3: a subject, an object and an action`,
     );
   }
   const roles = [...(casbin.model.get("g") ?? [])];

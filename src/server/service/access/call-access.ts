@@ -199,7 +199,7 @@ export class CallAccess {
     const why =
       obstacle?.topic === undefined
         ? "it reads no topic, and belongs to another client"
-        : "that needs the permission to consume each topic that the group reads";
+        : "this requires permission to consume each topic that the group reads";
     const error =
       obstacle &&
       (this.#refusalEverywhere() ??
@@ -271,7 +271,7 @@ export class CallAccess {
     // through `ListDelayed`.
     if (isInternal && sourceIdOfDelayed(topic) !== undefined) {
       if (scope !== "group" && this.#has(operators)) return undefined;
-      return denied(`${caller.subject} not permitted to use ${topic}, which has delayed records`);
+      return denied(`${caller.subject} not permitted to use ${topic}, which stores delayed records`);
     }
     if (error === undefined) {
       if (permission !== OPERATIONS.consume) return undefined;
@@ -295,7 +295,7 @@ export class CallAccess {
       !this.#isSourceDenied(ALONE[action], topic);
     if (actions.some(isLeft)) return undefined;
     return denied(
-      `${caller.subject} not permitted to ${actions.join(" or ")} to ${topic}: a line denies the topic whose dead letters it has`,
+      `${caller.subject} not permitted to ${actions.join(" or ")} to ${topic}: it holds dead letters from a topic that the ACL denies`,
     );
   }
 
@@ -314,7 +314,7 @@ export class CallAccess {
     const { actions, operators } = OPERATIONS.describeGroup;
     if (this.#has(operators) || this.caller.isAllowedByName(actions, topic)) return undefined;
     return denied(
-      `${this.caller.subject} not permitted to consume ${topic}, which has all ${internalContentOf(topic).what}: that needs a line that names this topic, or also monitor`,
+      `${this.caller.subject} not permitted to consume ${topic}, which stores all ${internalContentOf(topic).what}: this requires an ACL line that names this topic, or the additional permission monitor`,
     );
   }
 

@@ -24,7 +24,7 @@ export class SearchSlots {
     const count = this.#slots.countOf(name);
     if (count < limits.searchesPerSubjectMax + this.#waitingMax)
       return this.#slots.run(search, name);
-    const message = `${count} searches of this client run or wait: retry later or on another server`;
+    const message = `this client already has ${count} searches running or queued: retry later or on another server`;
     return Promise.reject(reported(observer, limitError("searches", message), subject));
   }
 }

@@ -117,7 +117,7 @@ async function partitionsOf(
     return findPartitions(tails, { log, partition: count - 1, topicEpoch, linearizable }, signal);
   }
   if (count > 1) {
-    const message = `a search in one partition takes one offset, not ${count}: search all partitions`;
+    const message = `a search in one partition takes one offset, not ${count}: pass a single offset, or search all partitions`;
     throw new ProglogError("INVALID_ARGUMENT", message);
   }
   const target = { log, partition, topicEpoch, linearizable };

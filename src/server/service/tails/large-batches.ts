@@ -330,6 +330,6 @@ export class LargeBatches {
 }
 
 function noMemory(): ProglogError {
-  const message = "the server has no memory for a large batch: retry later or on another server";
+  const message = "the server does not have enough memory for a large batch: retry later or on another server";
   return new ProglogError("RESOURCE_EXHAUSTED", message);
 }

@@ -174,7 +174,7 @@ export class LargeRead<T> implements LargeReader {
 }
 
 function changedWhileSent(offset: number): ProglogError {
-  const message = `records in the batch of offset ${offset} were erased or compacted while it was sent: read it again`;
+  const message = `records in the batch at offset ${offset} were erased or compacted while it was being sent: read it again`;
   return new ProglogError("UNAVAILABLE", message);
 }
 

@@ -122,7 +122,7 @@ export class Tails {
    * `RESOURCE_EXHAUSTED`.
    */
   takeShare(slots: number, subject = ""): void {
-    this.#take(this.#wholeTopics, subject, slots, "read whole topics");
+    this.#take(this.#wholeTopics, subject, slots, "are reading whole topics");
   }
 
   releaseShare(slots: number, subject = ""): void {
@@ -134,7 +134,7 @@ export class Tails {
   /** Counts a new entry. Throws `RESOURCE_EXHAUSTED`, or the error that was passed to `close`. */
   admit(subject = ""): void {
     if (this.#closed !== undefined) throw this.#closed;
-    this.#take(this.#entries, subject, 1, "follow the log");
+    this.#take(this.#entries, subject, 1, "are following the log");
   }
 
   /** Like `admit`, for a slot that the subject has just released. Skips the quota, which may have shrunk meanwhile. */
