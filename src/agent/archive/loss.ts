@@ -61,7 +61,8 @@ export class LossGuard {
     const { directory, location, clock, observer } = this.#options;
     const stored = new TextDecoder().decode(await directory.readSmallFile(LOSS_FILE));
     const [lostLocation, former = ""] = stored.split("\n");
-    // If an operator has emptied the archive, the server that took it over begins it anew.
+    // After a recorded loss, require the archive to exist: if an operator has emptied it, the server that took it over
+    // will recreate it.
     const mustExist = lostLocation === location;
     let loss: ProglogError | undefined;
     const failure = await failureWithin(clock, limits.archiveAdmissionMsMax, async (late) => {
@@ -72,14 +73,14 @@ export class LossGuard {
     if (failure === undefined) return former === "" ? undefined : this.#store("");
     const why =
       failure.code === "CANCELLED"
-        ? `no answer within ${limits.archiveAdmissionMsMax} ms`
+        ? `no response within ${limits.archiveAdmissionMsMax} ms`
         : failure.message;
     if (former === "") {
-      const reason = `the server starts without knowing whether another one has taken over ${location}: ${why}`;
+      const reason = `the server is starting without knowing whether another server has taken over ${location}: ${why}`;
       observer.log("warn", "archive.failed", { task: "claim", code: failure.code, reason });
       return;
     }
-    const text = `${location} cannot be read (${why}), and this server has ended before because ${former}`;
+    const text = `${location} cannot be read (${why}), and this server previously exited because ${former}`;
     throw new ProglogError("CONFIGURATION", text, { cause: failure });
   }
 

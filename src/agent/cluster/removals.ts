@@ -6,13 +6,13 @@ import * as transportLimits from "../../cluster/transport/limits.ts";
 import * as limits from "../limits.ts";
 
 const REMOVED = "this server was removed from its cluster";
-const OLD_DISK = "this server lacks what its cluster has committed since it was alone";
+const OLD_DISK = "this server lacks entries that its cluster has committed since this server was the only voter";
 
 export interface RemovalsDeps {
   readonly replica: Replica;
   /** Closes the connections that a replica has opened to this server. */
   readonly cut: (replicaId: number) => void;
-  /** This server was removed. */
+  /** Called when this server has been removed. */
   readonly onRemoved: (error: ProglogError) => void;
 }
 
@@ -55,10 +55,10 @@ export class Removals {
     }
     if (this.#isOldDisk(from.committedIndex)) this.#reportOwnRemoval(OLD_DISK);
     else void this.#ask(replicaId);
-    return { refusal: "busy", text: `the leader checks whether ${name} is a member: try again` };
+    return { refusal: "busy", text: `the leader is checking whether ${name} is a member: try again` };
   }
 
-  /** Another server has answered our hello. */
+  /** Called when another server has responded to our hello. */
   answered({ replicaId }: ConfigurationMember, answer: HelloAnswer): void {
     const isTold = answer.kind === "refused" && answer.refusal === "removed";
     if (isTold && !this.#isMemberDespite(replicaId)) this.#reportOwnRemoval(REMOVED);
@@ -118,7 +118,7 @@ export class Removals {
     for (const replicaId of before) {
       if (this.#members.has(replicaId)) continue;
       if (replicaId === this.#deps.replica.replicaId) this.#reportOwnRemoval(REMOVED);
-      // The removed server must connect again, and then gets the reason.
+      // Disconnect the removed server, so that it reconnects and learns of its removal from the rejected hello.
       else this.#deps.cut(replicaId);
     }
   }
@@ -143,9 +143,9 @@ function remember(ids: Set<number>, replicaId: number): void {
 }
 
 /**
- * The response to an operator who removes the server that receives the command. This server forwards the command to the
- * leader, and is disconnected before the leader's response arrives. Instead it learns that it was removed, and responds
- * before it exits.
+ * Produces the response when an operator's remove command is sent to the very server that is being removed. This server
+ * forwards the command to the leader, and is disconnected before the leader's response arrives. Instead it learns that
+ * it was removed, and responds before it exits.
  */
 export class OwnRemoval {
   readonly #clock: Clock;
@@ -155,7 +155,7 @@ export class OwnRemoval {
     this.#clock = clock;
   }
 
-  /** Resolves to the answer of the leader, or to `done` when this server learns of its removal. */
+  /** Resolves to the leader's response, or to `done` when this server learns of its removal. */
   async asked<Answer>(answer: Promise<Answer>, done: Answer): Promise<Answer> {
     const told = this.#told.promise.then(() => done);
     try {
@@ -167,14 +167,14 @@ export class OwnRemoval {
     }
   }
 
-  /** This server was removed. */
+  /** Called when this server learns that it was removed. */
   told(): void {
     this.#told.resolve();
   }
 
   async #neverTold(cause: unknown): Promise<never> {
     const { code, message } = ProglogError.from(cause);
-    const text = `${message}. The server may have been removed before it could answer: check with another server`;
+    const text = `${message}. The server may have been removed before it could respond: check with another server`;
     await sleep(this.#clock, limits.ownRemovalToldMsMax);
     throw new ProglogError(code, text, { cause });
   }

@@ -1,4 +1,6 @@
-/** Divides the ranges of erased records that the log can remember between the administrators of topics. */
+/**
+ * The log can track only a limited number of erased ranges. This file divides that limit among topic administrators.
+ */
 import { DEFAULT_TOPIC, limitError, Quota, sourceIdOfDelayed, sourcesOf } from "#base";
 import * as logLimits from "../../storage/log/limits.ts";
 
@@ -23,7 +25,7 @@ export class RangeShares {
    */
   readonly #names = new Map<number, string>();
 
-  /** Throws `RESOURCE_EXHAUSTED` unless the share has room for `more` ranges in a topic. */
+  /** Throws `RESOURCE_EXHAUSTED` unless the share has capacity for `more` ranges in a topic. */
   check(table: Table, topicId: number, more: number, administers?: Administers): void {
     const counts = new Map([[topicId, 0]]);
     for (const range of table.erasures.all) {
@@ -44,7 +46,7 @@ export class RangeShares {
       quota.add(id === topicId || names.some((each) => isOwn(each)) ? OWN : "others", count);
     }
     if (quota.admits(OWN, more)) return;
-    const message = `the topic has a share of the ranges of erased records, together with the other topics of its administrator. ${quota.of(OWN)} are used, and ${more} more would exceed it. A range counts while its records are stored: erase fewer and wider ranges, or wait until retention or compaction has removed records that were erased earlier`;
+    const message = `the topic and its administrator's other topics are limited to a share of the ranges of erased records. ${quota.of(OWN)} are used, and ${more} more would exceed that share. A range counts while its records are stored: erase fewer and wider ranges, or wait until retention or compaction has removed records that were erased earlier`;
     throw limitError("erased_ranges", message);
   }
 }

@@ -1,10 +1,11 @@
 /**
- * Calls of workers between a follower and the leader. They share a connection with Raft's entries, which drops
- * messages if too many bytes wait. So few calls run at a time, and the follower fetches a long response in chunks.
+ * Forwards worker calls from a follower to the leader. They share a connection with Raft's entries, which drops
+ * messages if too many bytes are queued. So only a few calls run at a time, and the follower fetches a long response in
+ * chunks.
  *
- * `work`: the subject after its length u16, then a WorkRequest. The reply: 0 and a WorkResponse, or 1 · ticket u32 ·
- * length u32. `workPiece`: ticket u32 · position u32. The reply has the bytes from there on.
- * `schedule`: the subject, then a ScheduleRequest. The reply: a ScheduleResponse.
+ * `work`: the subject, prefixed with its length as a u16, then a WorkRequest. The reply: 0 and a WorkResponse, or 1 ·
+ * ticket u32 · length u32. `workPiece`: ticket u32 · position u32. The reply has the bytes from there on. `schedule`:
+ * the subject, then a ScheduleRequest. The reply: a ScheduleResponse.
  */
 import {
   decodeScheduleRequest,
@@ -38,17 +39,17 @@ const WHOLE = 0;
 const IN_PIECES = 1;
 
 function busy(): ProglogError {
-  const message = "too many calls of workers wait for the leader: retry later, or call the leader";
+  const message = "too many worker calls are waiting for the leader: retry later, or call the leader";
   return limitError("consumer_calls", message, { notAppended: true });
 }
 
-/** The leader, and a signal that is aborted soon after another one is known. */
+/** The leader, and a signal that is aborted soon after a different leader is known. */
 export interface WorkLeader {
   readonly member: ConfigurationMember;
   readonly replaced: AbortSignal;
 }
 
-/** The follower's side. */
+/** The follower's side of forwarded worker calls. */
 export class WorkSender {
   readonly #calls: Pick<PeerCalls, "call">;
   readonly #observer: Observer;
@@ -61,8 +62,8 @@ export class WorkSender {
   }
 
   /**
-   * `leaderNow` is called when the call has got a slot, and throws if it should not be sent any more. A call that was
-   * sent is not cancelled with its client, because only its response names the leases to release.
+   * `leaderNow` is called when the call gets a slot, and throws if the call should no longer be sent. A call that was
+   * sent is not cancelled when its client cancels, because only its response names the leases to release.
    */
   async send(
     request: WorkRequest,
@@ -143,7 +144,7 @@ export class WorkSender {
       if (!signal.aborted || ProglogError.from(caught).code !== "CANCELLED") throw caught;
       throw new ProglogError(
         "UNAVAILABLE",
-        `${member.name} lost the leadership before it answered`,
+        `${member.name} lost the leadership before it responded`,
       );
     }
   }
@@ -154,7 +155,9 @@ interface KeptAnswer {
   readonly cancelExpiry: () => void;
 }
 
-/** The leader's side. A forwarded call never waits for a lease, and is never forwarded again. */
+/**
+ * The leader's side of forwarded worker calls. A forwarded call never waits for a lease, and is never forwarded again.
+ */
 export class WorkReceiver {
   readonly #local: WorkControl;
   readonly #clock: Clock;
@@ -206,14 +209,15 @@ export class WorkReceiver {
     if (keptBytes > limits.forwardedWorkKeptBytesMax) {
       throw limitError(
         "read_memory",
-        "too many large records wait for this server: repeat the call, or call the leader",
+        "too many large records are waiting to be sent to this server: retry the call, or call the leader",
       );
     }
     const cancelExpiry = this.#clock.after(baseLimits.forwardTimeoutMs, () =>
       this.#drop(from, ticket),
     );
     this.#kept.set(from, answers.set(ticket, { bytes, cancelExpiry }));
-    // A follower has at most `forwardedWorkCallsMax` calls in flight, so beyond that it has abandoned the oldest.
+    // A follower has at most `forwardedWorkCallsMax` calls in flight, so if more responses are kept, it must have
+    // abandoned the oldest.
     const [oldest = ticket] = answers.keys();
     if (answers.size > limits.forwardedWorkCallsMax) this.#drop(from, oldest);
     return ticket;
@@ -224,7 +228,7 @@ export class WorkReceiver {
     const start = asked.readUInt32LE(4);
     const bytes = this.#kept.get(from)?.get(ticket)?.bytes;
     if (bytes === undefined) {
-      throw new ProglogError("UNAVAILABLE", "the leader no longer has the answer: repeat the call");
+      throw new ProglogError("UNAVAILABLE", "the leader no longer has the response: retry the call");
     }
     const end = start + limits.forwardedWorkPieceBytes;
     if (end >= bytes.length) this.#drop(from, ticket);

@@ -30,7 +30,7 @@ export function slotOf(
 }
 
 export function timedOutInQueue(): ProglogError {
-  const message = "the time limit passed while earlier calls of this client were running";
+  const message = "the call timed out while queued behind this client's earlier calls";
   return new ProglogError("DEADLINE_EXCEEDED", message, { notAppended: true });
 }
 
@@ -47,6 +47,6 @@ export interface AttemptOptions {
   readonly isRepeatable: (error: ProglogError) => boolean;
   /** Limits how many calls run concurrently. */
   readonly slots: Semaphore;
-  /** For all attempts together. Default: `timeoutMs` of the client. */
+  /** The timeout for all attempts together. Defaults to the client's `timeoutMs`. */
   readonly timeoutMs?: number;
 }

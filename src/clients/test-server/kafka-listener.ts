@@ -17,7 +17,8 @@ export function kafkaListenerOf(
     );
   }
   if (host !== ALL_IPV4 && host !== "::") {
-    // A name such as host.docker.internal has different addresses in a container and outside.
+    // For a host name, listen on all interfaces: a name such as host.docker.internal resolves differently inside and
+    // outside a container.
     const isOneAddress = isIP(host) !== 0 || host === "localhost";
     return { host: isOneAddress ? host : ALL_IPV4, advertisedHost: host };
   }
@@ -29,7 +30,7 @@ export function kafkaListenerOf(
   if (own === undefined) {
     throw misconfigured(
       `"host" is ${host}, but this machine has no IPv4 address besides loopback: ` +
-        "set it to the name or address under which the container reaches this machine",
+        "set it to the name or address at which the container reaches this machine",
     );
   }
   return { host, advertisedHost: own.address };

@@ -121,7 +121,7 @@ export interface TestRecordsOptions {
    */
   readonly count?: number | undefined;
   /**
-   * How long to wait for them.
+   * How long to wait for `count` records.
    * @defaultValue 10,000
    */
   readonly timeoutMs?: number | undefined;
@@ -242,9 +242,9 @@ export interface TestServer extends AsyncDisposable {
    */
   reset(): Promise<void>;
   /**
-   * Crashes the leader. Its connections break, so in-flight calls can fail as in a real crash. Resolves
-   * once another replica leads and the former leader has rejoined as a follower. It also waits up to 3 s for
-   * Kafka consumers without a commit, which could otherwise skip the next records.
+   * Crashes the leader. Its connections break, so in-flight calls can fail as in a real crash. Resolves once another
+   * replica leads and the previous leader has rejoined as a follower. It also waits up to 3 s for Kafka consumers
+   * without a commit, which could otherwise skip the next records.
    *
    * @throws `CONFIGURATION` without `replicas: 3`.
    * @example
@@ -305,12 +305,12 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
     rpcPort: 0,
     httpPort: "auto",
     console: true,
-    // To the agent 0 means no port, and to `listen` a free one.
+    // Callers expect 0 to mean a free port, as in `listen`, but to the agent it means disabled.
     kafkaPort: kafkaPort === undefined || kafkaPort === 0 ? "auto" : kafkaPort,
     kafkaCreateTopics: true,
     kafkaGroupDelay: 0,
     kafkaSessionTimeoutMin: 100,
-    // Flink's sink asks for an hour.
+    // Flink's Kafka sink requests a transaction timeout of one hour.
     kafkaTransactionTimeoutMax: 3_600_000,
     // With the default of 10 s, a test that waits for a compaction round exceeds the timeout of most runners.
     compactionInterval: 250,
@@ -347,7 +347,7 @@ function checkReplicas(count: unknown, settings: Partial<AgentConfig> = {}): voi
   if (count !== 3) throw invalid(`"replicas" must be 1 or 3, not ${JSON.stringify(count)}`);
   if ((settings.kafkaExternalPort ?? 0) !== 0) {
     throw misconfigured(
-      '"kafkaExternalPort" needs an address for each replica, and the settings have one: remove it, or "replicas"',
+      '"kafkaExternalPort" needs an address for each replica, but the settings hold only one: remove either that setting or "replicas"',
     );
   }
   const { bootstrap = true, bootstrapExpect = 0, startJoinAddrs = [] } = settings;
@@ -396,7 +396,7 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
   const reset = async (): Promise<void> => {
     if (config.dataDir !== undefined || config.archive) {
       throw misconfigured(
-        'reset() deletes all data, so it refuses a server with "dataDir" or "archive": remove that option',
+        'reset() deletes all data, so it is not allowed on a server with "dataDir" or "archive": remove that option',
       );
     }
     const unseen = failures.takeUnseen();
@@ -409,7 +409,7 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
       waits.forgetHandlers();
       for (const worker of workers) worker.resume();
     }
-    // A group that begins at the end must exist before the test produces.
+    // Wait for the workers, because a group that starts at the end of its topic must exist before the test produces.
     if (workers.length > 0) await waits.workersStarted();
     if (unseen !== undefined) throw unseen;
   };
@@ -437,7 +437,7 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
     kafka: first.kafkaAddress ?? "",
     client,
     advance: async (ms, options) => {
-      checkMs("the time of advance()", ms, limits.advanceMsMax);
+      checkMs("the duration passed to advance()", ms, limits.advanceMsMax);
       const request = waitRequestOf("advance()", options);
       await inOrder(() => waits.advance(ms, request));
     },

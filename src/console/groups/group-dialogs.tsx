@@ -29,7 +29,7 @@ export interface Control {
   readonly action: string;
   readonly text: ComponentChildren;
   readonly isDangerous?: boolean;
-  /** Its first use raises the feature level of the cluster. */
+  /** Whether the first use of this action raises the cluster's feature level. */
   readonly raisesLevel?: boolean;
   /** Resolves with the message that reports the change. */
   readonly run: (signal: AbortSignal) => Promise<string>;
@@ -69,7 +69,7 @@ const EFFECTS = {
   start: "The group processes all records again.",
   end: "The group skips all records that it has not processed.",
   offset: "The group continues with the record at this offset.",
-  time: "The group continues with the first record since then, in your browser’s time zone.",
+  time: "The group continues with the first record at or after this time, in your browser’s time zone.",
 } as const;
 
 export function ResetDialog(

@@ -51,7 +51,7 @@ interface ConsoleFile {
   readonly etag: string;
 }
 
-/** By path below the folder. Requests only look names up here, so none can reach another file. */
+/** The console's files by relative path. Requests only look up names in this map, so they cannot reach other files. */
 type Files = ReadonlyMap<string, ConsoleFile>;
 
 export function isConsolePath(path: string): boolean {
@@ -59,8 +59,8 @@ export function isConsolePath(path: string): boolean {
 }
 
 /**
- * Whether a person has opened `/` in a browser. Programs read records there, and Java's HTTP clients send
- * `Accept: text/html` by default.
+ * Whether a person has opened `/` in a browser. Programs read records there, and Java's HTTP clients send `Accept:
+ * text/html` by default, so the check uses the XHTML type.
  */
 export function isPlainVisit({ path, search, request }: HttpExchange): boolean {
   if (path !== "/" || search !== "" || !isRead(request)) return false;
@@ -76,7 +76,7 @@ export class ConsoleFiles {
   readonly #directory: string | undefined;
   #files: Promise<Files> | undefined;
 
-  /** Default: the console of this package. */
+  /** `directory` defaults to the console that ships with this package. */
   constructor(directory?: string) {
     this.#directory = directory;
   }
@@ -112,7 +112,7 @@ export class ConsoleFiles {
     this.#files ??= readFiles(this.#directory).catch((cause: unknown) => {
       this.#files = undefined;
       const code = (cause as NodeJS.ErrnoException).code ?? "unknown error";
-      const message = `the files of the console cannot be read from dist/console (${code}): in a checkout, run npm run build`;
+      const message = `the console files cannot be read from dist/console (${code}): in a checkout, run npm run build`;
       throw new ProglogError("UNAVAILABLE", message, { cause });
     });
     return this.#files;
@@ -124,7 +124,7 @@ function nameIn(files: Files, path: string): string {
   const name = path.slice(HOME.length);
   if (files.has(name) && Object.hasOwn(TYPES, extname(name))) return name;
   if (!name.startsWith(ASSETS)) return PAGE;
-  const message = `the console has no file ${quote(path)}: reload the page, which may be of another version`;
+  const message = `the console has no file ${quote(path)}: reload the page, which may be from another version`;
   throw new ProglogError("UNKNOWN_METHOD", message);
 }
 

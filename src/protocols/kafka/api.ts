@@ -105,7 +105,7 @@ class MessageCodecs {
     const codec = this.codec(version);
     try {
       const message = codec.read(reader);
-      // Kafka ignores what follows a request, and librdkafka relies on that when it lists all topics.
+      // Kafka ignores trailing bytes in a request, and librdkafka relies on that when it lists all topics.
       if (this.#kind === "response") reader.finish();
       return message;
     } catch (error) {
@@ -122,7 +122,7 @@ class MessageCodecs {
     if (codec === undefined) {
       const { name, min, max } = this.#table;
       if (!(version >= min && version <= max)) {
-        throw invalid(`${name} has no version ${version} here; supported are ${min} to ${max}`);
+        throw invalid(`${name} version ${version} is not supported; use versions ${min} to ${max}`);
       }
       codec = structCodec(this.#table[this.#kind], version, isFlexible(this.#table, version));
       this.#codecs.set(version, codec);

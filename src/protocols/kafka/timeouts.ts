@@ -14,7 +14,7 @@ export class Timeout {
   #requests = 0;
 
   constructor() {
-    // Each append listens while it waits for a leader.
+    // Remove the listener limit, because every append that waits for a leader listens to this signal.
     setMaxListeners(0, this.signal);
   }
 
@@ -58,5 +58,5 @@ export class Timeouts {
 }
 
 function timedOut(): DOMException {
-  return new DOMException("the timeout of the request has passed", "TimeoutError");
+  return new DOMException("the request timed out", "TimeoutError");
 }

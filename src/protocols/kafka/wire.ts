@@ -42,12 +42,12 @@ export class WireReader {
     return this.#bytes.length - this.#at;
   }
 
-  /** The elements of arrays that were read, as the budget counts them. */
+  /** The number of array elements read so far, as the budget counts them. */
   get elements(): number {
     return this.#budget.spent;
   }
 
-  /** The bytes that were read as texts and numbers, and not as views. */
+  /** The bytes that were decoded into strings and numbers, rather than returned as views. */
   get convertedBytes(): number {
     return this.#at - this.#viewedBytes;
   }
@@ -148,7 +148,7 @@ export class WireReader {
 
   #checkConverted(moreBytes: number): void {
     if (this.convertedBytes + moreBytes <= limits.kafkaConvertedBytesMax) return;
-    throw invalid(`its texts and numbers have more than ${limits.kafkaConvertedBytesMax} bytes`);
+    throw invalid(`its strings and numbers exceed ${limits.kafkaConvertedBytesMax} bytes`);
   }
 
   /** Counts array elements that need much more memory than bytes in the message. */
@@ -162,9 +162,8 @@ export class WireReader {
   }
 
   /**
-   * Reads tagged fields. `read` reads the field and returns true, or returns false for an unknown tag,
-   * whose field is skipped. Kafka does not check the size of a field that it knows, so a wrong one is
-   * no error here either.
+   * Reads tagged fields. `read` reads the field and returns true, or returns false for an unknown tag, whose field is
+   * skipped. Kafka does not check the size of a field that it knows, so a wrong size is not an error here either.
    */
   taggedFields(read: (tag: number) => boolean): void {
     const count = this.varint();
@@ -214,7 +213,7 @@ function isUnknown(): boolean {
 }
 
 function unexpectedNull(type: string): never {
-  throw invalid(`a ${type} is null, which this field does not allow`);
+  throw invalid(`a non-nullable ${type} is null`);
 }
 
 /**
@@ -228,7 +227,7 @@ export class WireWriter {
   #start = 0;
   #at = 0;
   #listedBytes = 0;
-  /** The elements of the arrays that were begun. */
+  /** The total length of all arrays started so far. */
   elements = 0;
 
   /** The number of bytes that were written. */

@@ -18,19 +18,19 @@ import type { Config, SchemaRow, Version } from "./rows.ts";
 import type { Decision } from "./store.ts";
 import type { RegistryTable } from "./table.ts";
 
-/** What a request states besides its schema. */
+/** The parameters of a registration request, other than its schema. */
 interface Wanted {
   readonly subject: string;
   readonly id: number | undefined;
   readonly version: number | undefined;
   readonly guid: string | undefined;
-  /** For a subject that is new, or was deleted. */
+  /** Applied only if the subject is new or was deleted. */
   readonly policy: Config["compatibilityPolicy"] | undefined;
 }
 
 /**
- * Parsing and comparing can take seconds, so they come before the write lock. They are repeated if what
- * they relied on has changed by then.
+ * Parsing and comparing can take seconds, so they run before the write lock is taken. They are repeated if the state
+ * that they relied on has changed in the meantime.
  */
 export async function register(call: Call, subject: string): Promise<object> {
   checkSubjectName(subject);
@@ -102,7 +102,8 @@ function decide(
 ): Decision<object> {
   const { subject, policy } = wanted;
   const isImport = table.modeOf(subject) === "IMPORT";
-  // An import that is repeated finds the versions that it has deleted since.
+  // Include soft-deleted versions, so that a repeated import finds the ones that its earlier run added and then
+  // deleted.
   const present = table
     .versions(subject, isImport && wanted.version !== undefined)
     .findLast(
@@ -112,11 +113,11 @@ function decide(
         version === (wanted.version ?? version),
     );
   if (present !== undefined) return { answer: answerOf(present, table.schema(present.id)) };
-  // Ids belong to all clients, and one import could use them up.
+  // Importing requires a cluster administrator, because all clients share the ids and one import could exhaust them.
   if (isImport) call.access.check("administer");
   call.access.checkNewVersion(subject);
   table.checkWritable(subject);
-  // The records of an imported schema exist already, and need it as it is.
+  // Imports are exempt, because existing records need the imported schema unchanged.
   if (candidate.doubt !== undefined && !isImport) throw invalidSchema(candidate.doubt);
 
   const schema = isImport
@@ -125,7 +126,7 @@ function decide(
   const added = { version: versionFor(table, wanted, isImport), id: schema.id };
   const former = table.subject(subject);
   const versions = [...former.versions, added].sort((a, b) => a.version - b.version);
-  // A deleted subject has lost its policy, and keeps its versions.
+  // Count only live versions, because a soft-deleted subject keeps its versions but loses its policy.
   const takesPolicy =
     table.versions(subject).length === 0 &&
     table.configOf(subject).compatibilityPolicy === undefined;
@@ -151,7 +152,7 @@ function rowFor(
   if (wanted.id !== undefined) {
     throw refusal(
       "notPermitted",
-      `Subject '${wanted.subject}' is not in import mode, so a schema cannot state its id`,
+      `Subject '${wanted.subject}' is not in import mode, so the request cannot specify a schema id`,
     );
   }
   const id = newId(table, cluster);
@@ -166,7 +167,7 @@ function importedRow(
   if (id === undefined) {
     throw refusal(
       "notPermitted",
-      `Subject '${subject}' is in import mode, so a schema needs its id`,
+      `Subject '${subject}' is in import mode, so the request must specify a schema id`,
     );
   }
   const { hash, content } = candidate;
@@ -174,7 +175,7 @@ function importedRow(
   if (former !== undefined && former.hash !== "" && !isSame(candidate, former)) {
     throw refusal(
       "notPermitted",
-      `The id ${id} belongs to another schema, even if that was deleted`,
+      `The id ${id} belongs to another schema; ids cannot be reused, even after a deletion`,
     );
   }
   if (former?.kind !== "schema")
@@ -193,13 +194,13 @@ function versionFor(table: RegistryTable, wanted: Wanted, isImport: boolean): nu
   const next = (versions.at(-1)?.version ?? 0) + 1;
   const { version = next } = wanted;
   if (versions.length >= limits.versionsMax || version > limits.idMax) {
-    const message = `Subject '${name}' can have ${limits.versionsMax} versions, with numbers below 2^31: delete some permanently`;
+    const message = `Subject '${name}' can have at most ${limits.versionsMax} versions, numbered below 2^31: permanently delete some versions`;
     throw refusal("notPermitted", message);
   }
   if (isImport ? versions.every((each) => each.version !== version) : version === next)
     return version;
   throw refusal(
     "notPermitted",
-    `Subject '${name}' cannot get this schema as version ${version}: its next version is ${next}`,
+    `Cannot register this schema as version ${version} of the subject '${name}': its next version is ${next}`,
   );
 }

@@ -30,23 +30,23 @@ export interface GivenSchema {
 
 export const SCHEMA_TYPES: readonly SchemaType[] = ["JSON", "PROTOBUF", "AVRO"];
 
-/** Python's client sends `True`. */
+/** Reads a boolean query parameter. Case is ignored, because the Python client sends `True`. */
 export function flag({ query }: Call, name: string): boolean {
   return query.get(name)?.toLowerCase() === "true";
 }
 
-/** The part of a list that `offset` and `limit` select. A negative limit means none. */
+/** The part of a list that `offset` and `limit` select. A negative limit means no limit. */
 export function paged<Item>({ query }: Call, items: readonly Item[]): Item[] {
   const [offset, limit] = [Number(query.get("offset") || 0), Number(query.get("limit") || -1)];
   if (!Number.isInteger(offset) || !Number.isInteger(limit) || offset < 0) {
-    throw refusal("malformed", "offset must be an integer from 0, and limit an integer");
+    throw refusal("malformed", "offset must be a non-negative integer, and limit must be an integer");
   }
   return items.slice(offset, limit < 0 ? undefined : offset + limit);
 }
 
 export function checkSubjectName(name: string): void {
   if (name.length <= limits.subjectCharsMax && !/[\p{Cc}\p{Cs}]/u.test(name)) return;
-  const message = `Invalid subject: a name has at most ${limits.subjectCharsMax} characters, and no control characters`;
+  const message = `Invalid subject: the name must have at most ${limits.subjectCharsMax} characters, and no control characters`;
   throw refusal("invalidSubject", message);
 }
 
@@ -66,8 +66,8 @@ function isObject(value: unknown): value is Fields {
 }
 
 /**
- * Returns what `read` takes from the body. The parsed body can be twenty times larger than its text, so a
- * handler must not keep it while it waits.
+ * Parses the body and returns the values that `read` extracts from it. The parsed body can be twenty times larger than
+ * its text, so a handler must not keep it while it waits.
  */
 export function readBody<T>({ body }: Call, read: (fields: Fields) => T): T {
   let fields: unknown;
@@ -81,7 +81,7 @@ export function readBody<T>({ body }: Call, read: (fields: Fields) => T): T {
   throw refusal("invalidRequest", "The body must be a JSON object");
 }
 
-/** One of the values, in any case; undefined if the field is absent. */
+/** Returns the entry of `values` that matches `given`, ignoring case, or undefined if the field is absent. */
 export function choice<Value extends string>(
   given: unknown,
   values: readonly Value[],
@@ -120,7 +120,7 @@ export function refuseUnsupported(fields: Fields, names: readonly string[]): voi
 export function givenSchema(fields: Fields): GivenSchema {
   const { schema: text, schemaType, references, metadata } = fields;
   if (typeof text !== "string" || text === "") {
-    throw invalidSchema('the field "schema" must have its text as a string');
+    throw invalidSchema('the field "schema" must be a non-empty string that contains the schema');
   }
   refuseUnsupported(fields, ["ruleSet"]);
   const type = choice(schemaType, SCHEMA_TYPES, "invalidSchema", "schema type") ?? "AVRO";
@@ -134,25 +134,25 @@ export function givenSchema(fields: Fields): GivenSchema {
 
 function referencesOf(list: unknown): Reference[] {
   if (!Array.isArray(list) || list.length > limits.referencesMax) {
-    throw invalidSchema(`"references" must be a list of at most ${limits.referencesMax}`);
+    throw invalidSchema(`"references" must be a list of at most ${limits.referencesMax} references`);
   }
   return list.map((each: unknown) => {
     const { name, subject, version } = isObject(each) ? each : ({} as Fields);
     const isVersion = isId(version) || version === LATEST;
     if (typeof name === "string" && typeof subject === "string" && isVersion)
       return { name, subject, version };
-    throw invalidSchema('a reference needs "name", "subject" and the number "version"');
+    throw invalidSchema('each reference must have a "name", a "subject" and a numeric "version"');
   });
 }
 
-/** Sorted, and without empty parts, because it is a part of the schema's identity. */
+/** Sorts the metadata and drops its empty parts, because metadata is part of a schema's identity. */
 function metadataOf(given: unknown): object | undefined {
   const isText = (value: unknown): boolean => typeof value === "string";
   const isTexts = (value: unknown): value is string[] =>
     Array.isArray(value) && value.every(isText);
   const invalid = (): never => {
     throw invalidSchema(
-      '"metadata" can have strings by name in "properties", lists of strings by path in "tags", and a list of strings in "sensitive"',
+      '"metadata" must be an object in which "properties" maps names to strings, "tags" maps paths to lists of strings, and "sensitive" is a list of strings',
     );
   };
   const sorted = (part: unknown, isValid: (value: unknown) => boolean): object =>

@@ -17,7 +17,7 @@ export type CertificateKind = "server" | "client" | "peer";
 
 export interface ValidityOptions {
   readonly days?: number | undefined;
-  /** Default: a little before now, for clocks that are behind. */
+  /** Defaults to slightly in the past, to allow for clock skew. */
   readonly notBefore?: Date | undefined;
 }
 
@@ -31,7 +31,7 @@ export interface IssueOptions extends ValidityOptions {
   readonly name: string;
   /** Names and addresses of a server or a peer. */
   readonly hosts?: readonly string[] | undefined;
-  /** For peers. */
+  /** Used only for peer certificates. */
   readonly clusterName?: string | undefined;
 }
 
@@ -122,7 +122,7 @@ function common(
   const end =
     notBefore.getTime() + (days ?? daysIfNotGiven) * DAY_MS + limits.certificateClockSkewMs;
   const serial = randomBytes(16);
-  // Positive, and of full length (RFC 5280, 4.1.2.2).
+  // The serial number must be positive (RFC 5280, 4.1.2.2). Setting the next bit keeps it at full length.
   serial[0] = ((serial[0] ?? 0) & 0x7f) | 0x40;
   return {
     notBefore,
@@ -159,11 +159,11 @@ async function keyPem(key: webcrypto.CryptoKey): Promise<string> {
  */
 function readSigner({ cert, key }: KeyPairPem) {
   const pair = readAnyPair(
-    { name: "the authority's certificate", bytes: Buffer.from(cert) },
-    { name: "the authority's key", bytes: Buffer.from(key) },
+    { name: "the CA certificate", bytes: Buffer.from(cert) },
+    { name: "the CA key", bytes: Buffer.from(key) },
   );
   if (!pair.certificate.ca)
-    throw misconfigured("the authority's certificate belongs to a server or a client");
+    throw misconfigured("the signing certificate belongs to a server or a client, not to a CA");
   return pair;
 }
 
@@ -171,7 +171,7 @@ function algorithmOf(key: KeyObject): typeof ALGORITHM | typeof RSA_ALGORITHM {
   if (key.asymmetricKeyType === "rsa") return RSA_ALGORITHM;
   if (key.asymmetricKeyDetails?.namedCurve === "prime256v1") return ALGORITHM;
   throw misconfigured(
-    "the authority's key must use RSA or the curve P-256: create another authority with proglog certs init",
+    "the CA key must use RSA or the curve P-256: create a new CA with proglog certs init",
   );
 }
 

@@ -5,7 +5,7 @@ import * as limits from "./limits.ts";
 
 /** A compiled pattern can cache 8 MiB of states, so discard it after one use. */
 export interface NamePattern {
-  /** The items whose whole name matches. Lets other work run in between. */
+  /** The items whose whole name matches. Yields to the event loop periodically. */
   filter<Item>(items: Iterable<Item>, nameOf: (item: Item) => string): Promise<Item[]>;
 }
 
@@ -26,7 +26,7 @@ export async function compileNamePattern(text: string): Promise<NamePattern> {
     compiled = RE2JS.compile(text);
   } catch (error) {
     if (!(error instanceof RE2JSException)) throw error;
-    throw invalid(`the pattern is not a regular expression of RE2: ${error.message}`);
+    throw invalid(`the pattern is not a valid RE2 regular expression: ${error.message}`);
   }
   const size = compiled.programSize();
   if (size > limits.namePatternSizeMax) throw invalid(tooLarge);

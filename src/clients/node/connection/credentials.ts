@@ -34,12 +34,12 @@ export interface ClientTls {
   readonly serverName?: string | undefined;
 }
 
-/** The contents that a TLS context is made of. */
+/** The PEM data from which a TLS context is created. */
 export type TlsMaterial = Pick<ClientTls, "ca" | "cert" | "key">;
 
 /**
- * Validates the certificates and makes credentials of them. Throws `CONFIGURATION` with the file or
- * the option that cannot be used. Server names are expected as `tlsNameOf` writes them.
+ * Validates the certificates and creates credentials from them. Throws `CONFIGURATION`, naming the file or the option
+ * that cannot be used. Server names are expected as `tlsNameOf` writes them.
  */
 export function secureCredentials(
   { ca, cert, key }: TlsMaterial,
@@ -47,7 +47,7 @@ export function secureCredentials(
 ): ChannelCredentials {
   if ((cert === undefined) !== (key === undefined)) {
     const [given, missing] = cert === undefined ? ["key", "certificate"] : ["certificate", "key"];
-    const message = `the client has a ${given} without its ${missing}: give both (certFile and keyFile)`;
+    const message = `the client has a ${given} without its ${missing}: set both (certFile and keyFile)`;
     throw new ProglogError("CONFIGURATION", message);
   }
   const authorities =

@@ -24,7 +24,7 @@ export async function queryServers(server: ServerConnection): Promise<ServerList
   return decodeGetServersResponse(answer);
 }
 
-/** `silent`: there was no response in time. */
+/** `silent` means that the check timed out. */
 export type CheckResult = "serving" | "not-serving" | "silent";
 
 /** The result of gRPC's health check. A server or proxy that does not offer it counts as serving. */
@@ -78,7 +78,7 @@ async function query(
       0,
     );
     const timer = setTimeout(() => {
-      const message = `${address} has not answered ${method} within ${timeoutMs} ms`;
+      const message = `${address} did not respond to ${method} within ${timeoutMs} ms`;
       reject(new ProglogError("DEADLINE_EXCEEDED", message));
       call.cancelWithStatus(STATUS.CANCELLED, message);
     }, timeoutMs);

@@ -20,7 +20,7 @@ export function leaseKeepersOf(connection: Connection): (() => LeaseKeeper) | un
     : undefined;
 }
 
-/** One worker's use of the `LeaseThread`. */
+/** One worker's handle to the shared `LeaseThread`. */
 class ThreadKeeper implements LeaseKeeper {
   readonly #connection: Connection;
   #plan: Plan | undefined;
@@ -91,6 +91,6 @@ function threadFailed(error: unknown): void {
   hasThreadFailed = true;
   thread?.end();
   warnings.once(
-    `Leases are not extended while handlers block the event loop, because the thread for that has failed: ${ProglogError.from(error).message}`,
+    `Leases are not extended while handlers block the event loop, because the lease extension thread failed: ${ProglogError.from(error).message}`,
   );
 }

@@ -1,4 +1,4 @@
-/** An append to several partitions, all or none. */
+/** Atomic appends to several partitions. */
 import {
   type BatchAnswer,
   decodeProduceAllResponse,
@@ -103,7 +103,7 @@ export async function produceAll(
   });
 }
 
-/** Repeats the call only if it certainly appended nothing. */
+/** Sends a `ProduceAll` request, and retries it only if it certainly appended nothing. */
 export async function sendParts(
   calls: Calls,
   parts: readonly Part[],
@@ -120,11 +120,11 @@ export async function sendParts(
   return answers;
 }
 
-/** For a whole topic, the part has the records of all partitions. */
+/** Validates and encodes one append. For a whole topic, the part holds the records of all partitions until `split`. */
 function partOf(calls: Calls, append: TopicAppend): Part {
   try {
     const { topic, partition = calls.defaultPartition, create, records, expectedOffset } = append;
-    warnings.ofAppendOptions("an append of produceAll()", append, FIELDS);
+    warnings.ofAppendOptions("an append in produceAll()", append, FIELDS);
     const isWhole = partition === ALL_PARTITIONS;
     const target = checkTarget({ log: topic, partition: isWhole ? 0 : partition, create });
     if (topic === DEFAULT_TOPIC) {
@@ -185,6 +185,6 @@ function split(part: Part, count: number): Part[] {
 
 function add(builder: BatchBuilder, record: RecordInput, nowMs: number): void {
   if (builder.add(record, nowMs)) return;
-  const message = "the records do not fit into one append";
+  const message = "the records do not fit into one append: split them across several calls";
   throw new ProglogError("BATCH_TOO_LARGE", message, { notAppended: true });
 }

@@ -32,8 +32,8 @@ import { PRODUCER_EPOCH_MAX } from "../producers/codec.ts";
 const SEQUENCE_MAX = 2_147_483_647;
 
 /**
- * The target of an append as the leader gets it: none for `default`. Its records have entries of their
- * own, and a leader of 0.1.0 rejects a forwarded target.
+ * The append target to pass to the leader. It is undefined for `default`, whose records have their own entry type, and
+ * because a 0.1.0 leader rejects forwarded appends that have a target.
  */
 export function leaderTarget(to: AppendTarget | undefined): AppendTarget | undefined {
   return isForDefault(to) ? undefined : to;
@@ -52,7 +52,7 @@ export function checkConditions({ to, stamp, expectedOffset }: AppendOptions): v
     throw unknownPartition(to, 1);
   }
   if (expectedOffset !== undefined && !isWhole(expectedOffset, Number.MAX_SAFE_INTEGER)) {
-    throw invalid(`expected offset ${expectedOffset} is invalid: an offset is an integer from 0`);
+    throw invalid(`expected offset ${expectedOffset} is invalid: an offset must be a non-negative integer`);
   }
   if (stamp === undefined) return;
   const { id, epoch, sequence } = stamp;
@@ -74,9 +74,8 @@ const UNCHECKED_CODECS: ReadonlySet<number> = new Set([
 ]);
 
 /**
- * Whether the records of a batch must be decompressed and validated before it is appended. Topics
- * store batches with snappy, lz4 and zstd as they came; `default` refuses them, because released
- * clients cannot read them.
+ * Whether the records of a batch must be decompressed and validated before it is appended. Topics store batches with
+ * snappy, lz4 and zstd as they came; `default` rejects them, because released clients cannot read them.
  */
 function mustInflate(batch: Uint8Array, to: TopicPartition | undefined): boolean {
   const isTopic = !isForDefault(to);
@@ -130,7 +129,7 @@ export function checkBatches(
     const check = isCompressed(batch) ? validateBatchHeader : admitBatch;
     const header = check(batch, false, recordLimit);
     if (batchCodec(batch) > BATCH_CODEC.zstd) throw unsupportedCompression(batchCodec(batch));
-    if (header.producerId >= 0) throw invalid("an append to several topics has no producer stamps");
+    if (header.producerId >= 0) throw invalid("an append to several topics cannot have producer stamps");
     unchecked.push(...uncheckedOf(batch, header, to, recordLimit));
   }
   const bytes = partsBytes(batches);
@@ -159,7 +158,7 @@ export function partsBytes(batches: readonly TargetedBatch[]): number {
   return batches.reduce((sum, { batch }) => sum + PART_HEAD_BYTES + batch.length, 0);
 }
 
-/** A mirror stores gap batches, so that the records behind a transaction keep their offsets. */
+/** Validates a gap batch. A mirror stores these so that the records after a transaction keep their offsets. */
 function checkGap(batch: Uint8Array, expectedOffset: number | undefined): void {
   if (expectedOffset === undefined) throw invalid("a gap batch needs an expected offset");
   const count = readBatchHeader(batch).lastOffsetDelta + 1;
@@ -167,11 +166,11 @@ function checkGap(batch: Uint8Array, expectedOffset: number | undefined): void {
     throw invalid(`a gap batch has ${count} offsets; it needs 1 to ${baseLimits.batchRecordsMax}`);
   }
   const wanted = gapBatch(0, count);
-  // The leader writes the base offset and the leader epoch.
+  // Ignore the base offset and the leader epoch in the comparison, because the leader overwrites them.
   const stamped = new Uint8Array(batch);
   for (const each of [wanted, stamped]) stampBatch(each, 0, 0);
   if (Buffer.compare(wanted, stamped) === 0) return;
-  throw new ProglogError("CORRUPT_BATCH", "a batch without records is no valid gap batch");
+  throw new ProglogError("CORRUPT_BATCH", "the batch has no records and is not a valid gap batch");
 }
 
 /** The stamp from the batch header. A stamp in the request must be the same. */
@@ -189,7 +188,7 @@ export function batchStamp(
 
 export function checkOffset(offset: number): void {
   if (!isWhole(offset, Number.MAX_SAFE_INTEGER))
-    throw invalid(`offset ${offset} is invalid: an offset is an integer from 0`);
+    throw invalid(`offset ${offset} is invalid: an offset must be a non-negative integer`);
 }
 
 /** The same error, marked as not appended. */
@@ -199,7 +198,7 @@ export function notAppended(error: ProglogError): ProglogError {
   return new ProglogError(code, message, { cause: error, details, notAppended: true });
 }
 
-/** Marks the error as not appended and refuses later appends on the same stream. */
+/** Marks the error as not appended and rejects later appends on the same stream. */
 export function refuseEarly(caught: unknown, { stream }: AppendOptions): ProglogError {
   const error = notAppended(ProglogError.from(caught));
   if (stream !== undefined) stream.failed ??= error;

@@ -60,7 +60,7 @@ export class GossipSocket implements AsyncDisposable {
     const keyring = options.keyring ?? new Keyring([]);
     const ip = await addressOfHost(options.host);
     if (keyring.isEmpty && !isLoopbackIp(ip)) {
-      const sentence = `gossip on ${options.host} is not encrypted: beyond loopback a key is required`;
+      const sentence = `gossip on ${options.host} is not encrypted: a key is required on non-loopback addresses`;
       throw new ProglogError("CONFIGURATION", sentence);
     }
     return new GossipSocket(await bindBoth(ip, options.port), keyring, options);
@@ -95,12 +95,12 @@ export class GossipSocket implements AsyncDisposable {
     tcp.on("error", failed);
   }
 
-  /** The bytes of a packet in addition to its messages. */
+  /** The bytes that the checksum and encryption add to a packet. */
   get packetOverheadBytes(): number {
     return packetOverhead(this.keyring);
   }
 
-  /** Starts to pass on received messages. Earlier ones are dropped. */
+  /** Starts delivering received messages to `onInput`. Messages that arrived earlier were dropped. */
   start(onInput: (input: Input) => void): void {
     this.#onInput = onInput;
   }

@@ -22,7 +22,7 @@ export interface Refused {
   readonly text: string;
 }
 
-/** The server that answers a hello, with its current state. */
+/** The server that responds to a hello, with its current state. */
 export interface Greeter extends PeerIdentity {
   /** The name of its log. */
   readonly log: string;
@@ -51,7 +51,7 @@ export function checkHello(own: Greeter, hello: Hello, role: PeerRole): Refused 
   if (to.replicaId !== 0 && to.replicaId !== own.replicaId) {
     return refused(
       "replica",
-      `this is replica ${own.replicaId}, not ${to.replicaId}: the server has a new data directory, and the leader replaces the former replica`,
+      `this is replica ${own.replicaId}, not ${to.replicaId}: the server has a new data directory, and the leader will replace the previous replica`,
     );
   }
   if (role.kind === "peer" && role.name !== from.name) {

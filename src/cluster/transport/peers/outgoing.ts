@@ -21,7 +21,7 @@ export interface OutgoingDeps {
 }
 
 /**
- * A connection opened by this server. It sends a hello, receives the answer, and then sends
+ * A connection opened by this server. It sends a hello, receives the response, and then sends
  * messages. It receives only pongs; without them, a dead connection would look open for up to 15
  * minutes.
  */
@@ -37,7 +37,7 @@ export class OutgoingConnection {
     this.#deps = deps;
     const { socket, hello, clock } = deps;
     this.#cancelTimer = clock.after(baseLimits.handshakeTimeoutMs, () =>
-      this.cut("no answer within the time limit"),
+      this.cut("no handshake response within the time limit"),
     );
     socket.on("data", (chunk: Buffer) => this.#read(chunk));
     socket.on("drain", () => deps.onDrain());
@@ -61,7 +61,7 @@ export class OutgoingConnection {
     return this.#deps.socket.writableLength;
   }
 
-  /** The pings since the last pong. One may be on its way. */
+  /** The number of pings sent since the last pong. One of them may still be in flight. */
   get pingsUnanswered(): number {
     return this.#pingsUnanswered;
   }
@@ -102,7 +102,7 @@ export class OutgoingConnection {
     const answer = decodeAnswer(body);
     this.#cancelTimer();
     this.#deps.onAnswer(answer);
-    if (answer.kind === "refused") this.cut(`refused (${answer.refusal}): ${answer.text}`);
+    if (answer.kind === "refused") this.cut(`rejected (${answer.refusal}): ${answer.text}`);
     else this.#ping();
   }
 
@@ -113,7 +113,7 @@ export class OutgoingConnection {
   #ping(): void {
     this.#cancelTimer = this.#deps.clock.after(limits.peerPingIntervalMs, () => {
       if (this.#pingsUnanswered >= limits.peerPingsMissedMax) {
-        this.cut("no answer to pings");
+        this.cut("no response to pings");
         return;
       }
       this.#pingsUnanswered += 1;

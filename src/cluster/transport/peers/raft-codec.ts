@@ -33,7 +33,7 @@ import type { Layout } from "./raft-layout.ts";
 const BODY_HEAD_BYTES = 24;
 const AT = { code: 0, flags: 1, small: 2, count: 4, term: 8, freeBytes: 16 } as const;
 const SMALL_MAX = 0xffff;
-/** Leaves space for headers and numbers. */
+/** The space for entries in a frame, after reserving some for the header and the numeric fields. */
 const ENTRIES_BYTES_MAX = baseLimits.peerEntriesBytesMax - 1024;
 /** A valid frame stays below half of this count, even if `ENTRIES_BYTES_MAX` is filled with empty entries. */
 const ENTRIES: ElementLimit = {
@@ -205,7 +205,7 @@ export class RaftCodec {
 
   #entries(reader: FrameBodyReader): readonly Entry[] {
     const { body, count } = reader;
-    if (count * this.#wire.headerBytes > body.length - reader.at) throw corrupt("its entries");
+    if (count * this.#wire.headerBytes > body.length - reader.at) throw corrupt("its entry count does not fit its length");
     new ElementBudget(ENTRIES).spend(count);
     const entries: Entry[] = [];
     for (let read = 0; read < count; read++) {
@@ -218,8 +218,8 @@ export class RaftCodec {
   }
 
   /**
-   * index u64 · term u64 · length of the configuration u64 · configuration · the marker up to the
-   * end. For a piece, index and term of the entry before it follow the length.
+   * Layout: index u64 · term u64 · configuration length u64 · configuration · the marker, up to the end of the frame.
+   * In a sparse snapshot, the length is followed by the index and term of the preceding entry.
    */
   #withSnapshot(head: Head, snapshot: Snapshot): Frame {
     const { index, term, configuration, data, pieceAfter } = snapshot;
@@ -242,18 +242,18 @@ export class RaftCodec {
     const configuration = decodeConfiguration(reader.take(membersBytes));
     const { voters, votersOutgoing, learners, learnersNext } = configuration;
     for (const group of [voters, votersOutgoing, learners, learnersNext]) {
-      if (group.length > raftLimits.raftMembersMax) throw corrupt("its members");
+      if (group.length > raftLimits.raftMembersMax) throw corrupt("its configuration has too many members");
     }
     return { index, term, configuration, data: this.#wire.decodeMarker(reader.rest()), ...piece };
   }
 }
 
-/** A frame that requests or confirms activity. */
+/** A keepalive frame. */
 export function pingFrame(code: "ping" | "pong"): Frame {
   return sealFrame([headOf({ code: OTHER_CODES[code], numbers: [] })]);
 }
 
-/** Whether the body is such a ping or pong. */
+/** Whether the body is a keepalive frame of the given kind. */
 export function isPing(body: Uint8Array, code: "ping" | "pong"): boolean {
   return body.length === BODY_HEAD_BYTES && body[AT.code] === OTHER_CODES[code];
 }
@@ -299,7 +299,7 @@ class FrameBodyReader {
   at = BODY_HEAD_BYTES;
 
   constructor(body: Uint8Array) {
-    if (body.length < BODY_HEAD_BYTES) throw corrupt("its head");
+    if (body.length < BODY_HEAD_BYTES) throw corrupt("its header is truncated");
     this.body = body;
     this.code = body[AT.code] as number;
     const flags = body[AT.flags] as number;
@@ -316,13 +316,13 @@ class FrameBodyReader {
   }
 
   number(): number {
-    if (this.body.length - this.at < 8) throw corrupt("its length");
+    if (this.body.length - this.at < 8) throw corrupt("its length does not match its contents");
     this.at += 8;
     return safe(getU64(this.body, this.at - 8));
   }
 
   take(length: number): Uint8Array {
-    if (length > this.body.length - this.at) throw corrupt("its length");
+    if (length > this.body.length - this.at) throw corrupt("its length does not match its contents");
     this.at += length;
     return this.body.subarray(this.at - length, this.at);
   }
@@ -332,12 +332,12 @@ class FrameBodyReader {
   }
 
   end(): void {
-    if (this.at !== this.body.length) throw corrupt("its length");
+    if (this.at !== this.body.length) throw corrupt("its length does not match its contents");
   }
 }
 
 function safe(number: number): number {
-  if (!Number.isSafeInteger(number)) throw corrupt("a number");
+  if (!Number.isSafeInteger(number)) throw corrupt("a number is out of range");
   return number;
 }
 

@@ -48,7 +48,7 @@ export function chooseLetters(
     throw rejected("a dead letter cannot be both redriven and discarded");
   }
   const first = redrive[0]?.from;
-  // Without lanes, the cursor can go back, because the letters that it has passed are gaps afterwards.
+  // If there are no lanes, the cursor can move back, because the dead letters that it has passed then become gaps.
   if (first !== undefined && first < dead.cursor && dead.lanes.size > 0)
     throw behindRedrive(group, first);
   let unfinishedFrom = dead.cursor;
@@ -86,7 +86,7 @@ function checkRoom(group: Group, choice: Choice): void {
   if (isShort && hasShare) return;
   throw limitError(
     "consumer_letters",
-    `the group "${name}" has no room for further ranges of chosen dead letters: redrive or discard the letters between them`,
+    `the group "${name}" has too many separate ranges of redriven or discarded dead letters: redrive or discard the dead letters between them`,
     { details: { retryable: "false" } },
   );
 }

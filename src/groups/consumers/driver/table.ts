@@ -42,7 +42,7 @@ export class OperatorTable implements ConsumerTable {
   readonly #leadership: Leadership;
   readonly #groups: ActiveGroups;
   readonly #keys: LaneKeys;
-  /** By name, the groups that calls are about to create. */
+  /** The groups that calls are about to create, keyed by name. */
   readonly #reserved = new Map<string, Set<ConsumerKey>>();
 
   constructor(leadership: Leadership) {
@@ -55,7 +55,7 @@ export class OperatorTable implements ConsumerTable {
     return [...this.#groups.core.names].filter((name) => this.isStored(name));
   }
 
-  /** Whether a group has the name, and not only a reservation. */
+  /** Whether a group with this name exists. A reservation does not count. */
   isStored(name: string): boolean {
     return this.#storedTopicsOf(name).length > 0;
   }
@@ -134,7 +134,7 @@ export class OperatorTable implements ConsumerTable {
       const cause = failureOf(caught);
       throw new ProglogError(
         "UNAVAILABLE",
-        `the group "${key.group}" was deleted, but the topic "${deadTopicOf(deleted)}" may not have got its retention (${cause.message}): delete it when it is no longer needed`,
+        `the group "${key.group}" was deleted, but the retention of the topic "${deadTopicOf(deleted)}" may not have been set (${cause.message}): delete the topic when it is no longer needed`,
         { cause, details: { retryable: "false" } },
       );
     });
@@ -158,7 +158,7 @@ export class OperatorTable implements ConsumerTable {
 
   async change(request: ConsumerChange): Promise<ChangeGroupResponse> {
     const { topic, paused, retry, retryAll = false } = request;
-    // A request with a wrong name must not raise the level.
+    // Look up the group first, because a request with a wrong name must not raise the feature level.
     const named = this.#find(request);
     if (retry !== undefined) laneAt(named, retry);
     await this.raiseLevel();
@@ -184,7 +184,7 @@ export class OperatorTable implements ConsumerTable {
   async raiseLevel(): Promise<void> {
     const { changeTopic } = this.#groups.deps;
     if (this.#groups.hasControls) return;
-    // The entry of the first group creates the topic.
+    // Wait for a round, because the state topic does not exist until the first group's entry is committed.
     await this.#leadership.command(() => undefined);
     await changeTopic({ kind: "set", name: CONSUMERS_TOPIC, settings: CONTROLS_SETTINGS });
   }
@@ -242,7 +242,7 @@ export class OperatorTable implements ConsumerTable {
   #find({ group: name, topic }: ConsumerKey): Group {
     const group = this.#groups.find(name, topic);
     if (group !== undefined) return group;
-    const message = `there is no group "${name}" of consumers for the topic "${topic}"`;
+    const message = `there is no consumer group "${name}" for the topic "${topic}"`;
     throw new ProglogError("UNKNOWN_GROUP", message, { details: { group: name, topic } });
   }
 
@@ -270,6 +270,6 @@ function laneAt(group: Group, { topic, partition, offset }: LanePosition): Lane 
     if (lane.hasFront && lane.from === offset) return lane;
   }
   throw rejected(
-    `offset ${offset} in partition ${partition} of "${topic}" is not a record that the group "${group.name}" is handling or waiting for: proglog group describe shows those`,
+    `offset ${offset} in partition ${partition} of "${topic}" is not a record that the group "${group.name}" is handling or waiting for: proglog group describe lists those records`,
   );
 }

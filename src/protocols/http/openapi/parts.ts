@@ -1,4 +1,4 @@
-/** What the parts of the OpenAPI document share. */
+/** Helpers shared by the parts of the OpenAPI document. */
 import { NOT_APPENDED_HEADER } from "#api/codecs";
 
 interface WholeSchema extends Json {
@@ -30,7 +30,7 @@ export function complete(properties: Json): Json {
   return { type: "object", required: Object.keys(properties), properties };
 }
 
-/** The header of errors that changed nothing. */
+/** The response header that marks a failed request as having changed nothing. */
 export const NOT_APPENDED: Json = {
   [NOT_APPENDED_HEADER]: { $ref: "#/components/headers/NotAppended" },
 };
@@ -39,7 +39,7 @@ export const NOT_APPENDED: Json = {
 const COMMON_ERRORS: Readonly<Record<string, string>> = {
   400: "The request is invalid. The message says why.",
   401: "The client has no certificate or password that identifies it.",
-  403: "The caller lacks the permission, or the `Host` or `Origin` is not allowed. The allowed origin `*` does not cover changes of topics.",
+  403: "The caller lacks the permission, or the `Host` or `Origin` is not allowed. The allowed origin `*` does not cover topic changes.",
   500: "The server or its disk failed.",
   503: "Temporarily unavailable: retry later.",
 };

@@ -9,7 +9,7 @@ import { answerEach } from "./elements.ts";
 
 type Filter = RequestOf<typeof DESCRIBE_ACLS>;
 
-/** In a filter, for the type of a resource, a pattern, an operation or a permission. */
+/** The filter value that matches any resource type, pattern type, operation or permission type. */
 const ANY = 1;
 const RESOURCE = { topic: 2, cluster: 4 } as const;
 /** `match` asks for all bindings that apply to a name. */
@@ -18,7 +18,10 @@ const ALLOW = 3;
 const WILDCARD = "*";
 const CLUSTER = "kafka-cluster";
 
-/** What each action allows. `administer` is not Kafka's `ALL`, which includes reading and writing. */
+/**
+ * The Kafka topic operations that each ACL action allows. `administer` is not Kafka's `ALL`, which includes reading and
+ * writing.
+ */
 const OF_TOPICS: ReadonlyMap<string, readonly number[]> = new Map<string, number[]>([
   ["produce", [OPERATION.write]],
   ["consume", [OPERATION.read]],
@@ -36,7 +39,7 @@ const OF_CLUSTER: ReadonlyMap<string, number> = new Map([
 const NO_ACLS = {
   errorCode: KAFKA_ERROR.securityDisabled,
   errorMessage:
-    "the access list of proglog is kept in a file: edit --acl-policy-file on each server",
+    "proglog's ACL is kept in a file: edit --acl-policy-file on each server",
 } as const;
 
 interface Binding {
@@ -59,7 +62,7 @@ export async function describeAcls(
   const lines = call.services.accessLines?.();
   if (lines === undefined) return { ...NO_ACLS, resources: [] };
   if (!call.isAllowedSomewhere) {
-    const errorMessage = "the client needs the permission to administer the cluster";
+    const errorMessage = "the client needs permission to administer the cluster";
     return { errorCode: KAFKA_ERROR.clusterDenied, errorMessage, resources: [] };
   }
   const resources = new Map<

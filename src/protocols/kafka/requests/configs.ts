@@ -33,7 +33,7 @@ import {
 
 const RESOURCE = { topic: 2, broker: 4, brokerLogger: 8, clientMetrics: 16, group: 32 } as const;
 const KINDS: ReadonlySet<number> = new Set(Object.values(RESOURCE));
-/** Where a value comes from: the topic, the configuration of the server, or nowhere. */
+/** Where a value comes from: the topic, the configuration of the server, or the default. */
 const SOURCE = { topic: 1, server: 4, default: 5 } as const;
 const OPERATION = { set: 0, delete: 1, append: 2, subtract: 3 } as const;
 
@@ -70,12 +70,12 @@ export async function describeConfigs(
       };
     };
     if (!KINDS.has(resourceType)) {
-      return refuse(KAFKA_ERROR.invalidRequest, `there is no resource type ${resourceType}`);
+      return refuse(KAFKA_ERROR.invalidRequest, `unknown resource type ${resourceType}`);
     }
     if (resourceType !== RESOURCE.topic) {
       if (!call.isAllowedSomewhere)
         return refuse(KAFKA_ERROR.clusterDenied, "the client may not use any topic");
-      // Without a name, the request is about settings that were changed for all servers.
+      // An empty broker name asks for the cluster-wide dynamic settings, of which there are none.
       if (resourceType !== RESOURCE.broker || resourceName === "") return answer([]);
       if (resourceName === own) return answer(brokerConfigs(call, votersCount));
       return refuse(KAFKA_ERROR.invalidRequest, `this is server ${own}, not "${resourceName}"`);
@@ -84,14 +84,14 @@ export async function describeConfigs(
       return refuse(KAFKA_ERROR.topicDenied, "the client may not use this topic");
     }
     if (!isTopicName(resourceName)) {
-      return refuse(KAFKA_ERROR.invalidTopic, "a topic cannot have this name");
+      return refuse(KAFKA_ERROR.invalidTopic, "the topic name is invalid");
     }
     const topic = call.topics.named(resourceName);
     if (topic === undefined) {
       return refuse(KAFKA_ERROR.unknownTopicOrPartition, "there is no such topic");
     }
     if (shown.isFull) {
-      const text = `an answer has at most ${ANSWER_ELEMENTS_MAX} settings: ask for fewer topics at once`;
+      const text = `a response is limited to ${ANSWER_ELEMENTS_MAX} settings: request fewer topics at a time`;
       return refuse(KAFKA_ERROR.policyViolation, text);
     }
     const configs = topicConfigs(
@@ -151,7 +151,7 @@ export class ShownSettings {
   }
 }
 
-/** All settings that a topic can have, with the values of this one. */
+/** All settings that a topic can have, with this topic's values. */
 export function topicConfigs(
   settings: Readonly<Record<string, string>>,
   votersCount: number,
@@ -173,7 +173,7 @@ export function topicConfigs(
       configSource: inForce.source,
       isSensitive: false,
       configType: known?.type ?? 0,
-      // All values that the topic has or would have, the one in force first.
+      // The effective value first, then the default that it overrides.
       synonyms: isOwn ? [inForce, { name, value: fallback, source: SOURCE.default }] : [inForce],
     };
   });
@@ -242,7 +242,7 @@ function changedBy(
   const changed = new Map<string, string | null>();
   for (const { name, value, configOperation } of operations) {
     if (changed.has(name)) {
-      throw refusal(KAFKA_ERROR.invalidRequest, `the request has ${name} more than once`);
+      throw refusal(KAFKA_ERROR.invalidRequest, `the request lists ${name} more than once`);
     }
     if (configOperation === OPERATION.delete) {
       changed.set(name, null);
@@ -251,7 +251,7 @@ function changedBy(
     } else if (configOperation === OPERATION.set) {
       changed.set(name, value);
     } else if (configOperation !== OPERATION.append && configOperation !== OPERATION.subtract) {
-      throw refusal(KAFKA_ERROR.invalidConfig, `there is no operation ${configOperation}`);
+      throw refusal(KAFKA_ERROR.invalidConfig, `unknown config operation ${configOperation}`);
     } else if (isListConfig(name)) {
       const given = new Set(settingItems(value));
       const items = settingItems(present[name] ?? TOPIC_CONFIGS.get(name)?.value ?? "");
@@ -279,11 +279,11 @@ async function alterEach<Asked extends Resource>(
   const outcomes = await attemptEach(call, items, async ({ resource }) => {
     const { resourceType, resourceName: name } = resource;
     if (resourceType !== RESOURCE.topic) {
-      const text = "only settings of topics can be changed: a server has a configuration file";
+      const text = "only topic settings can be changed: set server settings in the server's configuration file";
       throw refusal(KAFKA_ERROR.invalidRequest, text);
     }
     checkMayChange(call, name);
-    // What a reset does depends on the present settings, and a follower can be behind.
+    // Catch up first, because the effect of a reset depends on the current settings, and a follower can be behind.
     await call.readBarrier();
     const present = call.topics.named(name)?.settings;
     if (present === undefined) throw unknownTopic(name);
@@ -300,7 +300,7 @@ async function alterEach<Asked extends Resource>(
     const all = settingsForLog({ ...settings, ...retention.settings });
     await control.ask("SetTopic", { name, partitions: 0, settings: all }, call.access());
     for (const setting of retention.kept) {
-      const reason = `${setting} of "${name}" was reset, but the server's default would delete more records: to apply it, set that value`;
+      const reason = `${setting} of "${name}" was reset, but the server's default would delete more records: to apply the default, set its value explicitly`;
       observer.log("warn", "kafka.retention-kept", { topic: name, reason });
     }
     await call.topics.readBarrier(call.ending);

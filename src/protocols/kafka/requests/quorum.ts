@@ -14,13 +14,13 @@ type Quorum = Response["topics"][number]["partitions"][number];
 /** Kafka's name for the log that its controllers replicate by Raft. */
 const RAFT_TOPIC = "__cluster_metadata";
 
-/** The state of Raft as the leader knows it. Indexes begin at 1, so the last one is an end offset. */
+/** The Raft state as the leader sees it. Raft indexes begin at 1, so the last index equals Kafka's end offset. */
 export async function describeQuorum(
   { topics }: RequestOf<typeof DESCRIBE_QUORUM>,
   call: KafkaCall,
 ): Promise<Response> {
   if (!call.isAllowedSomewhere) {
-    const errorMessage = "the client needs the permission to monitor the cluster";
+    const errorMessage = "the client needs permission to monitor the cluster";
     return { errorCode: KAFKA_ERROR.clusterDenied, errorMessage, topics: [] };
   }
   const refuse = async (errorCode: number, errorMessage: string): Promise<Response> => ({
@@ -34,7 +34,7 @@ export async function describeQuorum(
   const asked =
     topics.length === 1 && topics[0]?.topicName === RAFT_TOPIC ? topics[0].partitions : [];
   if (asked.length !== 1 || asked[0]?.partitionIndex !== 0) {
-    return refuse(KAFKA_ERROR.unknownTopicOrPartition, `ask only for partition 0 of ${RAFT_TOPIC}`);
+    return refuse(KAFKA_ERROR.unknownTopicOrPartition, `only partition 0 of ${RAFT_TOPIC} can be described`);
   }
   let status: ClusterStatus;
   try {
@@ -67,7 +67,7 @@ function quorumOf({ leader, term, commitIndex, lastIndex, members }: ClusterStat
       replicaDirectoryId: NO_TOPIC_ID,
       logEndOffset,
       lastFetchTimestamp: heardAtMs,
-      // The leader does not remember when a member has fallen behind.
+      // The leader does not record when a member fell behind, so that time is reported as unknown.
       lastCaughtUpTimestamp: logEndOffset >= commitIndex ? heardAtMs : -1,
     };
   };

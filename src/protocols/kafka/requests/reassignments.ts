@@ -70,17 +70,20 @@ function problemOf(
   const invalid = replicasProblem(replicas, voters);
   if (invalid !== undefined) return problem(KAFKA_ERROR.invalidReplicaAssignment, invalid);
   if (new Set(replicas).size < replicas.length) {
-    return problem(KAFKA_ERROR.invalidReplicaAssignment, "the replicas have a server twice");
+    return problem(KAFKA_ERROR.invalidReplicaAssignment, "the replica list contains a duplicate broker id");
   }
   if (allowsOtherFactor || replicas.length === factor) return undefined;
-  const text = `the request does not allow a change of the replication factor, which is ${factor}`;
+  const text = `the request does not allow changing the replication factor, which is ${factor}`;
   return problem(KAFKA_ERROR.invalidReplicationFactor, text);
 }
 
 /** For each server, the last queued change of each topic with changes in progress. The open requests bound the size. */
 const running = new WeakMap<Topics, Map<string, Promise<unknown>>>();
 
-/** One setting has the factors of all partitions, so concurrent changes would overwrite each other. */
+/**
+ * Serializes a topic's reassignments. One setting holds all its replication factors, so concurrent changes would
+ * overwrite each other.
+ */
 async function afterEarlierChanges(
   topics: Topics,
   topic: string,

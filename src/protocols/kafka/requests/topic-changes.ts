@@ -1,4 +1,4 @@
-/** What changes of topics and of their settings share: the checks, with the error codes of Kafka. */
+/** The checks shared by requests that change topics or their settings, with Kafka's error codes. */
 import {
   checkNewTopicSettings,
   checkTopicSettings,
@@ -26,7 +26,7 @@ export function settingsOf(
   );
 }
 
-/** The settings for the log, where an empty value removes one. */
+/** Converts settings to the log's form, in which an empty value removes the setting. */
 export function settingsForLog(settings: GivenSettings): Record<string, string> {
   return Object.fromEntries(Object.entries(settings).map(([name, value]) => [name, value ?? ""]));
 }
@@ -56,7 +56,7 @@ export function attemptEach<Item extends { readonly name: string }, Result exten
   return answerEach(call, byName, async ([name, item]): Promise<Outcome & Partial<Result>> => {
     try {
       if (item === "repeated") {
-        throw refusal(KAFKA_ERROR.invalidRequest, "the request has this name more than once");
+        throw refusal(KAFKA_ERROR.invalidRequest, "the request lists this name more than once");
       }
       const result = await work(item);
       return { name, errorCode: KAFKA_ERROR.none, errorMessage: null, ...result };
@@ -95,12 +95,12 @@ export function replicasProblem(
   brokerIds: readonly number[],
   voters: readonly number[],
 ): string | undefined {
-  if (brokerIds.length === 0) return "a partition needs a replica";
+  if (brokerIds.length === 0) return "a partition needs at least one replica";
   const unknown = brokerIds.find((id) => !voters.includes(id));
-  return unknown === undefined ? undefined : `there is no server ${unknown} that votes`;
+  return unknown === undefined ? undefined : `broker ${unknown} is not a voter in this cluster`;
 }
 
-/** The factor of a partition for which the client chose replicas. Throws unless they are voters. */
+/** The replication factor of an explicit replica assignment. Throws unless all replicas are voters. */
 export function assignedFactor(brokerIds: readonly number[], voters: readonly number[]): number {
   const problem = replicasProblem(brokerIds, voters);
   if (problem !== undefined) throw refusal(KAFKA_ERROR.invalidReplicaAssignment, problem);

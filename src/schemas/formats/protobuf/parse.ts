@@ -13,7 +13,7 @@ export const FIELD_NUMBER_MAX: number = 2 ** 29 - 1;
 export interface WrittenOption {
   readonly owner: { options?: Message | undefined };
   readonly type: DescMessage;
-  /** The messages around it. */
+  /** The names of the enclosing messages. */
   readonly scope: readonly string[];
   readonly names: readonly string[];
   readonly value: string;
@@ -101,7 +101,7 @@ class ProtoParser {
     this.#options.push({ owner, type, scope: this.#scope, names, value: tokens.value() });
   }
 
-  /** The end of a statement that may have options in brackets. */
+  /** Parses the end of a statement: any options in brackets, then the semicolon. */
   #end(option: () => void): void {
     if (this.#tokens.skip("[")) {
       do option();
@@ -111,7 +111,7 @@ class ProtoParser {
     this.#tokens.expect(";");
   }
 
-  /** Reads what both a file and a message can contain, if that comes next. */
+  /** Parses a `message`, `enum` or `extend` block, and returns false if none comes next. */
   #definition(
     parent: pb.FileDescriptorProto | pb.DescriptorProto,
     messages: pb.DescriptorProto[],
@@ -180,7 +180,9 @@ class ProtoParser {
     tokens.expect(";");
   }
 
-  /** A map is allowed only with the `parent` that gets the type of its entries. */
+  /**
+   * Parses a field. A map field is allowed only if `parent` is given, because its entry type is added to that message.
+   */
   #field(parent?: pb.DescriptorProto, isInOneof = false): pb.FieldDescriptorProto {
     const tokens = this.#tokens;
     const isProto3 = this.#file.syntax === "proto3";
@@ -191,12 +193,12 @@ class ProtoParser {
     let entry: pb.FieldDescriptorProto[] | undefined;
     if (type === "group") tokens.fail("groups are not supported; use a message");
     if (type === "map" && parent !== undefined && label === undefined && tokens.skip("<")) {
-      const key = tokens.take(/^(([su]?int|s?fixed)(32|64)|bool|string)$/, "the type of a key");
+      const key = tokens.take(/^(([su]?int|s?fixed)(32|64)|bool|string)$/, "a map key type");
       tokens.expect(",");
       entry = [fieldOf(key, "key", 1), fieldOf(tokens.dottedName(), "value", 2)];
       tokens.expect(">");
     } else if (isProto3 ? label === "required" : label === undefined && !isInOneof) {
-      tokens.fail(isProto3 ? "proto3 has no required fields" : "in proto2, a field needs a label");
+      tokens.fail(isProto3 ? "required fields are not allowed in proto3" : "in proto2, a field needs a label");
     }
     const name = tokens.name();
     if (entry !== undefined) {
@@ -218,7 +220,7 @@ class ProtoParser {
       }
       tokens.expect("=");
       if (key === "json_name") field.jsonName = this.#string().toString();
-      else if (isProto3) tokens.fail("proto3 has no defaults");
+      else if (isProto3) tokens.fail("default values are not allowed in proto3");
       else field.defaultValue = this.#default(type);
     });
     return field;
@@ -231,7 +233,7 @@ class ProtoParser {
     let pattern = /^\w+$/;
     if (type === "bool") pattern = /^(true|false)$/;
     if (type === "float" || type === "double") pattern = /^(\.?\d|inf$|nan$)/;
-    const text = this.#tokens.take(pattern, `a value of ${type}`);
+    const text = this.#tokens.take(pattern, `a value of type ${type}`);
     if (!/^([su]?int|s?fixed)(32|64)$/.test(type))
       return sign + (/^[\d.]/.test(text) ? String(Number(text)) : text);
     return sign + String(BigInt(text.replace(/^0(?=\d)/, "0o")));

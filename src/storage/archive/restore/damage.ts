@@ -1,4 +1,4 @@
-/** Adds to the error about a damaged object what can still be restored. */
+/** Extends errors about damaged objects with advice on what can still be restored. */
 import { hasCode, ProglogError } from "#base";
 import { NO_OWNER } from "../catalog/head.ts";
 import { keyOf } from "../packs/row.ts";
@@ -15,10 +15,10 @@ export interface ArchivePoint {
 }
 
 const FLAG = "--allow-lost-erasures";
-const RISK = "The lost entries may have erased records, which a restore brings back";
+const RISK = "The lost entries may have erased records, which a restore would bring back";
 const REPAIR = "If its cluster still has its data, restart the leader, which repairs what it can";
 const GIVE_UP =
-  'If its cluster runs, and neither a server nor a copy has the records, give them up with "proglog archive give-up"';
+  'If its cluster is running, and neither a server nor a copy has the records, give them up with "proglog archive give-up"';
 const NEEDS_NEW_ARCHIVE = "The restored server then needs another --archive";
 
 export function timeText(timeMs: number): string {
@@ -52,15 +52,18 @@ export function lastPointBefore(reading: Reading, error: unknown): ArchivePoint 
 /** Advice with the restore command that skips unreadable packs; empty if this archive does not allow that. */
 export function passingAdvice({ view, store }: Reading): string {
   const { kind, owner, isOnlyCopy } = view.head;
-  // A rebuilt `head` has only a guess of its kind.
+  // Exclude backups, unless `head` was rebuilt, in which case its kind is only a guess.
   if (kind === "backup" && owner !== NO_OWNER) return "";
   if (view.damage !== undefined && !lacksLastPack(view)) return "";
   const risk = view.damage === undefined ? "" : ` ${FLAG}`;
   const flags = `--data-dir DIRECTORY --take-over${isOnlyCopy ? " --force" : ""} --allow-lost-packs${risk}`;
-  return `If its cluster has ended for good, restore the records of all other packs with ${commandText("restore", store, flags)}`;
+  return `If its cluster is permanently shut down, restore the records of all other packs with ${commandText("restore", store, flags)}`;
 }
 
-/** `passingAdvice` for the object that an error names. Nothing can replace the state in a frozen last pack. */
+/**
+ * `passingAdvice` for the object that an error names. Empty for a frozen last pack, because nothing can replace its
+ * state.
+ */
 function adviceToPass(reading: Reading, error: unknown): string {
   if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) return "";
   if (error === reading.view.damage) return passingAdvice(reading);
@@ -90,10 +93,10 @@ export async function withAdvice<T>(reading: Reading, work: () => Promise<T>): P
       ? `${RISK}. To accept that, run ${command}`
       : `To restore that state, run ${command}`;
     const spared = isEndSpared(reading, details["key"])
-      ? " A restore of the end does not need this object."
+      ? " A restore to the latest state does not need this object."
       : "";
     const isContinuous = reading.view.head.kind === "continuous";
-    const text = `${message}.${spared}${isContinuous ? ` ${REPAIR}.` : ""}${passing && ` ${passing}.`} The last time before it that can be restored is ${pointText(point)}. ${advice}${isContinuous ? `. ${NEEDS_NEW_ARCHIVE}` : ""}`;
+    const text = `${message}.${spared}${isContinuous ? ` ${REPAIR}.` : ""}${passing && ` ${passing}.`} The last restorable point before the damage is ${pointText(point)}. ${advice}${isContinuous ? `. ${NEEDS_NEW_ARCHIVE}` : ""}`;
     throw new ProglogError("DATA_LOSS", text, { details, cause: error });
   }
 }
@@ -105,8 +108,8 @@ function isEndSpared({ view, chain }: Reading, key: string | undefined): boolean
   return next.before.index <= (chain.links.at(-1)?.logStartAfter ?? 0);
 }
 
-/** For a target before the damage of the tail. `last` is the last such target. */
+/** The error for a target that precedes a damaged part of the tail. `last` is the latest such target. */
 export function erasuresUnknown(damage: ProglogError, last: ArchivePoint): ProglogError {
-  const text = `${damage.message}. The last time before it that can be restored is ${pointText(last)}. ${RISK}. To accept that, add ${FLAG}`;
+  const text = `${damage.message}. The last restorable point before the damage is ${pointText(last)}. ${RISK}. To accept that, add ${FLAG}`;
   return new ProglogError("DATA_LOSS", text, { details: damage.details });
 }

@@ -34,7 +34,7 @@ const NEXT = ".next";
 const SPARE_FILE = "spare-space";
 /** Exists from a restore until the first start of a server, which chooses the names. */
 const UNNAMED_FILE = "restored";
-/** Files that an empty directory may have. */
+/** A directory that contains only these files still counts as empty. */
 const IGNORED_FILE = /^(?:lost\+found|LOCK\..*\.sock|spare-space|meta\.json\.next)$/;
 const LOGS = "logs";
 const DEFAULT_LOG = "default";
@@ -78,13 +78,13 @@ export interface DataDirectory extends AsyncDisposable {
   /** The absolute path. */
   readonly path: string;
   readonly meta: Meta;
-  /** Whether no start has created a log here yet. If false, a missing log is a data loss. */
+  /** True until the first startup has created a log here. After that, a missing log means data loss. */
   readonly fresh: boolean;
   /** The disk for the logs. */
   readonly disk: Disk;
   /** False for a reader without write permission: a server may start while it reads. */
   readonly isLocked: boolean;
-  /** The directory of a log. That of the log "default" exists. */
+  /** The path of a log's directory. The directory of the log "default" always exists. */
   logDirectory(name: string): string;
   /** Reads a small file next to `meta.json`; undefined if it does not exist. */
   readSmallFile(name: string): Promise<Uint8Array | undefined>;
@@ -161,9 +161,9 @@ export async function openDataDirectory(
 }
 
 /**
- * - `none`: no server has begun a log here, and no restore.
- * - `incomplete`: a restore has begun, and has not ended.
- * - `unnamed`: a restore has ended, and no server has started since.
+ * - `none`: neither a server nor a restore has created a log here.
+ * - `incomplete`: a restore has started but not finished.
+ * - `unnamed`: a restore has finished, and no server has started since.
  * - `used`: everything else. If `meta.json` cannot be read, opening the directory reports why.
  */
 export async function directoryState(
@@ -201,7 +201,7 @@ function diskFor(
   return readOnly ? overlayDisk(below) : spareSpaceDisk(below, join(directory, SPARE_FILE));
 }
 
-/** Errors of a directory in which this process cannot create files, and therefore no lock. */
+/** Error codes which mean that this process cannot create files in the directory, and therefore cannot lock it. */
 const CANNOT_WRITE: readonly unknown[] = ["EROFS", "EACCES", "ENOSPC", "EDQUOT"];
 
 /**
@@ -232,7 +232,7 @@ async function makeDurably(disk: Disk, directory: string): Promise<void> {
     there = dirname(there);
   }
   await disk.syncDirectory(dirname(there)).catch((error: unknown) => {
-    // The parent of a given directory may not be readable.
+    // Ignore permission errors, because this process may have no access to the parent of an existing directory.
     const { code } = error as NodeJS.ErrnoException;
     if (code !== "EACCES" && code !== "EPERM" && code !== "EROFS") throw error;
   });
@@ -266,7 +266,7 @@ async function identify(
   if (names.includes(META_FILE)) {
     const bytes = await readSmall(disk, path);
     if (isIncompleteRestore(bytes)) {
-      const text = `the restore into ${directory} has not ended: run it again, or empty the directory`;
+      const text = `the restore into ${directory} did not finish: run it again, or empty the directory`;
       throw new ProglogError("CONFIGURATION", text, { details: { directory } });
     }
     const meta = decodeMeta(bytes, path);
@@ -312,8 +312,8 @@ async function beginRestore(
     await writeDurably(disk, `${path}${NEXT}`, Buffer.from(INCOMPLETE_RESTORE), "replace");
     await disk.rename(`${path}${NEXT}`, path);
   } else if (!names.includes(META_FILE) || !(await hasIncompleteRestore(disk, directory))) {
-    const found = names.includes(META_FILE) ? "the log of a server" : JSON.stringify(names[0]);
-    const text = `${directory} is not empty, it has ${found}: a restore needs an empty directory. Use another one, or move these files aside`;
+    const found = names.includes(META_FILE) ? "a server's log" : JSON.stringify(names[0]);
+    const text = `${directory} is not empty (it contains ${found}): a restore needs an empty directory. Use a different directory, or move these files aside`;
     throw new ProglogError("CONFIGURATION", text, { details: { directory } });
   }
   await disk.syncDirectory(directory);
@@ -342,9 +342,8 @@ async function emptyLogs(disk: Disk, dataDirectory: string): Promise<string[]> {
 }
 
 /**
- * Returns undefined if writing the file was interrupted; nothing was created under that identity
- * then. A complete file is written again, because a killed process may have left it only in the
- * page cache.
+ * Reads `meta.json.tmp`. Returns undefined if its write was interrupted, in which case nothing was created under that
+ * identity. A complete file is written again, because a killed process may have left it only in the page cache.
  */
 async function unfinishedMeta(disk: Disk, path: string): Promise<Meta | undefined> {
   const bytes = await readSmall(disk, path);
@@ -362,7 +361,7 @@ async function readSmall(disk: Disk, path: string): Promise<Uint8Array> {
   const file = await disk.open(path, "read");
   try {
     const size = await file.size();
-    if (size > limits.metaBytesMax) throw unsupported(path, `it has ${size} bytes`);
+    if (size > limits.metaBytesMax) throw unsupported(path, `it is too large (${size} bytes)`);
     const bytes = new Uint8Array(size);
     return bytes.subarray(0, await file.read(bytes, 0));
   } finally {
@@ -406,7 +405,7 @@ function refuseOther(directory: string, meta: Meta, configured: DataDirectoryOpt
     if (wanted === undefined || wanted === meta[field]) continue;
     throw new ProglogError(
       "CONFIGURATION",
-      `the data directory ${directory} belongs to "${meta.name}" of the cluster ` +
+      `the data directory ${directory} belongs to "${meta.name}" in the cluster ` +
         `"${meta.clusterName}", but the configured ${word} is "${wanted}"`,
       { details: { directory, name: meta.name, clusterName: meta.clusterName } },
     );
@@ -503,7 +502,7 @@ class HeldDirectory implements DataDirectory {
   }
 
   async remove(): Promise<void> {
-    // If the removal is interrupted, the rest must not look like a lost log.
+    // Mark the directory as unfinished first, so that an interrupted removal does not look like a lost log.
     if (!this.fresh) await this.#rename(META_FILE, UNFINISHED_META_FILE);
     this.fresh = true;
     const logs = join(this.path, LOGS);
@@ -513,7 +512,7 @@ class HeldDirectory implements DataDirectory {
     if (this.#lock !== undefined) await unlinkIfThere(this.disk, join(this.path, SPARE_FILE));
     await this.disk.syncDirectory(this.path);
     await this.close();
-    // Only the real disk has a lock.
+    // Without a lock, this is not the real disk, so there are no real directories to remove.
     if (this.#lock === undefined) return;
     for (const empty of [...directories, logs, this.path])
       await rmdir(empty).catch(() => undefined);

@@ -12,7 +12,10 @@ export async function durably(sync: Promise<void>): Promise<void> {
   }
 }
 
-/** Waits for a rename or an unlink. After `EIO`, POSIX leaves open whether it took effect, so that is `STORAGE_FAILED`. */
+/**
+ * Waits for a rename or an unlink. Turns `EIO` into `STORAGE_FAILED`, because POSIX does not specify whether the call
+ * took effect.
+ */
 export async function atomically(change: Promise<void>): Promise<void> {
   await change.catch((cause: unknown) => {
     throw isIoError(cause)
@@ -22,8 +25,8 @@ export async function atomically(change: Promise<void>): Promise<void> {
 }
 
 /**
- * Reads data that has another source; undefined if the disk cannot read it. The caller must treat that as damage, and
- * never as an absent file. A single error can be transient, so the read is tried twice.
+ * Reads data that can also be obtained elsewhere. Returns undefined if the disk cannot read it. The caller must treat
+ * that as damage, and never as an absent file. A single error can be transient, so the read is tried twice.
  */
 export function unlessUnreadable<T>(read: () => Promise<T>): Promise<T | undefined> {
   const onIoError = (fallback: () => Promise<T> | undefined) => (error: unknown) => {
@@ -49,7 +52,7 @@ export function diskFull(nothingWas: "appended" | "cut", cause?: unknown): Progl
   return new ProglogError("RESOURCE_EXHAUSTED", message, { cause, notAppended: true });
 }
 
-/** Whether a write failed because of missing disk space. */
+/** Whether a write failed because the disk is full or a quota is exceeded. */
 export function isDiskFull(error: unknown): boolean {
   const code = error instanceof ProglogError ? undefined : (error as NodeJS.ErrnoException).code;
   return code === "ENOSPC" || code === "EDQUOT";
@@ -61,8 +64,9 @@ export function isIoError(error: unknown): boolean {
 }
 
 /**
- * The error for a read that failed twice: `UNAVAILABLE` for a lack of resources, and `DATA_LOSS` for any other error
- * of the disk. Readers skip lost records, so a bug is `INTERNAL`, and a failed assertion is thrown again.
+ * The error for a read that failed twice: `UNAVAILABLE` for a lack of resources, and `DATA_LOSS` for any other error of
+ * the disk. A bug must not look like data loss, because readers skip lost records, so it becomes `INTERNAL`. A failed
+ * assertion is rethrown.
  */
 export function unreadable(cause: unknown): ProglogError {
   const reason = errorText(cause);
@@ -78,14 +82,14 @@ export function unreadable(cause: unknown): ProglogError {
 
 /** Explanations of errors that the operator can fix. */
 const WORDS: Readonly<Record<string, string>> = {
-  EACCES: "permission is denied",
-  EPERM: "it is not permitted",
+  EACCES: "permission denied",
+  EPERM: "operation not permitted",
   EROFS: "the file system is read-only",
   ENOENT: "it does not exist",
   ENOTDIR: "it, or a part of its path, is not a directory",
   EEXIST: "it, or a part of its path, is not a directory",
   EISDIR: "there is a directory where a file should be",
-  ELOOP: "its path is a loop of symbolic links",
+  ELOOP: "its path contains a symbolic link loop",
   ENAMETOOLONG: "its path is too long",
 };
 
@@ -109,8 +113,8 @@ export function directoryError(directory: string, cause: unknown): ProglogError 
 export function symbolicLinkError(path: string): ProglogError {
   return new ProglogError(
     "CONFIGURATION",
-    `${path} is a symbolic link: links inside a data directory are refused, because they could lead ` +
-      "to files of other users. Replace the link by its target, or mount the other disk there. The " +
+    `${path} is a symbolic link: links inside a data directory are not allowed, because they could lead ` +
+      "to other users' files. Replace the link with its target, or mount the other disk there. The " +
       "data directory itself may be a link",
     { details: { path } },
   );
@@ -126,14 +130,14 @@ export function recordsLost(from: number, to: number, what: string, more?: objec
 /** `recordsLost` for cold records, which the other replicas lack too. */
 export function lostInArchive(from: number, to: number): ProglogError {
   const what =
-    "were only in the archive, where their pack is missing or damaged: put it back if you have a copy, " +
+    "were only in the archive, where their pack is missing or damaged: restore the pack if you have a copy, " +
     'or run "proglog archive give-up"';
   return recordsLost(from, to, what, { cold: "true" });
 }
 
 /** `recordsLost` for cold records that an operator has given up. */
 export function givenUp(from: number, to: number, more?: object): ProglogError {
-  const what = `were lost in the archive, and an operator has given them up: continue at offset ${to}`;
+  const what = `were lost in the archive, and an operator has accepted the loss: continue at offset ${to}`;
   return recordsLost(from, to, what, { cold: "true", ...more });
 }
 

@@ -21,7 +21,7 @@ export interface PageQuery {
 /** Throws `INVALID_ARGUMENT`. */
 export function queryOf({ after, limit, schedules = false }: ListPendingRequest): PageQuery {
   const [, atMs, offset] = /^(\d{1,16})-(\d{1,16})$/.exec(after || "0-0") ?? [];
-  if (atMs === undefined) throw rejected('"after" must be the "next" of an earlier page');
+  if (atMs === undefined) throw rejected('"after" must be the "next" value of an earlier page');
   return {
     from: { atMs: Number(atMs), offset: Number(offset) },
     limit: Math.min(limit || limits.delayedListedMax, baseLimits.pendingPageRecordsMax),
@@ -38,7 +38,7 @@ export class Listing {
     this.#log = log;
   }
 
-  /** Only from memory, so it never needs a scan of its own. */
+  /** Lists only the positions that are in memory, so it never needs its own scan. */
   async first(signal: AbortSignal | undefined): Promise<DelayedRecords> {
     const log = this.#log;
     await this.#prepare(signal);
@@ -77,7 +77,7 @@ export class Listing {
       const table = this.#tableAt(from, onlySchedules);
       return take(from, table ?? (await this.#log.windows.open(from, onlySchedules)));
     };
-    // Each step moves `from`, because a table that shrinks keeps its earliest positions.
+    // The loop always advances `from`, because even a table that shrinks keeps its earliest positions.
     for (let from = start; positions.length <= limit && isBefore(from, NEVER);) {
       const table = this.#tableAt(from, onlySchedules);
       if (table !== undefined) from = take(from, table);

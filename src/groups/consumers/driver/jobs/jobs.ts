@@ -16,7 +16,7 @@ interface Wait {
   readonly end: (error?: ProglogError) => void;
 }
 
-/** Reports the state of jobs, and waits for their end. Results include all that was committed before the call. */
+/** Reports job states, and waits for jobs to finish. Results reflect everything committed before the call. */
 export class Jobs {
   readonly #groups: ActiveGroups;
   readonly #whenCommitted: WhenCommitted;
@@ -60,7 +60,7 @@ export class Jobs {
     });
   }
 
-  /** Plans a check of the waiting jobs. The more there are, the more commits share one. */
+  /** Schedules a check of the watched jobs. The delay grows with their number, so that more commits share a check. */
   committed(): void {
     if (this.#waits.size === 0) return;
     const pauseMs = Math.floor(this.#watched.total / limits.jobChecksPerMs);
@@ -106,7 +106,7 @@ export class Jobs {
   #jobAt(topic: string, { partition, offset }: JobPosition): Job {
     const { topics } = this.#groups.deps;
     if (partition === undefined && (topics.named(topic)?.partitionCount ?? 1) > 1) {
-      throw rejected(`the topic "${topic}" has several partitions: give the partition of the job`);
+      throw rejected(`the topic "${topic}" has several partitions: specify the partition of the job`);
     }
     return { log: findPartition(topics, { topic, partition: partition ?? 0 }), offset };
   }
@@ -168,6 +168,6 @@ function reportOf({ log, offset }: Job, finding: Finding): JobReport {
 function tooManyJobs(): ProglogError {
   return limitError(
     "job_waits",
-    `this client waits for too many jobs; the server has room for ${limits.watchedJobsMax} of all clients`,
+    `this client is waiting for too many jobs (all clients share a limit of ${limits.watchedJobsMax}): wait for fewer jobs at a time`,
   );
 }

@@ -4,7 +4,7 @@ import type { Chunk } from "../chunk.ts";
 import * as limits from "../limits.ts";
 import type { RecordCache } from "../record-cache.ts";
 
-/** The chunk with an offset below the stable one; undefined if that record has been deleted. */
+/** Reads the chunk containing `offset`, which must be below the stable offset. Undefined if the record was deleted. */
 export async function readChunk(
   cache: RecordCache,
   log: PartitionReader,
@@ -19,5 +19,5 @@ export async function readChunk(
       if (offset >= log.lowestOffset) throw error;
     });
   }
-  throw new ProglogError("UNAVAILABLE", "the server has no memory for records: try again");
+  throw new ProglogError("UNAVAILABLE", "the server does not have enough memory to read the records: try again");
 }

@@ -64,7 +64,7 @@ export class S3Store implements ObjectStore {
     const wanted = rangeIn(sizeBytes ?? 0, options);
     if (sizeBytes === undefined || version === undefined || Number(first) > wanted.from) {
       answer.discard();
-      throw unexpected(action, "the answer has no ETag, no length or another range");
+      throw unexpected(action, "the response has no ETag, no length, or the wrong range");
     }
     this.#warnIfVersioned(answer);
     const chunks = part(answer, wanted.from - Number(first), wanted.to - wanted.from, action);
@@ -97,7 +97,7 @@ export class S3Store implements ObjectStore {
     const { signal, repeat = NO_RETRY } = options;
     const action = `listing ${this.location}`;
     const wholePrefix = this.#address.prefix + prefix;
-    // XML cannot hold every character of a key.
+    // Request URL-encoded keys, because XML cannot represent every character.
     const base = { "list-type": "2", "encoding-type": "url", prefix: wholePrefix };
     let token: string | undefined;
     for (let emptyPages = 0; emptyPages < emptyPagesMax; emptyPages++) {
@@ -114,7 +114,7 @@ export class S3Store implements ObjectStore {
           throw unexpected(action, "an entry has no size, or a key outside of the prefix");
         }
         emptyPages = 0;
-        // Consoles create such keys to show folders.
+        // Skip the placeholder keys that web consoles create for folders.
         if (!key.endsWith("/")) yield { key: key.slice(this.#address.prefix.length), sizeBytes };
       }
       if (textOf(page, "IsTruncated") === "false") return;
@@ -122,7 +122,7 @@ export class S3Store implements ObjectStore {
       if (next === undefined || next === "" || next === token) break;
       token = next;
     }
-    throw unexpected(action, "the listing neither ends nor continues");
+    throw unexpected(action, "the listing is incomplete, and its pagination makes no progress");
   }
 
   async delete(keys: readonly string[], { signal }: CallOptions = {}): Promise<void> {
@@ -173,7 +173,7 @@ export class S3Store implements ObjectStore {
     }
     this.#throwIfError(action, await readXml(answer));
     const { etag } = answer.headers;
-    if (etag === undefined) throw unexpected(action, "the answer has no ETag");
+    if (etag === undefined) throw unexpected(action, "the response has no ETag");
     this.#hasWrittenVersionId = hasVersionId(answer);
     return etag;
   }
@@ -185,7 +185,7 @@ export class S3Store implements ObjectStore {
   #warnIfVersioned(getResponse: Answer): void {
     if (this.#hasWrittenVersionId && hasVersionId(getResponse)) {
       this.#warn(
-        `the bucket ${this.#address.bucket} has versioning, so it keeps deleted objects and erased ` +
+        `the bucket ${this.#address.bucket} has versioning enabled, so it keeps deleted objects and erased ` +
           "records. Add a lifecycle rule that expires noncurrent versions, after as many days as you need to notice a lost object. Suspending versioning does not delete them",
       );
     }
@@ -196,7 +196,7 @@ export class S3Store implements ObjectStore {
     if (isRefusal(answer)) throw refusalError(action, answer);
     const root = await readXml(answer);
     this.#throwIfError(action, root);
-    if (root?.name !== rootName) throw unexpected(action, `the answer is not a whole ${rootName}`);
+    if (root?.name !== rootName) throw unexpected(action, `the response is not a complete ${rootName}`);
     return root;
   }
 
@@ -231,7 +231,10 @@ function decodeKey(text: string | undefined): string | undefined {
   }
 }
 
-/** `lengthBytes` of a body, after `skipBytes`. A server may answer a range with the whole object. */
+/**
+ * Yields `lengthBytes` of a body after `skipBytes`, because a server may respond to a range request with the whole
+ * object.
+ */
 async function* part(
   answer: Answer,
   skipBytes: number,
@@ -250,5 +253,5 @@ async function* part(
     if (piece.length > 0) yield piece;
     if (at > end) return;
   }
-  if (at < end) throw unexpected(action, "the answer is cut");
+  if (at < end) throw unexpected(action, "the response is truncated");
 }
