@@ -28,7 +28,7 @@ gencert:
 
 CFSSL_SIGN = cfssl gencert -ca=ca.pem -ca-key=ca-key.pem -config="$$CERTS/ca-config.json"
 
-# Generate src/api/codecs/gen from proto/.
+# Generate the gen folders from proto/.
 compile: init
 	npm run generate
 

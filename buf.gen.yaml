@@ -4,7 +4,7 @@ inputs:
   - directory: proto
 plugins:
   - local: protoc-gen-es
-    out: src/api/codecs/gen
+    out: test/support/gen
     opt:
       - target=ts
       - import_extension=ts

@@ -1,5 +1,5 @@
 /**
- * Generates the folders named `gen` in `src` from `proto`. With `--check`, reports whether they are up to date.
+ * Generates the folders named `gen` from `proto`. With `--check`, reports whether they are up to date.
  *
  * The generator runs through npx with the versions pinned here. It is needed only to change the
  * protocol, not to build, so its binaries are not in the lock file.
@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { derivedFrom } from "./generate/files.ts";
 
-const GENERATED = "src/api/codecs/gen";
+const GENERATED = "test/support/gen";
 const PACKAGES = ["@bufbuild/buf@1.75.0", "@bufbuild/protoc-gen-es@2.17.0"];
 
 function generate(base: string): void {
@@ -37,8 +37,8 @@ function drift(wanted: Map<string, string>, found: Map<string, string>): string[
 
 /** Reads the descriptors of `GENERATED`, so that folder must be up to date. */
 async function derivedFiles(): Promise<Map<string, string>> {
-  const { Backups, Cluster } = await import("../src/api/codecs/gen/cluster/v1/cluster_pb.ts");
-  const { Log } = await import("../src/api/codecs/gen/log/v1/log_pb.ts");
+  const { Backups, Cluster } = await import("../test/support/gen/cluster/v1/cluster_pb.ts");
+  const { Log } = await import("../test/support/gen/log/v1/log_pb.ts");
   const sources = [Cluster, Log].map(({ file }) =>
     readFileSync(`proto/${file.name}.proto`, "utf8"),
   );

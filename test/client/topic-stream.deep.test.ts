@@ -7,7 +7,7 @@ import { Connection } from "../../src/clients/node/connection/connection.ts";
 import type { Client, TopicStream } from "../../src/clients/node/index.ts";
 import { startTestServer, type TestServer } from "../../src/clients/test-server/index.ts";
 import * as api from "../../src/api/codecs/index.ts";
-import * as schemas from "../../src/api/codecs/gen/log/v1/log_pb.ts";
+import * as schemas from "../support/gen/log/v1/log_pb.ts";
 import { Tails } from "../../src/server/service/index.ts";
 import { checkWideReads } from "./wide-reads.ts";
 

@@ -1,7 +1,7 @@
 /** The names that programs and scripts use. `test/fixtures/make-names.ts` records those of a release. */
 import type { DescMessage } from "@bufbuild/protobuf";
-import { file_cluster_v1_cluster } from "../../src/api/codecs/gen/cluster/v1/cluster_pb.ts";
-import { file_log_v1_log } from "../../src/api/codecs/gen/log/v1/log_pb.ts";
+import { file_cluster_v1_cluster } from "../support/gen/cluster/v1/cluster_pb.ts";
+import { file_log_v1_log } from "../support/gen/log/v1/log_pb.ts";
 import { ERROR_CODES } from "../../src/base/index.ts";
 import { EXIT } from "../../src/cli/exit-codes.ts";
 import { OPENAPI } from "../../src/protocols/http/openapi/document.ts";

@@ -14,7 +14,7 @@ import {
   ProduceGroupSchema,
   ProduceRequestSchema,
   ProduceResponseSchema,
-} from "./gen/log/v1/log_pb.ts";
+} from "../../../test/support/gen/log/v1/log_pb.ts";
 import * as api from "./index.ts";
 
 const shape = <T>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<T> =>

@@ -7,8 +7,8 @@
  *
  * The messages of appends and reads have hand-written codecs. A record passes through a server as
  * views of the received buffers, and is copied once into the buffer that is sent. All other messages
- * follow their shapes in `api/methods` (`messages/`). The code that protobuf's library generates
- * (`gen/`) is not in the package: the shapes are derived from it, and the tests compare the codecs with it.
+ * follow their shapes in `api/methods` (`messages/`). The output of protoc-gen-es (`test/support/gen`)
+ * is not shipped: the shapes are derived from it, and the tests compare the codecs with it.
  *
  * The JSON form of records is here too, because the HTTP API and the command line share it.
  *

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { Metadata, status as grpcStatus } from "@grpc/grpc-js";
 import { ERROR_CODES, offsetOutOfRange, ProglogError, spanErrorOf } from "#base";
 import type { ErrorCode } from "#base";
-import { Log } from "./gen/log/v1/log_pb.ts";
+import { Log } from "../../../test/support/gen/log/v1/log_pb.ts";
 import {
   codeOfGrpcStatus,
   fromServiceError,

@@ -11,7 +11,7 @@ import {
   WorkResult_Outcome,
   WorkSettings_Edge,
   WorkSettings_Order,
-} from "./gen/log/v1/log_pb.ts";
+} from "../../../test/support/gen/log/v1/log_pb.ts";
 import * as api from "./index.ts";
 import * as baseLimits from "../../base/limits.ts";
 

@@ -9,7 +9,7 @@ import { ServedLog } from "../../../test/support/served-log.ts";
 import {
   ProduceBatchRequestSchema,
   ProduceBatchResponseSchema,
-} from "../../api/codecs/gen/log/v1/log_pb.ts";
+} from "../../../test/support/gen/log/v1/log_pb.ts";
 import * as api from "#api/codecs";
 import { encodeBatch } from "#base";
 import * as baseLimits from "../../base/limits.ts";
