@@ -19,7 +19,7 @@ const PLAIN: Partial<Record<FieldType, (name: string) => readonly [string, strin
 export function compiled(shapes: readonly Shape[]): string[] {
   const chosen = shapes.filter(({ name }) => COMPILED.includes(name));
   return [
-    'import type { CompiledDecoder, CompiledEncoder } from "../plan.ts";\n',
+    'import type { CompiledDecoder, CompiledEncoder } from "../plan-types.ts";\n',
     `export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {\n${chosen.map(decoderOf).join("")}};\n`,
     `export const ENCODERS: Readonly<Record<string, CompiledEncoder>> = {\n${chosen.map(encoderOf).join("")}};\n`,
   ];

@@ -5,7 +5,7 @@ import type { ControlMethodName, ControlRequest, ControlResponse, Plain } from "
 import * as baseLimits from "../../base/limits.ts";
 import { untypedCodecOf } from "./messages/codec.ts";
 import { missingField, wrongField } from "./messages/plan.ts";
-import type { CodecRules, ConversionOf } from "./messages/plan.ts";
+import type { CodecRules, ConversionOf } from "./messages/plan-types.ts";
 
 /** All four throw `INVALID_ARGUMENT`. */
 export interface MethodCodec<Name extends ControlMethodName> {

@@ -35,7 +35,8 @@ export * from "./health-codec.ts";
 export * from "./json.ts";
 export * from "./methods.ts";
 export { CONTROL_METHODS } from "./control-codec.ts";
-export { bytesOf, type ListLimit, type ListLimits, wordOf } from "./messages/plan.ts";
+export { bytesOf, wordOf } from "./messages/plan.ts";
+export type { ListLimit, ListLimits } from "./messages/plan-types.ts";
 export * from "./produce-codec.ts";
 export {
   readHeaderKey,

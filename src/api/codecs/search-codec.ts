@@ -5,7 +5,7 @@ import * as baseLimits from "../../base/limits.ts";
 import { codecOf } from "./messages/codec.ts";
 import type { Decoder, Encoder } from "./messages/codec.ts";
 import { numberOfWord, wordAt } from "./messages/plan.ts";
-import type { ConversionOf } from "./messages/plan.ts";
+import type { ConversionOf } from "./messages/plan-types.ts";
 
 /** Indexed by the protobuf enum value. */
 const EDGES = ["start", "end"] as const;

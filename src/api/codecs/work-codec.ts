@@ -6,7 +6,7 @@ import { messageOf } from "./error-details.ts";
 import { codecOf } from "./messages/codec.ts";
 import type { Decoder, Encoder } from "./messages/codec.ts";
 import { numberOfWord, wordAt } from "./messages/plan.ts";
-import type { ConversionOf, ListLimit, ListLimits } from "./messages/plan.ts";
+import type { ConversionOf, ListLimit, ListLimits } from "./messages/plan-types.ts";
 import { isErrorCode } from "./status.ts";
 
 /**

@@ -11,7 +11,7 @@ import { countElements } from "./count.ts";
 import { MessageDecoder } from "./decoder.ts";
 import { MessageEncoder } from "./encoder.ts";
 import { planOf } from "./plan.ts";
-import type { CodecRules, MessagePlan } from "./plan.ts";
+import type { CodecRules, MessagePlan } from "./plan-types.ts";
 
 /** Any field can be left out. Properties that are not fields of the message are ignored. */
 type Encodable<T> = T extends Date | Error | Uint8Array | string | number | boolean | null

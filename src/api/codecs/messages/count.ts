@@ -7,7 +7,7 @@ import * as limits from "../limits.ts";
 import { FIXED64, LENGTH_DELIMITED, type ProtoReader, VARINT } from "../protobuf.ts";
 import { countHeaders } from "../record-codec.ts";
 import { tooDeep } from "./plan.ts";
-import type { MessagePlan } from "./plan.ts";
+import type { MessagePlan } from "./plan-types.ts";
 
 export function countElements(
   plan: MessagePlan,

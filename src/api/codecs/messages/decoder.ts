@@ -10,7 +10,7 @@ import { invalid } from "#base";
 import { setWithoutValue } from "#api/methods";
 import * as limits from "../limits.ts";
 import { missingField, tooDeep } from "./plan.ts";
-import type { ListLimit, MessagePlan, PlannedField } from "./plan.ts";
+import type { ListLimit, MessagePlan, PlannedField } from "./plan-types.ts";
 import { FIXED64, LENGTH_DELIMITED, type ProtoReader, VARINT } from "../protobuf.ts";
 import { asInput, emptyRecord, readRecord } from "../record-codec.ts";
 import type { RecordFields } from "../record-codec.ts";

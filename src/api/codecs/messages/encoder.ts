@@ -6,7 +6,7 @@
 import { highestOf } from "#api/methods";
 import type { Field, Plain } from "#api/methods";
 import { missingField, wrongField } from "./plan.ts";
-import type { MessagePlan, PlannedField } from "./plan.ts";
+import type { MessagePlan, PlannedField } from "./plan-types.ts";
 import {
   lengthDelimitedSize,
   presentFieldSize,

@@ -1,98 +1,12 @@
 /** The plan that drives a message's encoder and decoder: its shape, combined with the rules of its codec. */
 import { assert, invalid } from "#base";
-import type { ElementLimit, ProglogError } from "#base";
+import type { ProglogError } from "#base";
 import { fieldsOf } from "#api/methods";
-import type { Field, Plain, ValueOf, WireOf } from "#api/methods";
+import type { Field, Plain, WireOf } from "#api/methods";
 import { describe } from "../json.ts";
 import * as baseLimits from "../../../base/limits.ts";
-import type { ProtoReader } from "../protobuf.ts";
 import { DECODERS, ENCODERS } from "./gen/compiled.ts";
-
-/**
- * Converts a field between its protobuf value and its application value. Both directions may throw `INVALID_ARGUMENT`.
- */
-export interface Conversion<Wire = unknown, Value = unknown> {
-  /** Undefined means that the field has no value. */
-  fromWire(wire: Wire, field: Field): Value | undefined;
-  toWire(value: Value, field: Field): Wire;
-  /**
-   * Rejects an invalid value even if a later occurrence of the field replaces it. Not supported in messages that have a
-   * generated decoder.
-   */
-  readonly checksEachValue?: boolean;
-}
-
-export type ConversionOf<Key extends keyof WireOf> = Conversion<WireOf[Key], ValueOf[Key]>;
-
-/** The decoder rejects the first item beyond the limit without reading it. */
-export interface ListLimit extends ElementLimit {
-  /** The limit applies to the total of all lists in a message that share it, instead of to each list. */
-  readonly isTotal?: boolean;
-}
-
-/** Keyed by `Field.key`. */
-export type ListLimits = Readonly<Record<string, ListLimit | undefined>>;
-
-export interface CodecRules {
-  /** One for each converted field in the message, at any depth. */
-  readonly conversions?: { readonly [Key in keyof WireOf]?: ConversionOf<Key> };
-  readonly limits?: ListLimits;
-  /**
-   * Decodes like the codecs of records and batches: invalid UTF-8 becomes U+FFFD instead of an error, a number above
-   * 2^53−1 is rejected immediately, and a member of a `oneof` replaces even an earlier occurrence of itself. Released
-   * versions decode `Work`, `Schedule` and `ConsumeTopic` in this way, and all other calls strictly. The generated
-   * decoders are lenient, so only a lenient codec uses them.
-   */
-  readonly isLenient?: boolean;
-}
-
-/** Generated code that decodes a whole message. It leaves the fields that are not plain to `MessageDecoder`. */
-export type CompiledDecoder = (
-  reader: ProtoReader,
-  decoder: {
-    readField(planned: PlannedField, reader: ProtoReader, earlier: unknown): unknown;
-    finish(planned: PlannedField, raw: unknown): unknown;
-  },
-  fields: readonly PlannedField[],
-) => object;
-
-/** Generated code that passes each field of a message to `MessageEncoder`, and returns the size of all. */
-export type CompiledEncoder = (
-  message: Plain,
-  encoder: { field(planned: PlannedField, value: unknown): number },
-  fields: readonly PlannedField[],
-) => number;
-
-export interface MessagePlan {
-  /** In the order of the proto file, which is that of a decoded object's properties. */
-  readonly fields: PlannedField[];
-  readonly inWireOrder: PlannedField[];
-  /** With the members of each `oneof` instead of the `oneof`. */
-  readonly byNumber: (PlannedField | undefined)[];
-  readonly isLenient: boolean;
-  /** Generated code, which replaces the loops over `fields`. */
-  readonly decode: CompiledDecoder | undefined;
-  readonly encode: CompiledEncoder | undefined;
-}
-
-/** A field of a shape, with what the codec would otherwise derive from it for each value. */
-export interface PlannedField {
-  readonly field: Field;
-  /** The field's type, or `message` for a list in a wrapper message. */
-  readonly type: Field["type"];
-  readonly isList: boolean;
-  /** The list holds numbers, and uses protobuf's packed encoding. */
-  readonly isPacked: boolean;
-  /** Its position in `fields`; for a member of a `oneof`, that of the `oneof`. */
-  readonly position: number;
-  readonly isMember: boolean;
-  /** The field has explicit presence: protobuf distinguishes zero from unset. */
-  readonly hasPresence: boolean;
-  /** The plan of the embedded message, or of the members of a `oneof`. */
-  readonly plan: MessagePlan | undefined;
-  readonly conversion: Conversion | undefined;
-  readonly limit: ListLimit | undefined;
-}
+import type { CodecRules, Conversion, MessagePlan, PlannedField } from "./plan-types.ts";
 
 export function planOf(message: string, rules: CodecRules): MessagePlan {
   // A message can contain itself.

@@ -1,6 +1,6 @@
 // Generated from the files in proto/ by `npm run generate`. Do not edit.
 
-import type { CompiledDecoder, CompiledEncoder } from "../plan.ts";
+import type { CompiledDecoder, CompiledEncoder } from "../plan-types.ts";
 
 export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {
   WorkOutput(reader, decoder, fields) {
