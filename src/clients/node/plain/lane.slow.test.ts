@@ -203,6 +203,35 @@ test("a request that is delivered twice is stored once, with an unknown outcome"
   assert.deepEqual(await stored(), ["a", "b"]);
 });
 
+test("a lost request behind a rejected batch is not stored again when it arrives late", async (t) => {
+  const faults: Fault[] = [];
+  const { produce, stored } = await start(t, faults);
+  await produce("first");
+  const firstArrived = new Deferred<void>();
+  const lostRequest = new Deferred<Append>();
+  faults.push(
+    async (append, values) => {
+      firstArrived.resolve();
+      await lostRequest.promise;
+      return validates(append, values);
+    },
+    (append) => {
+      lostRequest.resolve(append);
+      return Promise.reject(LOST);
+    },
+  );
+  const invalid = produce("bad");
+  await firstArrived.promise;
+  assert.equal(await produce("a"), 1);
+  assert.equal(await invalid, "INVALID_ARGUMENT not appended");
+
+  // If the retry had reused the rejected batch's sequence, the lost request would now be next in sequence.
+  const deliver = await lostRequest.promise;
+  const outcome = await deliver().catch((caught: unknown) => ProglogError.from(caught).code);
+  assert.deepEqual(await stored(), ["first", "a"]);
+  assert.equal(outcome, "SEQUENCE_GAP");
+});
+
 test("the first call after a thaw has a new producer", async (t) => {
   const { produce, producerCount } = await start(t, []);
   await produce("a");
