@@ -8,10 +8,10 @@ export type BackupRequest =
   | { readonly kind: "cursor"; readonly index: number }
   | { readonly kind: "pack"; readonly fromIndex: number; readonly lastIndex: number };
 
-/** A server's log after a read barrier. */
+/** The state of a server's log after a read barrier. */
 export type BackupState = Messages["BackupState"];
 
-/** The index and offset of an entry, with the term and time of the one before it. */
+/** The index and offset of an entry, with the term and time of the preceding entry. */
 export type BackupCursor = Messages["BackupCursor"];
 
 export type BackupResponse =

@@ -22,7 +22,7 @@ export function decodeBase64(text: string, name: string): Buffer {
   return bytes;
 }
 
-/** The position of the padding. */
+/** Returns the index at which the padding starts. */
 function endOfData(text: string): number {
   let end = text.length;
   while (end > 0 && text.length - end < 2 && text[end - 1] === "=") end -= 1;

@@ -73,8 +73,8 @@ export function encodeProduceBatchRequest(request: ProduceBatchRequest): Buffer 
 }
 
 /**
- * The start of a ProduceBatchRequest, which the batch follows. Callers can write both into a buffer
- * of their own.
+ * Encodes the part of a ProduceBatchRequest that precedes the batch, so that callers can write this prefix and the
+ * batch into their own buffer.
  */
 export function encodeProduceBatchHead(
   target: RequestedTarget,
@@ -93,14 +93,14 @@ export function encodeProduceBatchHead(
   return writer.finish();
 }
 
-/** One message of ProduceBatches with several requests, or with several responses. */
+/** Combines several requests, or several responses, into one ProduceBatches message. */
 export function encodeSeveral(messages: readonly Uint8Array[]): Buffer {
   return repeated(messages, SEVERAL_FIELD);
 }
 
 /**
- * The requests in a message of `encodeSeveral`, as views; undefined for a single request. Throws
- * `INVALID_ARGUMENT`.
+ * Splits a message from `encodeSeveral` into views of its requests. Returns undefined if the message is a single
+ * request. Throws `INVALID_ARGUMENT`.
  */
 export function splitProduceBatchRequest(message: Buffer): Buffer[] | undefined {
   const reader = new ProtoReader(message);
@@ -120,7 +120,7 @@ function misplacedSeveral(): ProglogError {
   return invalid('"several" must be the only field of a whole message of ProduceBatches');
 }
 
-/** The same response with `accepts_several`. */
+/** Returns a copy of the response with `accepts_several` set. */
 export function acceptingSeveral(response: Buffer): Buffer {
   const writer = new ProtoWriter(response.length + varintFieldSize(ACCEPTS_SEVERAL_FIELD, 1));
   writer.raw(response);
@@ -128,7 +128,7 @@ export function acceptingSeveral(response: Buffer): Buffer {
   return writer.finish();
 }
 
-/** A message from the server of ProduceBatches. */
+/** A message that the server sends on a ProduceBatches stream. */
 export interface BatchAnswers {
   readonly answers: readonly CountedAnswer[];
   readonly acceptsSeveral: boolean;
@@ -177,7 +177,7 @@ function decodeRepeated<T>(bytes: Uint8Array, decodeOne: (message: Uint8Array) =
   return messages;
 }
 
-/** Messages in a repeated field. */
+/** Encodes the messages as one repeated field. */
 function repeated(messages: readonly Uint8Array[], field = 1): Buffer {
   const size = messages.reduce((sum, { length }) => sum + lengthDelimitedSize(field, length), 0);
   const writer = new ProtoWriter(size);
@@ -185,11 +185,11 @@ function repeated(messages: readonly Uint8Array[], field = 1): Buffer {
   return writer.finish();
 }
 
-/** Without a timestamp, because each record of a batch has its own. */
+/** The result of appending a batch. It has no timestamp, because each record in a batch has its own. */
 export type BatchAnswer = Omit<AppendAnswer, "timestampMs">;
 
 export interface CountedAnswer extends BatchAnswer {
-  /** The topic's number of partitions, if the server has stated it. */
+  /** The topic's number of partitions, if the server reported it. */
   readonly partitionCount?: number;
 }
 
@@ -243,7 +243,7 @@ export interface ConsumeBatchResponse {
   /** One or more whole RecordBatches in sequence; a view of the message. */
   readonly batches: Uint8Array;
   readonly highWatermark: number;
-  /** Undefined for `default`. */
+  /** Undefined for the topic `default`. */
   readonly topicEpoch?: number | undefined;
   /** Default: 0. */
   readonly partition?: number;

@@ -92,7 +92,7 @@ export function decodeConsumeRequest(bytes: Uint8Array): ConsumeRequest {
   return decode ? Object.assign(request, { decode }) : request;
 }
 
-/** A limit above 2^53−1 is never reached. */
+/** A limit above 2^53−1 is never reached, so it can be clamped. */
 function endAfter(count: number | bigint): number {
   return typeof count === "number" ? count : Number.MAX_SAFE_INTEGER;
 }
@@ -133,7 +133,7 @@ export function encodeConsumeResponse(record: ServedRecord): Buffer {
 
 /**
  * Encodes the record at the cursor directly from its batch. Nothing is decoded, and the message is
- * the only allocation. `term` is that of the leader that accepted the record.
+ * the only allocation. `term` is the term of the leader that accepted the record.
  */
 export function encodeConsumeResponseAt(cursor: RecordCursor, term: number): Buffer {
   const { keyStart, keyEnd, valueStart, valueEnd, offset, timestampMs } = cursor;

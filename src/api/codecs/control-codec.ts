@@ -7,7 +7,7 @@ import { untypedCodecOf } from "./messages/codec.ts";
 import { missingField, wrongField } from "./messages/plan.ts";
 import type { CodecRules, ConversionOf } from "./messages/plan-types.ts";
 
-/** All four throw `INVALID_ARGUMENT`. */
+/** The codec of one method. Each function throws `INVALID_ARGUMENT` for invalid input. */
 export interface MethodCodec<Name extends ControlMethodName> {
   readonly encodeRequest: (request: ControlRequest<Name>) => Buffer;
   readonly decodeRequest: (bytes: Uint8Array) => ControlRequest<Name>;
@@ -15,7 +15,7 @@ export interface MethodCodec<Name extends ControlMethodName> {
   readonly decodeResponse: (bytes: Uint8Array) => ControlResponse<Name>;
 }
 
-/** The values of the enum `GroupPosition` from 1 on. */
+/** The values of the enum `GroupPosition`, starting at 1. */
 const POSITIONS: readonly (GroupPosition | "none")[] = ["start", "end", "none"];
 
 const POSITION: ConversionOf<"ResetGroupRequest.to"> = {
@@ -32,7 +32,7 @@ const POSITION: ConversionOf<"ResetGroupRequest.to"> = {
     if (!Number.isSafeInteger(number) || (typeof to === "number" && number < 0)) {
       throw wrongField(field, "a position, an offset or a time", String(to));
     }
-    // All records are newer than 1970.
+    // A time before 1970 is clamped to 0, because all records are newer.
     return { case: typeof to === "number" ? "offset" : "timestampMs", value: Math.max(0, number) };
   },
 };

@@ -32,9 +32,9 @@ export interface ServiceStatus {
 }
 
 /**
- * The message of an error for clients. `OFFSET_OUT_OF_RANGE` always has the text of the book's
- * `LocalizedMessage`, also as the status message, because released clients show and match that text.
- * Unexpected foreign errors may contain internal details, so their message is not sent.
+ * Returns the error message that clients see. `OFFSET_OUT_OF_RANGE` always has the text of the book's
+ * `LocalizedMessage`, even as the status message, because released clients show and match that text.
+ * Wrapped unexpected exceptions may contain internal details, so their message is not sent.
  */
 export function messageOf(error: ProglogError): string {
   if (error.code === "INTERNAL" && error.cause !== undefined) return "internal error";
@@ -83,7 +83,7 @@ export function hasErrorInfo(caught: unknown): boolean {
 }
 
 /**
- * Cuts the text, because headers are limited, and replaces lone surrogates, because gRPC's
+ * Truncates the text, because header size is limited, and replaces lone surrogates, because gRPC's
  * percent-encoding throws for them.
  */
 function headerText(text: string): string {
@@ -91,9 +91,9 @@ function headerText(text: string): string {
 }
 
 /**
- * The start of a text that takes at most `limits.errorHeaderCharsMax` characters in a header. gRPC
+ * Truncates a text so that it takes at most `limits.errorHeaderCharsMax` characters in a header. gRPC
  * writes each byte outside of ASCII as `%xx`. Clients reject more than 8 KiB of headers, and then
- * report another error.
+ * report that failure instead of the original error.
  */
 function shortText(text: string): string {
   const wellFormed = headerText(text);

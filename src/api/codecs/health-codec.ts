@@ -33,7 +33,7 @@ function encodeStatus(status: HealthStatus): Buffer {
   return writer.finish();
 }
 
-/** Whether an answer of `Check` has the status `SERVING`. */
+/** Whether a `Check` response has the status `SERVING`. */
 export function decodeIsServing(bytes: Uint8Array): boolean {
   return Buffer.compare(bytes, encodeStatus("SERVING")) === 0;
 }

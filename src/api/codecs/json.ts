@@ -8,16 +8,16 @@ const BACKSLASH = 0x5c;
 const MINUS = 0x2d;
 const COMMA = 0x2c;
 const SHORT_STRING_BYTES = 16;
-/** Longer than any number that a program writes. */
+/** The maximum length of a number literal, far above what JSON serializers emit. */
 const NUMBER_CHARS_MAX = 100;
 
-/** An object of a request. The client chooses its names, so read them with `fieldOf`. */
+/** A JSON object from a request. The client controls its property names, so read them with `fieldOf`. */
 export type JsonObject = Readonly<Record<string, unknown>>;
 
 /**
- * `JSON.parse` for untrusted bytes. First, one pass over the bytes rejects what `JSON.parse`
- * accepts: nesting that would block the event loop for seconds, too many values, fractions that it
- * would round to a whole number, and bytes that are not UTF-8. Throws `INVALID_ARGUMENT`.
+ * `JSON.parse` for untrusted bytes. First, one pass over the bytes rejects input that `JSON.parse` would accept:
+ * nesting that would block the event loop for seconds, too many values, fractions that it would round to a whole
+ * number, and bytes that are not UTF-8. Throws `INVALID_ARGUMENT`.
  */
 export function parseJson(
   bytes: Buffer,
@@ -38,7 +38,7 @@ export function scanJson(bytes: Buffer, depthMax: number, name: string, marksMax
   return bytes;
 }
 
-/** A limit whose elements are the brackets and commas of JSON. */
+/** Limits the number of values in a JSON document by counting its brackets and commas. */
 export function jsonLimit(name: string, max: number = limits.jsonMarksMax): ElementLimit {
   const error = (): ProglogError =>
     invalid(`${name} has too many values, or a record with too many headers`);
@@ -150,7 +150,7 @@ function endOfString(bytes: Buffer, start: number): number {
 
 /**
  * The position after a number. The API has only whole numbers, and `asWholeNumber` rejects others
- * with the name of their field. It cannot detect a fraction that `JSON.parse` rounds to a whole
+ * with the name of their field. But `asWholeNumber` cannot detect a fraction that `JSON.parse` rounds to a whole
  * number, so this function rejects those.
  */
 function endOfNumber(bytes: Buffer, start: number): number {
@@ -210,7 +210,7 @@ export function fieldOf(object: JsonObject, name: string): unknown {
   return Object.hasOwn(object, name) ? object[name] : undefined;
 }
 
-/** An unknown field is probably misspelled, and its value would be lost. */
+/** Rejects unknown fields, because they are probably misspelled and their values would be lost silently. */
 export function refuseUnknownFields(
   object: JsonObject,
   known: ReadonlySet<string>,
@@ -224,7 +224,7 @@ export function refuseUnknownFields(
 }
 
 /**
- * For requests that earlier releases accepted with unknown fields: adds a sentence for each to
+ * For requests that earlier releases accepted with unknown fields: adds a warning for each such field to
  * `warnings`, up to `limits.jsonWarningsMax`.
  */
 export function reportUnknownFields(
@@ -281,7 +281,7 @@ export function describe(value: unknown): string {
   return typeof value === "string" ? quote(value) : JSON.stringify(value);
 }
 
-/** Quotes text of a client, shortened for an error message. */
+/** Quotes client-supplied text, shortened for an error message. */
 export function quote(text: string): string {
   return JSON.stringify(text.length > 40 ? `${text.slice(0, 40)}…` : text);
 }

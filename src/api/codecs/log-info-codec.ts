@@ -8,7 +8,7 @@ import type { CodecRules, Conversion } from "./messages/plan-types.ts";
 export type ListTopicsRequest = Messages["ListTopicsRequest"];
 export type TopicPage = Messages["ListTopicsResponse"];
 
-/** The offsets of one partition. The epoch is undefined for `default`. */
+/** The offsets of one partition. The epoch is undefined for the topic `default`. */
 export interface TopicOffsets extends Offsets {
   /** As in `PartitionEnds`. */
   readonly visibleEnd?: number | undefined;

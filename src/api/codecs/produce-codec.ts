@@ -25,14 +25,20 @@ export interface ProduceRequest extends RequestedTarget {
   readonly record: RecordInput;
   readonly expectedOffset: number | undefined;
   readonly stamp: ProducerStamp | undefined;
-  /** Only when decoded: `records` as a stamped batch, with 0 for missing timestamps. `record` is then empty. */
+  /**
+   * Set only by the decoder: `records` as a batch with the producer's stamp, with 0 for missing timestamps. `record` is
+   * then empty.
+   */
   readonly batch?: Uint8Array;
 }
 
 /** Servers up to 0.5.0 also return this message for a request that uses `records`. */
 export const NO_RECORD_MESSAGE = "the request has no record";
 
-/** Shared, because decoding is synchronous and a new buffer costs as much as many records. */
+/**
+ * All requests share this builder, because allocating a buffer costs as much as packing many records. Sharing is safe
+ * because decoding is synchronous.
+ */
 const PACKER = new BatchBuilder({ bytesMax: baseLimits.recordBytesMax });
 const RECORDS_TAG = (13 << 3) | 2;
 const SEQUENCE_MAX = 0x7fffffff;
@@ -80,7 +86,7 @@ export function decodeProduceRequest(bytes: Uint8Array): ProduceRequest {
   return { record: asInput(record), log, partition, create, partitionCount, expectedOffset, stamp };
 }
 
-/** Each record is packed immediately, because decoded headers take a hundred times their size. */
+/** Each record is packed immediately, because decoded headers take a hundred times their wire size. */
 function packRecord(reader: ProtoReader, into: BatchBuilder): void {
   const record = emptyRecord();
   readRecord(reader, record, new ElementBudget(HEADERS));

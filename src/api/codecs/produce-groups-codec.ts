@@ -1,4 +1,4 @@
-/** Codecs of ProduceGroups: several requests of Produce in one message, and their results. */
+/** Codecs of ProduceGroups: several Produce requests in one message, and their results. */
 import { Metadata } from "@grpc/grpc-js";
 import { ElementBudget, invalid } from "#base";
 import type { AppendAnswer, AppendOutcome, ElementLimit, ProglogError } from "#base";
@@ -38,7 +38,7 @@ export function decodeProduceGroup(bytes: Uint8Array): Group<Uint8Array> {
   return decodeParts(bytes, (reader) => reader.bytes());
 }
 
-/** The result of a request: its answer, or the status of its error. */
+/** The result of a request: its response, or the status of its error. */
 export type ProduceResult = AppendAnswer | ServiceStatus;
 
 export function encodeProduceGroupResult({ id, parts }: Group<ProduceResult>): Buffer {

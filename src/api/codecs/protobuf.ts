@@ -1,7 +1,7 @@
 /**
  * Reads and writes the wire format of protobuf, optimized for records on their way through the
  * server. Numbers are JavaScript numbers. Only 64-bit numbers above 2^53−1 are bigints, because a
- * rounded offset would be that of another record.
+ * rounded offset would refer to a different record.
  *
  * Source: https://protobuf.dev/programming-guides/encoding/
  */
@@ -15,9 +15,9 @@ export const FIXED32 = 5;
 
 /** Up to this size, copying in a loop is faster than `subarray` and `set`. */
 const LOOP_COPY_BYTES_MAX = 64;
-/** Up to this length, a loop over a text is faster than a call of `Buffer`. */
+/** Up to this length, encoding a string in a loop is faster than a native `Buffer` call. */
 const LOOP_TEXT_CHARS_MAX = 16;
-/** Up to this size, joining the characters of ASCII is faster than a call of `Buffer`. */
+/** Up to this size, concatenating ASCII characters is faster than a native `Buffer` call. */
 const JOINED_TEXT_BYTES_MAX = 8;
 const TWO_TO_28 = 0x10000000;
 /** If the bits from 28 up reach this value, the number is above 2^53−1. */
@@ -142,7 +142,7 @@ export class ProtoReader {
   validText(): string {
     const start = this.#at;
     const text = this.text();
-    // Invalid bytes always become U+FFFD, so only a text with it needs the check, which is slow for short ones.
+    // Invalid bytes always become U+FFFD, so other strings can skip `isUtf8`, which is slow for short input.
     if (!text.includes("\uFFFD")) return text;
     this.#at = start;
     if (isUtf8(this.bytes())) return text;
@@ -225,7 +225,7 @@ export class ProtoReader {
   #readUpper(): number {
     let upper = 0;
     let scale = 1;
-    // Bytes five to ten. Of the tenth byte only one bit fits into 64.
+    // Bytes five to ten. Only one bit of the tenth byte fits into a 64-bit number.
     for (let position = 5; position <= 10; position++) {
       const byte = this.#byte();
       upper += (position === 10 ? byte & 1 : byte & 127) * scale;
@@ -263,17 +263,17 @@ export function varintFieldSize(field: number, value: number): number {
   return value === 0 ? 0 : varintSize(tagOf(field, 0)) + int64Size(value);
 }
 
-/** The same for a varint field with presence; 0 if it is absent. */
+/** The size of a varint field with explicit presence, including its tag; 0 if it is absent. */
 export function presentFieldSize(field: number, value: number | undefined): number {
   return value === undefined ? 0 : varintSize(tagOf(field, 0)) + int64Size(value);
 }
 
-/** The size of a text in UTF-8. */
+/** The size of a string in UTF-8 bytes. */
 export function textSize(text: string): number {
   return text.length > LOOP_TEXT_CHARS_MAX ? Buffer.byteLength(text) : utf8Length(text);
 }
 
-/** Writes into a buffer whose size was computed before. */
+/** Writes into a buffer whose size was computed in advance. */
 export class ProtoWriter {
   readonly bytes: Buffer;
   #at = 0;
@@ -282,7 +282,7 @@ export class ProtoWriter {
     this.bytes = Buffer.allocUnsafe(length);
   }
 
-  /** Returns the bytes. All of them must be written. */
+  /** Returns the buffer, which must be completely filled. */
   finish(): Buffer {
     assert(this.#at === this.bytes.length, "the computed size is that of the written message");
     return this.bytes;
@@ -364,7 +364,7 @@ export class ProtoWriter {
   }
 }
 
-/** A message whose fields are all bytes, texts or messages. Empty ones are written too. */
+/** Encodes a message whose fields are all bytes, strings or messages. Empty fields are written too. */
 export function encodeFields(...fields: (readonly [number, Uint8Array])[]): Buffer {
   let size = 0;
   for (const [field, bytes] of fields) size += lengthDelimitedSize(field, bytes.length);

@@ -37,7 +37,7 @@ export function emptyRecord(): RecordFields {
   return { value: NO_BYTES, key: null, headers: undefined, timestampMs: 0, offset: 0, term: 0 };
 }
 
-/** Spends the budget on the headers of a record without decoding them. */
+/** Counts a record's headers against the budget without decoding them. */
 export function countHeaders(reader: ProtoReader, budget: ElementBudget): void {
   while (reader.next()) {
     if (reader.field === 11) budget.spend();
@@ -113,7 +113,7 @@ interface HeaderBytes {
   readonly size: number;
 }
 
-/** Sizes that are needed twice: for the allocation, and for the lengths. */
+/** Sizes that are needed twice: to allocate the buffer, and to write the length prefixes. */
 export interface RecordSizes {
   readonly size: number;
   readonly headers: readonly HeaderBytes[];

@@ -6,17 +6,17 @@ import { startOfJson } from "./record-json.ts";
 
 type Pieces = Generator<string, void, undefined>;
 
-/** Base64 encodes three bytes at a time. */
+/** Base64 encodes three bytes at a time, so the chunk size must be a multiple of three. */
 const BASE64_PIECE_BYTES = limits.jsonPieceBytes - (limits.jsonPieceBytes % 3);
-/** The most continuation bytes in a UTF-8 character. */
+/** The maximum number of continuation bytes in a UTF-8 character. */
 const CONTINUATIONS_MAX = 3;
 
 /**
- * The text of `recordToJson` for the record at the cursor, in pieces of about
- * `limits.jsonPieceBytes`. An oversized record can have 400 MB as JSON.
+ * The text of `recordToJson` for the record at the cursor, in chunks of about
+ * `limits.jsonPieceBytes`. An oversized record can take 400 MB as JSON.
  *
- * The result holds only positions. It calls `bytes` whenever it needs `cursor.bytes`, so that the
- * caller can free them between two pieces, and decompress them again.
+ * The generator holds only positions. It calls `bytes` whenever it needs `cursor.bytes`, so that the
+ * caller can free them between two chunks, and decompress them again.
  */
 export function recordToJsonPieces(
   cursor: RecordCursor,
@@ -63,7 +63,7 @@ class RecordBytes {
     this.#bytes = bytes;
   }
 
-  /** The field whose length is at a position. `start` is −1 for null. */
+  /** Locates the field whose length prefix is at `position`. `start` is −1 for null. */
   at(position: number): { readonly start: number; readonly end: number } {
     const bytes = this.#bytes();
     const reader = new VarintReader(bytes, position, bytes.length);
@@ -71,7 +71,7 @@ class RecordBytes {
     return { start: length < 0 ? -1 : reader.at, end: reader.at + Math.max(0, length) };
   }
 
-  /** A comma, the name and the bytes, as text or as base64. */
+  /** Yields a JSON member with a leading comma. Its value is written as text or as base64. */
   *named(name: string, start: number, end: number): Pieces {
     if (start < 0) {
       yield `,"${name}":null`;
@@ -97,7 +97,7 @@ class RecordBytes {
     yield '"';
   }
 
-  /** A piece does not end within a character. */
+  /** Returns the end of the next chunk, which never splits a UTF-8 character. */
   #pieceEnd(start: number, end: number): number {
     const bytes = this.#bytes();
     let at = Math.min(start + limits.jsonPieceBytes, end);

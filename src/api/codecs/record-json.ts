@@ -49,7 +49,7 @@ const MARK = Buffer.from("\ufeff");
 
 /**
  * Reads a record from one line; undefined if the line is blank. `path` is the start of the error
- * message. `isErased` is set for a line of `erasedRecordToJson`.
+ * message. `isErased` is set for a line written by `erasedRecordToJson`.
  */
 export function readRecordLine(
   line: Uint8Array,
@@ -116,7 +116,7 @@ export function readRecordFields(
   };
 }
 
-/** In a new record, these fields would look as if they chose where it is appended. */
+/** Rejects `topic` and `partition` in a new record, because they would seem to select its destination but do not. */
 function refuseDestination(object: JsonObject, path: string): void {
   for (const name of ["topic", "partition"]) {
     if (fieldOf(object, name) === undefined) continue;
@@ -127,9 +127,9 @@ function refuseDestination(object: JsonObject, path: string): void {
 }
 
 /**
- * The timestamp of a record. Batches of other clients may have negative ones, such as Kafka's −1
- * for "none". So a record that was read (it has an offset) may have one, and its copy gets the time
- * of its append. A new record may not.
+ * Reads a record's timestamp. Batches from other clients may have negative timestamps, such as Kafka's −1
+ * for "none". So in a record that was read from a log (it has an offset), a negative timestamp is replaced by the
+ * append time. In a new record, it is rejected.
  */
 function readTimestamp(object: JsonObject, path: string): number | undefined {
   const timestamp = fieldOf(object, "timestamp_ms");
@@ -219,14 +219,14 @@ export function recordToJson(
   return `${json}}`;
 }
 
-/** The JSON of a record up to its key. */
+/** Returns the part of a record's JSON that precedes the key. */
 export function startOfJson(
   offset: number,
   timestampMs: number,
   source: TopicPartition | undefined,
 ): string {
   const start = `{"offset":${offset},"timestamp_ms":${timestampMs}`;
-  // JSON escapes none of the characters that the name of a topic can have.
+  // A topic name cannot contain characters that need escaping in JSON.
   return source === undefined
     ? start
     : `${start},"topic":"${source.topic}","partition":${source.partition}`;

@@ -45,7 +45,7 @@ export function encodeScheduleRequest(
   { topic, create }: Omit<ScheduleRequest, "changes">,
   changes: readonly Uint8Array[],
 ): Buffer {
-  // The encoder takes the bytes of an embedded message instead of the message.
+  // The encoder also accepts embedded messages that are already encoded, so the cast is safe.
   return REQUEST.encode({ topic, create, changes: changes as readonly ScheduleChange[] });
 }
 

@@ -38,7 +38,7 @@ const FOUND: ConversionOf<"SearchResponse.records"> = {
 };
 
 const STOPPED_BY: ConversionOf<"SearchResponse.stopped_by"> = {
-  // A later version can have more limits.
+  // A newer server may report a limit that this version does not know, so an unknown value is not an error.
   fromWire: (number, field) => wordAt(number, field) as SearchLimit | undefined,
   toWire: numberOfWord,
 };

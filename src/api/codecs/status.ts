@@ -64,7 +64,7 @@ export const WIRE_STATUS: Readonly<Record<ErrorCode, WireStatus>> = Object.freez
   DEADLINE_EXCEEDED: { grpc: GRPC_STATUS.DEADLINE_EXCEEDED, http: 504 },
   // 499 is nginx's status for a client that closed the connection. It is only recorded, not sent.
   CANCELLED: { grpc: GRPC_STATUS.CANCELLED, http: 499 },
-  // The server is shutting down; another one may answer.
+  // The server is shutting down; another server may be able to handle the request.
   CLOSED: { grpc: GRPC_STATUS.UNAVAILABLE, http: 503 },
   DATA_LOSS: { grpc: GRPC_STATUS.DATA_LOSS, http: 500 },
   STORAGE_FAILED: { grpc: GRPC_STATUS.INTERNAL, http: 500 },

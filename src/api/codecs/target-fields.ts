@@ -5,11 +5,11 @@ import { lengthDelimitedSize, varintFieldSize } from "./protobuf.ts";
 
 /** The topic and partition of a request. */
 export interface RequestedTopic {
-  /** The topic's name; empty: `default`. */
+  /** The topic's name. An empty string means `default`. */
   readonly log: string;
   /** Default: 0. */
   readonly partition?: number | undefined;
-  /** Only the topic with this epoch, not a later one with the same name. */
+  /** The topic must have exactly this epoch, which excludes a recreated topic with the same name. */
   readonly topicEpoch?: number | undefined;
   /** The topic must have this epoch or a later one. `minOffset` applies only to this epoch. */
   readonly topicEpochMin?: number | undefined;
@@ -28,7 +28,7 @@ const CREATE_FIELD = 21;
 const EPOCH_FIELD = 22;
 const EPOCH_MIN_FIELD = 23;
 export const PARTITION_COUNT_FIELD = 24;
-/** In responses. */
+/** The field number of `topic_epoch` in responses. */
 export const TOPIC_EPOCH_FIELD = 20;
 
 /** A key that is equal for all targets that refer to the same partition. */

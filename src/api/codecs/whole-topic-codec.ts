@@ -1,4 +1,4 @@
-/** Codecs of ConsumeTopic. Its answers carry batches, so their codec is hand-written. */
+/** Codecs of ConsumeTopic. Its responses carry batches, so their codec is hand-written. */
 import { invalid } from "#base";
 import type { Messages } from "#api/methods";
 import { decodeConsumeBatchResponse } from "./batch-codec.ts";

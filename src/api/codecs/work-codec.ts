@@ -1,4 +1,4 @@
-/** What the codecs of `log.v1.Work` need besides the shapes: limits, and conversions of single fields. */
+/** The codecs of `log.v1.Work`, with their list limits and field conversions. */
 import { changeOfOutput, checkChange, hasWorkLimits, invalid, ProglogError } from "#base";
 import type { ConsumerOrder, ScheduleChange, WorkOutcome, WorkOutput, WorkRequest } from "#base";
 import * as baseLimits from "../../base/limits.ts";
@@ -26,7 +26,7 @@ function inAnswer(max: number, what: string): ListLimit {
   return { max, error: () => invalid(`the answer has more than ${max} ${what}`) };
 }
 
-/** For protobuf and for JSON. */
+/** The list limits of `Work`, which apply to both protobuf and JSON. */
 export const WORK_LIST_LIMITS: ListLimits & { readonly "Offsets.offsets": ListLimit } = {
   "WorkRequest.results": inCall(baseLimits.workResultsMax, "results"),
   "WorkResult.outputs": { ...inCall(baseLimits.workOutputsMax, "outputs"), isTotal: true },
@@ -109,7 +109,7 @@ export function delayedOutput(topic: string, change: ScheduleChange): WorkOutput
 const REFUSAL: ConversionOf<"WorkResponse.refused"> = {
   fromWire: ({ lease, code, message, details }) => ({
     lease,
-    // A later version can have more codes.
+    // A newer server may send an error code that this version does not know.
     error: new ProglogError(isErrorCode(code) ? code : "INTERNAL", message, { details }),
   }),
   toWire({ lease, error }) {
@@ -138,7 +138,7 @@ const RESPONSE = codecOf("WorkResponse", {
 
 export function encodeWorkRequest(request: WorkRequest): Buffer {
   const bytes = REQUEST.encode(request);
-  // Protobuf merges messages that follow each other.
+  // Protobuf merges concatenated messages, so the placeholder order can be prepended.
   return hasWorkLimits(request) ? Buffer.concat([BEFORE_LIMITS, bytes]) : bytes;
 }
 

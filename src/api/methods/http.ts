@@ -1,4 +1,4 @@
-/** The methods over HTTP: what the server and the client for web pages must agree on. */
+/** The HTTP mapping of the methods, which the server and the browser client share. */
 import { assert, checkTopicName, DEFAULT_TOPIC } from "#base";
 import { fromBase64, toBase64 } from "./base64.ts";
 import { membersToJson, unreadable } from "./json.ts";
@@ -16,7 +16,7 @@ export interface HttpRequest extends HttpRoute {
   readonly body?: string;
 }
 
-/** Undefined if only gRPC has the method. */
+/** Returns the method's HTTP route, or undefined if it is available only over gRPC. */
 export function routeOf(name: ControlMethodName): HttpRoute | undefined {
   const [method, path] = METHODS[name].http?.split(" ") ?? [];
   return path === undefined ? undefined : { method: method as HttpRoute["method"], path };
@@ -28,7 +28,7 @@ export function httpFieldsOf(name: ControlMethodName): Field[] {
   return fieldsOf(SIGNATURES[name].request).filter((field) => !elsewhere.includes(field.name));
 }
 
-/** What a client sends. `path` includes the query. Throws `INVALID_ARGUMENT` for an invalid name of a topic. */
+/** Builds a client's request. `path` includes the query. Throws `INVALID_ARGUMENT` for an invalid topic name. */
 export function httpRequestOf<Name extends ControlMethodName>(
   name: Name,
   request: ControlRequest<Name>,
@@ -58,13 +58,14 @@ export function httpRequestOf<Name extends ControlMethodName>(
 
 function entryOf({ json }: Field, value: unknown): [string, unknown] {
   if (ArrayBuffer.isView(value)) return [`${json}_base64`, toBase64(value as Uint8Array)];
-  // JSON would turn `NaN` and an invalid date into null, which means a missing field. As text, they are refused.
+  // JSON would turn `NaN` and an invalid date into null, which means a missing field. Sending them as strings makes the
+  // server reject them.
   const isInvalid =
     (typeof value === "number" || value instanceof Date) && !Number.isFinite(Number(value));
   return [json, isInvalid ? String(value) : value];
 }
 
-/** The JSON text of an answer. `subject` is the topic or the group of the request, for `echo`. */
+/** The JSON text of a response. `subject` is the topic or the group of the request, for `echo`. */
 export function responseToJson<Name extends ControlMethodName>(
   name: Name,
   response: ControlResponse<Name>,
@@ -84,7 +85,7 @@ export function responseFromJson<Name extends ControlMethodName>(
   json: Plain,
 ): ControlResponse<Name> {
   const { response } = SIGNATURES[name];
-  // An older server may lack the later fields.
+  // Only the first field is checked, because an older server may not send the later fields.
   const [first] = fieldsOf(response);
   if (first !== undefined && json[first.json] === undefined) throw unreadable();
   return renamed(json, response);

@@ -11,7 +11,7 @@ import type { Field, Plain } from "./shape.ts";
 /** Custom encoders, keyed by `Field.key`. Each returns the JSON text of a value or a list item. */
 export type JsonWriters = { readonly [Key in keyof ValueOf]?: (value: ValueOf[Key]) => string };
 
-/** The opposite of `JsonWriters`. */
+/** Custom decoders, keyed by `Field.key`: the inverse of `JsonWriters`. */
 export type JsonReaders = {
   readonly [Key in keyof ValueOf]?: (json: unknown) => ValueOf[Key];
 };
@@ -20,7 +20,7 @@ type Hooks<Hook> = Readonly<Record<string, Hook | undefined>>;
 
 const inJson = new Map<string | undefined, readonly Field[]>();
 
-/** The fields of a message that its JSON object has. */
+/** The fields of a message that appear in its JSON form. */
 export function jsonFieldsOf(message: string | undefined): readonly Field[] {
   let fields = inJson.get(message);
   if (fields === undefined) {
@@ -80,7 +80,7 @@ export function membersToJson(message: string | undefined, value: object, writer
   return text;
 }
 
-/** As in records: text in the field itself, and other bytes as base64 in a second field. */
+/** Encodes bytes as in records: valid UTF-8 as a string in `name`, anything else as base64 in `name_base64`. */
 function bytesToJson(name: string, bytes: Uint8Array): string {
   try {
     const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
@@ -90,7 +90,7 @@ function bytesToJson(name: string, bytes: Uint8Array): string {
   }
 }
 
-/** `join` would copy the text of each item, once for each list that the item is in. */
+/** Uses concatenation, because `join` would copy each item's text once per enclosing list. */
 function listToJson(field: Field, items: readonly unknown[], writers: object): string {
   let text = "";
   for (const item of items) text += (text === "" ? "" : ",") + valueToJson(field, item, writers);
@@ -98,7 +98,7 @@ function listToJson(field: Field, items: readonly unknown[], writers: object): s
 }
 
 function valueToJson(field: Field, value: unknown, writers: object): string {
-  // Most values are plain numbers or texts, which are not worth a search for a writer.
+  // Most values are plain numbers or strings, so they skip the lookup of a custom writer.
   if (field.isConverted !== true) {
     if (Number.isFinite(value)) return String(value);
     if (typeof value === "string") return JSON.stringify(value);
@@ -111,10 +111,10 @@ function valueToJson(field: Field, value: unknown, writers: object): string {
 }
 
 /**
- * Reads an answer, without its fields that have `isNotInJson`. As in protobuf, a number, a text or a flag
+ * Decodes a response, except for fields with `isNotInJson`. As in protobuf, a number, a string or a boolean
  * that an older server does not send is zero or empty, and unknown fields are ignored. Throws `INTERNAL` if a
  * list, an object or a required field is missing, or a value has another type. So a list or an object that
- * is added to a released answer needs `absent` or `isSparse`.
+ * is added to a released response needs `absent` or `isSparse`.
  */
 export function fromJson<Name extends keyof Messages>(
   message: Name,
@@ -149,7 +149,7 @@ function valueFromJson(field: Field, json: unknown, readers: object): unknown {
   return field.words?.includes(json as string) === false ? (field.fallback ?? json) : json;
 }
 
-/** Whether the JSON of an answer always has the field. */
+/** Whether the JSON of a response always has the field. */
 export function isAlwaysSent({ absent, isSparse, isNullInJson }: Field): boolean {
   return isNullInJson ?? ((absent === undefined || absent === "null") && isSparse !== true);
 }

@@ -14,7 +14,7 @@ const ZEROS: Partial<Record<FieldType, unknown>> = {
   uint64: 0,
 };
 
-/** With every property, so that all fields have the same hidden class, and loops over them are fast. */
+/** A template with every property, so that all fields have the same V8 hidden class, and loops over them are fast. */
 const BLANK: Readonly<Record<keyof Field, undefined>> = {
   key: undefined,
   number: undefined,
@@ -43,7 +43,7 @@ const BLANK: Readonly<Record<keyof Field, undefined>> = {
 
 const expanded = new Map<string, readonly Field[]>();
 
-/** In the order of the proto file. */
+/** Returns a message's fields in the order of the proto file. */
 export function fieldsOf(message = ""): readonly Field[] {
   let fields = expanded.get(message);
   if (fields === undefined) {
@@ -69,14 +69,14 @@ export function setWithoutValue(message: Record<string, unknown>, field: Field):
   else message[name] = isList === true ? [] : type === "map" ? {} : ZEROS[type];
 }
 
-/** The largest value of a field with a whole number. */
+/** The largest value of an integer field. */
 export function highestOf({ type }: Field): number {
   return type === "uint32" ? UINT32_MAX : Number.MAX_SAFE_INTEGER;
 }
 
 /**
  * Describes the rule that a field of `message` violates, such as "a whole number from 1 to 10". Undefined if its value
- * is valid or absent, or is neither a number, a flag, a text nor a word.
+ * is valid or absent, or is not a number, boolean, string or enum.
  */
 export function unmetRuleOf(field: Field, message: Plain): string | undefined {
   const { type, words = [], notBelow, max = highestOf(field) } = field;

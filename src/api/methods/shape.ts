@@ -1,6 +1,6 @@
-/** Describes the messages of the proto files as plain data, without the library of protobuf. */
+/** Describes the messages of the proto files as plain data, without the protobuf library. */
 
-/** A `newRecord` is a `log.v1.Record` that a client appends, and a `record` one from the log. */
+/** A `newRecord` is a `log.v1.Record` that a client appends, and a `record` is one read from the log. */
 export type FieldType =
   | "bool"
   | "bytes"
@@ -17,20 +17,20 @@ export type FieldType =
   | "uint64";
 
 export interface Field {
-  /** Its message and its name in the proto file, such as `WorkSettings.lease_ms`. */
+  /** The field's qualified name in the proto file, such as `WorkSettings.lease_ms`. */
   readonly key: string;
   /** The protobuf field number. A `oneof` has the number of its first member. */
   readonly number: number;
-  /** Its names in TypeScript and in JSON. */
+  /** The field's names in TypeScript and in JSON. */
   readonly name: string;
   readonly json: string;
   readonly type: FieldType;
   readonly isList?: boolean;
   /** The name of the embedded message's shape. For a `oneof`, the shape that lists its members. */
   readonly message?: string;
-  /** In protobuf, the list is the only field of a message with this shape. */
+  /** The name of the protobuf message that wraps the list as its only field. */
   readonly wrapper?: string;
-  /** The values of an `enum` from 1 on, or with `hasZeroWord` from 0 on. */
+  /** The strings (*words*) for the values of an `enum`, starting at 1, or at 0 if `hasZeroWord` is set. */
   readonly words?: readonly string[];
   readonly hasZeroWord?: boolean;
   /**
@@ -38,7 +38,7 @@ export interface Field {
    * an error.
    */
   readonly fallback?: string;
-  /** A message without the field is invalid. Protobuf can tell that only if the field has `absent`. */
+  /** A message without the field is invalid. The protobuf decoder detects this only if the field has `absent`. */
   readonly isRequired?: boolean;
   /** The field has explicit presence: protobuf distinguishes zero from unset. */
   readonly isOptional?: boolean;
@@ -56,13 +56,13 @@ export interface Field {
   readonly wordForAbsent?: string;
   /** JSON omits the field if it is false or an empty list. */
   readonly isSparse?: boolean;
-  /** JSON has null where programs have undefined. */
+  /** JSON has null where the application has undefined. */
   readonly isNullInJson?: boolean;
-  /** The JSON object lacks the field: it is a parameter of the query, or only gRPC has it. */
+  /** The JSON object omits the field, because it is a query parameter or exists only in gRPC. */
   readonly isNotInJson?: boolean;
 }
 
-/** A field in the generated table, which web pages load. It leaves out what follows from `protoName`. */
+/** A field in the generated table, which browsers load. It omits the properties derivable from `protoName`. */
 export type FieldRow = readonly [
   number: number,
   protoName: string,
@@ -70,13 +70,13 @@ export type FieldRow = readonly [
   rest?: Partial<Field>,
 ];
 
-/** The names of the shapes of a method. */
+/** The names of a method's request and response shapes. */
 export interface Signature {
   readonly request: string;
   readonly response: string;
-  /** Programs get the only field of the response instead of the response. */
+  /** The application receives the response's only field instead of the whole response. */
   readonly isUnwrapped?: boolean;
 }
 
-/** A message as programs see it, or its JSON. */
+/** A message as the application sees it, or as parsed JSON. */
 export type Plain = Readonly<Record<string, unknown>>;

@@ -1,4 +1,4 @@
-/** One row for each method of `cluster.v1.Cluster`: what the proto file does not say. */
+/** One row for each method of `cluster.v1.Cluster`, with the properties that the proto file cannot express. */
 import { checkConsumerName, checkPendingCall, checkTopicNames, invalid } from "#base";
 import type { ControlMethods } from "#base";
 import { letterRangesMax, waitedJobsPerCallMax, workWaitMsMax } from "../../base/limits.ts";
@@ -17,19 +17,19 @@ export type ControlRequest<Name extends ControlMethodName> = ControlMethods[Name
 export type ControlResponse<Name extends ControlMethodName> = ControlMethods[Name]["response"];
 
 interface Creator {
-  /** The subject whose first use creates the topic. It is not encoded, so clients cannot set it. */
+  /** The authenticated subject whose request auto-creates the topic. It is not encoded, so clients cannot set it. */
   readonly creator?: string | undefined;
 }
 
 export interface Method<Name extends ControlMethodName> {
   /**
-   * What the method is about: the called `server`, the `cluster`, consumer `groups`, the `topic` in the
+   * The resource that the method acts on: the called `server`, the `cluster`, consumer `groups`, the `topic` in the
    * field `name`, or the `records` or the retention of the topic in the field `log`.
    */
   readonly scope: Name extends ServerMethodName
     ? "server"
     : "cluster" | "groups" | "topic" | "records";
-  /** An operation of `service/access/permissions.ts`. */
+  /** The required permission, as defined in `service/access/permissions.ts`. */
   readonly permission:
     | "connect"
     | "list"
@@ -123,7 +123,8 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
   RemoveMember: OF_CLUSTER,
   GiveUpRecords: { ...OF_CLUSTER, slow: true },
 
-  // These two routes accept more than their messages, and have their own handlers in `http/topic-routes.ts`.
+  // These two routes accept more than their protobuf messages do, so they have their own handlers in
+  // `http/topic-routes.ts`.
   CreateTopic: { ...OF_TOPIC, http: "POST /v1/topics" },
   SetTopic: { ...OF_TOPIC, http: "POST /v1/topics/change" },
   DeleteTopic: {
@@ -143,7 +144,7 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     slow: true,
     checked: (request) => ({ ...request, to: request.to || request.from + 1 }),
   },
-  // A method of its own, because an older server would ignore a key in `EraseRecords`, and erase offset 0.
+  // A separate method, because an older server would ignore a key in `EraseRecords`, and erase offset 0.
   EraseKey: {
     ...OF_RECORDS,
     slow: true,
@@ -158,7 +159,7 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     http: "GET /v1/topics/delayed",
     errors: [404],
   },
-  // A method of its own, because an older leader would ignore `after` and `schedules` in `ListDelayed`.
+  // A separate method, because an older leader would ignore `after` and `schedules` in `ListDelayed`.
   ListPending: { ...READS_PENDING, http: "GET /v1/topics/pending/list" },
   GetPending: { ...READS_PENDING, checked: withValidId, http: "GET /v1/topics/pending" },
   Reschedule: {
@@ -237,7 +238,7 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
 
 export const METHOD_NAMES = Object.keys(METHODS) as readonly ControlMethodName[];
 
-/** A record with a value for each method. */
+/** Builds an object that maps each method name to a value. */
 export function mapMethods<Value>(
   valueOf: (name: ControlMethodName) => Value,
 ): Record<ControlMethodName, Value> {
@@ -255,7 +256,7 @@ export function topicFieldOf(name: ControlMethodName): "name" | "log" | undefine
   return scope === "topic" ? "name" : scope === "records" ? "log" : undefined;
 }
 
-/** A request that a server has decoded, after the checks of its row. Throws `INVALID_ARGUMENT`. */
+/** Validates a decoded request with its method's `checked` function. Throws `INVALID_ARGUMENT`. */
 export function checkedRequest<Name extends ControlMethodName>(
   name: Name,
   decoded: object,

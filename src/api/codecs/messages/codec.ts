@@ -1,7 +1,7 @@
 /**
  * The protobuf codec of any message that has a shape. `npm run generate` derives the *shape*, a list of
- * fields, from the proto file. The codec of a call, such as `work-codec.ts`, adds *rules*: limits of lists, and
- * conversions of the fields that programs get in another form. `plan.ts` joins both into a *plan*, which
+ * fields, from the proto file. The codec of a call, such as `work-codec.ts`, adds *rules*: list limits, and conversions
+ * for fields whose application type differs from their wire type. `plan.ts` joins both into a *plan*, which
  * `encoder.ts` and `decoder.ts` follow.
  */
 import { ElementBudget } from "#base";
@@ -24,7 +24,7 @@ type Encodable<T> = T extends Date | Error | Uint8Array | string | number | bool
 export type Encoder<Name extends keyof Messages> = (message: Encodable<Messages[Name]>) => Buffer;
 
 /**
- * Throws `INVALID_ARGUMENT` for a malformed message, or one beyond a limit. Ranges of numbers are not checked. Without
+ * Throws `INVALID_ARGUMENT` for a malformed message, or one beyond a limit. Numeric ranges are not checked. Without
  * `budget`, a request gets the default budget. A response gets no budget, because it grows with the stored data.
  */
 export type Decoder<Name extends keyof Messages> = (
@@ -45,7 +45,7 @@ export function codecOf<Name extends keyof Messages>(
   return { encode, decode: decode as Decoder<Name> };
 }
 
-/** The plan is made at the first use, because a process uses few of the messages. */
+/** The plan is built on first use, because a process uses only a few message types. */
 export function untypedCodecOf(message: string, rules: CodecRules): UntypedCodec {
   const isRequest = message.endsWith("Request");
   let plan: MessagePlan | undefined;

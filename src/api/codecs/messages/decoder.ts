@@ -1,8 +1,8 @@
 /**
  * Decodes protobuf by a plan, in two steps. `#readRaws` collects the *raw values* of a message, one for each
  * field: a later occurrence replaces a scalar or a `oneof`, extends a list, and is merged into an embedded
- * message. `objectOf` then converts them and fills in what is absent. An item of a list cannot occur again,
- * so it is converted at once.
+ * message. `objectOf` then converts them and fills in defaults for absent fields. Nothing is ever merged into a list
+ * item, so each item is converted immediately.
  *
  * Bytes and records are views of the message.
  */
@@ -27,7 +27,7 @@ interface Chosen {
 export class MessageDecoder {
   readonly #isLenient: boolean;
   #depth = 0;
-  /** The items so far, for limits with `isTotal`. */
+  /** The number of items decoded so far, for each limit with `isTotal`. */
   #totals: Map<ListLimit, number> | undefined;
 
   constructor(isLenient: boolean) {
@@ -40,7 +40,7 @@ export class MessageDecoder {
     return objectOf(plan, this.#readRaws(plan, reader));
   }
 
-  /** The first step for one occurrence of a field. Returns its new raw value. */
+  /** Reads one occurrence of a field (the first decoding step), and returns the field's new raw value. */
   readField(planned: PlannedField, reader: ProtoReader, earlier: unknown): unknown {
     if (planned.isList) {
       const items = (earlier ?? []) as unknown[];
@@ -57,12 +57,12 @@ export class MessageDecoder {
     return { member: planned, raw } satisfies Chosen;
   }
 
-  /** The second step for one field. */
+  /** Converts a field's raw value to its application value (the second decoding step). */
   finish(planned: PlannedField, raw: unknown): unknown {
     return fieldValueOf(planned, raw);
   }
 
-  /** Returns the raw values, by the positions of their fields. */
+  /** Returns the raw values, indexed by field position. */
   #readRaws(plan: MessagePlan, reader: ProtoReader, earlier?: unknown[]): unknown[] {
     if (++this.#depth > limits.messageDepthMax) throw tooDeep();
     const raws = earlier ?? new Array<unknown>(plan.fields.length);
@@ -135,7 +135,7 @@ export class MessageDecoder {
     }
   }
 
-  /** All maps have texts as keys and values. */
+  /** Reads one map entry. Every map in the API has string keys and string values. */
   #readEntry(reader: ProtoReader, map: Record<string, string>): Record<string, string> {
     const texts = ["", ""];
     while (reader.next()) {
@@ -158,7 +158,7 @@ function objectOf(plan: MessagePlan, raws: readonly unknown[]): object {
   return result;
 }
 
-/** Undefined if the field is absent. */
+/** Returns the field's application value, or undefined if the field is absent. */
 function fieldValueOf(planned: PlannedField, raw: unknown): unknown {
   const { field, isList } = planned;
   if (field.absent === undefined) {

@@ -1,7 +1,7 @@
 /**
  * Encodes protobuf by a plan, in two steps. An embedded message begins with its size, so the first step
- * checks and measures all values, and lists them as *pieces* in the order of their bytes. The second
- * writes the pieces into one buffer of the exact size.
+ * checks and measures all values, and lists them as *chunks* in wire order. The second step writes the chunks into one
+ * buffer of the exact size.
  */
 import { highestOf } from "#api/methods";
 import type { Field, Plain } from "#api/methods";
@@ -24,13 +24,13 @@ interface Piece {
     "varint" | "double" | "packedVarint" | "packedDouble" | "text" | "bytes" | "record" | "open";
   readonly number: number;
   readonly value: unknown;
-  /** The byte size of a text, or the `RecordSizes` of a record. For `open`, it is set after the content is added. */
+  /** The byte size of a string, or the `RecordSizes` of a record. For `open`, it is set after the content is added. */
   size: number | RecordSizes;
 }
 
 const DOUBLE_BYTES = 8;
 
-/** Encodes one message, including its embedded messages. The methods that add pieces return their size. */
+/** Encodes one message, including its embedded messages. The methods that add chunks return their size. */
 export class MessageEncoder {
   readonly #pieces: Piece[] = [];
 

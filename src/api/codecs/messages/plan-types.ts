@@ -7,7 +7,7 @@ import type { ProtoReader } from "../protobuf.ts";
  * Converts a field between its protobuf value and its application value. Both directions may throw `INVALID_ARGUMENT`.
  */
 export interface Conversion<Wire = unknown, Value = unknown> {
-  /** Undefined means that the field has no value. */
+  /** Returns undefined if the field has no value. */
   fromWire(wire: Wire, field: Field): Value | undefined;
   toWire(value: Value, field: Field): Wire;
   /**
@@ -29,7 +29,7 @@ export interface ListLimit extends ElementLimit {
 export type ListLimits = Readonly<Record<string, ListLimit | undefined>>;
 
 export interface CodecRules {
-  /** One for each converted field in the message, at any depth. */
+  /** A conversion for each converted field in the message, at any depth. */
   readonly conversions?: { readonly [Key in keyof WireOf]?: ConversionOf<Key> };
   readonly limits?: ListLimits;
   /**
@@ -41,7 +41,10 @@ export interface CodecRules {
   readonly isLenient?: boolean;
 }
 
-/** Generated code that decodes a whole message. It leaves the fields that are not plain to `MessageDecoder`. */
+/**
+ * Generated code that decodes a whole message. It reads simple scalars itself, and delegates other fields to
+ * `MessageDecoder`.
+ */
 export type CompiledDecoder = (
   reader: ProtoReader,
   decoder: {
@@ -51,7 +54,7 @@ export type CompiledDecoder = (
   fields: readonly PlannedField[],
 ) => object;
 
-/** Generated code that passes each field of a message to `MessageEncoder`, and returns the size of all. */
+/** Generated code that passes each field of a message to `MessageEncoder`, and returns their total size. */
 export type CompiledEncoder = (
   message: Plain,
   encoder: { field(planned: PlannedField, value: unknown): number },
@@ -59,10 +62,10 @@ export type CompiledEncoder = (
 ) => number;
 
 export interface MessagePlan {
-  /** In the order of the proto file, which is that of a decoded object's properties. */
+  /** The fields in the order of the proto file. A decoded object has its properties in the same order. */
   readonly fields: PlannedField[];
   readonly inWireOrder: PlannedField[];
-  /** With the members of each `oneof` instead of the `oneof`. */
+  /** The fields, indexed by field number. A `oneof` is represented by its members. */
   readonly byNumber: (PlannedField | undefined)[];
   readonly isLenient: boolean;
   /** Generated code, which replaces the loops over `fields`. */
@@ -70,7 +73,7 @@ export interface MessagePlan {
   readonly encode: CompiledEncoder | undefined;
 }
 
-/** A field of a shape, with what the codec would otherwise derive from it for each value. */
+/** A field of a shape, with precomputed properties so that the codec need not derive them for each value. */
 export interface PlannedField {
   readonly field: Field;
   /** The field's type, or `message` for a list in a wrapper message. */
@@ -78,7 +81,7 @@ export interface PlannedField {
   readonly isList: boolean;
   /** The list holds numbers, and uses protobuf's packed encoding. */
   readonly isPacked: boolean;
-  /** Its position in `fields`; for a member of a `oneof`, that of the `oneof`. */
+  /** The field's index in `MessagePlan.fields`. A member of a `oneof` has the index of the `oneof`. */
   readonly position: number;
   readonly isMember: boolean;
   /** The field has explicit presence: protobuf distinguishes zero from unset. */

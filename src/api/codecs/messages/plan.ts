@@ -9,7 +9,7 @@ import { DECODERS, ENCODERS } from "./gen/compiled.ts";
 import type { CodecRules, Conversion, MessagePlan, PlannedField } from "./plan-types.ts";
 
 export function planOf(message: string, rules: CodecRules): MessagePlan {
-  // A message can contain itself.
+  // Plans are cached by name, because a message type can be recursive.
   const plans = new Map<string, MessagePlan>();
   const planFor = (name: string, oneofPosition?: number): MessagePlan => {
     const known = plans.get(name);
@@ -67,19 +67,19 @@ function conversionOf(field: Field, isMember: boolean, rules: CodecRules): Conve
     const name = fieldsOf(field.wrapper)[0]?.name ?? "";
     return { fromWire: (wire) => (wire as Plain)[name], toWire: (list) => ({ [name]: list }) };
   }
-  // The conversion of a `oneof` gets its members as they are.
+  // The members of a `oneof` stay unconverted, because the `oneof` has its own conversion.
   if (isMember) return undefined;
   if (field.type === "enum") return WORD;
   return field.type === "bytes" ? { fromWire: bytesOf, toWire: bytesOf } : undefined;
 }
 
-/** An enum is a number in protobuf, and a word such as "key" for programs. */
+/** An enum is a number in protobuf, and a string such as "key" (its *word*) in the application. */
 const WORD: Conversion<number> = {
   fromWire: (number, field) => wordAt(number, field) ?? field.fallback ?? wordOf(number, field),
   toWire: numberOfWord,
 };
 
-/** The word for a number of the field's enum, if it has one. */
+/** Returns the string for an enum number, or undefined if the field's enum has no string for it. */
 export function wordAt(number: number, { words, hasZeroWord }: Field): string | undefined {
   return words?.[hasZeroWord === true ? number : number - 1];
 }
@@ -90,7 +90,7 @@ export function numberOfWord(word: unknown, field: Field): number {
   return field.hasZeroWord === true ? position : position + 1;
 }
 
-/** Throws `INVALID_ARGUMENT` unless the value is a word of the field's enum. */
+/** Throws `INVALID_ARGUMENT` unless the value is one of the strings of the field's enum. */
 export function wordOf(value: unknown, field: Field): string {
   if (field.words?.includes(value as string) === true) return value as string;
   throw unknownWord(value, field);
