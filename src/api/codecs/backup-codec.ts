@@ -47,7 +47,7 @@ export function decodeBackupRequest(bytes: Uint8Array): BackupRequest {
     case "pack":
       return { kind: "pack", ...request.value };
     case undefined:
-      throw invalid("the request needs barrier, cursor_at or pack");
+      throw invalid("the request must set one of barrier, cursor_at or pack");
   }
 }
 
@@ -77,6 +77,6 @@ export function decodeBackupResponse(bytes: Uint8Array): BackupResponse {
     case "packEnd":
       return { kind: "packEnd" };
     case undefined:
-      throw invalid("the response is of an unknown kind");
+      throw invalid("the server sent an unknown type of backup response");
   }
 }

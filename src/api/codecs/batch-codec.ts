@@ -117,7 +117,7 @@ export function splitProduceBatchRequest(message: Buffer): Buffer[] | undefined 
 }
 
 function misplacedSeveral(): ProglogError {
-  return invalid('"several" must be the only field of a whole message of ProduceBatches');
+  return invalid('"several" must be the only field of a top-level ProduceBatches message');
 }
 
 /** Returns a copy of the response with `accepts_several` set. */

@@ -62,10 +62,10 @@ export class ProtoReader {
     if (this.#at === this.#end) return false;
     this.#readVarint();
     // A tag has 32 bits, and field 0 does not exist.
-    if (this.#upper > 15) throw malformed("a tag above 32 bits");
+    if (this.#upper > 15) throw malformed("a tag exceeds 32 bits");
     this.field = (this.#upper << 25) | (this.#low >>> 3);
     this.wireType = this.#low & 7;
-    if (this.field === 0) throw malformed("field 0");
+    if (this.field === 0) throw malformed("field 0 is not a valid field number");
     return true;
   }
 
@@ -180,7 +180,7 @@ export class ProtoReader {
         return;
       default:
         // Groups (wire types 3 and 4) exist only in proto2.
-        throw malformed(`wire type ${this.wireType}`);
+        throw malformed(`unsupported wire type ${this.wireType}`);
     }
   }
 
@@ -188,7 +188,7 @@ export class ProtoReader {
   #enter(): number {
     this.#expect(LENGTH_DELIMITED);
     this.#readVarint();
-    if (this.#upper !== 0) throw malformed("a length beyond the end of the message");
+    if (this.#upper !== 0) throw malformed("a field extends beyond the end of the message");
     const start = this.#at;
     this.#advance(this.#low);
     return start;
@@ -196,17 +196,17 @@ export class ProtoReader {
 
   #expect(wireType: number): void {
     if (this.wireType !== wireType) {
-      throw malformed(`field ${this.field} has wire type ${this.wireType}`);
+      throw malformed(`field ${this.field} has the unexpected wire type ${this.wireType}`);
     }
   }
 
   #advance(bytes: number): void {
-    if (bytes > this.#end - this.#at) throw malformed("it ends within a field");
+    if (bytes > this.#end - this.#at) throw malformed("a field is truncated");
     this.#at += bytes;
   }
 
   #byte(): number {
-    if (this.#at === this.#end) throw malformed("it ends within a number");
+    if (this.#at === this.#end) throw malformed("a varint is truncated");
     return this.#bytes[this.#at++] as number;
   }
 
@@ -232,7 +232,7 @@ export class ProtoReader {
       if (byte <= 127) return upper;
       scale *= 128;
     }
-    throw malformed("a number longer than ten bytes");
+    throw malformed("a varint is longer than ten bytes");
   }
 }
 

@@ -121,7 +121,7 @@ function refuseDestination(object: JsonObject, path: string): void {
   for (const name of ["topic", "partition"]) {
     if (fieldOf(object, name) === undefined) continue;
     throw invalid(
-      `${path} has the field "${name}", but a record cannot choose its ${name}: give it for all records, as a query parameter or an option`,
+      `${path} has the field "${name}", but a record cannot choose its ${name}: set it for all records with a query parameter or an option`,
     );
   }
 }
@@ -156,7 +156,7 @@ function readBytes(object: JsonObject, name: string, path: string): Uint8Array |
 function readText(text: unknown, field: string): Uint8Array {
   if (typeof text !== "string") {
     const remedy = typeof text === "object" ? "; write JSON as a string" : "";
-    throw invalid(`${field} is a string or null, not ${describe(text)}${remedy}`);
+    throw invalid(`${field} must be a string or null, not ${describe(text)}${remedy}`);
   }
   refuseLoneSurrogates(text, field);
   return Buffer.from(text);

@@ -7,7 +7,7 @@ import { codecOf } from "./messages/codec.ts";
 const CHANGES = {
   max: baseLimits.scheduleChangesMax,
   error: () =>
-    rejected(`a call can have ${baseLimits.scheduleChangesMax} changes: use several calls`),
+    rejected(`a call can have at most ${baseLimits.scheduleChangesMax} changes: use several calls`),
 };
 
 const REQUEST = codecOf("ScheduleRequest", {

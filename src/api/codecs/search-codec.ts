@@ -68,10 +68,11 @@ export function encodeSearchRequest(request: SearchRequest): Buffer {
 export function decodeSearchRequest(bytes: Uint8Array): SearchRequest {
   // The size limit bounds the request's lists, whose lengths `searchQueryOf` checks only after decoding.
   if (bytes.length > baseLimits.searchRequestBytesMax) {
-    throw invalid(`a search request has at most ${baseLimits.searchRequestBytesMax} bytes`);
+    throw invalid(`a search request must not exceed ${baseLimits.searchRequestBytesMax} bytes`);
   }
   const { allPartitions, partition, ...request } = REQUEST.decode(bytes);
-  if (allPartitions && partition !== 0) throw invalid("give partition or all_partitions, not both");
+  if (allPartitions && partition !== 0)
+    throw invalid("set either partition or all_partitions, not both");
   return {
     ...request,
     ...searchQueryOf(request),

@@ -23,16 +23,16 @@ function inCall(max: number, what: string): ListLimit {
 }
 
 function inAnswer(max: number, what: string): ListLimit {
-  return { max, error: () => invalid(`the answer has more than ${max} ${what}`) };
+  return { max, error: () => invalid(`the response has more than ${max} ${what}`) };
 }
 
 /** The list limits of `Work`, which apply to both protobuf and JSON. */
 export const WORK_LIST_LIMITS: ListLimits & { readonly "Offsets.offsets": ListLimit } = {
   "WorkRequest.results": inCall(baseLimits.workResultsMax, "results"),
   "WorkResult.outputs": { ...inCall(baseLimits.workOutputsMax, "outputs"), isTotal: true },
-  "Offsets.offsets": inCall(baseLimits.topicPartitionsMax, "offsets to begin at"),
+  "Offsets.offsets": inCall(baseLimits.topicPartitionsMax, "start offsets"),
   "WorkResponse.leases": inAnswer(baseLimits.workLeasesMax, "leases"),
-  "WorkResponse.refused": inAnswer(baseLimits.workResultsMax, "refusals"),
+  "WorkResponse.refused": inAnswer(baseLimits.workResultsMax, "rejected results"),
   "Lease.records": inAnswer(baseLimits.runRecordsMax, "records in a lease"),
 };
 
@@ -45,7 +45,8 @@ const START: ConversionOf<"WorkSettings.from"> = {
       return value === 0 ? "start" : "end";
     }
     const time = new Date(value);
-    if (Number.isNaN(time.getTime())) throw invalid(`from_timestamp_ms is no time: ${value}`);
+    if (Number.isNaN(time.getTime()))
+      throw invalid(`from_timestamp_ms is not a valid timestamp: ${value}`);
     return time;
   },
   toWire(from) {
@@ -78,7 +79,9 @@ const OUTCOME: ConversionOf<"WorkResult.outcome"> = {
   fromWire(number, field) {
     const outcome = wordAt(number, field) as WorkOutcome | undefined;
     if (outcome !== undefined) return outcome;
-    throw invalid(`a result has the outcome ${number}: set one from 1 (done) to 5 (extend)`);
+    throw invalid(
+      `a result has the unknown outcome ${number}: use a value from 1 (done) to 5 (extend)`,
+    );
   },
   toWire: numberOfWord,
 };
@@ -90,7 +93,7 @@ const OUTPUT: ConversionOf<"WorkResult.outputs"> = {
       return { topic, partition, record };
     }
     if (record === undefined && partition === undefined) return delayedOutput(topic, delayed);
-    throw invalid('a delayed output has its record and its partition in "delayed"');
+    throw invalid('a delayed output must specify its record and partition inside "delayed"');
   },
   toWire: (output) =>
     output.delay === undefined
@@ -102,7 +105,7 @@ const OUTPUT: ConversionOf<"WorkResult.outputs"> = {
 export function delayedOutput(topic: string, change: ScheduleChange): WorkOutput {
   checkChange(change);
   const { record = { value: null }, partition, cron, dedupeId } = change;
-  if ((cron ?? dedupeId) !== undefined) throw invalid("an output takes neither cron nor dedupe_id");
+  if ((cron ?? dedupeId) !== undefined) throw invalid("an output cannot have cron or dedupe_id");
   return { topic, partition, record, delay: change };
 }
 

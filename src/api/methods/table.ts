@@ -296,7 +296,7 @@ function withValidChanges(request: ControlRequest<"ChangeGroup">): ControlReques
   const { paused, retry, retryAll = false, redrive = [], discard = [] } = request;
   const ranges = [...redrive, ...discard];
   if (paused === undefined && retry === undefined && !retryAll && ranges.length === 0) {
-    throw invalid("the request has no change: state paused, retry, retry_all, redrive or discard");
+    throw invalid("the request has no changes: set paused, retry, retry_all, redrive or discard");
   }
   if (Math.max(redrive.length, discard.length) > letterRangesMax) {
     throw invalid(

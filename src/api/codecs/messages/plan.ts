@@ -105,18 +105,18 @@ function unknownWord(value: unknown, field: Field): ProglogError {
 /** Encodes a string as UTF-8. A bytes field holds part of a record, so the record size limit applies. */
 export function bytesOf(value: unknown, field: Field): Uint8Array {
   const bytes = typeof value === "string" ? Buffer.from(value) : value;
-  if (!ArrayBuffer.isView(bytes)) throw wrongField(field, "a text or bytes", describe(value));
+  if (!ArrayBuffer.isView(bytes)) throw wrongField(field, "a string or bytes", describe(value));
   if (bytes.byteLength <= baseLimits.recordBytesMax) return bytes as Uint8Array;
-  const text = `"${field.json}" has ${bytes.byteLength} bytes, and a record has at most ${baseLimits.recordBytesMax}`;
+  const text = `"${field.json}" has ${bytes.byteLength} bytes, but the record size limit is ${baseLimits.recordBytesMax} bytes`;
   throw invalid(text);
 }
 
 export function tooDeep(): ProglogError {
-  return invalid("malformed message: it is too deep");
+  return invalid("malformed message: the nesting is too deep");
 }
 
 export function missingField({ json }: Field): ProglogError {
-  return invalid(`"${json}" is missing, and the method needs it`);
+  return invalid(`"${json}" is missing, but this method requires it`);
 }
 
 export function wrongField({ json }: Field, wanted: string, given: string): ProglogError {
