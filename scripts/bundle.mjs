@@ -302,6 +302,19 @@ function importing(filter, outputPath) {
 }
 
 /**
+ * Omits the source files whose exports are all unused. Otherwise esbuild keeps every top-level initializer that a
+ * layer's `index.ts` reaches, and the code that it refers to. No source file is imported only for its side effects.
+ */
+function droppingUnusedSources() {
+  const setup = (plugin) =>
+    plugin.onResolve({ filter: /^\..*\.ts$/ }, ({ path: name, resolveDir }) => ({
+      path: path.resolve(resolveDir, name),
+      sideEffects: false,
+    }));
+  return { name: "dropping-unused-sources", setup };
+}
+
+/**
  * Writes `bundle/<folder>/index.js`, and returns the names that it exports. Node finds the names for
  * an `import` by scanning the file, which is slow for a large one.
  */
@@ -386,7 +399,8 @@ const results = await Promise.all([
   }),
   ...[...THREADS].map(async ([name, folder]) => {
     const entryPoints = [path.join(folder, "main.ts")];
-    const result = await build({ ...forNode, entryPoints, minify: true, write: false });
+    const plugins = [droppingUnusedSources()];
+    const result = await build({ ...forNode, entryPoints, plugins, minify: true, write: false });
     const text = JSON.stringify(result.outputFiles[0].text);
     write(path.join(out, `${name}.js`), `module.exports = ${text};\n`);
     return result;

@@ -21,7 +21,9 @@ const RELATIVE_IMPORT = /(from |import\(|^import )"(\.[^"]+)\.ts"/gm;
 const LAYER_IMPORT = /(from |import\()"#([^"]+)"/g;
 const COMMENT = /\/\*[^]*?\*\//g;
 const DECLARATION =
-  /^(?:export |declare |abstract )*(?:class|interface|type|const|function) ([\w$]+)/;
+  /^(?:import |export |declare |abstract )*(?:class|interface|type|const|function|\* as) ([\w$]+)/;
+/** String literals, and the names of properties, methods and parameters. None of them refers to a declaration. */
+const NON_REFERENCE = /"[^"\n]*"|[\w$]+\??[:(]/g;
 const NAMED_STATEMENT = /^(?:import|export) (?:type )?\{([^}]*)\} from "([^"]+)";$/;
 const STAR = /^export (?:type )?\* from "(\.[^"]+)";$/;
 const PACKAGE_IMPORT = /^(import|export) .*from "(?!\.|node:)[^"]+";$/gm;
@@ -110,7 +112,7 @@ function withoutUnusableConstructor(text) {
 
 /**
  * The statements of a file that its wanted names need. Notes what these need of other files. Any
- * word of a statement counts as a use of that name.
+ * word of a statement, except a `NON_REFERENCE`, counts as a use of that name.
  */
 function neededPart(file) {
   const names = new Set(wanted.get(file));
@@ -123,6 +125,7 @@ function neededPart(file) {
   const parts = statements.map((text) => ({ text, code: text.replace(COMMENT, "").trim() }));
 
   const kept = new Set();
+  const referenced = new Set();
   for (let count = -1; count < kept.size;) {
     count = kept.size;
     for (const part of parts) {
@@ -130,7 +133,10 @@ function neededPart(file) {
       const name = DECLARATION.exec(part.code)?.[1];
       if (name !== undefined && !names.has(name) && !isExported(part.code)) continue;
       kept.add(part);
-      for (const [word] of part.code.matchAll(/[\w$]+/g)) names.add(word);
+      for (const [word] of part.code.replace(NON_REFERENCE, " ").matchAll(/[\w$]+/g)) {
+        names.add(word);
+        referenced.add(word);
+      }
       for (const [, , from] of part.code.matchAll(RELATIVE_IMPORT)) wantOf(`${from}.ts`, ALL);
     }
   }
@@ -142,12 +148,14 @@ function neededPart(file) {
     if (star !== null || kept.has(part)) return text;
     const [, list, from] = NAMED_STATEMENT.exec(code) ?? [];
     if (list === undefined) return "";
+    // `export *` asks every file for every name, so a wanted name is no reason to keep an import.
+    const needed = code.startsWith("import ") ? referenced : names;
     const specifiers = list.split(",").flatMap((each) => {
       const [theirs, ours = theirs] = each
         .trim()
         .replace(/^type /, "")
         .split(" as ");
-      if (theirs === "" || !(names.has(ours) || isExported(code))) return [];
+      if (theirs === "" || !(needed.has(ours) || isExported(code))) return [];
       if (from.startsWith(".")) wantOf(from, theirs);
       return [each.trim()];
     });
