@@ -8,10 +8,10 @@ export type BackupRequest =
   | { readonly kind: "cursor"; readonly index: number }
   | { readonly kind: "pack"; readonly fromIndex: number; readonly lastIndex: number };
 
-/** A server's log after a read barrier. */
+/** The state of a server's log after a read barrier. */
 export type BackupState = Messages["BackupState"];
 
-/** The index and offset of an entry, with the term and time of the one before it. */
+/** The index and offset of an entry, with the term and time of the preceding entry. */
 export type BackupCursor = Messages["BackupCursor"];
 
 export type BackupResponse =
@@ -47,7 +47,7 @@ export function decodeBackupRequest(bytes: Uint8Array): BackupRequest {
     case "pack":
       return { kind: "pack", ...request.value };
     case undefined:
-      throw invalid("the request needs barrier, cursor_at or pack");
+      throw invalid("the request must set one of barrier, cursor_at or pack");
   }
 }
 
@@ -77,6 +77,6 @@ export function decodeBackupResponse(bytes: Uint8Array): BackupResponse {
     case "packEnd":
       return { kind: "packEnd" };
     case undefined:
-      throw invalid("the response is of an unknown kind");
+      throw invalid("the server sent an unknown type of backup response");
   }
 }

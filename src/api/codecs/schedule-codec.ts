@@ -7,7 +7,7 @@ import { codecOf } from "./messages/codec.ts";
 const CHANGES = {
   max: baseLimits.scheduleChangesMax,
   error: () =>
-    rejected(`a call can have ${baseLimits.scheduleChangesMax} changes: use several calls`),
+    rejected(`a call can have at most ${baseLimits.scheduleChangesMax} changes: use several calls`),
 };
 
 const REQUEST = codecOf("ScheduleRequest", {
@@ -45,7 +45,7 @@ export function encodeScheduleRequest(
   { topic, create }: Omit<ScheduleRequest, "changes">,
   changes: readonly Uint8Array[],
 ): Buffer {
-  // The encoder takes the bytes of an embedded message instead of the message.
+  // The encoder also accepts embedded messages that are already encoded, so the cast is safe.
   return REQUEST.encode({ topic, create, changes: changes as readonly ScheduleChange[] });
 }
 
