@@ -1,6 +1,9 @@
 import { SOURCES_SETTING } from "./derived-topics.ts";
 import { rejected } from "./errors.ts";
+import { describeType } from "./input/describe-value.ts";
+import { lettersOf, topicSettingHint } from "./input/kafka-hints.ts";
 import { nearest } from "./input/nearest.ts";
+import { parseSize } from "./input/units.ts";
 import {
   batchBytesMax,
   largeRecordBytesMax,
@@ -355,7 +358,7 @@ export function checkTopicSettings(given: TopicSettings): TopicSettings {
 function checkValue(name: string, value: unknown): string {
   if (typeof value !== "string") {
     throw rejected(
-      `the setting ${name} of a topic must be a text like "1000", not a ${typeof value}`,
+      `the setting ${name} of a topic must be a string such as "1000", not ${describeType(value)}`,
     );
   }
   const setting = BY_NAME.get(name);
@@ -372,7 +375,11 @@ function isCheckedWhenNew(name: string): name is EffectiveSettingName {
 function parseOrThrow(name: string, value: string, { parse, what }: EffectiveSetting): string {
   const parsed = parse(value);
   if (parsed !== undefined) return parsed;
-  throw rejected(`the setting ${name} of a topic must be ${what}, not "${value.slice(0, 100)}"`);
+  const bytes = name.endsWith(".bytes") ? parse(String(parseSize(value))) : undefined;
+  const hint = bytes === undefined ? "" : `: write ${bytes}`;
+  throw rejected(
+    `the setting ${name} of a topic must be ${what}, not "${value.slice(0, 100)}"${hint}`,
+  );
 }
 
 export function isCompactionSetting(name: string): name is CompactionSettingName {
@@ -403,11 +410,6 @@ function checkNewCompactionSetting(settings: TopicSettings, name: CompactionSett
 
 const KNOWN_NAMES: ReadonlySet<string> = new Set(topicSettingNames());
 
-/** `retention.ms`, `retention_ms` and `retentionMs` have the same letters. */
-function lettersOf(name: string): string {
-  return name.toLowerCase().replace(/[\s._-]/g, "");
-}
-
 /** Without `segment.*`, which only decide how soon records are removed. */
 const EFFECTIVE_BY_LETTERS: ReadonlyMap<string, string> = new Map(
   [...BY_NAME.keys()]
@@ -434,12 +436,13 @@ export function checkNewTopicSettings(settings: TopicSettings, present: TopicSet
   }
 }
 
-/** Says that a name is unknown, with the nearest known one. */
-export function unknownTopicSetting(
-  name: string,
-  meant: string | undefined = nearest(name, KNOWN_NAMES),
-): string {
-  const hint = meant === undefined ? "" : ` (did you mean ${meant}?)`;
+/** The message for an unknown setting. It suggests `meant`, a broker setting's equivalent, or the closest name. */
+export function unknownTopicSetting(name: string, meant?: string): string {
+  const similar = meant ?? nearest(name, KNOWN_NAMES);
+  const isRespelling = similar !== undefined && lettersOf(similar) === lettersOf(name);
+  const equivalent = isRespelling ? undefined : topicSettingHint(name);
+  const advice = equivalent ?? (similar && `did you mean ${similar}?`);
+  const hint = advice === undefined ? "" : ` (${advice})`;
   return `there is no setting "${name}" of a topic${hint}`;
 }
 

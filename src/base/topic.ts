@@ -1,5 +1,6 @@
 import { hasCode, invalid, ProglogError, rejected } from "./errors.ts";
 import type { PartitionInfo, TopicInfo } from "./gen/messages.ts";
+import { describeValue } from "./input/describe-value.ts";
 import { nearest } from "./input/nearest.ts";
 import {
   delayedSegmentBytes,
@@ -210,7 +211,10 @@ export function isTopicName(name: string): boolean {
 
 /** Throws `INVALID_ARGUMENT` unless a topic can have the name. */
 export function checkTopicName(name: string): void {
-  if (isTopicName(name)) return;
+  if (name && isTopicName(name)) return;
+  if (typeof name !== "string") {
+    throw rejected(`the name of a topic must be a string, not ${describeValue(name)}`);
+  }
   throw rejected(
     `"${name.slice(0, topicNameCharsMax)}" cannot be the name of a topic: a name has 1 to ${topicNameCharsMax} of the characters A-Z, a-z, 0-9, ".", "_" and "-"`,
   );
@@ -229,7 +233,9 @@ export function checkTopicNames(names: readonly string[]): void {
 export function checkPartitionCount(partitions: number): void {
   if (Number.isSafeInteger(partitions) && partitions >= 1 && partitions <= topicPartitionsMax)
     return;
-  throw rejected(`a topic has 1 to ${topicPartitionsMax} partitions, not ${partitions}`);
+  throw rejected(
+    `a topic has 1 to ${topicPartitionsMax} partitions, not ${describeValue(partitions)}`,
+  );
 }
 
 /** `UNKNOWN_LOG`, with a similar name if there is one. */

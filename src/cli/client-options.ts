@@ -10,8 +10,10 @@ import {
   invalid,
   misconfigured,
   parseMoment,
+  parseSize,
   type PasswordOptions,
   ProglogError,
+  sizeAmbiguity,
   UINT32_MAX,
 } from "#base";
 import { connect } from "#clients/node";
@@ -238,6 +240,15 @@ export function wholeNumber(
     const limit = number > most ? `most ${most}` : `least ${least}`;
     throw new InvalidArgumentError(`Give a whole number of at ${limit}.`);
   };
+}
+
+/** Parses a size in bytes, with an optional unit. */
+export function byteSize(text: string): number {
+  const bytes = parseSize(text);
+  if (bytes !== undefined && Number.isSafeInteger(bytes)) return bytes;
+  throw new InvalidArgumentError(
+    `It ${sizeAmbiguity(text) ?? "is not a size, like 1048576, 50KB or 8MiB"}.`,
+  );
 }
 
 /** The values that `position` accepts, for help and errors. */

@@ -230,7 +230,7 @@ test("one message lists all invalid values, and says for each what is expected",
     nodeName: "Über",
     bindAddr: "127.0.0.1",
     fsync: "never",
-    segmentBytes: "4K",
+    segmentBytes: "4X",
     retentionMs: "soon",
     bootstrap: "maybe",
     traceSampling: "1.5",
@@ -545,4 +545,30 @@ test("a memory limit without a unit is rejected, because it was meant in MiB", a
     [await limitOf("0"), await limitOf("64MiB"), await limitOf("268435456")],
     [0, 2 ** 26, 2 ** 28],
   );
+});
+
+test("a Kafka setting gets its equivalent, spelled for the same source", async () => {
+  const yaml = await refusal(loadWithFile("a.yaml", "num.partitions: 3"));
+  assert.match(yaml, /num.partitions \(use kafka-topic-partitions\)/);
+  const properties = await refusal(
+    loadWithFile("server.properties", "# a\nnode.id=1\n# b\nlog.dirs=/a\n"),
+  );
+  assert.match(properties, /one per line.*\n.*use node-name.*\n.*use data-dir/);
+  assert.match(
+    await refusal(loadConfig({ env: { PROGLOG_LOG_DIRS: "/a" } })),
+    /use PROGLOG_DATA_DIR/,
+  );
+  assert.throws(() => completeConfig({ numPartitions: 3 } as never), /use kafkaTopicPartitions/);
+});
+
+test("a KAFKA_ variable gets a warning unless its equivalent is set", async () => {
+  const warnings: string[] = [];
+  const env = {
+    KAFKA_CFG_LOG_DIRS: "/a",
+    KAFKA_NODE_ID: "1",
+    PROGLOG_NODE_NAME: "a",
+    KAFKA_BROKERS: "a:9092",
+  };
+  await loadConfig({ env, onWarning: (text) => warnings.push(text) });
+  assert.deepEqual(warnings, ["KAFKA_CFG_LOG_DIRS is ignored: use PROGLOG_DATA_DIR"]);
 });

@@ -3,11 +3,13 @@ import { homedir } from "node:os";
 import {
   asMeant,
   decodeText,
+  findKafkaSetting,
   isUnlimited,
   misconfigured,
   nearest,
   pathAsMeant,
   ProglogError,
+  serverSettingHint,
   zeroKeepsAll,
 } from "#base";
 import * as authLimits from "../../server/auth/limits.ts";
@@ -62,6 +64,7 @@ const SHOWN_CHARS_MAX = 80;
 const PATH_LOOKUP = { home: homedir, exists: pathExists };
 
 const NAMES = Object.keys(SETTINGS) as SettingName[];
+const NAMES_BY_KEY = new Map(NAMES.map((name) => [keyOf(name), name]));
 
 /** A value, and its source for messages, such as `--data-dir` or `PROGLOG_DATA_DIR`. */
 interface Given {
@@ -97,7 +100,7 @@ export async function loadConfig(sources: ConfigSources): Promise<AgentConfig> {
   takeVariables(env, gathered);
   takeNamed(sources.flags ?? {}, (name) => `--${keyOf(name)}`, gathered);
   readAsMeant(gathered);
-  const warnings = checkAmbiguous(gathered);
+  const warnings = [...checkAmbiguous(gathered), ...ignoredKafkaVariables(env, gathered)];
   const config = finish(gathered, sources.defaults);
   const { onWarning = (text: string) => process.emitWarning(text, "ProglogWarning") } = sources;
   for (const text of warnings) onWarning(text);
@@ -160,6 +163,7 @@ async function readConfigFile(file: string): Promise<unknown> {
     throw misconfigured(`${name}: ${ProglogError.from(cause).message}`, cause);
   }
   const text = decodeText(content, name, "CONFIGURATION");
+  if (isProperties(text)) return text;
   try {
     if (file.toLowerCase().endsWith(".json")) return JSON.parse(text);
     // Loaded only if there is such a file, to start faster.
@@ -185,17 +189,44 @@ function takeFile(content: unknown, file: string, { given, problems }: Gathered)
   if (content === null || content === undefined) return;
   if (typeof content !== "object" || Array.isArray(content)) {
     problems.push(`${file} must contain settings, one per line, like "rpc-port: 8400"`);
+    if (typeof content === "string") problems.push(...propertiesHints(content, file));
     return;
   }
-  const names = new Map(NAMES.map((name) => [keyOf(name), name]));
   for (const [key, value] of Object.entries(content) as [string, unknown][]) {
-    const name = names.get(key);
+    const name = NAMES_BY_KEY.get(key);
     if (name === undefined) {
-      problems.push(`${file}: ${unknownSetting(key, names.keys())}`);
+      problems.push(`${file}: ${unknownSetting(key, NAMES_BY_KEY.keys(), (each) => each)}`);
     } else if (value !== null) {
       given.set(name, { value, source: `${file}: ${key}` });
     }
   }
+}
+
+/** Whether the first setting has the form `name=value`, as in Kafka's `server.properties`. */
+function isProperties(text: string): boolean {
+  const first = text.split("\n").find((line) => /^\s*[^\s#]/.test(line));
+  return /^[\w.-]+ *=/.test(first ?? "");
+}
+
+/** The equivalents of the Kafka settings in a properties file. Values are left out, because they may be secret. */
+function propertiesHints(text: string, file: string): string[] {
+  return [...new Set(text.match(/^[\w.-]+(?= *=)/gm))].flatMap((key) => {
+    const hint = NAMES_BY_KEY.has(key) ? undefined : serverSettingHint(key, (each) => each);
+    return hint === undefined ? [] : [`${file}: unknown setting ${key} (${hint})`];
+  });
+}
+
+/**
+ * Warns about variables of Kafka's container images whose equivalent is not set. They are not errors, because they may
+ * be meant for another program. TLS and SASL variables are skipped, because Kafka clients use the same names.
+ */
+function ignoredKafkaVariables(env: NodeJS.ProcessEnv, { given }: Gathered): string[] {
+  return Object.keys(env).flatMap((variable) => {
+    if (!/^KAFKA_(?!SSL_|SASL_)/.test(variable) || !env[variable]) return [];
+    const name = NAMES_BY_KEY.get(findKafkaSetting(variable)?.server ?? "");
+    if (name === undefined || given.has(name)) return [];
+    return [`${variable} is ignored: ${serverSettingHint(variable, variableOf)}`];
+  });
 }
 
 function takeVariables(env: NodeJS.ProcessEnv, { given, problems }: Gathered): void {
@@ -206,7 +237,7 @@ function takeVariables(env: NodeJS.ProcessEnv, { given, problems }: Gathered): v
     if (OTHER_VARIABLES.has(variable) || isServiceLink(variable, value ?? "")) continue;
     const name = names.get(variable);
     if (name !== undefined) given.set(name, { value, source: variable });
-    else problems.push(unknownSetting(variable, [...names.keys(), ...OTHER_VARIABLES]));
+    else problems.push(unknownSetting(variable, [...names.keys(), ...OTHER_VARIABLES], variableOf));
   }
 }
 
@@ -226,7 +257,10 @@ function takeNamed(named: object, spell: (name: string) => string, gathered: Gat
     if (value === undefined) continue;
     const source = spell(name);
     if (NAMES.includes(name)) gathered.given.set(name, { value, source });
-    else gathered.problems.push(unknownSetting(source, NAMES.map(spell)));
+    else
+      gathered.problems.push(
+        unknownSetting(source, NAMES.map(spell), (key) => spell(NAMES_BY_KEY.get(key) ?? key)),
+      );
   }
 }
 
@@ -258,7 +292,13 @@ function finish({ given, problems }: Gathered, defaults: Partial<AgentConfig> = 
   return config as unknown as AgentConfig;
 }
 
-function unknownSetting(word: string, known: Iterable<string>): string {
+function unknownSetting(
+  word: string,
+  known: Iterable<string>,
+  spell: (key: string) => string,
+): string {
+  const hint = serverSettingHint(word, spell);
+  if (hint !== undefined) return `unknown setting ${word} (${hint})`;
   const meant = nearest(word, known);
   return `unknown setting ${word}${meant === undefined ? "" : ` (did you mean ${meant}?)`}`;
 }

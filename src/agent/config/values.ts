@@ -1,4 +1,11 @@
-import { asMeant, BYTE_UNITS, FEATURE_LEVEL_MAX, isUnlimited, parseWithUnit } from "#base";
+import {
+  asMeant,
+  FEATURE_LEVEL_MAX,
+  isUnlimited,
+  parseSize,
+  parseWithUnit,
+  sizeAmbiguity,
+} from "#base";
 
 /**
  * The types of settings. Each accepts the text of a flag or a variable, and the numbers, booleans and lists of a file or
@@ -17,18 +24,25 @@ export type Parsed<T> =
       readonly error: { readonly issues: readonly { readonly message: string }[] };
     };
 
-/** Creates a schema from a function that returns undefined for invalid values. */
-function value<T>(expected: string, read: (given: unknown) => T | undefined): ValueSchema<T> {
-  const message = `is not ${expected}`;
+/**
+ * Creates a schema from a function that returns undefined for invalid values. `explain` can replace the general error
+ * message with a more specific one.
+ */
+function value<T>(
+  expected: string,
+  read: (given: unknown) => T | undefined,
+  explain?: (given: unknown) => string | undefined,
+): ValueSchema<T> {
+  const messageFor = (given: unknown): string => explain?.(given) ?? `is not ${expected}`;
   return {
     safeParse(given) {
       const data = read(given);
-      if (data === undefined) return { success: false, error: { issues: [{ message }] } };
-      return { success: true, data };
+      if (data !== undefined) return { success: true, data };
+      return { success: false, error: { issues: [{ message: messageFor(given) }] } };
     },
     parse(given) {
       const data = read(given);
-      if (data === undefined) throw new Error(message);
+      if (data === undefined) throw new Error(messageFor(given));
       return data;
     },
   };
@@ -133,8 +147,10 @@ export function bytes(
     atMost === Number.MAX_SAFE_INTEGER
       ? `of at least ${atLeast} bytes`
       : `from ${atLeast} to ${atMost} bytes`;
-  return value(`a size ${range}, like 1048576, 64MiB or 1.5GB`, (given) =>
-    between(atLeast, atMost, withUnit(given, BYTE_UNITS)),
+  return value(
+    `a size ${range}, like 1048576, 64MiB or 1.5GB`,
+    (given) => between(atLeast, atMost, readSize(given)),
+    sizeAmbiguity,
   );
 }
 
@@ -142,9 +158,10 @@ export function bytes(
 export const memorySize: ValueSchema<number> = value(
   "a memory size with a unit such as MiB or GiB, like 256MiB, or 0 for the container's limit",
   (given) => {
-    const size = withUnit(given, BYTE_UNITS);
+    const size = readSize(given);
     return size === 0 ? 0 : between(2 ** 20, Number.MAX_SAFE_INTEGER, size);
   },
+  sizeAmbiguity,
 );
 
 const MILLISECONDS: Readonly<Record<string, number>> = {
@@ -170,13 +187,18 @@ export const retentionDuration: ValueSchema<number> = value(
 );
 export const retentionSize: ValueSchema<number> = value(
   "a size, like 1048576, 64MiB or 1.5GB, or unlimited",
-  (given) => (isUnlimited(given) ? 0 : withUnit(given, BYTE_UNITS)),
+  (given) => (isUnlimited(given) ? 0 : readSize(given)),
+  sizeAmbiguity,
 );
 
 export function durationBetween(msMin: number, msMax: number): ValueSchema<number> {
   return value(`a duration from ${msMin}ms to ${msMax / 1_000}s`, (given) =>
     between(msMin, msMax, withUnit(given, MILLISECONDS)),
   );
+}
+
+function readSize(given: unknown): number | undefined {
+  return wholeNumber(typeof given === "string" ? parseSize(given) : given);
 }
 
 function withUnit(given: unknown, units: Readonly<Record<string, number>>): number | undefined {

@@ -3,6 +3,7 @@
  * until the leader *releases* it into its topic.
  */
 import { ProglogError, rejected } from "../errors.ts";
+import { describeValue } from "../input/describe-value.ts";
 import type { ScheduleChange, ScheduleRequest } from "../gen/messages.ts";
 import * as limits from "../limits.ts";
 import { checkRecord, recordBytes } from "../records/batch-write.ts";
@@ -88,11 +89,15 @@ function checkText(name: string, text: unknown): void {
   if (text === undefined) return;
   const isText = typeof text === "string" && text !== "" && !/\p{Surrogate}/u.test(text);
   if (isText && utf8Length(text) <= limits.scheduleTextBytesMax) return;
-  throw rejected(`${name} must be a string of 1 to ${limits.scheduleTextBytesMax} bytes in UTF-8`);
+  const given = typeof text === "string" ? "" : `, not ${describeValue(text)}`;
+  throw rejected(
+    `${name} must be a string of 1 to ${limits.scheduleTextBytesMax} bytes in UTF-8${given}`,
+  );
 }
 
 function checkWhole(name: string, value: number | undefined, min: number, max: number): void {
   if (value === undefined || (Number.isInteger(value) && value >= min && value <= max)) return;
-  const given = typeof value === "number" ? value : `a value of the type ${typeof value}`;
-  throw rejected(`${name} must be a whole number from ${min} to ${max}, not ${given}`);
+  throw rejected(
+    `${name} must be a whole number from ${min} to ${max}, not ${describeValue(value)}`,
+  );
 }

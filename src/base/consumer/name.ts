@@ -1,14 +1,15 @@
 import { rejected } from "../errors.ts";
-import { consumerNameCharsMax, topicNameCharsMax } from "../limits.ts";
-import { textPrefix } from "../printable.ts";
+import { describeValue } from "../input/describe-value.ts";
+import { consumerNameCharsMax } from "../limits.ts";
 
 const NAME = /^[A-Za-z0-9_-]+$/;
 
 export function checkConsumerName(group: string): void {
-  const isText = typeof group === "string";
-  if (isText && NAME.test(group) && group.length <= consumerNameCharsMax) return;
-  const shown = isText ? JSON.stringify(textPrefix(group, topicNameCharsMax)) : String(group);
+  if (typeof group !== "string") {
+    throw rejected(`the name of a group must be a string, not ${describeValue(group)}`);
+  }
+  if (NAME.test(group) && group.length <= consumerNameCharsMax) return;
   throw rejected(
-    `${shown} cannot be the name of a group: a name has 1 to ${consumerNameCharsMax} of the characters A-Z, a-z, 0-9, "_" and "-"`,
+    `${describeValue(group)} cannot be the name of a group: a name has 1 to ${consumerNameCharsMax} of the characters A-Z, a-z, 0-9, "_" and "-"`,
   );
 }

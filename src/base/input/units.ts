@@ -1,17 +1,41 @@
-export const BYTE_UNITS: Readonly<Record<string, number>> = {
+/** Keyed in lower case. `ki` to `ti` are the spellings that Kubernetes uses. */
+const BYTE_UNITS: Readonly<Record<string, number>> = {
   "": 1,
-  B: 1,
-  kB: 1e3,
-  MB: 1e6,
-  GB: 1e9,
-  TB: 1e12,
-  KiB: 2 ** 10,
-  MiB: 2 ** 20,
-  GiB: 2 ** 30,
-  TiB: 2 ** 40,
+  b: 1,
+  kb: 1e3,
+  mb: 1e6,
+  gb: 1e9,
+  tb: 1e12,
+  kib: 2 ** 10,
+  mib: 2 ** 20,
+  gib: 2 ** 30,
+  tib: 2 ** 40,
+  ki: 2 ** 10,
+  mi: 2 ** 20,
+  gi: 2 ** 30,
+  ti: 2 ** 40,
 };
 
-/** A number with one of these units, such as `1.5GB`, rounded to a whole number. */
+/** Parses a size such as `4096`, `50KB` or `1.5 GiB` into bytes. Units are case-insensitive. */
+export function parseSize(text: string): number | undefined {
+  return parseWithUnit(text.toLowerCase(), BYTE_UNITS);
+}
+
+/**
+ * Offers both readings of a size such as `10G`, which is decimal in Kubernetes but binary in Docker and the JVM. The
+ * result continues a sentence about the value. Returns undefined for any other value.
+ */
+export function sizeAmbiguity(value: unknown): string | undefined {
+  const match =
+    typeof value === "string"
+      ? /^(\d{1,16}(?:\.\d{1,16})?) ?([KMGT])$/.exec(value.toUpperCase())
+      : null;
+  if (match === null) return undefined;
+  const size = `${match[1]}${match[2]}`;
+  return `is ambiguous: write ${size}B (powers of 1000) or ${size}iB (powers of 1024)`;
+}
+
+/** Parses a number followed by one of `units`, and rounds the result to an integer. */
 export function parseWithUnit(
   text: string,
   units: Readonly<Record<string, number>>,

@@ -12,5 +12,6 @@ export function unknownOptions(
     .filter(([name, value]) => value !== undefined && !Object.hasOwn(known, name))
     .map(([name]) => JSON.stringify(name));
   if (unknown.length === 0) return undefined;
+  if (Array.isArray(options)) return `${call} takes its options as an object, not an array`;
   return `${call} has no option ${unknown.join(", ")}; its options are ${Object.keys(known).join(", ")}`;
 }

@@ -37,6 +37,10 @@ export class Warnings {
   ofOptions(call: string, options: object, known: Readonly<Record<string, true>>): void {
     for (const name in options) {
       if (known[name] === true || !this.#isNew(`${call} ${name}`)) continue;
+      if (Array.isArray(options)) {
+        this.once(`${call} takes its options as an object, not an array. The array is ignored.`);
+        return;
+      }
       const value = (options as Record<string, unknown>)[name];
       const problem =
         Object.hasOwn(options, name) && unknownOptions(call, { [name]: value }, known);

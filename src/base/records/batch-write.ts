@@ -1,5 +1,6 @@
 import { assert } from "../assert.ts";
 import { invalid, ProglogError } from "../errors.ts";
+import { describeType, describeValue } from "../input/describe-value.ts";
 import { batchRecordsMax, recordBytesMax, recordHeadersMax } from "../limits.ts";
 import { putUtf8, utf8Length } from "../utf8.ts";
 import type { ProducerStamp, RecordInput } from "./append.ts";
@@ -367,7 +368,7 @@ export function isBytes(field: unknown): field is Uint8Array | null {
 /** Without this check, JavaScript programs that pass a string would store zeros. */
 function noBytes(name: string, field: unknown): ProglogError {
   const hint = typeof field === "string" ? "; convert it with new TextEncoder().encode(text)" : "";
-  const message = `a record's ${name} must be a Uint8Array or null, not ${typeof field}${hint}`;
+  const message = `a record's ${name} must be a Uint8Array or null, not ${describeType(field)}${hint}`;
   return invalid(message);
 }
 
@@ -381,7 +382,7 @@ export function checkRecord(record: RecordInput, bytesMax: number = recordBytesM
   }
   if (timestampMs !== undefined && !(Number.isSafeInteger(timestampMs) && timestampMs >= 0)) {
     throw invalid(
-      `a record's timestamp must be a whole number of milliseconds since 1970, not ${timestampMs}`,
+      `a record's timestamp must be a whole number of milliseconds since 1970, not ${describeValue(timestampMs)}`,
     );
   }
   if (headers !== undefined && headers.length > recordHeadersMax) {

@@ -1,4 +1,5 @@
 import { rejected } from "../errors.ts";
+import { describeType } from "../input/describe-value.ts";
 import type { ProducerRecord, RecordInput } from "./append.ts";
 import { isBytes } from "./batch-write.ts";
 import type { RecordHeader } from "./batch.ts";
@@ -11,7 +12,7 @@ type Utf8 = (text: string) => Uint8Array;
  * changes. Throws `INVALID_ARGUMENT`.
  */
 export function encodeTexts(record: ProducerRecord, utf8: Utf8): RecordInput {
-  checkShape(record);
+  checkRecordShape(record);
   const { value, key, timestampMs } = record;
   const headers = headerList(record.headers);
   const hasText =
@@ -39,7 +40,7 @@ function isText(field: string | Uint8Array | null, name: string): field is strin
 
 /** Names the type of the value, and the conversion to bytes or a string. */
 function kindOf(field: unknown): string {
-  if (typeof field !== "object") return typeof field;
+  if (typeof field !== "object") return describeType(field);
   // `instanceof` fails for objects of another realm, as in Jest.
   const tag = Object.prototype.toString.call(field);
   if (tag === "[object Promise]") return "a Promise: await it";
@@ -47,7 +48,7 @@ function kindOf(field: unknown): string {
   if (ArrayBuffer.isView(field)) {
     return `a ${field.constructor.name}: pass new Uint8Array(view.buffer, view.byteOffset, view.byteLength)`;
   }
-  return "an object: convert it with JSON.stringify()";
+  return `${describeType(field)}: convert it ${tag === "[object Object]" || Array.isArray(field) ? "with JSON.stringify()" : "to a string or bytes"}`;
 }
 
 /** UTF-8 cannot encode an unpaired surrogate: it would be stored as U+FFFD. */
@@ -62,10 +63,12 @@ function toBytes(field: string | Uint8Array | null, name: string, utf8: Utf8): U
 }
 
 /** Throws `INVALID_ARGUMENT` for a value of another shape, which JavaScript programs can pass. */
-function checkShape(record: unknown): void {
-  if (typeof record !== "object" || record === null) {
-    throw rejected(`a record must be an object like { value }, not ${wordFor(record)}`);
-  }
+export function checkRecordShape(record: unknown): void {
+  const isArray = Array.isArray(record);
+  if (typeof record === "object" && record !== null && !isArray && !ArrayBuffer.isView(record))
+    return;
+  const hint = isArray ? ": pass one record per call" : "";
+  throw rejected(`a record must be an object like { value }, not ${describeType(record)}${hint}`);
 }
 
 export function headerList(headers: unknown): RecordInput<string | Uint8Array>["headers"] {
@@ -84,8 +87,4 @@ export function headerList(headers: unknown): RecordInput<string | Uint8Array>["
 
 function isHeader(header: unknown): boolean {
   return typeof (header as Partial<RecordHeader> | null | undefined)?.key === "string";
-}
-
-function wordFor(value: unknown): string {
-  return value === null ? "null" : typeof value;
 }

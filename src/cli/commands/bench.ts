@@ -2,7 +2,13 @@ import { randomBytes } from "node:crypto";
 import type { Command } from "commander";
 import { ProglogError } from "#base";
 import type { Client } from "#clients/node";
-import { addClientOptions, addressOf, connectTo, wholeNumber } from "../client-options.ts";
+import {
+  addClientOptions,
+  addressOf,
+  byteSize,
+  connectTo,
+  wholeNumber,
+} from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { table } from "../output/table.ts";
@@ -37,7 +43,7 @@ export function define(command: Command, run: Run): void {
       wholeNumber(1),
       100_000,
     )
-    .option("--size <bytes>", "value size per record, in bytes", wholeNumber(0), 100)
+    .option("--size <bytes>", "value size per record, such as 100 or 1KiB", byteSize, 100)
     .option("--json", "print one JSON object for each line of the table")
     .addHelpText("after", "\nThe records are appended to the log and are not deleted afterwards.")
     .action((options: BenchOptions) => run(options, (context) => bench(context, options)));

@@ -3,20 +3,13 @@ import { addAbortSignal } from "node:stream";
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
 import { decodeBase64, readRecordLine } from "#api/codecs";
-import {
-  ALL_PARTITIONS,
-  BYTE_UNITS,
-  DEFAULT_TOPIC,
-  invalid,
-  parseWithUnit,
-  ProglogError,
-  sizeAdvice,
-} from "#base";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, invalid, ProglogError, sizeAdvice } from "#base";
 import type { Ack, Client, Compression, RecordHeader, RecordInput } from "#clients/node";
 import {
   addClientOptions,
   addressOf,
   addTopicArgument,
+  byteSize,
   connectTo,
   formatOption,
   keySeparatorOption,
@@ -110,7 +103,7 @@ export function define(command: Command, run: Run): void {
 }
 
 function recordSize(text: string): number {
-  const bytes = parseWithUnit(text, BYTE_UNITS) ?? NaN;
+  const bytes = byteSize(text);
   if (bytes >= baseLimits.recordBytesMax && bytes <= baseLimits.largeRecordBytesMax) return bytes;
   throw new InvalidArgumentError("Give a size from 1MiB to 16MiB, like 10MB or 10000000.");
 }

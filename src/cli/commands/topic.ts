@@ -17,7 +17,7 @@ import {
   unfinishedSetting,
 } from "#base";
 import type { TopicSettings } from "#clients/node";
-import { connectTo, topicName, wholeNumber } from "../client-options.ts";
+import { byteSize, connectTo, topicName, wholeNumber } from "../client-options.ts";
 import { heldInTopic, printWithHeld } from "../open-transactions.ts";
 import { retentionBytesOption, retentionOption, subcommandsOf } from "../operator.ts";
 import type { OperatorContext, RetentionOptions } from "../operator.ts";
@@ -42,6 +42,8 @@ interface TopicOptions extends PendingOptions, RetentionOptions {
   readonly keepUnfinished?: boolean;
   readonly force?: boolean;
 }
+
+const SIZE_SETTINGS: readonly string[] = ["retention.bytes", "max.message.bytes", "segment.bytes"];
 
 const NOTHING_TO_SET =
   "there is nothing to change: give --partitions, --retention, --retention-bytes, --keep-unfinished, --compact or --set";
@@ -213,7 +215,11 @@ function addSettings(command: Command, partitions: string): void {
 function pair(text: string, before: TopicSettings = {}): TopicSettings {
   const at = text.indexOf("=");
   if (at < 1) throw new InvalidArgumentError("Give a setting as name=value.");
-  return { ...before, [text.slice(0, at)]: text.slice(at + 1) };
+  const name = text.slice(0, at);
+  const value = text.slice(at + 1);
+  // Like Kafka, the server accepts only plain numbers, so units are converted here.
+  const hasUnit = SIZE_SETTINGS.includes(name) && /^[\d.]+ ?[a-z]+$/i.test(value);
+  return { ...before, [name]: hasUnit ? String(byteSize(value)) : value };
 }
 
 /**

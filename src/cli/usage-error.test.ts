@@ -1,0 +1,66 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { keyOf, SETTINGS } from "#agent";
+import { runCli } from "../../test/support/server.ts";
+import { KAFKA_HINTS } from "../base/input/kafka-hints.ts";
+
+async function errorOf(line: string): Promise<string> {
+  const { code, stderr } = await runCli(line.split(" "));
+  assert.equal(code, 2, line);
+  return stderr;
+}
+
+test("Kafka's flags, settings and tools get a hint that fits the command", async () => {
+  const mistakes: Record<string, RegExp> = {
+    "topic list --bootstrap-server=a:9092": /use --address/,
+    "consume orders --from-beginning --max-messages 1": /--from start.*\n.*use --limit/,
+    "topic create a --config retention.ms=1": /use --set/,
+    "topic create a --cleanup.policy compact": /--set cleanup.policy=VALUE/,
+    "topic create a --num.partitions 3": /use --partitions/,
+    "topic create a --partitons 3 --replication-factor 3": /mean --partitions.*\n.*every server/,
+    "topic --describe --topic a": /topic describe NAME.*\n.*as an argument/,
+    "group --describe": /group describe GROUP/,
+    "group reset g --to-earliest": /use --to start/,
+    "mirror --consumer.config a": /use --from and --to/,
+    "agent --override num.partitions=3": /use --kafka-topic-partitions/,
+    "agent server.properties": /use --config-file/,
+    "dev --log-dirs a": /use --data-dir/,
+    "kafka-consumer-groups.sh": /use proglog group/,
+    "--data-dir a": /use proglog agent --data-dir/,
+  };
+  for (const [line, hint] of Object.entries(mistakes)) assert.match(await errorOf(line), hint);
+});
+
+test("the value of a flag gets no hint, and is not printed", async () => {
+  assert.doesNotMatch(await errorOf("produce --value --sync --nope"), /--sync/);
+  assert.doesNotMatch(await errorOf("agent --sasl.jaas.config=secret"), /secret/);
+});
+
+test("hints name only settings, flags and commands that exist", async () => {
+  const keys = Object.keys(SETTINGS).map(keyOf);
+  for (const { server } of KAFKA_HINTS.settings)
+    assert.ok(!server || keys.includes(server), server);
+  const { stdout } = await runCli(["completion", "bash"]);
+  for (const [, hint] of [...KAFKA_HINTS.flags, ...KAFKA_HINTS.commands]) {
+    for (const word of hint.match(/--[a-z-]+|proglog [a-z]+/g) ?? []) {
+      assert.match(stdout, new RegExp(`${word}(?![a-z-])`));
+    }
+  }
+});
+
+test("every size flag offers both readings of an ambiguous unit", async () => {
+  const flags = [
+    "topic set a --retention-bytes ",
+    "topic set a --set retention.bytes=",
+    "produce --record-bytes-max ",
+    "bench --size ",
+  ];
+  for (const flag of flags) assert.match(await errorOf(`${flag}10m`), /10MB .* or 10MiB/);
+});
+
+test("--help starts with a description and an example, and groups all commands", async () => {
+  const { stdout } = await runCli(["--help"]);
+  assert.match(stdout, /^proglog is a Kafka-compatible .*\n\nExample/);
+  assert.match(stdout, /^Run a server:\n {2}dev /m);
+  assert.doesNotMatch(stdout, /^Commands:/m);
+});

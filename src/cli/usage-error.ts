@@ -1,0 +1,89 @@
+/** Formats Commander's errors about the command line, and adds hints for users of Kafka's tools. */
+import type { Command } from "commander";
+import { commandLineHint, findKafkaSetting, printable, serverSettingHint } from "#base";
+
+const SERVER_COMMANDS: readonly string[] = ["agent", "dev"];
+
+/** The book's server takes its settings without a command, so its users may leave out `agent`. */
+export async function missingAgentHint([first = ""]: readonly string[]): Promise<
+  string | undefined
+> {
+  const flag = withoutValue(first);
+  if (!flag.startsWith("--") || flag === "--version" || flag === "--help") return undefined;
+  const { isAgentFlag } = await import("./agent-options.ts");
+  return isAgentFlag(flag) ? `(To run a server, use proglog agent ${flag})` : undefined;
+}
+
+/**
+ * Commander's `text` is a sentence that quotes arguments, sometimes followed by a spelling suggestion. The value of an
+ * unknown flag is removed, because it may be a secret whose flag is misspelt.
+ */
+export function usageError(
+  text: string,
+  program: Command,
+  args: readonly string[],
+  agentHint: string | undefined,
+): string {
+  const suggestion = /\n\(Did you mean [\w ,-]+\?\)\n?$/.exec(text)?.[0].trim();
+  const sentence = (suggestion === undefined ? text : text.slice(0, text.lastIndexOf(suggestion)))
+    .replace(/\n$/, "")
+    .replace(/^error: /, "proglog: ")
+    .replace(/^(proglog: unknown option '--[\w.-]+)=.*'$/s, "$1'");
+  const unknown = /^proglog: unknown (?:option|command) '(.*)'$/.exec(sentence)?.[1] ?? "";
+  const hints = kafkaHints(program, args);
+  const lines = [sentence];
+  const advice = agentHint ?? (hints.has(unknown) ? undefined : suggestion);
+  if (advice !== undefined) lines.push(advice);
+  for (const [word, hint] of hints) lines.push(`(${word}: ${hint})`);
+  return lines.map((line) => `${printable(line)}\n`).join("");
+}
+
+/** Commander stops at the first mistake, but a line copied from a Kafka tool has several, so each gets its hint. */
+function kafkaHints(program: Command, args: readonly string[]): Map<string, string> {
+  const hints = new Map<string, string>();
+  const path: string[] = [];
+  let command = program;
+  let isValue = false;
+  for (const [at, arg] of args.entries()) {
+    if (isValue) {
+      isValue = false;
+      continue;
+    }
+    if (arg === "--") break;
+    const word = withoutValue(arg);
+    const option = command.options.find(({ long, short }) => word === long || word === short);
+    const subcommand = command.commands.find((each) => each.name() === arg);
+    if (option !== undefined) {
+      isValue = option.required && word === arg;
+    } else if (subcommand !== undefined) {
+      command = subcommand;
+      path.push(arg);
+    } else {
+      const isCommand = at === path.length && command.commands.length > 0 && !arg.startsWith("-");
+      const hint = isCommand
+        ? commandLineHint("commands", word.replace(/^kafka-|\.sh$/g, ""), path.join(" "))
+        : argumentHint(word, path.join(" "));
+      if (hint !== undefined) hints.set(word, hint);
+    }
+  }
+  return hints;
+}
+
+function argumentHint(word: string, command: string): string | undefined {
+  const flagHint = commandLineHint("flags", word, command);
+  if (SERVER_COMMANDS.includes(command)) {
+    if (word.endsWith(".properties")) return commandLineHint("flags", "--config", command);
+    return serverSettingHint(word, (key) => `--${key}`) ?? flagHint;
+  }
+  if (flagHint !== undefined || !word.startsWith("--")) return flagHint;
+  const dashedHint = commandLineHint("flags", word.replaceAll(".", "-"), command);
+  if (dashedHint !== undefined || (command !== "topic create" && command !== "topic set"))
+    return dashedHint;
+  const { topic, server, note } = findKafkaSetting(word) ?? {};
+  if (topic?.includes(".") === true) return `use --set ${topic}=VALUE`;
+  return server === undefined ? note : undefined;
+}
+
+function withoutValue(arg: string): string {
+  return arg.split("=", 1)[0] ?? "";
+}
