@@ -1,8 +1,8 @@
 import { isError, ProglogError, rejected } from "./errors.ts";
 
 /**
- * The error of work that a signal has ended: the signal's reason if that is a `ProglogError`,
- * `DEADLINE_EXCEEDED` after a timeout, and otherwise `CANCELLED`.
+ * The error for aborted work: the signal's reason if it is a `ProglogError`, `DEADLINE_EXCEEDED` after a timeout, and
+ * otherwise `CANCELLED`.
  */
 export function abortError(signal: AbortSignal): ProglogError {
   const reason: unknown = signal.reason;

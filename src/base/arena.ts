@@ -1,4 +1,4 @@
-/** A piece of the bytes of an `Arena`. Only the arena changes it. */
+/** A chunk of an `Arena`'s bytes. Only the arena may modify these fields. */
 export interface Piece {
   /** The position in the arena's bytes. */
   at: number;
@@ -6,8 +6,8 @@ export interface Piece {
 }
 
 /**
- * Many small pieces of bytes in one array. As long as none is removed, they stay in the order of
- * their creation without gaps, and copying all of them is copying one range.
+ * Stores many small chunks in one array. Until a chunk is removed, they are contiguous and in creation order, so a
+ * single range copy copies them all.
  */
 export class Arena {
   /** `add`, `pack` and `copyTo` can replace this array. */
@@ -15,23 +15,23 @@ export class Arena {
   #end: number;
   #usedBytes: number;
 
-  /** Takes over the bytes of existing pieces, which the caller knows. */
+  /** Takes ownership of `bytes`, which hold existing chunks whose positions the caller tracks. */
   constructor(bytes: Uint8Array = new Uint8Array(0)) {
     this.bytes = bytes;
     this.#end = this.#usedBytes = bytes.length;
   }
 
-  /** The size of all pieces that are not removed. */
+  /** The total size of the live chunks. */
   get usedBytes(): number {
     return this.#usedBytes;
   }
 
-  /** The size of removed pieces that `copyTo` has not dropped yet. */
+  /** The size of the removed chunks that `copyTo` has not reclaimed yet. */
   get removedBytes(): number {
     return this.#end - this.#usedBytes;
   }
 
-  /** Adds a piece of zeros behind all others. */
+  /** Appends a zero-filled chunk. */
   add(length: number): Piece {
     const at = this.#end;
     this.#end += length;
@@ -51,8 +51,8 @@ export class Arena {
   }
 
   /**
-   * Copies all pieces to `at` and returns the end. `pieces` must be all that are not removed. Their
-   * order must be that of their creation, unless some were removed.
+   * Copies all chunks to `at`, and returns the end position. `pieces` must list every live chunk, in creation order
+   * unless some were removed.
    */
   copyTo(into: Uint8Array, at: number, pieces: Iterable<Piece>): number {
     if (this.removedBytes > 0) this.pack(pieces);
@@ -60,11 +60,11 @@ export class Arena {
     return at + this.#end;
   }
 
-  /** Drops removed pieces, and puts the others into this order. */
+  /** Reclaims removed chunks, and lays out the live chunks in the given order. */
   pack(pieces: Iterable<Piece>): void {
     const packed = new Uint8Array(this.#usedBytes);
     let end = 0;
-    // Neighbours are copied together.
+    // Adjacent chunks are copied in one operation.
     let from = 0;
     let to = 0;
     const copy = (): void => packed.set(this.bytes.subarray(from, to), end - (to - from));

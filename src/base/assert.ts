@@ -1,4 +1,4 @@
-/** A broken invariant: a bug in this program. Never caught; it ends the process. */
+/** A broken invariant, which means a bug in proglog. It is never caught, so the process crashes. */
 export class AssertionError extends Error {
   override readonly name = "AssertionError";
 }

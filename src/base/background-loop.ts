@@ -5,7 +5,7 @@ import { Deferred } from "./waiting.ts";
 export interface BackgroundLoopOptions {
   /** Names the job, such as `log.scrub`. */
   readonly name: string;
-  /** Its timers decide whether a waiting loop keeps the process alive. */
+  /** This clock's timers determine whether a waiting loop keeps the process alive. */
   readonly clock: Clock;
   /**
    * Does what is due, and returns the pause before the next step in milliseconds. After `Infinity`, the loop is idle.
@@ -41,14 +41,14 @@ export class BackgroundLoop {
   readonly ended: Promise<void>;
   readonly #options: BackgroundLoopOptions;
   readonly #stop = new AbortController();
-  /** Each ends a running pause. */
+  /** Callbacks that each interrupt one `pause` in progress. */
   readonly #pauses = new Set<() => void>();
   #end!: { readonly resolve: () => void; readonly reject: (error: unknown) => void };
   /** Resolves after the step that was queued last. Undefined if no step is running or queued. */
   #last: Promise<void> | undefined;
   #cancelTimer: (() => void) | undefined;
   #isStepping = false;
-  /** What `wake` and `start` have asked for during the present step. */
+  /** Records calls to `wake` and `start` made during the current step. */
   #isWoken = false;
   #startAfterMs = Infinity;
 
@@ -76,8 +76,8 @@ export class BackgroundLoop {
   }
 
   /**
-   * Plans a step, unless one is planned. A running step may already have decided that nothing is left to do, so a
-   * call during a step takes effect if that step returns `Infinity`.
+   * Schedules a step, unless one is already scheduled. A running step may already have decided that nothing is left to
+   * do, so a call during a step takes effect if that step returns `Infinity`.
    */
   start(afterMs: number): void {
     if (this.signal.aborted || this.#cancelTimer !== undefined) return;
@@ -88,8 +88,8 @@ export class BackgroundLoop {
   }
 
   /**
-   * Begins a step without a pause, even in an idle loop, but never within this call. A running step may have missed the
-   * reason for the call, so one more follows it, however many calls there were.
+   * Runs a step as soon as possible, even if the loop is idle, but never synchronously. A running step may have missed
+   * the reason for the call, so exactly one more step follows it, however many calls were made.
    */
   wake(): void {
     if (this.signal.aborted) return;
@@ -98,8 +98,8 @@ export class BackgroundLoop {
   }
 
   /**
-   * Runs a step for a caller, after those that are running or queued, and never within this call. The caller gets its
-   * result or its error, and the plan of the loop stays as it is. This also works after `stop`.
+   * Queues a caller's one-off step behind any running or queued steps; it never starts synchronously. The caller gets
+   * its result or error, and the loop's schedule is unaffected. This works even after `stop`.
    */
   run<T>(step: () => T | Promise<T>): Promise<T> {
     return this.#runAfter(Promise.resolve(this.#last), step);
@@ -123,12 +123,12 @@ export class BackgroundLoop {
     });
   }
 
-  /** Ends the running pauses. Later ones wait again. */
+  /** Interrupts the pauses in progress. Later calls to `pause` wait as usual. */
   endPauses(): void {
     for (const end of this.#pauses) end();
   }
 
-  /** Begins no further step of its own. A running step continues, and should watch `signal`. */
+  /** Stops scheduling steps. A running step continues, and should watch `signal`. */
   stop(): void {
     this.#stop.abort();
     this.#cancelTimer?.();
@@ -149,7 +149,10 @@ export class BackgroundLoop {
     void this.#runAfter(before, () => this.#step());
   }
 
-  /** Without `before`, the step begins within this call. A timer needs that, to keep its order with other timers. */
+  /**
+   * Without `before`, the step starts synchronously, so that a timer-driven step keeps its order relative to other
+   * timers.
+   */
   async #runAfter<T>(before: Promise<void> | undefined, step: () => T | Promise<T>): Promise<T> {
     const ended = new Deferred<void>();
     this.#last = ended.promise;
@@ -163,7 +166,7 @@ export class BackgroundLoop {
   }
 
   async #step(): Promise<void> {
-    // This step sees everything that has happened until here.
+    // This step will see everything that has happened so far, so earlier wake-ups can be cleared.
     this.#isWoken = false;
     this.#startAfterMs = Infinity;
     let pauseMs = Infinity;

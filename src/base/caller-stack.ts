@@ -4,16 +4,16 @@ import { ProglogError } from "./errors.ts";
 const FRAMES_MAX = 30;
 
 /**
- * Throws the error with the frames of the functions that await this call. An error that is created in the callback of a
- * socket has none of them. V8 finds them through the promises, so a successful call pays nothing. V8 stops at a promise
- * with several handlers, so call this after the last such promise in the chain.
+ * Rethrows the error with the caller's async stack frames, which an error created in a socket callback lacks. V8 finds
+ * these frames by walking the promise chain, so successful calls pay nothing. The walk stops at a promise with several
+ * handlers, so call this after the last such promise in the chain.
  */
 export function throwToCaller(error: unknown): never {
   if (!(error instanceof ProglogError)) throw error;
   const before: unknown = Reflect.get(Error, "stackTraceLimit");
   if (typeof before !== "number" || before === 0) throw error;
   Reflect.set(Error, "stackTraceLimit", Math.max(before, FRAMES_MAX));
-  // A copy, because the calls of a batch fail with the same error.
+  // Copy the error, because all calls in a batch fail with the same error object.
   const copy = new ProglogError(error.code, error.message);
   Reflect.set(Error, "stackTraceLimit", before);
   const known = String(error.stack).split("\n");
@@ -33,7 +33,7 @@ export function throwToCaller(error: unknown): never {
  * promise, this costs a successful call nothing.
  */
 export function rejectionForCaller(error: unknown): Promise<never> {
-  // The first step lets the caller's promise adopt this one.
+  // The extra microtask gives the caller's promise time to adopt this promise.
   return Promise.resolve()
     .then()
     .then(() => throwToCaller(error));

@@ -11,8 +11,8 @@ export interface Clock {
    */
   after(ms: number, callback: () => void): () => void;
   /**
-   * Only a test server has this: the time that has passed for `now`, but not for `monotonic` and the timers.
-   * Unlike after a correction of the clock, waits and ages must count it. It decreases while `now` stands still.
+   * Implemented only by test servers: how far `now` has advanced beyond `monotonic` and the timers. Unlike a clock
+   * correction, this time must count towards waits and ages. It decreases while `now` is frozen.
    */
   skippedMs?(): number;
 }

@@ -28,7 +28,7 @@ export function soleVoter(member: ConfigurationMember): Configuration {
   return { ...NO_MEMBERS, voters: [member] };
 }
 
-/** Whether a replica commits without any other one. */
+/** Whether the replica is the only voter, and can therefore commit on its own. */
 export function isSoleVoter(configuration: Configuration, replicaId: number): boolean {
   const { voters, votersOutgoing } = configuration;
   return voters.length === 1 && votersOutgoing.length === 0 && voters[0]?.replicaId === replicaId;

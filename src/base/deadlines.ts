@@ -1,15 +1,15 @@
 interface Deadline<K> {
   readonly key: K;
   atMs: number;
-  /** Orders deadlines of the same time: first set, first due. */
+  /** Breaks ties between equal deadlines, in insertion order. */
   readonly order: number;
   /** The position in the heap. */
   position: number;
 }
 
 /**
- * Deadlines in a binary heap, one for each key. Setting and deleting one costs the logarithm of
- * their number, so that a heartbeat in a large group is cheap.
+ * A binary heap with one deadline per key. Updates and deletions are O(log n), so that a heartbeat in a large group is
+ * cheap.
  */
 export class Deadlines<K> {
   readonly #byKey = new Map<K, Deadline<K>>();

@@ -99,7 +99,7 @@ export class Deque<T> {
     for (let at = 0; at < this.#length; at++) {
       const position = this.#positionOf(at);
       buffer[at] = this.#buffer[position];
-      // The old buffer may live longer than its elements.
+      // Clear the slot, so that the old buffer does not keep the element alive.
       this.#buffer[position] = undefined;
     }
     this.#buffer = buffer;

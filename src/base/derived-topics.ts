@@ -1,9 +1,9 @@
 /**
- * A derived topic has the server's copies of the records of another topic, its source: so far, the dead
- * letters of a group. Only this file knows which topic is derived from which.
+ * A derived topic holds copies that the server makes of another topic's records. That topic is its *source*.
+ * Dead-letter queues are the only kind so far, and only this file knows which topic derives from which.
  *
- * The name of a derived topic shows its source, so the relation outlasts the group and the source, and
- * holds for the topics of 0.3.0. Settings add what a name cannot show. Older servers keep and ignore them.
+ * A derived topic's name contains its source, so the relation outlives the group and the source, and also holds for
+ * topics created by 0.3.0. Settings record what the name cannot. Older servers preserve and ignore them.
  */
 import { hashBytes } from "./consumer/hash.ts";
 import { rejected } from "./errors.ts";
@@ -11,26 +11,28 @@ import { topicNameCharsMax } from "./limits.ts";
 import { keepsUnfinished } from "./retention.ts";
 import type { TopicLookup, TopicSettings } from "./topic.ts";
 
-/** The sources, with commas. Clients see it, so that a mirror or an export of the topic has it too. */
+/** A comma-separated list of source topics. It is visible to clients, so that mirrors and exports preserve it. */
 export const SOURCES_SETTING = "proglog.sources";
 
-/** Settings with this prefix are the server's notes. No port changes them, or shows the stored ones. */
+/**
+ * Settings with this prefix are *notes*: internal metadata that no API can change, and whose stored values are hidden.
+ */
 export const DERIVED_NOTE = "proglog.derived.";
-/** A client has created the topic for its own records, under a name that a derived topic can have. */
+/** Marks a topic that a client created for its own records, although its name looks like a derived topic's. */
 const FOREIGN = `${DERIVED_NOTE}foreign`;
-/** Like `SOURCES_SETTING`, for a foreign topic that has got copies too. */
+/** Like `SOURCES_SETTING`, for a client-created topic into which the server has also written copies. */
 const SHARED = `${DERIVED_NOTE}shared`;
-/** When the server has created the topic, in ms since 1970, and for which subject. */
+/** When the server created the topic, in ms since 1970, and for which subject. */
 const CREATED = `${DERIVED_NOTE}created`;
 const OWNER = `${DERIVED_NOTE}owner`;
-/** The numbers of an `Expiry`, with commas. */
+/** The fields of an `Expiry`, comma-separated. */
 const EXPIRY = `${DERIVED_NOTE}expiry`;
-/** The numbers of a `PlannedExpiry`, with a comma. */
+/** The fields of a `PlannedExpiry`, comma-separated. */
 const PLANNED = `${DERIVED_NOTE}planned`;
 /** Shown and never stored: the time from which the `retention.ms` of an `Expiry` counts. */
 const RETENTION_START = `${DERIVED_NOTE}retention.start`;
 
-/** The name of a group has no dot. */
+/** Matches `<topic>.<group>.dead`. This is unambiguous, because group names contain no dots. */
 const DEAD_TOPIC = /^(.+)\.([\w-]+)\.dead$/;
 const HASH = /-[0-9a-z]+$/;
 
@@ -81,7 +83,10 @@ function knownSources(name: string, topics: TopicLookup | undefined): readonly s
   return [stem];
 }
 
-/** Undefined unless each source fits the name before it: a client's list must not hide the true ones. */
+/**
+ * Parses a source list. Returns undefined unless each item is a valid source of the previous one, so that a
+ * client-supplied list cannot hide the real sources.
+ */
 function listIn(name: string, setting: string | undefined): readonly string[] | undefined {
   const sources = setting?.split(",");
   const fits = sources?.every((source, at) => isSourceOf(sources[at - 1] ?? name, source));
@@ -139,7 +144,8 @@ export function settingsOfClient(
     const message = `${SOURCES_SETTING} of "${name}" must stay "${sources}": the topic has copies of their records`;
     throw rejected(message);
   }
-  // Tools write back what an older server has shown to them, and remove what they do not know.
+  // Ignore changes to internal settings, because tools write back what an older server showed them, and remove settings
+  // that they do not know.
   const isKept = (setting: string): boolean =>
     setting.startsWith(DERIVED_NOTE) || (isDerived && setting === SOURCES_SETTING);
   const settings = Object.fromEntries(Object.entries(given).filter(([each]) => !isKept(each)));
@@ -153,7 +159,7 @@ export function settingsOfClient(
   return { ...others, "retention.ms": retention === "" ? "-1" : retention };
 }
 
-/** For a topic that the server creates. Empty `owner`: clients have no names. */
+/** The notes for a topic that the server creates. `owner` is empty if clients are anonymous. */
 export function notesOfCreation(owner: string, nowMs: number): TopicSettings {
   return { [CREATED]: String(Math.floor(nowMs)), ...(owner !== "" && { [OWNER]: owner }) };
 }
@@ -163,13 +169,13 @@ export function ownerOfDerived(settings: TopicSettings): string | undefined {
   return CREATED in settings ? (settings[OWNER] ?? "") : undefined;
 }
 
-/** A topic that gets no further copies is kept for `keptMs` from `atMs` on. */
+/** A derived topic that no longer receives copies is kept until `keptMs` after `atMs`. */
 export interface Expiry {
   readonly atMs: number;
   readonly keptMs: number;
   /**
-   * The term of the last leader that has found the group absent. Records are removed only in this term:
-   * the group may have returned since, under a leader of 0.3.0, which leaves the note as it is.
+   * The term of the last leader that confirmed that the group is gone. Records are removed only in this term, because
+   * the group may since have been recreated under a 0.3.0 leader, which would not update the note.
    */
   readonly term: number;
 }
@@ -187,8 +193,8 @@ export function expiryOf(settings: TopicSettings): Expiry | undefined {
 }
 
 /**
- * The expiry that begins when the copies end. It is stored in advance, because the source may be deleted
- * by then, or the leader may fail before it has stored the `Expiry`.
+ * The expiry that starts once the topic stops receiving copies. It is stored in advance, because the source may be
+ * deleted by then, or the leader may fail before it stores the `Expiry`.
  */
 export interface PlannedExpiry {
   readonly sourceId: number;
@@ -210,7 +216,7 @@ export function withPlannedExpiry(
   return note === (settings[PLANNED] ?? "") ? undefined : { [PLANNED]: note };
 }
 
-/** What clients see of an expiry, beside the stored settings. */
+/** The synthetic settings that show an expiry to clients, in addition to the stored settings. */
 export function shownExpiry(settings: TopicSettings): TopicSettings {
   const expiry = expiryOf(settings);
   if (expiry === undefined) return {};
@@ -218,7 +224,10 @@ export function shownExpiry(settings: TopicSettings): TopicSettings {
   return { "retention.ms": String(expiry.keptMs), [RETENTION_START]: start };
 }
 
-/** Without the retention of `shownExpiry`, which a copy of the topic would keep after the group's return. */
+/**
+ * Removes the settings added by `shownExpiry`. A copy of the topic would otherwise keep that retention even after the
+ * group is recreated.
+ */
 export function withoutShownExpiry(settings: TopicSettings): TopicSettings {
   if (!(RETENTION_START in settings)) return settings;
   const isShown = (name: string): boolean => name === "retention.ms" || name === RETENTION_START;

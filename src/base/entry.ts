@@ -1,4 +1,4 @@
-/** The type of an entry. Unknown types are refused, never skipped. */
+/** The type of an entry. Unknown types are rejected, never skipped. */
 export const ENTRY_TYPE = {
   records: 0,
   noop: 1,
@@ -32,52 +32,52 @@ export const ENTRY_TYPE = {
  */
 export const FEATURE_LEVEL_MAX = 7;
 
-/** The level of a log that has had topics besides `default`. */
+/** The feature level required for topics other than `default`. */
 export const TOPICS_LEVEL = 1;
 
-/** The level of a log that has had consumers. Earlier versions would let clients change their state. */
+/** The feature level required for consumers. Earlier versions would let clients modify the consumers' state. */
 export const CONSUMERS_LEVEL = 2;
 
-/** The level of a log that has had transactional ids. */
+/** The feature level required for transactional ids. */
 export const TRANSACTIONS_LEVEL = 3;
 
-/** The level of a log in which a round of compaction has begun. */
+/** The feature level required to start a compaction round. */
 export const COMPACTION_LEVEL = 4;
 
 /** A leader that supports this level checks `partitionCount` of forwarded appends. */
 export const PLACEMENT_LEVEL = 5;
 
-/** The level of a log in which groups can be paused, and can have chosen dead letters. */
+/** The feature level required to pause groups, and to redrive or discard selected dead letters. */
 export const CONTROLS_LEVEL = 5;
 
-/** The level of a log that has had delayed records. An earlier version would never release them. */
+/** The feature level required for delayed records. An earlier version would never release them. */
 export const DELAYS_LEVEL = 5;
 
-/** The level of a log that has had schemas or `schema.validation`. Earlier leaders would check no records. */
+/** The feature level required for schemas and `schema.validation`. Earlier leaders would not validate records. */
 export const SCHEMAS_LEVEL = 5;
 
-/** The level of a log that has had an append above `batchBytesMax`. Earlier versions would treat it as damage. */
+/** The feature level required for appends above `batchBytesMax`. Earlier versions would treat them as corruption. */
 export const LARGE_RECORDS_LEVEL = 5;
 
-/** The level of a log that has had groups with the protocol of KIP-848. */
+/** The feature level required for groups that use the KIP-848 protocol. */
 export const MODERN_GROUPS_LEVEL = 5;
 
 /** Servers that support this level can continue an archive that is the only copy. No entry needs it. */
 export const TIERING_LEVEL = 5;
 
-/** The level of a log whose servers may have sparse segments, and forget erasures. */
+/** The feature level at which servers may keep sparse segments and forget erasures. */
 export const SPARSE_LEVEL = 6;
 
-/** The level of a log that has had schedules with `overlap`. */
+/** The feature level required for schedules with `overlap`. */
 export const OVERLAP_LEVEL = 6;
 
-/** The level of a log in which transient producers expire. */
+/** The feature level at which transient producers expire. */
 export const PRODUCER_EXPIRY_LEVEL = 7;
 
-/** The level of a log whose servers may have sorted segments, and whose archive may have sorted packs. */
+/** The feature level required for sorted segments, and for sorted packs in the archive. */
 export const SORTED_LEVEL = 7;
 
-/** `retention.unfinished=keep`, which an older leader would ignore. */
+/** The feature level required for `retention.unfinished=keep`, which an older leader would ignore. */
 export const KEEP_UNFINISHED_LEVEL = 7;
 
 /** The types of frames that exist only in a log's files. */
@@ -90,7 +90,7 @@ export type EntryType = (typeof ENTRY_TYPE)[keyof typeof ENTRY_TYPE];
  * it was appended.
  */
 export interface Entry {
-  /** From 1, without gaps. */
+  /** Indexes start at 1 and have no gaps. */
   readonly index: number;
   /** The term of the leader that appended it. */
   readonly term: number;

@@ -56,7 +56,7 @@ export type ErrorCode = keyof typeof CODES;
 export const ERROR_CODES: Readonly<Record<ErrorCode, { readonly retryable: boolean }>> =
   Object.freeze(CODES);
 
-/** Codes of invalid, refused or cancelled requests. The server worked correctly. */
+/** The codes for invalid, rejected or cancelled requests, which do not indicate a server fault. */
 const CAUSED_BY_CLIENTS: ReadonlySet<ErrorCode> = new Set([
   ...(["INVALID_ARGUMENT", "RECORD_TOO_LARGE", "BATCH_TOO_LARGE", "CORRUPT_BATCH"] as const),
   ...(["UNSUPPORTED_COMPRESSION", "UNKNOWN_LOG", "TOPIC_EXISTS", "UNKNOWN_METHOD"] as const),
@@ -86,8 +86,8 @@ export interface ProglogErrorOptions {
 }
 
 /**
- * Like `instanceof Error`, but also for errors of another realm. Under Jest, those are all errors of
- * Node's own modules.
+ * Like `instanceof Error`, but also true for errors from another realm. Under Jest, that includes every error thrown by
+ * Node's built-in modules.
  */
 export function isError(value: unknown): value is Error {
   if (Object.prototype.isPrototypeOf.call(Error.prototype, value as object)) return true;
@@ -159,7 +159,9 @@ export class ProglogError extends Error {
   }
 }
 
-/** For work that must survive errors of the disk, a store or a lack of memory. Only a bug is thrown again. */
+/**
+ * Converts a caught value, for work that must survive disk, object store or memory errors. Rethrows assertion failures.
+ */
 export function problemOf(caught: unknown): ProglogError {
   if (caught instanceof AssertionError) throw caught;
   return ProglogError.from(caught);
@@ -178,7 +180,7 @@ export function invalid(message: string): ProglogError {
   return new ProglogError("INVALID_ARGUMENT", message);
 }
 
-/** Like `invalid`, from a check that runs before anything is appended: the error says so. */
+/** Like `invalid`, but sets `notAppended`. Use it in checks that run before anything is appended. */
 export function rejected(message: string): ProglogError {
   return new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
 }

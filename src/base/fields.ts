@@ -86,7 +86,7 @@ export class FieldWriter {
     this.#bytes.set(bytes, at);
   }
 
-  /** The written bytes, without unused memory behind them. */
+  /** Returns the written bytes, trimmed of spare capacity. */
   finish(): Uint8Array {
     return this.#end === this.#bytes.length ? this.#bytes : this.#bytes.slice(0, this.#end);
   }
@@ -110,7 +110,7 @@ export class FieldWriter {
 
 /** Reads what `FieldWriter` wrote. Throws the error of `malformed` if the bytes are invalid. */
 export class FieldReader {
-  /** The error of the format. `why` is a predicate, such as "is truncated". */
+  /** Creates the error for malformed input. `why` completes the sentence, as in "is truncated". */
   readonly malformed: (why: string) => ProglogError;
   readonly #bytes: Uint8Array;
   #at = 0;
@@ -175,7 +175,7 @@ export class FieldReader {
     return getUtf8(this.#bytes, at, at + length);
   }
 
-  /** A copy, so that it does not keep the whole input in memory. */
+  /** Returns a copy, so that the result does not keep the whole input in memory. */
   bytes(): Uint8Array {
     const length = this.u32();
     const at = this.#skip(length);

@@ -1,4 +1,4 @@
-/** ES2024. Node 20 does not have it, and leaves all buffers to the garbage collector. */
+/** `ArrayBuffer.transfer` is ES2024. Node 20 lacks it, so there all buffers are left to the garbage collector. */
 interface Transferable {
   transfer?(bytes: number): unknown;
 }
@@ -30,7 +30,10 @@ export function handOver<View extends Uint8Array>(view: View): View {
   return view;
 }
 
-/** For the receiver: the buffers of these views that it may free when it is done with all of them. */
+/**
+ * The buffers behind `views` that were marked by `handOver`. The receiver may free them once it is done with all the
+ * views.
+ */
 export function handedOverIn(views: readonly Uint8Array[]): ArrayBufferLike[] {
   const buffers = new Set<ArrayBufferLike>();
   for (const { buffer } of views) if (handedOver.has(buffer)) buffers.add(buffer);

@@ -1,4 +1,4 @@
-/** Committed records behind an open transaction, and how a read that ends before them says so. */
+/** Reports reads that stop at an open transaction, and so miss committed records that follow it. */
 import type { HeldRange } from "./gen/messages.ts";
 import * as limits from "./limits.ts";
 
@@ -30,7 +30,7 @@ export interface Offsets {
   readonly stable?: number;
 }
 
-/** The ends of a partition, as a client learns them. */
+/** A partition's end offsets, as reported to a client. */
 export interface PartitionEnds {
   readonly next: number;
   readonly stable?: number | undefined;
@@ -48,11 +48,11 @@ export function heldRange(partition: number, ends: PartitionEnds, position: numb
   return from < to ? [{ partition, from, to }] : [];
 }
 
-/** The ends of a partition in a server or in an embedded log. */
+/** A partition's end offsets, as stored by a server or an embedded log. */
 export interface StoredEnds {
   readonly highWatermark: number;
   readonly stableOffset: number;
-  /** As in `PartitionEnds`. `default` has no transactions, and needs none. */
+  /** See `PartitionEnds`. Absent for the topic `default`, which has no transactions. */
   readonly visibleEnd?: number | undefined;
 }
 
@@ -61,7 +61,7 @@ export function partitionEnds(stored: StoredEnds): PartitionEnds {
   return stable < next ? { next, stable, visibleEnd: stored.visibleEnd } : { next };
 }
 
-/** For a read whose caller knows where it ends, or reads again. */
+/** Suppresses the incomplete-read warning, for callers that know their end offset or will read again. */
 export const MAY_BE_INCOMPLETE: IncompleteOptions = { onIncomplete: () => undefined };
 
 /** Every incomplete read is reported, because an earlier warning says nothing about this one. */

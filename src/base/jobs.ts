@@ -6,7 +6,7 @@ import { throwIfAborted } from "./abort.ts";
  * between calls except in a `JobSession`. So the simulator can run the same function in its one thread.
  */
 export interface Job<Input, Output> {
-  /** Unique in `src/agent/threads/jobs.ts`, by which a thread finds the job. */
+  /** A worker thread looks up the job by this name, which must be unique in `src/agent/threads/jobs.ts`. */
   readonly name: string;
   run(
     input: Input,
@@ -37,19 +37,19 @@ export class JobSession {
 
 export interface JobOptions {
   /**
-   * Buffers of the input that the caller gives away. Any other buffer is copied whole, even if the input has only a
-   * small view of it. The buffers of the output are always given to the caller.
+   * Input buffers whose ownership moves to the job. Any other buffer is copied in full, even if the input holds only a
+   * small view of it. Output buffers are always transferred to the caller.
    */
   readonly transfer?: readonly ArrayBuffer[] | undefined;
-  /** Is passed on to the job. */
+  /** Passed to the job's `run`. */
   readonly signal?: AbortSignal | undefined;
   readonly session?: JobSession | undefined;
 }
 
 export interface JobRunner {
   /**
-   * Settles like the job, and only when that has ended, even after an abort. So no job still writes to a file or to
-   * shared memory when its caller continues. Rejects with `UNAVAILABLE` if the job's thread has died.
+   * Settles with the job's outcome, and only after the job has finished, even if it was aborted. A job therefore never
+   * writes to a file or shared memory after its caller continues. Rejects with `UNAVAILABLE` if its thread has died.
    */
   run<Input, Output>(job: Job<Input, Output>, input: Input, options?: JobOptions): Promise<Output>;
 }

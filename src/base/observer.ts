@@ -58,7 +58,7 @@ export interface CallKind {
    * /v1/records`.
    */
   readonly method: string;
-  /** Whether the client determines the duration, so that it says nothing about the server. */
+  /** True for streams. The client determines their duration, so it does not reflect server latency. */
   readonly isStream: boolean;
 }
 
@@ -77,8 +77,8 @@ export interface ObservedCall {
   received(bytes: number): void;
   sent(bytes: number): void;
   /**
-   * Call this once. `code` is the gRPC status (`OK`, `NOT_FOUND`), the HTTP status (`404`), or for
-   * Kafka `OK` if the request was answered, also with errors of its partitions.
+   * Call this once. `code` is the gRPC status (`OK`, `NOT_FOUND`) or the HTTP status (`404`). For Kafka it is `OK`
+   * whenever a response was sent, even one with partition errors.
    */
   end(code: string, error?: string): void;
 }

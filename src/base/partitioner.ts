@@ -1,4 +1,4 @@
-/** Selects all partitions of a topic, in place of the number of one. */
+/** Used in place of a partition number to select all partitions of a topic. */
 export const ALL_PARTITIONS = "all";
 
 /** How many times the keys of one append are partitioned if the partition count keeps changing. */
@@ -8,8 +8,8 @@ const SEED = 0x9747b28c;
 const MULTIPLIER = 0x5bd1e995;
 
 /**
- * The partition of a key, as Kafka's Java client chooses it. An empty key is a key. Another rule would
- * put the records of one key into two partitions, where they have no order.
+ * Chooses a key's partition as Kafka's Java client does; an empty key is hashed too. Any other rule would spread one
+ * key over two partitions, and lose its ordering.
  */
 export function partitionOfKey(key: Uint8Array, partitionsCount: number): number {
   return (murmur2(key) & 0x7fffffff) % partitionsCount;

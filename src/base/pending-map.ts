@@ -1,9 +1,9 @@
 /**
- * Work that is in progress, by a number that is used once. A value is released when it is deleted.
+ * Tracks in-flight work by single-use numeric ids, and releases each value as soon as it is deleted.
  *
- * A plain `Map` would keep it. V8 replaces the table of a map as entries come and go, and each former
- * table refers to the next. If one of them is in the old generation, the values of all later ones
- * survive until the next full collection: for requests, nearly all memory that they allocate.
+ * A plain `Map` would retain deleted values. V8 replaces a map's backing table as entries come and go, and each old
+ * table points to the next. Once a table reaches the old generation, the values in all later tables survive until the
+ * next full GC. For requests, that is nearly all the memory that they allocate.
  */
 export class PendingMap<Value> {
   readonly #boxes = new Map<number, { value: Value | undefined }>();
@@ -35,7 +35,7 @@ export class PendingMap<Value> {
     return [...this.#boxes.keys()].map((id) => this.take(id) as Value);
   }
 
-  /** In the order in which they were set. As with a `Map`, the loop may add and delete values. */
+  /** Iterates in insertion order. As with a `Map`, the loop may add and delete values. */
   *[Symbol.iterator](): Generator<[number, Value], void> {
     for (const [id, { value }] of this.#boxes) yield [id, value as Value];
   }

@@ -31,8 +31,8 @@ export function printableField(text: string): string {
 }
 
 /**
- * The value of a label. Different texts stay different, because Prometheus drops a sample whose series it has seen: a
- * backslash that looks like the start of an escape is escaped itself. Newlines are left to the text format.
+ * Escapes a metric label value. Distinct inputs must stay distinct, because Prometheus drops duplicate series, so a
+ * backslash that looks like the start of an escape is escaped too. The exposition format escapes newlines.
  */
 export function printableLabel(text: string): string {
   return text.replace(IN_LABEL, escaped);

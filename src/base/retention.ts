@@ -1,7 +1,7 @@
 /**
- * How a retention is written. Released versions gave 0 two meanings: flags and the options of `openLog`
- * keep all records, and the settings of a topic delete all, as in Kafka. So each use of 0 gets a
- * warning, and `unlimited` means the same in both.
+ * Retention values. Released versions gave 0 two meanings: in flags and `openLog` options it keeps all records, but in
+ * topic settings it deletes them all, as in Kafka. Every use of 0 therefore gets a warning, while `unlimited` means the
+ * same everywhere.
  */
 import type { TopicSettings, TopicState } from "./topic.ts";
 
@@ -62,14 +62,16 @@ export type ProgressLookup = (topic: TopicState, partition: number) => readonly 
 
 /** What the leader's retention needs from the consumer groups. */
 export interface RetentionGuard {
-  /** For planning: it can include uncommitted progress. Rejects unless both kinds of groups can be loaded. */
+  /**
+   * Group progress for planning, which may be uncommitted. Rejects unless both Kafka and worker groups can be loaded.
+   */
   estimate(): Promise<ProgressLookup>;
-  /** For logging: it omits the groups that are not loaded. */
+  /** Group progress for logging. Groups that are not loaded are omitted. */
   readonly loadedProgress: ProgressLookup;
   /**
    * Calls `propose` with the committed progress, which is valid only until its first `await`. Resets and new worker
-   * groups of these topics wait until it settles. A Kafka client's commit does not: as in Kafka, it can name a deleted
-   * offset. Rejects like `estimate`.
+   * groups on these topics wait until `propose` settles. Kafka offset commits do not wait, because, as in Kafka, they
+   * may refer to a deleted offset. Rejects like `estimate`.
    */
   removing(
     topics: ReadonlySet<string>,

@@ -25,7 +25,7 @@ export interface LinkedWorker {
   hasResults?(): boolean;
   /** Drops its calls and leases, and makes no call until `resume`. The result tells whether its aborted handlers have returned. */
   suspend(): () => boolean;
-  /** Continues with a server that has none of its earlier state. */
+  /** Resumes the worker after the server has been reset. */
   resume(): void;
 }
 
@@ -41,7 +41,7 @@ export interface LinkedTable {
 export interface LinkedServer {
   readonly resets: number;
   readonly workers: Set<LinkedWorker>;
-  /** This and `onThrown` are missing if the server is of release 0.5.0. */
+  /** `tables` and `onThrown` are absent on a 0.5.0 server. */
   readonly tables?: Set<LinkedTable>;
   /** Called with what a handler has thrown. */
   readonly onThrown?: (thrown: unknown) => void;
@@ -56,7 +56,7 @@ export interface LinkedServer {
 
 const globals = globalThis as { [SERVERS]?: Map<number, LinkedServer> };
 
-/** Returns the function that removes the server again. */
+/** Registers a test server, and returns a function that unregisters it. */
 export function linkTestServer(server: LinkedServer, addresses: readonly string[]): () => void {
   const servers = (globals[SERVERS] ??= new Map<number, LinkedServer>());
   const ports = addresses.map(portOf);

@@ -15,7 +15,7 @@ import { isUnlimited, zeroDeletesAll, zeroRetentions } from "./retention.ts";
 import type { TopicSettings } from "./topic.ts";
 import { utf8Length } from "./utf8.ts";
 
-/** The partitions of a new topic, unless its creator states their number. */
+/** The default partition count of a new topic. */
 export const DEFAULT_PARTITIONS = 1;
 
 /** The value of a setting that is in force for a topic. */
@@ -34,7 +34,7 @@ export function allowsDeletion(settings: TopicSettings): boolean {
   return settingOf(settings, "cleanup.policy").includes("delete");
 }
 
-/** Whether `cleanup.policy` includes `compact`. Rounds also need `compaction.enabled`. */
+/** Whether `cleanup.policy` includes `compact`. Compaction runs only if `compaction.enabled` is set too. */
 export function hasCompactPolicy(settings: TopicSettings): boolean {
   return settingOf(settings, "cleanup.policy").includes("compact");
 }
@@ -47,7 +47,7 @@ export function retentionOf(settings: TopicSettings): TopicRetentionRule {
   };
 }
 
-/** No age and no size reaches 2^53. */
+/** Returns -1 (unlimited) for limits of 2^53 or more, which no age or size can reach. */
 function limitOf(value: string): number {
   const limit = Number(value);
   return limit >= 0 && limit < Number.MAX_SAFE_INTEGER ? limit : -1;
@@ -77,8 +77,8 @@ export function skipsErased(settings: TopicSettings = {}): boolean {
 export const SCHEMA_VALIDATION = "schema.validation";
 
 /**
- * The parts of records that must fit their schemas; undefined if none must. Earlier releases have stored
- * any text under this name, and one that is not accepted now has no effect.
+ * The record parts that are validated against their schemas; undefined if there are none. Earlier releases stored any
+ * string under this name, so an invalid value is ignored.
  */
 export function validatedParts(
   settings: TopicSettings | undefined,
@@ -169,7 +169,7 @@ function truth(value: string): string | undefined {
   return oneOf(value.trim().toLowerCase(), ["true", "false"]);
 }
 
-/** Java's decimal numbers may end with the letter of their type. */
+/** Parses a ratio as Java does, which allows a `d` or `f` suffix. */
 function ratio(value: string): string | undefined {
   const [, digits] =
     /^([+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?)[df]?$/i.exec(value.trim()) ?? [];
@@ -180,8 +180,8 @@ function ratio(value: string): string | undefined {
 const POLICIES = ["delete", "compact"];
 
 /**
- * Release 0.2.0 has stored any text for these. So they keep their spelling, are checked only when they
- * change, and readers must expect invalid values.
+ * Release 0.2.0 stored these settings without validation. They are therefore not normalized, are validated only when
+ * they change, and may be invalid when read.
  */
 export const COMPACTION_SETTINGS: Readonly<Record<CompactionSettingName, EffectiveSetting>> = {
   "compaction.enabled": {
@@ -228,7 +228,10 @@ export const COMPACTION_SETTINGS: Readonly<Record<CompactionSettingName, Effecti
   },
 };
 
-/** The settings with an effect, and what they accept, which is what Kafka accepts, and `unlimited`. */
+/**
+ * The settings that proglog implements. They accept the same values as in Kafka, and retention also accepts
+ * `unlimited`.
+ */
 export const EFFECTIVE_SETTINGS: Readonly<Record<EffectiveSettingName, EffectiveSetting>> = {
   "retention.ms": {
     type: "long",
@@ -339,8 +342,8 @@ export function topicSettingNames(): (EffectiveSettingName | StoredSettingName)[
 }
 
 /**
- * The settings as a topic has them: each value with an effect in its canonical spelling. Throws `INVALID_ARGUMENT` if a
- * value is not accepted, or if there are too many settings.
+ * Validates settings, and normalizes the values of those that proglog implements. Throws `INVALID_ARGUMENT` if a value
+ * is invalid, or if the settings are too large.
  */
 export function checkTopicSettings(given: TopicSettings): TopicSettings {
   const pairs = Object.entries<unknown>(given).map(([name, value]) => [
@@ -366,7 +369,7 @@ function checkValue(name: string, value: unknown): string {
   return parseOrThrow(name, value, setting);
 }
 
-/** A topic can have any text under these names, from a release in which they had no effect. */
+/** These settings are validated only when they change, because releases that ignored them stored any value. */
 function isCheckedWhenNew(name: string): name is EffectiveSettingName {
   return name === SCHEMA_VALIDATION || name === ERASED_RECORDS || name === "retention.unfinished";
 }
@@ -410,7 +413,10 @@ function checkNewCompactionSetting(settings: TopicSettings, name: CompactionSett
 
 const KNOWN_NAMES: ReadonlySet<string> = new Set(topicSettingNames());
 
-/** Without `segment.*`, which only decide how soon records are removed. */
+/**
+ * The settings that are checked for typos. `segment.*` is excluded, because it only affects how soon records are
+ * removed.
+ */
 const EFFECTIVE_BY_LETTERS: ReadonlyMap<string, string> = new Map(
   [...BY_NAME.keys()]
     .filter((name) => !name.startsWith("segment."))
@@ -418,9 +424,9 @@ const EFFECTIVE_BY_LETTERS: ReadonlyMap<string, string> = new Map(
 );
 
 /**
- * Throws `INVALID_ARGUMENT` for a setting that was meant to have an effect, and would have none: a
- * name that is at most one letter from an effective one, or an invalid value for compaction.
- * Programs also store names of their own, and what a topic has already (`present`) stays valid.
+ * Throws `INVALID_ARGUMENT` for a setting that would silently have no effect: a name within one typo of an implemented
+ * setting, or an invalid compaction value. Other unknown names are allowed, because programs store their own metadata.
+ * The topic's existing settings (`present`) stay valid.
  */
 export function checkNewTopicSettings(settings: TopicSettings, present: TopicSettings = {}): void {
   for (const [name, value] of Object.entries(settings)) {
@@ -447,8 +453,8 @@ export function unknownTopicSetting(name: string, meant?: string): string {
 }
 
 /**
- * A warning for a retention of 0, and for each setting that is only stored, up to `storedMax` of these.
- * An empty value removes a setting, and has none.
+ * Returns warnings for a retention of 0, and for up to `storedMax` settings that are stored but have no effect. An
+ * empty value removes a setting, so it gets no warning.
  */
 export function topicSettingNotices(
   settings: TopicSettings,
@@ -475,16 +481,16 @@ export function topicSettingNotices(
 const EXACT = ".exact";
 
 /**
- * The settings as the log stores them. Release 0.2.0 reads them too, so a value that it does not
- * accept has a substitute, and stands under a second name, which 0.2.0 keeps and ignores. It has
- * quotes there, because 0.2.0 drops empty values.
+ * Converts settings to their stored form, which release 0.2.0 must be able to read. A value that 0.2.0 would reject is
+ * replaced by a substitute, and the exact value is stored under a second name, which 0.2.0 preserves and ignores. The
+ * exact value is quoted, because 0.2.0 drops empty values.
  */
 export function settingsToStore(settings: TopicSettings): TopicSettings {
   const stored = { ...settings };
   for (const [name, value] of Object.entries(settings)) {
     const { parse, substitute } = BY_NAME.get(name) ?? {};
     if (parse === undefined || substitute === undefined) continue;
-    // Release 0.2.0 has stored other spellings, such as "007".
+    // Leave non-canonical spellings such as "007" unchanged, because release 0.2.0 stored them.
     if (substitute(value) === value || parse(value) !== value) continue;
     stored[name] = substitute(value);
     stored[name + EXACT] = JSON.stringify(value);

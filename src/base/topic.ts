@@ -13,7 +13,7 @@ import {
   topicsNamedMax,
 } from "./limits.ts";
 
-/** The topic that every log has. Calls that name no topic mean it. */
+/** The topic that every log has. It is used by calls that specify no topic. */
 export const DEFAULT_TOPIC = "default";
 
 /** The id of `default`. The id of every other topic is the index of the entry that created it. */
@@ -38,7 +38,10 @@ export const SCHEMAS_TOPIC = "__proglog_schemas";
 
 const STATE_SETTING = "proglog.state";
 
-/** The server creates `SCHEMAS_TOPIC` with these. Users of 0.3.0 could create a topic with its name. */
+/**
+ * The settings with which the server creates `SCHEMAS_TOPIC`. They distinguish it from a user's topic of the same name,
+ * which 0.3.0 allowed.
+ */
 export const SCHEMAS_TOPIC_SETTINGS: TopicSettings = {
   [STATE_SETTING]: "schemas",
   "cleanup.policy": "compact",
@@ -46,7 +49,10 @@ export const SCHEMAS_TOPIC_SETTINGS: TopicSettings = {
   "segment.bytes": String(schemasSegmentBytes),
 };
 
-/** The server creates `CONSUMERS_TOPIC` with these. Users of 0.2.0 could create a topic with its name. */
+/**
+ * The settings with which the server creates `CONSUMERS_TOPIC`. They distinguish it from a user's topic of the same
+ * name, which 0.2.0 allowed.
+ */
 export const CONSUMERS_TOPIC_SETTINGS: TopicSettings = { [STATE_SETTING]: "consumers" };
 
 /** Giving `CONSUMERS_TOPIC` these settings raises the log to `CONTROLS_LEVEL`. */
@@ -97,7 +103,7 @@ export function allowsOverlap(settings: TopicSettings): boolean {
   return settings[STATE_SETTING] === OVERLAP_SETTINGS[STATE_SETTING];
 }
 
-/** The subject in whose shares the pending records and the markers count. */
+/** The subject whose quotas are charged for the pending records and markers. */
 export function ownerOfDelayed(settings: TopicSettings): string {
   return settings[DELAYED_OWNER] ?? "";
 }
@@ -116,7 +122,7 @@ export function isInternalTopic({
   return name === GROUPS_TOPIC || (isReservedLater(name) && STATE_SETTING in settings);
 }
 
-/** Users of an earlier release can have a topic of their own with such a name. */
+/** Whether the name was reserved only in a later release, so that an ordinary user topic may already have it. */
 function isReservedLater(name: string): boolean {
   return (
     name === CONSUMERS_TOPIC || name === SCHEMAS_TOPIC || sourceIdOfDelayed(name) !== undefined
@@ -133,8 +139,8 @@ export function internalContentOf(name: string): { what: string; command: string
 }
 
 /**
- * Like `isInternalTopic`, for a name. A reserved name is also internal while no topic has it, which is assumed without
- * `topics`.
+ * Like `isInternalTopic`, but by name. A reserved name also counts as internal if no such topic exists, or if `topics`
+ * is omitted.
  */
 export function isInternalName(name: string, topics?: TopicLookup): boolean {
   if (!isReservedLater(name)) return name === GROUPS_TOPIC;
@@ -173,14 +179,14 @@ export interface TopicState {
 /** A position in a partition: its start or end, an offset, or the first record since a time. */
 export type GroupPosition = "start" | "end" | number | Date;
 
-/** The records of a partition; without compaction, its offsets. */
+/** The number of records in a partition. Without compaction, this is the size of its offset range. */
 export function recordsIn({ lowest, next, compaction }: PartitionInfo): number {
   return compaction?.records ?? next - lowest;
 }
 
 /**
- * The end of the last round; 0 without one. A read that has ended before it can lack keys, whose records
- * were replaced by later ones.
+ * The end offset of the last compaction round, or 0 if none has run. A read that stopped before this offset can miss
+ * keys whose records were superseded by later ones.
  */
 export function compactedEndOf({ compaction }: PartitionInfo): number {
   return compaction?.lastRound === undefined ? 0 : compaction.waitingFrom;
@@ -192,7 +198,7 @@ export function deferredUntilOf({ partitions }: TopicInfo): number | undefined {
   return times.length === 0 ? undefined : times.reduce((one, other) => Math.max(one, other));
 }
 
-/** The removed and erased records of a server. */
+/** A server's progress in reclaiming the disk space of removed and erased records. */
 export interface ReclaimStatus {
   /** The disk space that these records still use, and that the server will reclaim. */
   readonly reclaimableBytes: number;
@@ -229,7 +235,7 @@ export function checkTopicNames(names: readonly string[]): void {
   for (const name of names) checkTopicName(name);
 }
 
-/** Throws `INVALID_ARGUMENT` unless a topic can have so many partitions. */
+/** Throws `INVALID_ARGUMENT` for an invalid partition count. */
 export function checkPartitionCount(partitions: number): void {
   if (Number.isSafeInteger(partitions) && partitions >= 1 && partitions <= topicPartitionsMax)
     return;
@@ -265,7 +271,7 @@ function hintAt(similar: string): string {
   return `; did you mean "${similar}"?`;
 }
 
-/** `UNKNOWN_LOG` for a partition that does not exist. `topic` is the one with its name, if any. */
+/** The `UNKNOWN_LOG` error for a missing partition. `topic` is undefined if the whole topic is missing. */
 export function missingPartition(
   of: TopicPartition,
   topic: TopicState | undefined,
@@ -289,7 +295,7 @@ export function unknownPartition(
   );
 }
 
-/** The refusal of an append whose keys were placed for another number of partitions. */
+/** The error for an append whose keys were partitioned with an outdated partition count. */
 export function otherPartitionCount(topic: string, placedFor: number, count: number): ProglogError {
   return new ProglogError(
     "UNKNOWN_LOG",

@@ -1,4 +1,4 @@
-/** What batches and readers know about Kafka's transactions. */
+/** Transaction markers, batch attributes and isolation levels. */
 import type { ProducerIdentity } from "./records/append.ts";
 import { encodeBatch } from "./records/batch-write.ts";
 import {

@@ -16,13 +16,13 @@ export function sleep(clock: Clock, ms: number, signal?: AbortSignal): Promise<v
   });
 }
 
-/** The wait of a client's call: it keeps the process alive, and rejects if the signal is aborted. */
+/** A sleep for client calls: it keeps the process alive, and rejects if the signal is aborted. */
 export async function pause(ms: number, signal?: AbortSignal): Promise<void> {
   await sleep(foregroundClock, ms, signal);
   throwIfAborted(signal);
 }
 
-/** Settles like `work`, or resolves with undefined after `ms`. The work continues then. */
+/** Settles like `work`, or resolves to undefined after `ms`. A timeout does not cancel the work. */
 export function within<T>(clock: Clock, ms: number, work: Promise<T>): Promise<T | undefined> {
   return new Promise((resolve, reject) => {
     const cancel = clock.after(ms, () => resolve(undefined));
@@ -45,7 +45,10 @@ export class Deferred<T> {
   }
 }
 
-/** Enough to reach every maximum. Without a bound, a minimum of 0 would end as `0 * Infinity`. */
+/**
+ * Caps the backoff exponent, high enough to reach any maximum. Without a cap, a minimum of 0 would eventually yield `0
+ * * Infinity`.
+ */
 const DOUBLINGS_MAX = 40;
 
 /**

@@ -1,4 +1,4 @@
-/** Applies to each member of a union, as a spread does. */
+/** Distributes over unions, as an object spread does. */
 type WithFields<Base, Fields> = Base extends unknown ? Omit<Base, keyof Fields> & Fields : never;
 
 /**

@@ -14,8 +14,8 @@ export interface ServerOptions extends CommonOptions, Partial<Record<SettingName
 const NAMES = Object.keys(SETTINGS) as SettingName[];
 
 /**
- * Adds a flag for each setting in `SETTINGS`. The help shows the `usual` ones first. It shows `defaults` in place of
- * those of the table.
+ * Adds a flag for each setting in `SETTINGS`. The help lists the `usual` settings first, and shows `defaults` in place
+ * of the built-in defaults.
  */
 export function addAgentOptions(
   command: Command,

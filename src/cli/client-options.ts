@@ -65,7 +65,7 @@ export interface PartitionsChoice {
   readonly partition?: number | typeof ALL_PARTITIONS | undefined;
 }
 
-/** The topic as the argument of a command, or as `--topic`. The action finds it in its options. */
+/** Accepts the topic either as an argument or as `--topic`. In both cases, the action gets it as `options.topic`. */
 export function addTopicArgument(command: Command, hint = ""): void {
   command
     .argument("[topic]", `name of the topic (default: ${DEFAULT_TOPIC})`, (text) => {
@@ -125,7 +125,7 @@ export function withDefaultPartition<Options extends PartitionsChoice>(
   return options;
 }
 
-/** Earlier names of formats. They are accepted, and not shown. */
+/** Legacy format names, which are still accepted but hidden from the help. */
 const FORMER_FORMATS: ReadonlyMap<string, string> = new Map([
   ["lines", "value"],
   ["ndjson", "json"],
@@ -154,9 +154,9 @@ export function topicName(text: string): string {
   return text;
 }
 
-/** The records of the chosen topic. */
+/** The client's handle for the selected topic and partition. */
 export function topicOf(client: Client, { topic, partition }: TopicChoice, create = false): Topic {
-  // An explicit 0 avoids the warning of the client: the commands print their own.
+  // An explicit partition 0 suppresses the client's warning, because the commands print their own.
   if (topic !== undefined) return client.topic(topic, { partition: partition ?? 0, create });
   if (partition === undefined) return client;
   throw partitionAlone();
@@ -289,7 +289,7 @@ export function addTlsOptions(command: Command): void {
   }
 }
 
-/** The files from flags, else from variables such as `PROGLOG_TLS_CA_FILE`. Undefined: plaintext. */
+/** The TLS files from flags, or else from variables such as `PROGLOG_TLS_CA_FILE`. Returns undefined for plaintext. */
 function tlsOf({ env }: Context, options: ConnectionOptions): ClientTls | undefined {
   const file = (value: string | undefined, flag: string): string | undefined => {
     if (value !== undefined) return typedPath(value, `--${flag}`) || undefined;

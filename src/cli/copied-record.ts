@@ -29,9 +29,8 @@ export function isOversized(record: RecordInput): boolean {
 }
 
 /**
- * A batch for an oversized record. Beyond `recordLimit`, the target accepts it only in a compressed batch that the
- * server does not look into. Throws `RECORD_TOO_LARGE` if it does not fit into one; `where` is the
- * start of the message.
+ * Builds a batch for an oversized record. Above `recordLimit`, the target accepts the record only in a compressed
+ * batch, which the server does not inspect. Throws `RECORD_TOO_LARGE`, prefixed with `where`, if it still does not fit.
  */
 export function oversizedBatch(
   record: RecordInput,
@@ -71,7 +70,7 @@ export function watchOrigins(context: Context): (line: Uint8Array, where: string
     const bytes = Buffer.from(line.buffer, line.byteOffset, line.length);
     const at = bytes.indexOf(PARTITION_FIELD);
     if (at < 0) return false;
-    // A header of this name is followed by a string or null.
+    // Require a number, because a header named "partition" would be followed by a string or null.
     const start = at + PARTITION_FIELD.length;
     if (!/^\d/.test(bytes.toString("latin1", start, start + 1))) return false;
     warn(

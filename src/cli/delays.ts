@@ -40,7 +40,7 @@ export function addDelayOptions(command: Command): void {
   );
 }
 
-/** Undefined without any of the flags. */
+/** The scheduling options from the flags; undefined if none of the flags is set. */
 export function scheduleOf(choice: DelayChoice): ScheduleOptions | undefined {
   const { delay: delayMs, at, cron, timeZone, id, dedupeId, dedupeWindow: dedupeMs } = choice;
   const time = delayMs ?? at ?? cron;

@@ -1,6 +1,6 @@
 /**
- * Finds the erased records in the source of a copy. A read returns them as blank records, which a producer can
- * also write, and those must be copied.
+ * Finds the erased records in the source of a mirror or export. Reads return them as blank records, but producers can
+ * write blank records too, and those must still be copied.
  */
 import { hasErasedRecords, isCompressed, isGapBatch, MAY_BE_INCOMPLETE, ProglogError } from "#base";
 import type { DecodedRecord, SearchOptions } from "#base";

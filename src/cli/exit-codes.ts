@@ -27,7 +27,7 @@ const BY_ERROR: Readonly<Partial<Record<ErrorCode, number>>> = {
   CONFIGURATION: EXIT.configuration,
 };
 
-/** Errors that are not in the table end with `EXIT.failed`. */
+/** The exit code for an error. The default is `EXIT.failed`. */
 export function exitCodeOf(code: ErrorCode): number {
   return BY_ERROR[code] ?? EXIT.failed;
 }

@@ -16,7 +16,7 @@ export const HELP: HelpConfiguration = {
     const options = Help.prototype.visibleOptions.call(this, command);
     return options.toSorted((a, b) => rankOf(a) - rankOf(b));
   },
-  // Commander would order the groups by all options as they were added.
+  // Order the groups by the sorted options. By default, Commander uses the order in which options were added.
   groupItems(this: Help, _added, visible, groupOf) {
     return new Help().groupItems(visible, visible, groupOf);
   },

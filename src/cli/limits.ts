@@ -1,11 +1,14 @@
 import { partitionsMax, topicSettingsBytesMax } from "../base/limits.ts";
 
-/** The time to write the last log lines when the process stops. */
+/** How long an exiting process waits for its last log lines to be written. */
 export const lastLinesTimeoutMs = 2_000;
 
-/** A line of an export that describes a topic. Each byte of its settings can become an escape of six characters. */
+/**
+ * The maximum size of an export line that describes a topic. Each byte of its settings can become a six-character
+ * escape.
+ */
 export const exportMarkBytesMax: number = 8 * topicSettingsBytesMax;
-/** The partitions of an export. A log can have a few more than `partitionsMax`, in its reserve. */
+/** The maximum number of partitions in an export. A log can slightly exceed `partitionsMax` by using its reserve. */
 export const exportPartitionsMax: number = 2 * partitionsMax;
 /** How many times an export reads one partition, if compaction rounds keep advancing past the export's end offset. */
 export const exportReadsMax = 8;
@@ -27,7 +30,7 @@ export const mirrorSentBytesMax: number = 16 * 2 ** 20;
 export const mirrorPartitionSentBytesMin: number = 256 * 1024;
 /** The overhead charged for each unacknowledged record: about the memory of its promises. */
 export const mirrorSentRecordBytes = 512;
-/** How often `mirror` looks for added partitions, and for new records in those without a stream. */
+/** How often `mirror` polls for new partitions, and for new records in partitions that it is not streaming. */
 export const mirrorPollMs = 500;
 /** How often `mirror` reads the end of the source, to show the lag. */
 export const mirrorLagMs = 1_000;
@@ -43,10 +46,13 @@ export const heldNoticeMs = 2_000;
 /** A mirror appends gaps together with the batches between them, up to this size and number per append. */
 export const mirrorPiecesBytesMax: number = 512 * 1024;
 export const mirrorPiecesMax = 512;
-/** Consecutive erased records that a copy handles in one call. A mirror of `default` checks as many when it resumes. */
+/**
+ * The maximum consecutive erased records that a mirror or import handles per call. A mirror of `default` rechecks this
+ * many records when it resumes.
+ */
 export const erasedRunRecordsMax = 1_000;
 
-/** The open transactions that a description names for one topic. */
+/** The maximum number of open transactions that `describe` lists per topic. */
 export const describedTransactionsMax = 5;
 /** After this time, a topic's description is printed without its open transactions. */
 export const describeTransactionsTimeoutMs = 10_000;
@@ -64,10 +70,12 @@ export const schemaInputBytesMax: number = 256 * 1024 * 1024;
 /** The default of `--timeout`. */
 export const timeoutSecondsDefault = 10;
 
-/** After this time without an acknowledgement, a warning says which server is not answering. */
+/** After this long without an acknowledgement, `produce` warns that the server is not responding. */
 export const produceSilenceWarningMs = 2_000;
 
-/** The servers of `proglog dev`. They share one process, and more of them show nothing new. */
+/**
+ * The maximum `--replicas` for `proglog dev`. The servers share one process, and more would demonstrate nothing new.
+ */
 export const devReplicasMax = 9;
 
 /** Two signals within this time count as one: npm forwards Ctrl-C to its child, which has already received it. */

@@ -1,4 +1,4 @@
-/** The partition of a command that destroys records by their offsets. */
+/** Selects the partition for commands that delete or erase records by offset. */
 import type { Command } from "commander";
 import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "#base";
 import type { TopicPartition } from "#base";

@@ -13,7 +13,7 @@ import type { Context } from "./run.ts";
 export interface HeldTopic {
   readonly topic: string;
   readonly partitions: readonly { readonly partition: number; readonly stable: number }[];
-  /** The oldest ones. Null if the server does not list them, or not for the caller. */
+  /** The oldest open transactions. Null if the server cannot list them, or the caller lacks permission. */
   readonly transactions: readonly ListedTransaction[] | null;
   readonly advice: string;
 }
@@ -38,8 +38,8 @@ export async function heldInTopic(
     stable !== undefined && isRead(partition) ? [{ partition, stable }] : [],
   );
   if (partitions.length === 0) return [];
-  // The server decides who may see transactional ids. Only the leader lists them, and a description
-  // must also work without one.
+  // Ignore errors: the caller may lack permission to see transactional ids, and only the leader lists them, while
+  // `describe` must also work without a leader.
   const signal = AbortSignal.any([
     context.signal,
     AbortSignal.timeout(limits.describeTransactionsTimeoutMs),

@@ -1,4 +1,4 @@
-/** What the commands of operators share. */
+/** Helpers shared by the administrative commands. */
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
 import { keyOf, SETTINGS } from "#agent";
@@ -90,7 +90,7 @@ export function retentionBytesOption(text: string): Option {
   return new Option("--retention-bytes <size>", text).argParser(setting("retentionBytes"));
 }
 
-/** The earlier spelling of `--retention`, which needs no unit. It is accepted, and not shown. */
+/** The legacy form of `--retention`, which needs no unit. It is still accepted but hidden from the help. */
 export function retentionMsOption(): Option {
   return new Option("--retention-ms <duration>")
     .argParser(setting("retentionMs"))
@@ -98,12 +98,14 @@ export function retentionMsOption(): Option {
     .hideHelp();
 }
 
-/** A delay or a window, in milliseconds. */
+/** Parses a delay or a time window into milliseconds. */
 export function withUnit(text: string): number {
   return parseDuration(text, DURATION);
 }
 
-/** A number alone would mean milliseconds, so `30` instead of `30d` would delete all records. */
+/**
+ * Requires a unit, because a bare number would mean milliseconds, and `30` instead of `30d` would delete all records.
+ */
 function parseDuration(text: string, expected: string): number {
   const result = SETTINGS.retentionMs.schema.safeParse(text);
   if (!result.success || isUnlimited(text)) {

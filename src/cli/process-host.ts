@@ -63,7 +63,7 @@ function ignore(): void {
   // A listener replaces the default action of a signal or an error.
 }
 
-/** The used part of Node's internal handle for TCP sockets. */
+/** The subset of Node's internal TCP binding that `onReaderGone` uses. */
 interface TcpBinding {
   readonly TCP: new (type: number) => { open(descriptor: number): number };
   readonly constants: { readonly SOCKET: number };

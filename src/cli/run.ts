@@ -12,7 +12,7 @@ export interface CommonOptions {
   readonly json?: boolean;
 }
 
-/** What a command gets from `runWork`. */
+/** The context that `runWork` passes to a command. */
 export interface Context {
   /** Aborted by the first termination signal, and when standard output can no longer be written. */
   readonly signal: AbortSignal;
@@ -37,7 +37,7 @@ export interface Context {
   readonly exit: (code: number) => void;
 }
 
-/** The work of a command. It can resolve to an exit code; without one, it has succeeded. */
+/** A command's implementation. It may resolve to an exit code; the default is success. */
 export type Work = (context: Context) => Promise<void> | Promise<number | undefined>;
 export type Run = (options: CommonOptions, work: Work) => Promise<void>;
 
@@ -103,8 +103,8 @@ async function outcomeOf(
 }
 
 /**
- * Node ends a process only after its output is written. If nothing reads standard error, a server would never end,
- * so the remaining lines are dropped after `limits.lastLinesTimeoutMs`.
+ * Node exits only after its output is flushed. If nothing reads stderr, a server would never exit, so the remaining
+ * lines are dropped after `limits.lastLinesTimeoutMs`.
  */
 async function finishStandardError(host: Host, exitCode: number): Promise<void> {
   const { stderr } = host;
@@ -115,7 +115,7 @@ async function finishStandardError(host: Host, exitCode: number): Promise<void> 
     host.exit(exitCode);
 }
 
-/** Reasons of an aborted signal; work that throws its signal's reason throws one of them. */
+/** `ReaderGone` and `Interrupted` are the reasons with which a command's signal is aborted. */
 class ReaderGone extends ProglogError {
   constructor() {
     super("CANCELLED", "standard output is closed");
@@ -158,7 +158,7 @@ function linesOf({ code, message, cause, details: { lowest, highest } }: Proglog
   if (cause instanceof AggregateError && code === "CONFIGURATION") {
     return cause.errors.map((problem) => ProglogError.from(problem).message);
   }
-  // Other messages name their own range.
+  // Only the generic out-of-range message lacks the log's offset range.
   const lacksRange = code === "OFFSET_OUT_OF_RANGE" && message.includes(outOfRangeMessage(""));
   if (!lacksRange || lowest === undefined || highest === undefined) return [message];
   return [`${message}; the log has ${offsetsInWords(Number(lowest), Number(highest) + 1)}`];

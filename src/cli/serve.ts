@@ -13,7 +13,7 @@ import { version } from "./version.ts";
  */
 const BUFFER_POOL_BYTES = 8 * 1024;
 
-/** Runs `serve` or `serveCluster`. A signal that ends them is a success, even during the start of a server. */
+/** Runs `serve` or `serveCluster`. Shutdown by a signal counts as success, even during startup. */
 export async function untilSignal(context: Context, work: () => Promise<void>): Promise<void> {
   if (context.ownsProcess) {
     letHeapGrow();
@@ -34,7 +34,7 @@ export async function serve(
   access?: DevSecurity,
 ): Promise<void> {
   const { signal, json, terminal, exit, env } = context;
-  // After a failed fsync nothing may be acknowledged or written, so the process ends without a shutdown.
+  // After a failed fsync nothing may be acknowledged or written, so the process exits without a graceful shutdown.
   const onFailure = (error: ProglogError): void => exit(context.report(error));
   const settings: AgentConfig = json ? { ...config, logFormat: "json" } : config;
   const options = { logs: context.stderr, version: version(), onFailure, signal, env };

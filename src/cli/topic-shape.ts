@@ -1,4 +1,4 @@
-/** What commands need to know of a topic before they read, write or copy it. */
+/** Topic lookups and warnings for the commands that read, write or copy a topic. */
 import {
   checkNewTopicSettings,
   DEFAULT_TOPIC,
@@ -16,7 +16,7 @@ import { notice } from "./output/notice.ts";
 import { namesInWords } from "./output/words.ts";
 import type { Context } from "./run.ts";
 
-/** All that is needed to create a topic again. */
+/** Everything needed to recreate a topic. */
 export interface TopicShape {
   readonly name: string;
   readonly partitions: number;
@@ -89,7 +89,7 @@ export async function endOf(log: Topic, signal: AbortSignal): Promise<number> {
   }
 }
 
-/** Without `--partition`, a command uses only the first partition, which looks like lost or misplaced records. */
+/** Warns that without `--partition` only partition 0 is used, which could look like lost or misplaced records. */
 export async function noticeOfPartitions(
   context: Context,
   client: Client,
@@ -133,8 +133,8 @@ export function noticeOfDefault(
 }
 
 /**
- * The topic for a copy. It is compacted only if the original is, and lacks the invalid settings that release 0.2.0 has
- * stored, which a new topic rejects.
+ * The shape with which to create a copy of a topic. It is compacted only if the original is. Invalid settings stored by
+ * release 0.2.0 are dropped, because a new topic would reject them.
  */
 export function creatable(context: Context, original: TopicShape): TopicShape {
   const { name, partitions } = original;

@@ -57,7 +57,7 @@ const OTHER_VARIABLES = new Set([
   "PROGLOG_REQUIRE_ALL",
 ]);
 
-/** Messages show the beginning of a value, which is enough to recognise it. */
+/** Error messages truncate values to this length, which is enough to recognise them. */
 const SHOWN_CHARS_MAX = 80;
 
 /** Expands `~`, and finds out whether a path exists. */
@@ -72,7 +72,7 @@ interface Given {
   readonly source: string;
 }
 
-/** The values of all sources so far, and their problems. */
+/** The values and errors collected from the sources read so far. */
 interface Gathered {
   readonly given: Map<SettingName, Given>;
   readonly problems: string[];
@@ -108,8 +108,8 @@ export async function loadConfig(sources: ConfigSources): Promise<AgentConfig> {
 }
 
 /**
- * Finds numbers that could delete data by surprise, and returns the warnings. It needs the values as they
- * were written: in `completeConfig`, `30ms` is already 30, and `unlimited` is 0.
+ * Checks for numbers that could delete data unexpectedly, and returns the warnings. It needs the raw values, because by
+ * the time `completeConfig` runs, `30ms` is already 30 and `unlimited` is 0.
  */
 function checkAmbiguous({ given, problems }: Gathered): string[] {
   const warnings: string[] = [];
@@ -136,7 +136,7 @@ export function completeConfig(settings: Partial<AgentConfig>): AgentConfig {
   return finish(gathered);
 }
 
-/** Removes quotes and spaces around values, and expands `~`. Values from a program are not changed. */
+/** Strips surrounding quotes and spaces, and expands `~`. `completeConfig` skips this step. */
 function readAsMeant({ given, problems }: Gathered): void {
   for (const [name, { value, source }] of given) {
     if (typeof value !== "string") continue;
@@ -166,7 +166,7 @@ async function readConfigFile(file: string): Promise<unknown> {
   if (isProperties(text)) return text;
   try {
     if (file.toLowerCase().endsWith(".json")) return JSON.parse(text);
-    // Loaded only if there is such a file, to start faster.
+    // The YAML parser is loaded lazily, to speed up startup.
     const { parse } = await import("yaml");
     // The parser's warnings would print lines of the file, which may be secret, on standard error.
     return parse(text, { logLevel: "error" });

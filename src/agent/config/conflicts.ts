@@ -51,9 +51,9 @@ export function* conflictsOf(config: AgentConfig): Generator<string> {
     if (config[name] === "" || config[name] === false || config[needed] !== "") continue;
     yield `--${keyOf(name)} is given without --${keyOf(needed)}: set both`;
   }
-  // Without TLS, clients have no names, so the access list denies all their calls. It does not apply to other
-  // servers, which are identified by certificates only: any server could join and read all records. A server
-  // without others on loopback may start, because it rejects all clients and all other servers.
+  // Without TLS, clients have no identity, so the ACL denies all their calls. But the ACL does not cover peers, which
+  // are authenticated only by certificates, so any server could join and read all records. A standalone server on
+  // loopback may still start, because it rejects all clients and peers.
   const isAlone = isLoopback(host) && config.startJoinAddrs.length === 0;
   if (config.aclPolicyFile !== "" && !hasTls && !isAlone) {
     yield (
@@ -171,7 +171,7 @@ function* archiveProblems(config: AgentConfig): Generator<string> {
   if (archiveRestore && archive === "") {
     yield "--archive-restore is given without --archive: set both";
   }
-  // A new server of a cluster must get the log from the others. A take-over would end their archiving.
+  // A server that joins a cluster must get the log from its peers. Taking over the archive would stop their uploads.
   if (archiveRestore && hasOthers(config)) {
     yield (
       "--archive-restore is for a single server, but --start-join-addrs names others: remove one of " +
@@ -225,7 +225,10 @@ const ADVERTISED: readonly Advertised[] = [
   "advertiseKafkaAddr",
   "advertiseKafkaExternalAddr",
 ];
-/** Other servers connect to these. Clients may all be on this machine, so their addresses may be loopback. */
+/**
+ * The advertised addresses that peers connect to. Client-facing addresses may be loopback, because all clients may be
+ * on this machine.
+ */
 const FOR_SERVERS: readonly Advertised[] = ["advertiseRpcAddr", "advertiseGossipAddr"];
 
 /**
@@ -257,7 +260,7 @@ function* sharedWithGossip(config: AgentConfig): Generator<string> {
   const { advertiseGossipAddr, bindAddr } = config;
   const gossipAddr = advertiseGossipAddr || bindAddr;
   const setting = advertiseGossipAddr === "" ? "--bind-addr" : "--advertise-gossip-addr";
-  // Port 0 stands for any free port, so it cannot be the same as another one.
+  // Port 0 means any free port, so it cannot conflict.
   if (parseAddress(gossipAddr)?.port === 0) return;
   for (const name of ADVERTISED) {
     if (name === "advertiseGossipAddr" || config[name] !== gossipAddr) continue;

@@ -30,8 +30,8 @@ export function defaultDataDir(): string {
 }
 
 /**
- * Logs a warning if a reboot may delete the data, if data in the former directory is not used, or if the name of the
- * directory has quotes, spaces or `~`, which version 0.1.0 did not remove from the setting.
+ * Warns if a reboot may delete the data, if data in the 0.1.0 default directory is being ignored, or if the directory
+ * name contains quotes, spaces or `~`, which version 0.1.0 took literally.
  */
 export function warnOfFormerDataDir(dataDir: string, observer: Observer): void {
   if (asMeant(dataDir) !== dataDir || dataDir.startsWith("~")) {
@@ -72,15 +72,18 @@ function formerDataDir(): string {
   return path.resolve(tmpdir(), "proglog");
 }
 
-/** A directory that denies access may have data, unless its parent is hidden too, as in another user's home directory. */
+/**
+ * An inaccessible directory is assumed to contain data, unless its parent is hidden too, as in another user's home
+ * directory.
+ */
 function hasData(directory: string): boolean {
   const ifDenied = pathExists(path.dirname(directory));
   return DATA_FILES.some((name) => pathExists(path.join(directory, name), ifDenied));
 }
 
 /**
- * Why the former directory may not be used; undefined if it may. All users can create files in the temporary directory,
- * so the checks are stricter than for a directory that the operator has set.
+ * The reason why the 0.1.0 default directory is unsafe to use, if any. All users can create files in the temporary
+ * directory, so the checks are stricter than for a directory that the operator configured.
  */
 function whyNotOurs(directory: string): string | undefined {
   const user = process.geteuid?.();

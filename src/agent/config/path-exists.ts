@@ -12,8 +12,8 @@ const ABSENT: readonly unknown[] = [
 ];
 
 /**
- * Unlike `existsSync`, this throws `STORAGE_FAILED` for a read error, which must not send the server to another data
- * directory. Returns `ifDenied` if this user may not search a parent directory.
+ * Unlike `existsSync`, this throws `STORAGE_FAILED` on an I/O error, so that the server does not fall back to a
+ * different data directory. Returns `ifDenied` if this user may not search a parent directory.
  */
 export function pathExists(path: string, ifDenied: boolean = false): boolean {
   try {

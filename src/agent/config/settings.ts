@@ -24,7 +24,7 @@ export interface AgentConfig {
   readonly bindAddr: string;
   /** 0: any free port. */
   readonly rpcPort: number;
-  /** 0: no port for HTTP alone; `auto`: any free port. */
+  /** 0: no dedicated HTTP port; `auto`: any free port. */
   readonly httpPort: number | "auto";
   /** 0: off; `auto`: any free port. */
   readonly healthPort: number | "auto";
@@ -62,18 +62,18 @@ export interface AgentConfig {
   readonly serverTlsCertFile: string;
   readonly serverTlsKeyFile: string;
   readonly serverTlsCaFile: string;
-  /** The same for connections between servers. */
+  /** The PEM files for connections between servers. */
   readonly peerTlsCertFile: string;
   readonly peerTlsKeyFile: string;
   readonly peerTlsCaFile: string;
   /** All servers may use the same certificate. */
   readonly peerTlsShared: boolean;
-  /** Casbin files. Without a model, the built-in one applies; without a policy, there is no access list. */
+  /** Casbin files. Without a model, the built-in one applies; without a policy, there is no ACL. */
   readonly aclModelFile: string;
   readonly aclPolicyFile: string;
   readonly aclAudit: "denied" | "all";
   readonly bootstrap: boolean;
-  /** 0: this server does not wait for others to create a cluster with them. */
+  /** The number of servers to wait for before bootstrapping a cluster together. 0: off. */
   readonly bootstrapExpect: number;
   /** In milliseconds. 0: only an operator removes servers. */
   readonly autopilotRemoveAfter: number;
@@ -123,7 +123,7 @@ export interface AgentConfig {
   readonly compactionKeyTableBytes: number;
   /** `s3://bucket/prefix` or a directory. Empty: none. */
   readonly archive: string;
-  /** In milliseconds, both. */
+  /** The interval and the retention are in milliseconds. */
   readonly archiveInterval: number;
   readonly archiveRetention: number;
   readonly archiveRestore: boolean;
@@ -167,8 +167,8 @@ export interface Setting<T> {
   /** A limit beyond which records are deleted. 0 means no limit, and gets a warning. */
   readonly isRetention?: boolean;
   /**
-   * For a duration that decides when data is deleted, and has no unit in its name: what happens to a
-   * number without a unit that is less than a second. `30` is rarely meant as milliseconds.
+   * Whether a unitless number below 1000 is an error or a warning, because `30` rarely means milliseconds. Set for
+   * durations that control data deletion and have no unit in their name.
    */
   readonly withoutUnit?: "refuse" | "warn";
 }

@@ -8,8 +8,8 @@ import {
 } from "#base";
 
 /**
- * The types of settings. Each accepts the text of a flag or a variable, and the numbers, booleans and lists of a file or
- * a program. Errors say what is expected.
+ * Parses one type of setting. It accepts strings from flags and environment variables, as well as numbers, booleans and
+ * arrays from a file or a program. Errors state what is expected.
  */
 export interface ValueSchema<T> {
   safeParse(given: unknown): Parsed<T>;
@@ -71,7 +71,7 @@ export const ratio: ValueSchema<number | "auto"> = value(
   },
 );
 
-/** A whole number; the empty text is 0. */
+/** A non-negative integer. The empty string means 0. */
 export function count(max: number): ValueSchema<number> {
   return value(`a number from 0 to ${max}`, (given) =>
     given === "" ? 0 : between(0, max, wholeNumber(given)),
@@ -154,7 +154,7 @@ export function bytes(
   );
 }
 
-/** Node's own flags count in MiB, so a small number is a forgotten unit. */
+/** Node's own memory flags are in MiB, so a size below 1 MiB is rejected as a forgotten unit. */
 export const memorySize: ValueSchema<number> = value(
   "a memory size with a unit such as MiB or GiB, like 256MiB, or 0 for the container's limit",
   (given) => {
@@ -180,7 +180,7 @@ export const duration: ValueSchema<number> = value(
   (given) => withUnit(given, MILLISECONDS),
 );
 
-/** The limits of a retention. `unlimited` becomes 0. */
+/** Retention limits. `unlimited` is parsed as 0. */
 export const retentionDuration: ValueSchema<number> = value(
   "a duration: milliseconds, a number with ms, s, m, h, d or w, or unlimited",
   (given) => (isUnlimited(given) ? 0 : withUnit(given, MILLISECONDS)),
@@ -234,14 +234,14 @@ function readAddress(given: unknown): string | undefined {
 
 export const address: ValueSchema<string> = value("an address: host:port", readAddress);
 
-/** An address, or the empty text. */
+/** An address, or the empty string. */
 export const optionalAddress: ValueSchema<string> = value("an address: host:port", (given) =>
   given === "" ? given : readAddress(given),
 );
 
 type ListSchema = ValueSchema<readonly string[]>;
 
-/** An array, or text with commas. One invalid item makes the list invalid. */
+/** An array or a comma-separated string. One invalid item makes the whole list invalid. */
 function list(expected: string, readItem: (given: string) => string | undefined): ListSchema {
   return value(expected, (given) => {
     const parts: unknown = typeof given === "string" ? given.split(",") : given;

@@ -27,8 +27,8 @@ function times(a: number, b: number): number {
 }
 
 /**
- * The CRC-32 of two parts in a row, from the checksum of each. Given the checksum of both as `second`, it returns
- * that of the second part.
+ * Combines the CRC-32s of two parts into the CRC-32 of their concatenation. If `second` is the checksum of the
+ * concatenation instead, the result is the checksum of the second part.
  */
 export function crc32Concat(first: number, second: number, secondBytes: number): number {
   let moved = first;

@@ -3,7 +3,7 @@ import { FOLD_CODE } from "./fold-code.ts";
 
 /** Below this size, the table alone is as fast. */
 export const FOLD_BYTES_MIN = 512;
-/** The input is copied in pieces of this size, which stay in the processor's cache. */
+/** The input is copied in chunks of this size, which fit into the CPU cache. */
 export const FOLD_BYTES_MAX: number = 256 * 1024;
 
 /**
@@ -22,10 +22,13 @@ export const FOR_CRC32: number = DIVISOR_BYTES;
 const DEGREE = 209;
 /** With steps of a whole vector, loads are aligned and the division is fastest. */
 const LONG_STEP_BYTES = 16;
-/** From this size on, a division with long steps comes first. */
+/** Inputs of at least this size are first divided with vector-sized steps. */
 const LONG_BYTES_MIN = 3 * DEGREE * LONG_STEP_BYTES;
 
-/** Two areas of the memory, each after almost 4 KiB that stay zero. A division goes from one to the other. */
+/**
+ * Two regions of WebAssembly memory, each preceded by almost 4 KiB of zeros. A division reads from one region and
+ * writes its remainder to the other.
+ */
 const SMALL_AREA = 4_096;
 const LARGE_AREA = 12_288;
 
@@ -40,7 +43,7 @@ interface FoldExports {
   ) => number;
 }
 
-/** The compiler has no declarations of WebAssembly without those of browsers. */
+/** TypeScript declares WebAssembly only in its browser libraries, so the needed parts are declared here. */
 declare const WebAssembly: {
   readonly Module: new (code: Uint8Array) => object;
   readonly Instance: new (module: object) => { readonly exports: FoldExports };
@@ -90,8 +93,8 @@ export class Folder {
   }
 
   /**
-   * Computes bytes that take a CRC register from 0 to the value to which `piece` takes it from `crc`.
-   * The piece has from `FOLD_BYTES_MIN` to `FOLD_BYTES_MAX` bytes.
+   * Reduces `piece` to a shorter byte sequence whose CRC, starting from a zero register, equals the CRC of `piece`
+   * starting from `crc`. The input must be `FOLD_BYTES_MIN` to `FOLD_BYTES_MAX` bytes long.
    */
   fold(divisor: number, crc: number, piece: Uint8Array): void {
     const { view } = this;

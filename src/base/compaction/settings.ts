@@ -24,7 +24,9 @@ export const KAFKA_NOTE = "proglog.kafka.";
 
 /** A value of 2^53 or more is `Infinity`. */
 export interface CompactionRule {
-  /** `segment.bytes`: a round is due if this many bytes wait, and they are `dirtyRatioMin` of the partition. */
+  /**
+   * `segment.bytes`: a round is due once this many bytes are uncompacted and make up `dirtyRatioMin` of the partition.
+   */
   readonly segmentBytes: number;
   /** `min.cleanable.dirty.ratio`, from 0 to 1. */
   readonly dirtyRatioMin: number;
@@ -41,13 +43,13 @@ export interface CompactionRule {
 export type TopicCompaction =
   /** The policy lacks `compact`. */
   | { readonly state: "none" }
-  /** It has `compact`, but not `compaction.enabled=true`. */
+  /** The policy includes `compact`, but `compaction.enabled` is not true. */
   | { readonly state: "disabled" }
   /** Release 0.2.0 has stored a value that cannot be used. `problem` names it. */
   | { readonly state: "invalid"; readonly problem: string }
   | { readonly state: "enabled"; readonly rule: CompactionRule };
 
-/** Only the state `enabled` allows rounds. */
+/** A topic's compaction state. Compaction runs only in the state `enabled`. */
 export function compactionOf(settings: TopicSettings): TopicCompaction {
   if (!hasCompactPolicy(settings)) return { state: "none" };
   if (!isEnabled(settings)) return { state: "disabled" };
@@ -90,7 +92,7 @@ export function withCompactionState(
   wanted: TopicSettings,
   present: TopicSettings = {},
 ): TopicSettings {
-  // The values are not checked yet, and a program in JavaScript can give anything.
+  // The values are not validated yet, and JavaScript callers can pass any type.
   if (typeof (wanted["cleanup.policy"] ?? "") !== "string") return wanted;
   const isCompact = hasCompactPolicy(wanted);
   if (isCompact === hasCompactPolicy(present)) return wanted;
@@ -120,13 +122,13 @@ export function storedSettings({
 
 /** The minimum time for which a topic's tombstones stay readable. `undefined` stands for the topic `default`. */
 export function tombstoneMsOf(topic: TopicInfo | undefined): number {
-  // A topic that is no longer compacted can still lack tombstones.
+  // Check the partitions instead of the policy, because earlier compaction may already have removed tombstones.
   if (topic?.partitions.some((each) => each.compaction !== undefined) !== true) return Infinity;
   const { parse, fallback } = COMPACTION_SETTINGS["delete.retention.ms"];
   return Number(parse(topic.settings["delete.retention.ms"] ?? "") ?? fallback);
 }
 
-/** For a new topic that gets the records of another: it is compacted only if the original is. */
+/** The settings for a copy of a topic. The copy is compacted only if the original is. */
 export function settingsOfCopy(original: TopicSettings): TopicSettings {
   const { state } = compactionOf(original);
   const settings = withoutNotes(withoutShownExpiry(original));

@@ -40,7 +40,7 @@ export function checkPendingCall(
   checkSchedule({ topic: topic || DEFAULT_TOPIC, changes });
 }
 
-/** The change that the output of a handler asks for. */
+/** Converts a handler's delayed output to a `ScheduleChange`. */
 export function changeOfOutput(
   { record, partition }: Pick<ScheduleChange, "record" | "partition">,
   { id, delayMs, atMs, cancel }: Delay,

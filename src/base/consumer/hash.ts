@@ -2,7 +2,10 @@
 
 const TWO_TO_32 = 4294967296;
 
-/** The name of a key's lane. The result is stored, so this must never change. Colliding keys merely share a lane. */
+/**
+ * Hashes a key to the id of its lane. The result is stored, so it must never change. Colliding keys merely share a
+ * lane.
+ */
 export function hashBytes(bytes: Uint8Array, start: number, end: number): number {
   let low = 0x811c9dc5;
   let high = end - start;
@@ -30,7 +33,7 @@ function joined(low: number, high: number): number {
   return (mixed(high ^ first) >>> 11) * TWO_TO_32 + (first >>> 0);
 }
 
-/** Lets each bit affect all others, with the constants of MurmurHash3's last step. */
+/** An avalanche step, with the constants of MurmurHash3's finalizer. */
 function mixed(word: number): number {
   const once = Math.imul(word ^ (word >>> 16), 0x85ebca6b);
   const twice = Math.imul(once ^ (once >>> 13), 0xc2b2ae35);

@@ -8,7 +8,10 @@ import type { RecordInput } from "../records/append.ts";
 import type { RecordHeader } from "../records/batch.ts";
 
 const LINK = "proglog-trace-link";
-/** The fields that every version of W3C Trace Context begins with. A longer header must not double a record's size. */
+/**
+ * The length of the fields common to all W3C Trace Context versions. Only this prefix is copied, so that a long header
+ * cannot double a record's size.
+ */
 const PARENT_BYTES = 55;
 
 /** A record without a trace stays unchanged. */

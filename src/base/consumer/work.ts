@@ -1,10 +1,9 @@
 /**
- * The call `Work`, by which a worker reports results and takes leases. The types of its messages
- * are generated from `log.proto`. These are the values that programs get in another form.
+ * Types for the `Work` call, by which a worker reports results and acquires leases. Most are generated from
+ * `log.proto`; this file has those whose in-memory form differs.
  *
- * A *group* is a name and a topic, with its progress. A *lane* is the unfinished records that must keep
- * their order: those of one key, or of one partition. A *lease* gives the front of a lane to one worker
- * for a time.
+ * A *group* is a name and a topic, with its progress. A *lane* holds the unfinished records of one key or partition,
+ * which must stay in order. A *lease* gives the head of a lane to one worker for a limited time.
  */
 import type { ProglogError } from "../errors.ts";
 import type { ConsumerOrder, WorkRequest } from "../gen/messages.ts";
@@ -17,7 +16,9 @@ export const CONSUMER_ORDERS: readonly ConsumerOrder[] = ["key", "partition", "n
 /** Where a new group begins. A list has one offset for each partition. */
 export type ConsumerStart = "start" | "end" | Date | readonly number[];
 
-/** A record that is appended in the entry that finishes the handled record, and therefore once. */
+/**
+ * A handler's output. It is appended in the same entry that finishes the handled record, and therefore exactly once.
+ */
 export interface WorkOutput {
   readonly topic: string;
   /** Default: the partition of the key; for a record without a key, any. */
@@ -27,7 +28,7 @@ export interface WorkOutput {
   readonly delay?: Delay | undefined;
 }
 
-/** Whether a call has one of the limits that servers of 0.3.0 do not know. */
+/** Whether the request sets a limit that 0.3.0 servers do not support. */
 export function hasWorkLimits({ maxRecords, settings }: WorkRequest): boolean {
   return (maxRecords ?? settings.ratePerSecond ?? settings.groupConcurrency) !== undefined;
 }
@@ -53,6 +54,8 @@ export interface LeasedRecord {
 /** A result that was not applied as it was sent. The worker no longer has the lease. */
 export interface WorkRefusal {
   readonly lease: string;
-  /** `LEASE_LOST`, or why an output cannot be appended. In that case, the record has failed. */
+  /**
+   * Either `LEASE_LOST`, or the reason why an output could not be appended, in which case the record counts as failed.
+   */
   readonly error: ProglogError;
 }

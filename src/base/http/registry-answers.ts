@@ -35,7 +35,7 @@ export function registryJson({ status, body }: RegistryAnswer): unknown {
     json = JSON.parse(body) as object | null;
     if (status === 200) return json;
   } catch {
-    // A proxy or another kind of server has answered.
+    // The body is not JSON, so the response came from a proxy or another kind of server.
   }
   const { message, error_code: number = status } = json ?? {};
   throw new ProglogError(
@@ -47,7 +47,7 @@ export function registryJson({ status, body }: RegistryAnswer): unknown {
   );
 }
 
-/** For `catch`: undefined if the subject, or its own level or mode, does not exist. */
+/** A `catch` handler that returns undefined if the subject, or its compatibility level or mode, does not exist. */
 export function ifUnregistered(caught: unknown): undefined {
   if (/^4040[189]$/.test(ProglogError.from(caught).details["error_code"] ?? "")) return undefined;
   throw caught;

@@ -17,18 +17,18 @@ export function refuseDelayOption(call: string, name: string, value: unknown): v
   throw rejected(`${call} would ignore the option "${name}", and append at once: ${ADVICE}`);
 }
 
-/** Such as `dealyMs` or `deley`. */
+/** Detects typos such as `dealyMs` or `deley`. */
 function isMistyped(name: string): boolean {
   return nearest(name, ["delay", "delayMs"], 1) !== undefined;
 }
 
-/** A field `at` in the past is the time of an event, and no delay. */
+/** Whether a record field looks like a misplaced delay. An `at` in the past is an event time, not a delay. */
 export function isDelayField(name: string, value: unknown): boolean {
   if (name !== "at") return Boolean(value) && FIELD.test(name);
   return (typeof value === "number" || value instanceof Date) && Number(value) > Date.now();
 }
 
-/** Throws `INVALID_ARGUMENT`. */
+/** Throws `INVALID_ARGUMENT` if a record field looks like a misplaced delay. */
 export function refuseDelayField(name: string, value: unknown): void {
   if (!isDelayField(name, value)) return;
   throw rejected(`the field "${name}" of a record would be ignored, and not delay it: ${ADVICE}`);

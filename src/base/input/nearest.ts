@@ -15,8 +15,8 @@ export function nearest(
 }
 
 /**
- * The number of letters to add, remove, replace or swap with a neighbour (optimal string alignment
- * distance). Returns `limit` if there are at least so many.
+ * The optimal string alignment distance: the number of insertions, deletions, substitutions and adjacent swaps. It may
+ * stop early and return `limit` once the distance reaches it.
  */
 function editDistance(a: string, b: string, limit: number): number {
   let beforeLast: number[] = [];
@@ -32,7 +32,7 @@ function editDistance(a: string, b: string, limit: number): number {
       row.push(least);
       leastOfRow = Math.min(leastOfRow, least);
     }
-    // Each later row is at least as large as the least of the two before it.
+    // A row's minimum is never below that of the previous two rows, so the distance cannot fall under the limit.
     if (leastOfRow >= limit && Math.min(...last) >= limit) return limit;
     [beforeLast, last] = [last, row];
   }

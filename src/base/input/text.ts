@@ -1,7 +1,7 @@
 /**
- * Decodes text from users. It may be UTF-8 with or without a byte-order mark, or UTF-16 with one
- * (the Unicode Standard, section 23.8). Anything else is refused with the reason, because a guess
- * could store or apply something different from what an editor shows.
+ * Decodes user-supplied text: UTF-8 with or without a byte-order mark, or UTF-16 with one (the Unicode Standard,
+ * section 23.8). Anything else is rejected, because a guess could store or apply something different from what an
+ * editor shows.
  */
 import { concatBytes } from "../bytes.ts";
 import { ProglogError } from "../errors.ts";
@@ -16,7 +16,7 @@ const START_BYTES = 4;
 const SNIFFED_BYTES = 64;
 const NEWLINE = 0x0a;
 const RETURN = 0x0d;
-/** Node's types declare only the value. */
+/** Node's types declare `TextDecoder` only as a value, not as a type. */
 type Decoder = InstanceType<typeof TextDecoder>;
 
 const NOTHING: Uint8Array = new Uint8Array(0);
@@ -43,7 +43,7 @@ export class TextBytes {
   push(chunk: Uint8Array): Uint8Array {
     if (this.#start === undefined) return this.#utf8(chunk, true);
     const start = this.#start.length === 0 ? chunk : concatBytes([this.#start, chunk]);
-    // A short line is returned at once, because an interactive user may type nothing else for now.
+    // A short line is returned immediately, because an interactive user may not type more for a while.
     const isLine = start.includes(NEWLINE) && !start.includes(0);
     if (start.length < START_BYTES && !isLine) {
       this.#start = start.slice();

@@ -29,7 +29,7 @@ const CONTROL = /\p{Cc}/u;
  * exactly as typed is kept. Throws `CONFIGURATION` for text that cannot be a path.
  */
 export function pathAsMeant(typed: string, { home, exists }: FileLookups): string {
-  // The message must not contain the key.
+  // Do not quote the value, because it may be a private key.
   if (typed.includes("-----BEGIN"))
     throw misconfigured("this is the text of a PEM file: give its path");
   if (typed === "" || exists(typed)) return typed;

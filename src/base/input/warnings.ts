@@ -4,7 +4,7 @@ import { nearest } from "./nearest.ts";
 import { unknownOptions } from "./unknown-options.ts";
 
 const FIELDS: readonly string[] = ["value", "key", "headers", "timestampMs"];
-/** A program that appends a record which it has read does not expect these to be kept. */
+/** Fields that reads add to a record. They get no warning when a program appends a record that it has read. */
 const FIELDS_OF_READ: readonly string[] = [
   "offset",
   "term",
@@ -14,10 +14,7 @@ const FIELDS_OF_READ: readonly string[] = [
   "attempt",
 ];
 
-/**
- * Warnings about input that is ignored. Such input is no error, because released versions accepted it.
- * Each warning is emitted once.
- */
+/** Warns about ignored input, once per warning. Such input is not an error, because released versions accepted it. */
 export class Warnings {
   readonly #emit: (text: string) => void;
   readonly #emitted = new Set<string>();
@@ -33,7 +30,7 @@ export class Warnings {
     this.#emit(text);
   }
 
-  /** `call` starts the message, for example `connect()`. Valid options cost no allocation. */
+  /** Warns about unknown options. `call`, such as `connect()`, starts the message. Valid options cost no allocation. */
   ofOptions(call: string, options: object, known: Readonly<Record<string, true>>): void {
     for (const name in options) {
       if (known[name] === true || !this.#isNew(`${call} ${name}`)) continue;
@@ -59,7 +56,10 @@ export class Warnings {
     this.ofOptions(call, options, known);
   }
 
-  /** `topicCall` is the call that selects a topic, for example `client.topic`. Throws for a delay. */
+  /**
+   * Warns about unknown record fields, and throws for a misplaced delay. `topicCall` names the call that selects a
+   * topic, such as `client.topic`.
+   */
   ofFields(record: unknown, topicCall: string): void {
     if (typeof record !== "object" || Array.isArray(record) || ArrayBuffer.isView(record)) return;
     for (const name in record) {

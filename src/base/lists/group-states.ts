@@ -1,12 +1,12 @@
-/** How the command line and the console read the description of a group. */
+/** Helpers that the CLI and the console share to interpret a group description. */
 import type { GroupLane, GroupLaneState, GroupSummary } from "../gen/messages.ts";
 
-/** The keys whose first record is failing. A postponed record waits on purpose. */
+/** The number of keys whose first record is failing. Postponed records are excluded, because they wait on purpose. */
 export function stuckKeysOf(group: Pick<GroupSummary, "waitingLanes" | "postponedLanes">): number {
   return group.waitingLanes - (group.postponedLanes ?? 0);
 }
 
-/** A leader of release 0.3 does not name the state. */
+/** The lane's state. A 0.3 leader does not report it, so it is then inferred from the other fields. */
 export function laneStateOf({ state, worker, failures, expiries }: GroupLane): GroupLaneState {
   if (state !== undefined) return state;
   if (worker !== null) return "running";

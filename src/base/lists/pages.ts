@@ -13,7 +13,7 @@ export type ListQuery = Omit<GetTopicTotalsRequest, "sort"> & {
   readonly sort?: string | undefined;
 };
 
-/** The number by which each order sorts a row. */
+/** The numeric sort key for each sort order. */
 export const TOPIC_SORTS: Readonly<
   Record<TopicSort, (row: Pick<TopicTotals, "partitions" | "records" | "sizeBytes">) => number>
 > = {
@@ -42,9 +42,9 @@ interface SortPosition {
   readonly value: number;
 }
 
-/** Selects one page from rows that arrive in any order. It keeps at most twice as many. */
+/** Selects one page from rows that arrive in any order, holding at most two pages in memory. */
 export class PageSelector<Row extends SortPosition> {
-  /** The rows that were added, also those of other pages. */
+  /** The number of rows added, including those outside this page. */
   matches = 0;
   readonly #prefix: string;
   readonly #part: string;

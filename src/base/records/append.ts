@@ -3,7 +3,7 @@ import type { Span } from "../observer.ts";
 import type { TopicPartition } from "../topic.ts";
 import type { RecordHeader } from "./batch.ts";
 
-/** Identifies an append of an idempotent producer, so that a repetition is recognised. */
+/** Identifies an idempotent producer's append, so that a retry can be deduplicated. */
 export interface ProducerStamp {
   readonly id: number;
   readonly epoch: number;
@@ -17,8 +17,8 @@ export interface ProducerIdentity {
 }
 
 /**
- * Shared by appends that must keep their order, such as those of a client stream. After one has
- * failed, later ones are refused, so that a client can send them again in order without gaps.
+ * Shared by appends that must stay in order, such as those on one client stream. Once an append fails, later ones are
+ * rejected, so that the client can resend them in order without gaps.
  */
 export interface AppendStream {
   /** The error of the first failed append. */
@@ -29,9 +29,7 @@ export interface AppendStream {
 
 /** The client that appends. Used for producers and to forward the append. */
 export interface AppendOrigin {
-  /**
-   * The subject in the access list. It has permission to append, and its producers belong to it.
-   */
+  /** The ACL subject. It is authorized to append, and owns the producers that it creates. */
   readonly subject: string;
   /** The client's deadline in milliseconds since 1970; undefined if there is none. */
   readonly deadlineMs: number | undefined;
@@ -70,18 +68,16 @@ export interface AppendOptions {
   readonly to?: AppendTarget | undefined;
   readonly stamp?: ProducerStamp | undefined;
   /**
-   * Kafka's rule for producers: one that the log does not know is accepted with its epoch and
-   * sequence, and so is a higher epoch that begins with sequence 0. Otherwise these are
-   * `UNKNOWN_PRODUCER`. Such an append is never forwarded: another server than the leader rejects it
-   * with `NOT_LEADER`.
+   * Applies Kafka's rule: an unknown producer is accepted with its epoch and sequence, and so is a higher epoch that
+   * starts at sequence 0. Without this option, both fail with `UNKNOWN_PRODUCER`. Such an append is never forwarded, so
+   * a follower rejects it with `NOT_LEADER`.
    */
   readonly adoptsProducer?: boolean | undefined;
-  /** The leader has built the batches of this append to several topics, and has applied their limits of size. It is never forwarded. */
+  /** Marks a multi-topic append whose batches the leader built and size-checked itself. It is never forwarded. */
   readonly isOfServer?: boolean | undefined;
   /**
-   * Only with this may a batch be transactional, or have the id of a transactional producer. Such an
-   * append is never forwarded. Without `adoptsProducer`, the first batch that the log knows of the
-   * producer in a partition must have the sequence 0.
+   * Required for a batch that is transactional or carries a transactional producer's id. Such an append is never
+   * forwarded. Without `adoptsProducer`, the producer's first known batch in a partition must have sequence 0.
    */
   readonly transaction?: TransactionalAppend | undefined;
   /** The server has packed this batch from single records: those with the timestamp 0 get the time of the append. */
@@ -96,8 +92,8 @@ export interface AppendOptions {
   readonly span?: Span | undefined;
   readonly origin?: AppendOrigin | undefined;
   /**
-   * The leader does not check the records against schemas: the server has done that, or has written them
-   * itself. It is not forwarded.
+   * Skips schema validation, because the server has already validated the records or wrote them itself. This option is
+   * not forwarded.
    */
   readonly isChecked?: boolean | undefined;
 }
@@ -109,7 +105,7 @@ export interface RecordValidator {
    * costly. The batch can have any codec.
    */
   checkBatch(topic: string, batch: Uint8Array, subject: string): Promise<void>;
-  /** The errors of all such records, by their positions. */
+  /** Like `checkBatch`, but returns the error for each rejected record, keyed by its position. */
   checkRecords(
     topic: string,
     records: readonly RecordInput[],

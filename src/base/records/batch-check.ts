@@ -35,7 +35,7 @@ export function validateBatch(bytes: Uint8Array, options: ReadBatchOptions = {})
   return header;
 }
 
-/** Validates a batch without compression like `validateBatch`, and corrects its newest time. */
+/** Validates an uncompressed batch like `validateBatch`, and corrects its `maxTimestamp`. */
 export function admitBatch(
   bytes: Uint8Array,
   isTransactional = false,
@@ -172,14 +172,14 @@ const VARINT_BYTES_MAX = 10;
 const RECORD_OVERHEAD_BYTES_MAX = VARINT_BYTES_MAX * (2 * recordHeadersMax + 8);
 
 /**
- * Validates the records of a compressed batch during decompression, like `validateBatch`. It keeps
- * only one record and one piece in memory, and an invalid record ends the decompression early.
+ * Validates a compressed batch's records during decompression, like `validateBatch`. It holds only one record and one
+ * chunk in memory, and an invalid record stops the decompression early.
  */
 export class PiecewiseCheck {
   readonly #cursor: RecordCursor = new RecordCursor();
   readonly #visit: (cursor: RecordCursor) => void;
   readonly #recordLimit: number;
-  /** The start of the next record, in the received pieces. */
+  /** The chunks received so far for the next record. */
   #parts: Uint8Array[] = [];
   /** The bytes received since the start of the next record. */
   #bytes = 0;
@@ -200,11 +200,11 @@ export class PiecewiseCheck {
     this.#cursor.openInPieces(header);
   }
 
-  /** Validates all records that end in this piece. Throws the errors of `validateBatch`. */
+  /** Validates all records that end in this chunk. Throws the same errors as `validateBatch`. */
   add(piece: Uint8Array): void {
     this.#bytes += piece.length;
-    // For a record that is too large, only the first bytes are kept, because it may also be
-    // truncated.
+    // An oversized record's bytes are counted but not kept. It is not rejected yet, because it may turn out to be
+    // truncated, which is a different error.
     if (!this.#isTooLarge) this.#parts.push(piece);
     if (this.#bytes < this.#neededBytes) return;
     if (this.#isTooLarge) throw recordTooLarge(this.#neededBytes, this.#recordLimit);
@@ -212,8 +212,7 @@ export class PiecewiseCheck {
   }
 
   /**
-   * Validates the rest after all pieces. Throws `CORRUPT_BATCH` for missing records or additional
-   * bytes.
+   * Validates the remaining bytes after the last chunk. Throws `CORRUPT_BATCH` for missing records or trailing bytes.
    */
   end(): void {
     const cursor = this.#cursor;
@@ -241,7 +240,7 @@ export class PiecewiseCheck {
         this.#neededBytes = size;
         break;
       }
-      // `next` refuses an invalid length and bytes after the last record.
+      // `next` throws for an invalid length, and for bytes after the last record.
       if (cursor.next()) this.#checkAndVisit();
     }
     this.#bytes = cursor.unreadBytes;

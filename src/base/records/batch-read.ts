@@ -29,7 +29,7 @@ export interface DecodedRecord {
 }
 
 export interface ReadBatchOptions {
-  /** If undefined, compressed batches are refused with `UNSUPPORTED_COMPRESSION`. */
+  /** If undefined, compressed batches are rejected with `UNSUPPORTED_COMPRESSION`. */
   readonly inflate?: Inflate | undefined;
 }
 

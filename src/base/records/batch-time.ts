@@ -1,4 +1,4 @@
-/** The times in the header of a batch that the log sets, as Kafka's broker does. */
+/** Sets the timestamps in a batch header, as a Kafka broker does. */
 import { setInt64 } from "./batch-write.ts";
 import { BATCH_ATTRIBUTES, BATCH_CRC_START } from "./batch.ts";
 import type { BatchHeader } from "./batch.ts";
@@ -9,18 +9,18 @@ export function stampAppendTime(batch: Uint8Array, appendedAt: number): void {
   writeTime(batch, appendedAt, BATCH_ATTRIBUTES.logAppendTime);
 }
 
-/** Sets the time of a batch whose records all have the same one, in place. */
+/** Sets the timestamp, in place, of a batch whose records all share one timestamp. */
 export function stampUniformTime(batch: Uint8Array, timeMs: number): void {
   setInt64(new DataView(batch.buffer, batch.byteOffset, batch.length), 27, timeMs);
   writeTime(batch, timeMs, 0);
 }
 
-/** Corrects the newest time in the header, in place: some producers leave it out. */
+/** Corrects the header's `maxTimestamp` in place, because some producers do not set it. */
 export function correctNewestTime(batch: Uint8Array, header: BatchHeader, newestMs: number): void {
   if (header.maxTimestamp !== newestMs) writeTime(batch, newestMs, 0);
 }
 
-/** Whether the newest time in a header is before that of the first record, and so cannot be right. */
+/** Whether the header's `maxTimestamp` is earlier than the first record's timestamp, and so must be wrong. */
 export function lacksNewestTime({ attributes, baseTimestamp, maxTimestamp }: BatchHeader): boolean {
   return (attributes & BATCH_ATTRIBUTES.logAppendTime) === 0 && maxTimestamp < baseTimestamp;
 }

@@ -28,10 +28,7 @@ const NO_STAMP: ProducerStamp = { id: -1, epoch: -1, sequence: -1 };
 export interface BatchBuilderOptions {
   /** The initial capacity, so that a batch of known size does not need to grow. */
   readonly capacityBytes?: number;
-  /**
-   * A batch with records accepts no further one beyond this size. An empty batch accepts any valid
-   * record.
-   */
+  /** A non-empty batch does not grow beyond this size. An empty batch accepts any valid record. */
   readonly bytesMax?: number;
   /** The largest valid record. Default: `limits.recordBytesMax`. */
   readonly recordBytesMax?: number | undefined;
@@ -172,10 +169,7 @@ export class BatchBuilder {
   }
 }
 
-/**
- * A copy of a batch with another block of records, and with other attributes for codec and erased
- * records. Everything else stays.
- */
+/** Copies a batch, replacing only its records and its codec and `erased` attributes. */
 export function replaceRecords(
   batch: Uint8Array,
   block: Uint8Array,

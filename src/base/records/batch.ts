@@ -40,7 +40,7 @@ export const BATCH_ATTRIBUTES = {
   control: 0x20,
   /** The bits that clients may set. */
   knownMask: 0x3f,
-  /** Only in an emptied batch, which no client gets: a compacted copy has its surviving records. */
+  /** Set only on emptied batches, which clients never see: the surviving records are in a compacted copy. */
   compacted: 0x2000,
   /** Set by the log: records of the batch were erased. Kafka does not define this bit. */
   erased: 0x4000,
@@ -84,10 +84,7 @@ export interface InflateInPiecesOptions {
   readonly codec?: number | undefined;
   /** Rejects with `BATCH_TOO_LARGE` if the result is larger. */
   readonly bytesMax: number;
-  /**
-   * Called with each piece in order, in separate turns of the event loop. An exception ends the
-   * decompression.
-   */
+  /** Called with each chunk in order, in separate event loop turns. Throwing stops the decompression. */
   readonly take: (piece: Uint8Array) => void;
   /** Subjects are served round robin if blocks have to wait. */
   readonly subject?: string | undefined;
@@ -158,7 +155,7 @@ export function recordTooLarge(bytes: number, recordBytesMax: number): ProglogEr
   );
 }
 
-/** A decoder that stops at the limit does not know `count`. */
+/** `count` is optional, because a decoder that stops at the limit does not know the total. */
 export function tooManyHeaders(count?: number): ProglogError {
   return invalid(
     `a record has ${count ?? "too many"} headers; at most ${recordHeadersMax} are allowed`,
@@ -244,9 +241,8 @@ export function isIncompleteBatch(batch: Uint8Array): boolean {
 }
 
 /**
- * A batch without its records, which were removed. The offsets, the number of records, the
- * producer's stamp and the bits of transactions stay, because the state of a log depends on them. In
- * place of the checksum, it has the size that the batch had when it was appended: `formerBytes`.
+ * Strips a batch down to its header. The offsets, record count, producer stamp and transaction bits are kept, because
+ * the log's state depends on them. The checksum field is reused for the batch's original size, `formerBytes`.
  */
 export function emptyBatch(
   batch: Uint8Array,
@@ -264,7 +260,7 @@ export function emptyBatch(
   return emptied;
 }
 
-/** Whether the records of a batch are removed. A gap batch has none either, but is not removed. */
+/** Whether `emptyBatch` removed the batch's records. False for a gap batch, although it has no records either. */
 export function isEmptiedBatch(batch: Uint8Array): boolean {
   return batch.length === BATCH_OVERHEAD_BYTES && !hasErasedRecords(batch);
 }

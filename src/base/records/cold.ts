@@ -16,12 +16,14 @@ export interface ColdSpan {
 /** A read needs a cold segment. If no caller handles it, the client gets `UNAVAILABLE`. */
 export class ColdRead extends ProglogError {
   /**
-   * Resolves when the read can be repeated. Rejects with `UNAVAILABLE` if the store fails or is too slow.
-   * If it has lost the records, the repeated read throws `DATA_LOSS`. The signal ends only the wait.
-   * The read-ahead ends at the offset `limit`.
+   * Resolves when the read can be retried. Rejects with `UNAVAILABLE` if the object store fails or is too slow. If the
+   * store has lost the records, the retried read throws `DATA_LOSS`. The signal cancels only the wait. Read-ahead stops
+   * at the offset `limit`.
    */
   readonly fetch: (subject: string, signal?: AbortSignal, limit?: number) => Promise<void>;
-  /** What is known without a download about the partition's records in that segment, in the order of offsets. */
+  /**
+   * The partition's offset and timestamp ranges in the cold segment, in offset order. The segment is not downloaded.
+   */
   readonly spans: () => Promise<readonly ColdSpan[]>;
   /** The records were appended no later than this, in ms since 1970. */
   readonly appendedByMs: number;
@@ -38,7 +40,10 @@ export class ColdRead extends ProglogError {
   }
 }
 
-/** For each message that advises a tiered server to give up its disk. Servers evict at different times. */
+/**
+ * Added to every message that advises discarding a tiered server's disk. Servers evict segments at different times, so
+ * that disk may hold the last copy.
+ */
 export const LAST_COPY_ADVICE =
   "First run proglog archive verify: while the archive is damaged, keep the data of this disk, which may have the last copy";
 

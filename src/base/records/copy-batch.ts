@@ -140,9 +140,9 @@ export class CopyBatchBuilder {
   }
 
   /**
-   * Batches without compression from `nextOffset` to the offset after the last record. The last one
-   * has the records, and any others are gap batches. There must be a record. Only a copy that is never
-   * stored may have a `storedCrc`: see `storedCrcOf`.
+   * Returns uncompressed batches that cover `nextOffset` through the last record. The final batch holds the records,
+   * and any earlier ones are gap batches. The builder must not be empty. Pass `storedCrc` only for a copy that is never
+   * stored: see `storedCrcOf`.
    */
   finish(leaderEpoch: number, storedCrc?: number): Uint8Array[] {
     assert(this.#count > 0, "a batch has at least one record");

@@ -3,7 +3,7 @@ import { stampUniformTime } from "./batch-time.ts";
 import { encodeBatch } from "./batch-write.ts";
 import { readBatchHeader } from "./batch.ts";
 
-/** An uncompressed batch with `nowMs` in place of each timestamp 0. It may be changed in place. */
+/** Replaces each zero timestamp in an uncompressed batch with `nowMs`. May modify the batch in place. */
 export function withDefaultTime(batch: Uint8Array, nowMs: number): Uint8Array {
   const header = readBatchHeader(batch);
   if (header.maxTimestamp === 0) {

@@ -5,7 +5,7 @@ import type { TopicPartition } from "../topic.ts";
 import { getUtf8 } from "../utf8.ts";
 
 interface Data {
-  /** A pending record has none. */
+  /** Absent for a delayed record that is still pending. */
   readonly offset?: number;
   readonly value: Uint8Array | null;
 }

@@ -71,7 +71,7 @@ export interface SearchRequest extends SearchQuery {
   readonly decode?: boolean | undefined;
 }
 
-/** What a search tells about a record, besides its content. */
+/** Metadata about a record that a search found. */
 export interface FoundFacts {
   readonly partition: number;
   /** The size of key, value and headers in the log. */

@@ -62,7 +62,7 @@ function toBytes(field: string | Uint8Array | null, name: string, utf8: Utf8): U
   throw rejected(message);
 }
 
-/** Throws `INVALID_ARGUMENT` for a value of another shape, which JavaScript programs can pass. */
+/** Throws `INVALID_ARGUMENT` unless the argument can be a record. JavaScript callers can pass anything. */
 export function checkRecordShape(record: unknown): void {
   const isArray = Array.isArray(record);
   if (typeof record === "object" && record !== null && !isArray && !ArrayBuffer.isView(record))

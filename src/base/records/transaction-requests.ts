@@ -4,8 +4,8 @@ import type { TopicPartition } from "../topic.ts";
 import type { ProducerIdentity } from "./append.ts";
 
 /**
- * Why the leader refused a request or a batch of a transaction: `details.reason` of the error, which
- * also has `notAppended`. The numbers are Kafka's error codes.
+ * Why the leader rejected a transactional request or batch. It is sent as the error's `details.reason`, and the error
+ * has `notAppended` set. The numbers are Kafka's error codes.
  */
 export type TransactionRefusal =
   /** A server of the cluster has a version without transactions (53). */
@@ -18,7 +18,7 @@ export type TransactionRefusal =
   | "invalid-timeout"
   /** The transactional id is unknown, or has another producer id (49). */
   | "unknown-producer"
-  /** Another epoch is the current one (90 or 47). */
+  /** The producer's epoch is not the current epoch (90 or 47). */
   | "fenced"
   /** The request needs an open transaction, or an added partition, or contradicts the last result (48). */
   | "invalid-state"
@@ -37,14 +37,14 @@ export function transactionRefusalOf(error: ProglogError): TransactionRefusal | 
   return error.details["reason"] as TransactionRefusal | undefined;
 }
 
-/** The connection of a producer. The field changes when it closes. */
+/** A producer's connection. `isConnected` becomes false when it closes. */
 export interface TransactionClient {
   readonly isConnected: boolean;
 }
 
 interface TransactionRequest {
   readonly transactionalId: string;
-  /** A full table drops the ids of connected clients last. */
+  /** When the table of transactional ids is full, the ids of connected clients are evicted last. */
   readonly client?: TransactionClient | undefined;
   /**
    * The number of the client's connection; the server numbers them as it accepts them, from 1. A request on an older
@@ -56,9 +56,9 @@ interface TransactionRequest {
 
 export interface InitTransactions extends TransactionRequest {
   readonly timeoutMs: number;
-  /** What this server allows. Default: `limits.transactionTimeoutMsMax`. */
+  /** The longest timeout that this server allows. Default: `limits.transactionTimeoutMsMax`. */
   readonly timeoutMsMax?: number | undefined;
-  /** The identity that the client has; undefined if it has just started. */
+  /** The client's current producer id and epoch; undefined if it has just started. */
   readonly producer?: ProducerIdentity | undefined;
   /** The caller may administer the cluster: for another subject's id, it fences the producer and clears the owner. */
   readonly isOperator?: boolean | undefined;
@@ -81,14 +81,14 @@ export interface AddTransactionOffsets extends TransactionRequest {
 export interface EndTransaction extends TransactionRequest {
   readonly producer: ProducerIdentity;
   readonly commit: boolean;
-  /** Transaction version 2: the end raises the epoch. */
+  /** In transaction version 2, ending a transaction bumps the epoch. */
   readonly raisesEpoch: boolean;
 }
 
 /** An operator's abort. It also raises the epoch, like a timeout. */
 export interface AbortTransaction {
   readonly transactionalId: string;
-  /** `TransactionInfo.open.firstIndex`: aborts only this transaction. Undefined: whichever is open. */
+  /** If set, aborts only the transaction with this `TransactionInfo.open.firstIndex`, instead of whichever is open. */
   readonly firstIndex?: number | undefined;
 }
 
@@ -109,7 +109,7 @@ export interface OpenTransactionInfo {
   readonly firstIndex: number;
   /** Milliseconds since 1970, by the clock of the leader at that time. */
   readonly startedAtMs: number;
-  /** Without those of deleted topics. `firstOffset` is undefined until a partition has a batch. */
+  /** Excludes partitions of deleted topics. `firstOffset` is undefined until a partition has a batch. */
   readonly partitions: readonly (TopicPartition & { readonly firstOffset: number | undefined })[];
   readonly hasOffsets: boolean;
 }

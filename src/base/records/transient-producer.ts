@@ -10,7 +10,7 @@ import { producerNameBytesMax } from "../limits.ts";
  */
 export const TRANSIENT_PRODUCER_NAME: string = "*".repeat(producerNameBytesMax + 1);
 
-/** Far above the log indexes that other producers have as their ids. */
+/** Transient ids start far above other producers' ids, which are log indexes. */
 export const TRANSIENT_PRODUCER_ID_MIN: number = 2 ** 52;
 const TRANSIENT_PRODUCER_ID_END = TRANSIENT_PRODUCER_ID_MIN + 2 ** 51;
 

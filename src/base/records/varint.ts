@@ -1,6 +1,6 @@
 /**
- * Zigzag varints as in Protocol Buffers and Kafka: seven bits per byte, low bits first, with the
- * sign in the lowest bit. Values are safe integers; others are refused.
+ * Zigzag varints as in Protocol Buffers and Kafka: seven bits per byte, low bits first, with the sign in the lowest
+ * bit. Values that are not safe integers are rejected.
  */
 
 /** Below this, a zigzag varint fits into 31 bits, so that fast bit operations are exact. */
@@ -75,7 +75,7 @@ export class VarintReader {
   #readLong(first: number): number {
     let magnitude = (first & 127) >>> 1;
     let scale = 64;
-    // Ten bytes hold 64 bits. Values above 2^53 are refused below.
+    // Ten bytes hold 64 bits. Values above 2^53 are rejected below.
     for (let count = 1; count < 10 && this.at < this.end; count++) {
       const byte = this.bytes[this.at++] as number;
       magnitude += (byte & 127) * scale;

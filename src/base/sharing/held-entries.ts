@@ -1,7 +1,6 @@
 /**
- * The bytes of entries above `entryPayloadBytesMax` that this process is reading from a disk, or keeps for
- * followers, and of entries that it has fetched from an archive. Also the memory of the threads for schemas, of the
- * windows that readers share, and of the batches that are being decoded. All of it belongs to no connection. The
- * memory meter reads this count, because it is in a higher layer than the code that holds them.
+ * Counts memory that belongs to no connection: entries above `entryPayloadBytesMax` that are being read from disk or
+ * kept for followers, entries fetched from an archive, schema threads, shared read windows, and batches being decoded.
+ * The counter lives here because the memory meter is in a higher layer than the code that holds this memory.
  */
 export const heldEntries: { bytes: number } = { bytes: 0 };

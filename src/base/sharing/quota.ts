@@ -2,10 +2,10 @@ import { shareOfFree } from "../limits.ts";
 import { UsageBySubject } from "./usage-by-subject.ts";
 
 /**
- * The part of its share that a subject uses; above 1, it has too much. `room` is what the other subjects
- * have left. The share is used up when `used = part × (room − used)`, so the largest user is refused first,
- * and leaves room for the next one, however many there are. Switches share their buffers by this rule:
- * Choudhury and Hahne, "Dynamic queue length thresholds", 1998.
+ * The fraction of its fair share that a subject uses; above 1, it is over quota. `room` is the capacity not used by
+ * other subjects. The share is exhausted when `used = part × (room − used)`, so the heaviest user is rejected first,
+ * and some capacity always remains for the next. Network switches share buffers by this rule: Choudhury and Hahne,
+ * "Dynamic queue length thresholds", 1998.
  */
 export function shareRatio(used: number, room: number, part: number): number {
   return room <= 0 ? Infinity : (used * (1 + part)) / (room * part);
@@ -19,7 +19,7 @@ export function usedRatio(
   total: number,
   part: number = shareOfFree,
 ): number {
-  // Clients without names cannot be told apart, so they may take everything.
+  // Anonymous clients cannot be told apart, so together they may use the full capacity.
   return subject === "" ? total / max : shareRatio(used, max - (total - used), part);
 }
 
@@ -35,7 +35,7 @@ export class Quota extends UsageBySubject {
     this.#part = part;
   }
 
-  /** The part of its share that a subject would use with `more`. */
+  /** The fraction of its share that a subject would use after acquiring `more`. */
   ratioOf(subject: string, more = 0): number {
     return usedRatio(subject, this.of(subject) + more, this.max, this.total + more, this.#part);
   }

@@ -4,7 +4,7 @@ import { usedRatio } from "./quota.ts";
 interface Line<T> {
   subject: string;
   readonly items: Deque<T>;
-  /** The quanta that the subject has used in advance. */
+  /** The quanta charged to the subject that it has not yet paid off by yielding a turn. */
   used: number;
 }
 
@@ -56,7 +56,7 @@ export class RoundRobinQueue<T> {
     return this.#order.peek()?.items.peek();
   }
 
-  /** The item at this distance behind the next one, of the same subject. */
+  /** The current subject's item at `distance` from the head of its queue. */
   behind(distance: number): T | undefined {
     return this.#order.peek()?.items.at(distance);
   }
@@ -80,7 +80,7 @@ export class RoundRobinQueue<T> {
     return item;
   }
 
-  /** Counts work for the next item, which stays in the queue. */
+  /** Charges `cost` to the next item's subject, without dequeuing the item. */
   charge(cost: number): void {
     const line = this.#order.peek();
     if (line === undefined || this.#order.length === 1) return;
@@ -99,7 +99,7 @@ export class RoundRobinQueue<T> {
     for (const { items } of this.#order) yield items.peek() as T;
   }
 
-  /** By subject, not in the order of service. */
+  /** Iterates subject by subject, which is not the order in which items are served. */
   *[Symbol.iterator](): Generator<T, void> {
     for (const { items } of this.#order) yield* items;
   }

@@ -4,9 +4,9 @@ import { RoundRobinQueue } from "./round-robin-queue.ts";
 
 export interface SemaphoreOptions {
   /**
-   * The slots that one subject with a name can hold, so that its slow tasks leave some for others. Default:
-   * what a `Quota` gives to a subject alone, rounded up. So up to 3 slots are only served round robin: to keep one of
-   * them free would cost a single subject a third or half of its concurrency.
+   * The maximum slots per authenticated subject, so that its slow tasks cannot block everyone else. The default is a
+   * lone subject's share under `Quota`, rounded up. With up to 3 slots, none is therefore reserved, because that would
+   * cost a lone subject a third or half of its concurrency.
    */
   readonly perSubjectMax?: number;
 }
@@ -30,12 +30,12 @@ export class Semaphore {
       options.perSubjectMax ?? Math.ceil((runningMax * shareOfFree) / (1 + shareOfFree));
   }
 
-  /** The slots that a subject holds, and its tasks that wait. */
+  /** The number of slots that a subject holds, plus its waiting tasks. */
   countOf(subject: string): number {
     return this.#running.of(subject) + this.#waiters.lengthOf(subject);
   }
 
-  /** Whether a further task is within the subject's share of `waitingMax`. The caller refuses it otherwise. */
+  /** Whether one more task fits into the subject's share of `waitingMax`. If not, the caller must reject the task. */
   mayWait(subject: string, waitingMax: number): boolean {
     return this.#waiters.hasRoomFor(subject, waitingMax);
   }
@@ -52,8 +52,8 @@ export class Semaphore {
   }
 
   /**
-   * Takes slots, immediately (undefined) or when they are free. They must be released with `release`, even if the
-   * caller has stopped waiting.
+   * Acquires slots. Returns undefined if they were free, or else a promise that resolves once they are acquired. The
+   * caller must `release` them, even if it has stopped waiting.
    */
   acquire(subject = "", slots = 1): Promise<void> | undefined {
     if (this.#waiters.length === 0 && this.#isFree(slots) && this.#isInShare(subject, slots)) {

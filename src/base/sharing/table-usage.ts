@@ -3,10 +3,10 @@ import type { Fields, Labels, Observer } from "../observer.ts";
 import { remedyFor } from "./reached-limits.ts";
 import type { SharedTable } from "./reached-limits.ts";
 
-/** The event is repeated only after the usage was below this ratio. */
+/** The warning is logged again only after usage has dropped below this ratio. */
 const RELIEVED_RATIO = 0.7;
 
-/** The metric and the warning of a table that has a limit, and that all clients share. */
+/** Reports the usage gauge and the nearly-full warning for a bounded table that all clients share. */
 export class TableUsage {
   readonly #observer: Observer;
   readonly #table: SharedTable;
@@ -35,7 +35,7 @@ export class TableUsage {
     largestSubject?: () => string | undefined,
     ratioOf?: (subject: string) => number,
   ): void {
-    // This is called for each group of appends, and the removal of a gauge is slow.
+    // Avoid removing an absent gauge, because removal is slow and this runs for every group of appends.
     if (usedRatio === undefined && !this.#hasGauge) return;
     this.#hasGauge = usedRatio !== undefined;
     const ratio = usedRatio === undefined ? undefined : Math.min(1, usedRatio);

@@ -1,6 +1,6 @@
 /**
- * The subject that uses the most; undefined if none is above 0. Of equal ones it is the first in the map. That order
- * can differ between replicas, so the result must not decide replicated state.
+ * The subject with the highest usage; undefined if none is above 0. Ties are broken by map order, which can differ
+ * between replicas, so the result must not affect replicated state.
  */
 export function largestUser<Usage>(
   bySubject: ReadonlyMap<string, Usage>,
@@ -17,7 +17,7 @@ export function largestUser<Usage>(
   return largest;
 }
 
-/** The amount that each subject uses of something that all share. The subject "" stands for unknown ones. */
+/** Tracks each subject's usage of a shared resource. The empty subject stands for anonymous clients. */
 export class UsageBySubject {
   readonly #bySubject = new Map<string, number>();
   #total = 0;

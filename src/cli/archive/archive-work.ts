@@ -1,4 +1,4 @@
-/** What the commands that use an archive share. */
+/** Helpers shared by the commands that use an archive. */
 import { Option } from "commander";
 import type { Command } from "commander";
 import { type ObjectStore, openStore, retrying, s3Words, storeKind } from "#storage/archive";
@@ -60,7 +60,7 @@ export function locationOf(text: string): string {
   return meant === "" || meant === "-" || meant.includes("://") ? meant : typedPath(text);
 }
 
-/** Opens a store, and fails soon if it does not answer: later requests wait much longer for it. */
+/** Opens a store, and fails fast if it does not respond, because later requests retry for much longer. */
 export async function reachStore(
   context: Context,
   location: string,
@@ -113,7 +113,7 @@ export async function withProgress<T>(
     if (context.json) return;
     progress.show(() => progressBar(fraction, doneBytes, performance.now() - startedAtMs));
   };
-  // The waits between retries do not keep the process alive.
+  // Keep the process alive explicitly, because the retry timers do not.
   const release = keepAlive();
   try {
     return await work(show);

@@ -6,7 +6,10 @@ import type { AgentConfig } from "#agent";
 import { initAuthority, issueFromFiles, writeBrowserFile } from "./files.ts";
 
 const HOSTS = ["localhost", "127.0.0.1", "::1"];
-/** Short, in case the files are forgotten, but longer than the 30 days before expiry in which servers warn. */
+/**
+ * The certificate lifetime. It is short in case the files are left behind, but longer than the servers' 30-day expiry
+ * warning.
+ */
 const DAYS = 90;
 /** The cluster name in the certificates of the servers. */
 const DEV_CLUSTER_NAME = "proglog";

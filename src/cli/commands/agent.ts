@@ -3,7 +3,7 @@ import { addAgentOptions, configOf, type ServerOptions } from "../agent-options.
 import type { Run } from "../run.ts";
 import { serve, untilSignal } from "../serve.ts";
 
-/** What a first cluster needs. */
+/** The settings needed for a first cluster, which the help lists first. */
 const USUAL_SETTINGS = [
   "dataDir",
   "nodeName",

@@ -35,7 +35,7 @@ import { jsonOf } from "../output/output.ts";
 import { counted, sizeInWords } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
 
-/** The memory of a backup that cannot put its packs into temporary files. */
+/** The memory that a backup may need if it cannot spool its packs to temporary files. */
 const UNSPOOLED_MIB = 512;
 
 type BackupOptions = ClientOptions & StoreChoice & RetentionOptions;
@@ -134,7 +134,8 @@ async function backUp(context: Context, location: string, options: BackupOptions
 /** `/tmp` is often a tmpfs, and a container may be able to write only to its destination or its working directory. */
 function spoolDirectoriesFor({ env }: Context, location: string): string[] {
   const own = { directory: location, tar: dirname(location), s3: "." }[storeKind(location)];
-  // A pod is evicted if it exceeds its limit of ephemeral storage, which `statfs` does not show.
+  // Avoid the temporary directories in Kubernetes: a pod is evicted if it exceeds its ephemeral storage limit, which
+  // `statfs` does not show.
   const isPod = env["KUBERNETES_SERVICE_HOST"] !== undefined;
   const usual = isPod ? [own] : [tmpdir(), "/var/tmp", own];
   return env["TMPDIR"] ? [env["TMPDIR"], ...usual] : usual;
@@ -148,7 +149,8 @@ async function reachSource(client: ClusterClient, first: AbortSignal): Promise<B
   });
   const passing = (caught: unknown): never => {
     const { code, message } = ProglogError.from(caught);
-    // The server may not have noticed yet that the last call of this backup has ended.
+    // `RESOURCE_EXHAUSTED` is retried too, because the server may not have noticed yet that this backup's previous call
+    // has ended.
     const passes = ["NOT_LEADER", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED"].includes(code);
     throw passes ? new ProglogError("UNAVAILABLE", message, { cause: caught }) : caught;
   };

@@ -31,7 +31,7 @@ interface Measurement {
 
 /** In the batched part, one record in this many is timed. */
 const SAMPLE_EVERY = 97;
-/** Records of the part that waits for each acknowledgement. */
+/** The maximum number of records in the phase that waits for each acknowledgement. */
 const SINGLE_RECORDS_MAX = 500;
 
 export function define(command: Command, run: Run): void {

@@ -132,7 +132,7 @@ async function noticeOfKafkaGroups(context: OperatorContext, options: EraseOptio
       `Kafka groups read ${topic} (${namesInWords(groups)}), and get erased records with a null key and value. To skip those, run: proglog topic set ${topic} --set ${ERASED_RECORDS}=skip`,
     );
   } catch (error) {
-    // The erasure is done, even if the server is older, or the client may not list groups.
+    // The erasure has succeeded, so ignore errors from an older server or a missing permission to list groups.
     if (!signal.aborted && !(error instanceof ProglogError)) throw error;
   }
 }

@@ -327,7 +327,7 @@ async function noticeOfWait(context: Context, log: Source["log"]): Promise<void>
   }
 }
 
-/** An offset beyond the end is often a mistake, such as an offset of another log or a time in milliseconds. */
+/** Warns about an offset beyond the end, which is often a mistake, such as another log's offset or a timestamp. */
 async function warnOfWait(context: Context, log: Topic, from: number): Promise<void> {
   const { next } = await log.offsets({ signal: context.signal });
   if (from <= next || context.json) return;

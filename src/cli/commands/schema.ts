@@ -182,7 +182,7 @@ async function check(
   const registry = ownRegistry(context);
   const path = versionsPath(subject);
   await checkCompatible(registry, subject, file, await schemaIn(context, options, file));
-  // The name may be mistyped.
+  // A subject without versions passes every check, so point out that its name may be mistyped.
   if ((await registry(path).catch(ifUnregistered)) === undefined) {
     const meant = `${subject}-value`;
     if ((await registry(versionsPath(meant)).catch(() => undefined)) !== undefined)
@@ -212,7 +212,7 @@ async function checkCompatible(
   throw invalid(`${file} is not compatible with ${subject}: ${messages.join("; ")}${advice}`);
 }
 
-/** The end of the message about an incompatible schema. */
+/** The advice to append to an incompatibility error, if `--lenient` would help. */
 async function adviceFor(registry: Registry, subject: string, body: GivenSchema): Promise<string> {
   if (body.schemaType !== "JSON" || body.compatibilityPolicy !== undefined) return "";
   const { is_compatible: isCompatible } = await compare(registry, subject, { ...body, ...LENIENT });

@@ -74,7 +74,7 @@ async function untilComplete(
   }
 }
 
-/** What a complete cluster needs and this one lacks; undefined if it is complete. */
+/** Describes why the cluster is not ready yet; undefined if it is ready. */
 function missingOf(
   servers: readonly ServerListing[],
   wanted: number | undefined,

@@ -267,7 +267,7 @@ function givenSettings({
   };
 }
 
-/** The flags have 0 for no limit, and the settings -1. */
+/** Converts a retention flag to a topic setting. No limit is 0 in flags, but -1 in settings. */
 function limitOf(value: number): string {
   return value === 0 ? "-1" : String(value);
 }

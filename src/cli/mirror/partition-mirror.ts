@@ -45,7 +45,7 @@ export class PartitionMirror {
   readonly pair: PartitionPair;
   readonly #producerName: string;
   readonly #window: SendWindow;
-  /** The source's offset at which the first `copy` began; undefined before. */
+  /** The source offset at which the first `copy` began; undefined until then. */
   from: number | undefined;
   /** The source's offset below which all records are durable in the mirror. */
   next = 0;
@@ -61,7 +61,10 @@ export class PartitionMirror {
     return this.next - (this.from ?? this.next) - this.#gapOffsets;
   }
 
-  /** Continues at the end of the mirror, and leaves nothing open. An abort ends it without an error, once it has started. */
+  /**
+   * Resumes at the end of the mirror, and closes its producer when done. Once copying has started, an abort stops it
+   * without an error.
+   */
   async copy({ follow, isComplete, signal, onStart }: CopyOptions): Promise<void> {
     const producer = this.pair.target.producer({ name: this.#producerName });
     // A failed append cancels the read immediately: the next record of the source may come much later.
@@ -113,8 +116,8 @@ export class PartitionMirror {
     // An incomplete read is harmless: `isComplete` waits for open transactions, and other copies run again.
     const range = { ...options, from: taken, signal: stop.signal, ...MAY_BE_INCOMPLETE };
     for await (const batches of source.batches(range)) {
-      // Send the complete batches between gaps through `pieces` too. Otherwise, each transaction or erasure would cost
-      // two round trips.
+      // If there are gaps, send the complete batches between them in the same append. Otherwise, each transaction or
+      // erasure would cost two round trips.
       const sendsPieces = batches.some(allowsGaps ? isIncompleteBatch : batchHasGaps);
       for (const batch of batches) {
         checkBatchChecksum(batch, readBatchHeader(batch));
@@ -136,7 +139,7 @@ export class PartitionMirror {
         while (cursor.next()) {
           const { offset } = cursor;
           const record = toAppend(cursor.record());
-          // A producer rejects such a record.
+          // The producer would reject an oversized record, so it is sent as a raw batch.
           if (isOversized(record)) {
             await addPiece(
               oversizedBatch(record, `the record at offset ${offset}`, await recordLimit?.()),

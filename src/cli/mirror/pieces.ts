@@ -4,7 +4,10 @@ import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { endOf } from "../topic-shape.ts";
 
-/** Consecutive batches that a mirror appends in one call, because a producer cannot send some of them. */
+/**
+ * Collects consecutive raw batches for one append. This bypasses the producer, which cannot send gap batches or
+ * oversized records.
+ */
 export class Pieces {
   readonly #target: Topic;
   readonly #signal: AbortSignal;

@@ -30,7 +30,7 @@ export interface PartitionPair {
   readonly erase?: PlaceholderEraser | undefined;
   /** The offset in the source that is offset 0 of the target. */
   readonly shift: number;
-  /** The value of `--shift` that gives this partition another shift. */
+  /** Formats the `--shift` argument that would give this partition the given shift, for error messages. */
   readonly shiftFlag: (shift: number) => string;
 }
 
@@ -115,8 +115,8 @@ async function checkLastCopy(
 }
 
 /**
- * Null for a gap. Undefined if the record was deleted by retention or is damaged: mirroring continues without the
- * comparison.
+ * Reads one record. Returns null for a gap, and undefined if the record is damaged or was deleted by retention, in
+ * which case mirroring continues without the comparison.
  */
 export async function readIfThere(
   client: Topic,

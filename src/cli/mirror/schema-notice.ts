@@ -34,7 +34,7 @@ export function watchSchemas(
       await pause(limits.mirrorSchemasPollMs, stop.signal);
     }
   };
-  // Only the pause rejects.
+  // Only an aborted `pause` can reject here, so the error is ignored.
   const watching = watch().catch(() => undefined);
   return {
     async [Symbol.asyncDispose]() {

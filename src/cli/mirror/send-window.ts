@@ -1,8 +1,8 @@
 import * as limits from "../limits.ts";
 
 /**
- * The memory of the records that one partition has sent, and that are not acknowledged yet. Each partition has a
- * producer with a buffer of its own, so the partitions of a topic share a total. One busy partition can use all of it.
+ * Tracks the memory of one partition's unacknowledged records. Each partition's producer has its own buffer, so the
+ * partitions of a topic share one overall budget. A single busy partition can use all of it.
  */
 export class SendWindow {
   readonly #total: { bytes: number };

@@ -59,7 +59,7 @@ export class TopicMirror {
   constructor(context: Context, options: TopicMirrorOptions) {
     this.#context = context;
     this.#options = options;
-    // The number of calls that use the signal is limited by the streams and visits.
+    // Disable the listener leak warning, because the number of concurrent copies already bounds the listeners.
     setMaxListeners(0, this.#stop.signal);
   }
 
@@ -282,7 +282,10 @@ export class TopicMirror {
     for (const result of results) if (result.status === "rejected") throw result.reason;
   }
 
-  /** A partition that never had a record needs no producer, which would be an entry in the target's log. */
+  /**
+   * Skips a partition that has never had a record, because creating its producer would add an entry to the target's
+   * log.
+   */
   async #skipIfEmpty({ partitions }: TopicInfo, partition: number): Promise<boolean> {
     const mirror = this.partitions[partition] as PartitionMirror;
     if (partitions.length === 1 || partitions[partition]?.next !== 0) return false;
@@ -340,7 +343,7 @@ export class TopicMirror {
     return this.#before?.partitions[partition]?.next ?? 0;
   }
 
-  /** The source's offset that the target needed next at the start. */
+  /** The source offset that the target needed next when the command started. */
   #startAt(partition: number): number {
     return this.#endBefore(partition) + this.#shiftOf(partition);
   }

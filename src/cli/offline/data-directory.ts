@@ -27,7 +27,7 @@ import { typedPath } from "../user-input.ts";
 /** Size of one read from the log. */
 export const READ_BYTES: number = 1024 * 1024;
 
-/** `proglog/agent` returns the log in its released shape. Commands use the real one. */
+/** `proglog/agent` exposes the log through its stable public facade, but commands need the internal `Log`. */
 export interface OfflineLog extends Omit<DataLog, "log"> {
   readonly log: Log;
 }
@@ -54,8 +54,8 @@ export async function openOffline(
 }
 
 /**
- * All readable entries in groups. Passes the error of each damaged range to `onDamage`, and continues after it.
- * Leaves out cold segments, and passes the topics after them to `onCold`.
+ * Yields all readable entries in groups. Reports each damaged range to `onDamage`, and continues after it. Skips cold
+ * segments, and passes the topic state that follows them to `onCold`.
  */
 export async function* readableEntries(
   log: Log,
@@ -106,7 +106,7 @@ export interface TopicGap {
   readonly isRemovedByLeader?: true;
 }
 
-/** The end of a sentence about the offsets of a gap. */
+/** Says what happened to a gap's offsets, to complete the sentence in `gapInWords`. */
 function fateOf({ isGivenUp, isRemovedByLeader }: TopicGap): string {
   if (isGivenUp) return "were given up";
   return isRemovedByLeader

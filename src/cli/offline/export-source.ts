@@ -1,4 +1,4 @@
-/** Where `log export` reads: in the directory of a stopped server, or from a running cluster. */
+/** The sources for `log export`: a stopped server's data directory, or a running cluster. */
 import {
   batchBaseOffset,
   batchEndOffset,
@@ -49,11 +49,11 @@ export interface ExportSource extends AsyncDisposable {
   readonly isDamaged: boolean;
   /** All topics except `default`. */
   topics(): Promise<TopicShape[]>;
-  /** Not for `default`. Throws `UNKNOWN_LOG`. */
+  /** Looks up a topic other than `default`. Throws `UNKNOWN_LOG`. */
   topic(name: string): Promise<TopicShape>;
   /** The delayed records of a topic in words; undefined if it has none. */
   pending(topic: TopicShape): Promise<string | undefined>;
-  /** From a position to the present end. Throws `UNKNOWN_LOG`. */
+  /** The offset range from a position to the partition's current end. Throws `UNKNOWN_LOG`. */
   range(of: TopicPartition, from: Position, signal?: AbortSignal): Promise<PartitionRange>;
   /** Resolves to the number of the records, including erased ones. Calls can overlap. */
   write(range: PartitionRange, to: Writing): Promise<number>;
@@ -293,7 +293,10 @@ export class ClusterSource implements ExportSource {
     return { topic, partition, from, end: next };
   }
 
-  /** Continues after the end if compaction has meanwhile replaced records by later ones, whose keys would be missing. */
+  /**
+   * Reads past the original end offset if compaction has superseded records during the export, because their keys would
+   * otherwise be missing.
+   */
   async write(first: PartitionRange, to: Writing): Promise<number> {
     let range = first;
     let count = 0;

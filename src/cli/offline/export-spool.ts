@@ -22,7 +22,7 @@ interface SpoolFile {
   readonly bytesMax: number;
 }
 
-/** Stores chunks in memory, and further ones in a temporary file without a name. */
+/** Stores chunks in memory, and spills to an unlinked temporary file. */
 export class SpoolStore implements AsyncDisposable {
   readonly #env: Host["env"];
   readonly #memoryBytesMax: number;
@@ -51,7 +51,7 @@ export class SpoolStore implements AsyncDisposable {
     this.#fileBytes += length;
     const written = await file.handle.write(chunk, 0, length, position).catch(() => undefined);
     if (written?.bytesWritten !== length) return undefined;
-    // Buffers that wait for the disk reach the old generation, and would cause full garbage collections.
+    // Free the chunk now, because buffers that wait for the disk reach the old generation and cause full GCs.
     freeChunk(chunk);
     return { position, length };
   }
@@ -77,7 +77,8 @@ export class SpoolStore implements AsyncDisposable {
 }
 
 async function openSpoolFile(env: Host["env"]): Promise<SpoolFile | undefined> {
-  // A pod is evicted if it exceeds its limit of ephemeral storage, which `statfs` does not show.
+  // Do not spool to disk in Kubernetes: a pod is evicted if it exceeds its ephemeral storage limit, which `statfs` does
+  // not show.
   if (env["KUBERNETES_SERVICE_HOST"] !== undefined) return undefined;
   const directory = env["TMPDIR"] || tmpdir();
   const { type, bavail, bsize } = await statfs(directory);

@@ -29,7 +29,7 @@ export interface ExportedRecord {
 }
 
 const NEWLINE = 0x0a;
-/** How `log export` and `consume` begin the line of a record, and the most bytes that this takes. */
+/** The prefix of a record line written by `log export` or `consume`, and its maximum length. */
 const OFFSET_FIELD = /^\{"offset":(\d+),/;
 const OFFSET_FIELD_BYTES = `{"offset":${Number.MAX_SAFE_INTEGER},`.length;
 
@@ -47,7 +47,10 @@ export async function* readable(
   }
 }
 
-/** `isTopic`: the records go to a topic other than `default`, which can have oversized ones. */
+/**
+ * Parses JSON lines. `isTopic` is true if the target is a topic other than `default`, and so can hold oversized
+ * records.
+ */
 export async function* jsonItems(
   context: Context,
   chunks: AsyncIterable<Buffer>,

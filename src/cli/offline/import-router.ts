@@ -50,7 +50,7 @@ export class ImportRouter {
   #missing = 0;
   readonly #begun = new Set<string>();
   readonly #renumbered = new Set<string>();
-  /** Settings that topics get at the end, because they would replace the times of the imported records. */
+  /** Settings that are applied only after the import, because they would overwrite the imported timestamps. */
   readonly #deferred = new Map<string, TopicSettings>();
   #target: ImportTarget | undefined;
   /** The offset that the next record of the input has, unless there is a gap. */
@@ -185,7 +185,7 @@ export class ImportRouter {
 
   #useExisting(original: TopicShape, found: TopicShape): void {
     const { name, partitions, settings } = found;
-    // An earlier run has created the topic, and ended before it set what it had deferred.
+    // Detect a topic that an earlier run created before it was interrupted, and that still lacks its deferred settings.
     const created = settingsOfCopy(original.settings);
     const isUnfinished =
       this.#choice.skip !== undefined &&

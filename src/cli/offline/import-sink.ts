@@ -1,4 +1,4 @@
-/** Where `log import` appends: in the directory of a stopped server, or through a running cluster. */
+/** The targets for `log import`: a stopped server's data directory, or a running cluster. */
 import { startReplica } from "#agent";
 import {
   assert,
@@ -27,7 +27,7 @@ export interface ImportTarget extends TopicPartition {
 export interface ImportSink {
   /** Number of records that are durable. They are the first ones that were sent. */
   readonly appended: number;
-  /** Not for `default`. Undefined if it does not exist. */
+  /** Looks up a topic other than `default`. Returns undefined if it does not exist. */
   topic(name: string): Promise<TopicShape | undefined>;
   create(topic: TopicShape): Promise<void>;
   /** Makes the records so far durable, and then changes these settings. */
@@ -38,7 +38,7 @@ export interface ImportSink {
   send(record: RecordInput): Promise<void>;
   /** Appends a batch with one record. */
   sendBatch(batch: Uint8Array): Promise<void>;
-  /** Gives erased records their offsets: as a gap, or in `default` as placeholders that it then erases. */
+  /** Fills the offsets of erased records with a gap or, in `default`, with placeholders that are then erased. */
   sendErased(records: readonly RecordInput[]): Promise<void>;
   /** Resolves when all records are durable. */
   finish(): Promise<void>;

@@ -73,7 +73,7 @@ export async function dump(
   return exitCode;
 }
 
-/** An entry or a part of one. `records` is their batch. */
+/** The JSON output for an entry or one of its parts. `records` holds the raw batch. */
 interface Line {
   readonly [name: string]: unknown;
   readonly parts?: readonly Line[];
@@ -120,7 +120,7 @@ async function topicsAtStart(log: Log): Promise<TopicTable> {
   return topics;
 }
 
-/** Describes entries one after another. Follows the topics, because entries have only their ids. */
+/** Formats entries in log order. It replays topic changes, because entries refer to topics only by id. */
 class EntryLines {
   readonly #log: Log;
   readonly #topics: TopicTable;
@@ -134,7 +134,10 @@ class EntryLines {
     this.#withRecords = withRecords;
   }
 
-  /** The dropped entries may have changed topics. Only the state after their segment shows how. */
+  /**
+   * Reloads the topics after a skip entry. The dropped entries may have changed them, which only the state stored after
+   * their segment shows.
+   */
   async passSkip({ index }: Entry): Promise<void> {
     if (index < this.#nextIndex) return;
     const marker = await this.#log.entries.markerAfter(index).catch((error: unknown) => {

@@ -86,7 +86,7 @@ function contentOf(log: Log) {
   }
   return {
     entries: lastIndex + 1 - firstIndex,
-    // Of two logs, that with the higher last term is newer; with equal terms, that with the higher last index.
+    // Operators find the most recent log by comparing the last term, and then the last index.
     lastTerm,
     lastIndex,
     topics: topics.size + 1,

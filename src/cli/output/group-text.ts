@@ -17,7 +17,7 @@ const LANE_HEADINGS = [
   "key",
   "last error",
 ];
-/** The lanes of a topic in the table. `--json` has more. */
+/** The maximum number of lanes shown per topic. `--json` shows more. */
 const LANES_SHOWN_MAX = 20;
 /** Stands for a value that does not exist. */
 export const NONE = "-";
@@ -39,7 +39,7 @@ export function groupText(details: GroupDetails, address?: string): string {
       ...[topic, String(partition), shown(committed), String(end), shown(lag)],
       member ?? NONE,
     ]);
-    // Workers have no partitions of their own.
+    // Only Kafka groups get the member column, because workers are not assigned partitions.
     const columns = PARTITION_HEADINGS.length + (kind === "kafka" ? 1 : 0);
     const all = [[...PARTITION_HEADINGS, "member"], ...rows];
     parts.push(table(all.map((row) => row.slice(0, columns))));
@@ -193,7 +193,7 @@ function commandLine(verb: string, options: string, argument: string | undefined
     : `  proglog ${verb} ${argument} ${options}`;
 }
 
-/** In the largest unit of which there are at least two. */
+/** Formats a duration in the largest unit that gives a value of at least 2. */
 export function duration(ms: number): string {
   const seconds = Math.ceil(ms / 1_000);
   if (seconds < 120) return `${seconds}s`;

@@ -1,6 +1,6 @@
 import type { Context } from "../run.ts";
 
-/** A warning that programs must not miss either: with `--json` it is a JSON line on standard error. */
+/** Prints a warning on stderr. With `--json` it is a JSON line, so that programs see it too. */
 export function notice({ terminal, json }: Pick<Context, "terminal" | "json">, text: string): void {
   if (json) terminal.json({ warning: text });
   else terminal.warn(text);

@@ -48,7 +48,7 @@ export class Output {
     this.#add(this.#stream.isTTY === true ? shown(data) : bytesOf(data));
   }
 
-  /** Adds text for people, or a JSON text, whose value the escapes do not change. */
+  /** Writes a line of text or JSON. Control characters are escaped, which does not change a JSON value. */
   line(text: string): void {
     this.#add(Buffer.from(`${printableLines(text)}\n`));
   }
@@ -129,7 +129,7 @@ function unwritable(cause: Error): ProglogError {
   return new ProglogError("STORAGE_FAILED", message, { cause });
 }
 
-/** Fields whose objects have names that users chose: the settings of a topic, and the tags of a member. */
+/** Fields with user-defined keys, which must not be converted to snake case: topic settings and member tags. */
 const NAMED_BY_USERS: ReadonlySet<string> = new Set(["settings", "tags"]);
 
 /** The text of `Output.json`. */

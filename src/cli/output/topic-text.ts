@@ -53,7 +53,7 @@ function retentionInWords(topic: TopicInfo): string {
   return [age, size, forEver, kept, STATES[state]].filter((part) => part !== "").join(", ");
 }
 
-/** Why a topic with the policy `compact` has no rounds or late ones, and what to do; undefined for all others. */
+/** Explains why compaction is stopped or late on a compacted topic, and what to do. Undefined if nothing is wrong. */
 function compactionProblem(topic: TopicInfo): string | undefined {
   const compaction = compactionOf(storedSettings(topic));
   if (compaction.state === "invalid") return `compaction is stopped: ${compaction.problem}`;

@@ -1,4 +1,4 @@
-/** Copies the subjects of a registry with their ids, which stored records contain. */
+/** Copies a registry's subjects. Schema ids are preserved, because stored records refer to them. */
 import { isDeepStrictEqual } from "node:util";
 import { ifUnregistered, invalid, ProglogError, type SchemaVersion, versionsPath } from "#base";
 import type { OperatorContext } from "../operator.ts";
