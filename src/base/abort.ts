@@ -9,9 +9,7 @@ export function abortError(signal: AbortSignal): ProglogError {
   if (reason instanceof ProglogError) return reason;
   const timedOut = isError(reason) && reason.name === "TimeoutError";
   const code = timedOut ? "DEADLINE_EXCEEDED" : "CANCELLED";
-  const sentence = timedOut
-    ? "the time limit of the given signal has passed"
-    : "the given signal was aborted";
+  const sentence = timedOut ? "the given signal timed out" : "the given signal was aborted";
   return new ProglogError(code, sentence, { cause: reason });
 }
 

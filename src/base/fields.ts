@@ -152,7 +152,7 @@ export class FieldReader {
 
   text(): string {
     const text = this.nullableText();
-    if (text === null) throw this.malformed("lacks a text");
+    if (text === null) throw this.malformed("has a null where a string is required");
     return text;
   }
 
@@ -163,14 +163,14 @@ export class FieldReader {
     try {
       return length === 0 ? "" : decoder.decode(this.#bytes.subarray(at, at + length));
     } catch {
-      throw this.malformed("has a text that is not UTF-8");
+      throw this.malformed("has a string that is not UTF-8");
     }
   }
 
   /** Invalid UTF-8 becomes U+FFFD, because a sender may have cut the text within a character. */
   shortText(bytesMax: number = SHORT_TEXT_BYTES_MAX): string {
     const length = this.u16();
-    if (length > bytesMax) throw this.malformed("has a text that is too long");
+    if (length > bytesMax) throw this.malformed("has a string that is too long");
     const at = this.#skip(length);
     return getUtf8(this.#bytes, at, at + length);
   }

@@ -237,7 +237,7 @@ export const EFFECTIVE_SETTINGS: Readonly<Record<EffectiveSettingName, Effective
     type: "long",
     fallback: "-1",
     parse: orUnlimited(integer(64, -1)),
-    what: "a number of milliseconds, or -1 or unlimited to keep records for ever",
+    what: "a number of milliseconds, or -1 or unlimited to keep records forever",
     substitute: within(-1, Number.MAX_SAFE_INTEGER),
   },
   "retention.bytes": {
@@ -380,9 +380,7 @@ function parseOrThrow(name: string, value: string, { parse, what }: EffectiveSet
   if (parsed !== undefined) return parsed;
   const bytes = name.endsWith(".bytes") ? parse(String(parseSize(value))) : undefined;
   const hint = bytes === undefined ? "" : `: write ${bytes}`;
-  throw rejected(
-    `the setting ${name} of a topic must be ${what}, not "${value.slice(0, 100)}"${hint}`,
-  );
+  throw rejected(`the topic setting ${name} must be ${what}, not "${value.slice(0, 100)}"${hint}`);
 }
 
 export function isCompactionSetting(name: string): name is CompactionSettingName {
@@ -449,7 +447,7 @@ export function unknownTopicSetting(name: string, meant?: string): string {
   const equivalent = isRespelling ? undefined : topicSettingHint(name);
   const advice = equivalent ?? (similar && `did you mean ${similar}?`);
   const hint = advice === undefined ? "" : ` (${advice})`;
-  return `there is no setting "${name}" of a topic${hint}`;
+  return `there is no topic setting "${name}"${hint}`;
 }
 
 /**
@@ -466,8 +464,8 @@ export function topicSettingNotices(
     .slice(0, storedMax)
     .map(([name]) =>
       KNOWN_NAMES.has(name)
-        ? `Kafka's setting ${name} is stored, and has no effect here`
-        : `${unknownTopicSetting(name)}: it is stored, and has no effect`,
+        ? `Kafka's setting ${name} is stored but has no effect here`
+        : `${unknownTopicSetting(name)}: it is stored but has no effect`,
     );
   const notices = [
     ...zeroRetentions(settings).map((name) => zeroDeletesAll(name, topic)),

@@ -222,14 +222,14 @@ export function checkTopicName(name: string): void {
     throw rejected(`the name of a topic must be a string, not ${describeValue(name)}`);
   }
   throw rejected(
-    `"${name.slice(0, topicNameCharsMax)}" cannot be the name of a topic: a name has 1 to ${topicNameCharsMax} of the characters A-Z, a-z, 0-9, ".", "_" and "-"`,
+    `"${name.slice(0, topicNameCharsMax)}" cannot be the name of a topic: use 1 to ${topicNameCharsMax} characters from A-Z, a-z, 0-9, ".", "_" and "-"`,
   );
 }
 
 /** Checks the number and the names of the topics in one request. */
 export function checkTopicNames(names: readonly string[]): void {
   if (names.length > topicsNamedMax) {
-    const message = `a request can name ${topicsNamedMax} topics, not ${names.length}: send several requests`;
+    const message = `a request can name at most ${topicsNamedMax} topics, not ${names.length}: send several requests`;
     throw invalid(message);
   }
   for (const name of names) checkTopicName(name);
@@ -299,7 +299,7 @@ export function unknownPartition(
 export function otherPartitionCount(topic: string, placedFor: number, count: number): ProglogError {
   return new ProglogError(
     "UNKNOWN_LOG",
-    `the keys were placed for ${placedFor} partitions, and the topic "${topic}" has ${count} now: place them again`,
+    `the keys were assigned to ${placedFor} partitions, but the topic "${topic}" now has ${count}: partition them again`,
     {
       details: { topic, partitions: String(count), placed_for: String(placedFor) },
       notAppended: true,

@@ -89,7 +89,7 @@ export function addTopicArgument(command: Command, hint = ""): void {
 export function keySeparatorOption(text: string): Option {
   return new Option("-K, --key-separator <text>", `${text}; \\t is a tab`).argParser((value) => {
     if (value !== "" && !value.includes("\n")) return value.replaceAll("\\t", "\t");
-    throw new InvalidArgumentError("Give at least one character, and no line break.");
+    throw new InvalidArgumentError("Expected at least one character, and no line break.");
   });
 }
 
@@ -101,7 +101,7 @@ export function partitionsOption(text: string): Option {
   return new Option(`-p, --partition <number|${ALL_PARTITIONS}>`, text).argParser((value) => {
     if (value === ALL_PARTITIONS) return value;
     if (/^\d+$/.test(value)) return wholeNumber(0, UINT32_MAX)(value);
-    throw new InvalidArgumentError(`Give a whole number of at least 0, or ${ALL_PARTITIONS}.`);
+    throw new InvalidArgumentError(`Expected a whole number of at least 0, or ${ALL_PARTITIONS}.`);
   });
 }
 
@@ -189,7 +189,7 @@ export function timeoutOption(): Option {
     .argParser((text) => {
       const seconds = Number(text);
       if (Number.isFinite(seconds) && seconds > 0) return seconds;
-      throw new InvalidArgumentError("Give a number of seconds above 0.");
+      throw new InvalidArgumentError("Expected a number of seconds above 0.");
     });
 }
 
@@ -238,7 +238,7 @@ export function wholeNumber(
     const number = /^\d+$/.test(text) ? Number(text) : NaN;
     if (number >= least && number <= most) return number;
     const limit = number > most ? `most ${most}` : `least ${least}`;
-    throw new InvalidArgumentError(`Give a whole number of at ${limit}.`);
+    throw new InvalidArgumentError(`Expected a whole number of at ${limit}.`);
   };
 }
 
@@ -261,13 +261,15 @@ export function position(text: string): Position {
   if (/^\d+$/.test(text) && Number.isSafeInteger(Number(text))) return Number(text);
   const timeMs = parseMoment(text);
   if (timeMs !== undefined) return new Date(timeMs);
-  throw new InvalidArgumentError(`Give ${POSITIONS}.`);
+  throw new InvalidArgumentError(`Expected ${POSITIONS}.`);
 }
 
 export function moment(text: string): number {
   const timeMs = parseMoment(text);
   if (timeMs !== undefined) return timeMs;
-  throw new InvalidArgumentError("Give a time like 2026-01-31T12:00:00Z (without a zone: UTC).");
+  throw new InvalidArgumentError(
+    "Expected a time like 2026-01-31T12:00:00Z (without a zone: UTC).",
+  );
 }
 
 const TLS_FLAGS: Readonly<Record<string, string>> = {

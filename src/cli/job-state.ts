@@ -15,7 +15,7 @@ interface JobOptions extends ClientOptions {
 export function addJobCommand(command: Command, run: Run): void {
   subcommandsOf<JobOptions>(command, run)(
     "job",
-    "show what has become of a record in a proglog consumer group",
+    "show the state of a record in a proglog consumer group",
     showJob,
   )
     .argument("<group>", "name of the group")

@@ -34,13 +34,13 @@ export async function findPartition(
   const count = topic === DEFAULT_TOPIC ? 1 : all?.length;
   if (given === ALL_PARTITIONS && count !== 1) {
     const has = count === undefined ? "may have several" : `has ${count}`;
-    const message = `--partition all is refused: ${topic} ${has} partitions, and each has its own offsets. Run the command for each partition`;
+    const message = `--partition all is not allowed: ${topic} ${has} partitions, and each has its own offsets. Run the command for each partition`;
     throw new ProglogError("INVALID_ARGUMENT", message);
   }
   if (given === undefined && count !== undefined && count > 1) {
     notice(
       context,
-      `${topic} has ${count} partitions, and this is only about partition 0: --partition selects another`,
+      `${topic} has ${count} partitions, and this command affects only partition 0: --partition selects another`,
     );
   }
   const partition = typeof given === "number" ? given : 0;

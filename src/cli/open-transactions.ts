@@ -99,7 +99,7 @@ function adviceFor(held: Omit<HeldTopic, "advice">, address: string | undefined)
   ];
   if (transactions === null) {
     lines.push(
-      "An operator with the permission monitor can find its producer:",
+      "An operator with the monitor permission can find its producer:",
       `  proglog transaction list --topic ${topic}${server}`,
     );
   }
@@ -108,7 +108,7 @@ function adviceFor(held: Omit<HeldTopic, "advice">, address: string | undefined)
     // A producer chooses the id, so it must not be able to inject shell syntax into the suggested command.
     const argument = /^\w[\w.:-]*$/.test(id) ? id : "ID";
     lines.push(
-      `The transaction of ${JSON.stringify(id)} is open for ${duration(ageMs)}, with a timeout of ${duration(timeoutMs)}. If its producer is gone, abort it:`,
+      `The transaction of ${JSON.stringify(id)} has been open for ${duration(ageMs)}, with a timeout of ${duration(timeoutMs)}. If its producer is gone, abort it:`,
       `  proglog transaction abort ${argument} ${flags}`,
     );
   }

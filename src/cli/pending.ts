@@ -162,7 +162,7 @@ async function reschedule(
 ): Promise<void> {
   const { delay: delayMs, at } = options;
   const time = delayMs !== undefined ? { delayMs } : at !== undefined ? { at } : undefined;
-  if (time === undefined) throw invalid("the new time is missing: give --delay or --at");
+  if (time === undefined) throw invalid("the new time is missing: specify --delay or --at");
   await using client = connectTo(context, options);
   if (!(await client.topic(name).reschedule(id, { ...time, signal: context.signal })))
     throw notPending(name, id);
@@ -227,7 +227,7 @@ export async function pendingIn(
     context.signal.throwIfAborted();
     const { code, message } = ProglogError.from(caught);
     if (code === "PERMISSION_DENIED" || code === "UNKNOWN_METHOD") return undefined;
-    const reason = timeout.aborted ? "no leader has answered in time" : message;
+    const reason = timeout.aborted ? "no leader responded in time" : message;
     notice(context, `delayed records are not shown: ${reason}`);
     return undefined;
   }
@@ -243,7 +243,7 @@ export function pendingText(name: string, pending: Pending): string {
   const { count, records, scheduleCount = 0 } = pending;
   if (count <= records.length) return `${pendingInWords(pending)}:\n${tableOf(records)}`;
   const ofSchedules =
-    scheduleCount > 0 ? `, and proglog topic schedules ${name} the schedules` : "";
+    scheduleCount > 0 ? `, and proglog topic schedules ${name} lists the schedules` : "";
   return [
     `${pendingInWords(pending)}; the next ${records.length}:`,
     tableOf(records),

@@ -131,24 +131,22 @@ function announceAccess(terminal: Terminal, config: AgentConfig): void {
     terminal.say(
       hasPolicy
         ? `${config.aclPolicyFile} says what clients may do`
-        : "no access list: every authenticated client has all permissions",
+        : "no ACL: every authenticated client has all permissions",
     );
   } else if (hasPolicy && !hasAuthority) {
     const needed = hasTls ? "--server-tls-ca-file" : "TLS";
     terminal.warn(
       hasUsers
-        ? `${config.aclPolicyFile} says what Kafka clients with a password may do; without ${needed}, clients of gRPC and HTTP cannot be identified and their calls are denied`
-        : `the access list needs ${needed}: without it, clients cannot be identified and all calls are denied`,
+        ? `${config.aclPolicyFile} says what Kafka clients with a password may do; without ${needed}, gRPC and HTTP clients cannot be identified and their calls are denied`
+        : `the ACL needs ${needed}: without it, clients cannot be identified and all calls are denied`,
     );
   } else if (!hasAuthority) {
     const ports = hasUsers ? "the ports for gRPC and HTTP" : "the ports";
     const open = `every client that reaches ${ports} has all permissions`;
     if (hasTls) terminal.warn(`no --server-tls-ca-file: ${open}`);
-    else terminal.say(`no access list: ${open}`);
+    else terminal.say(`no ACL: ${open}`);
   } else if (!hasPolicy) {
-    terminal.say(
-      "no access list: every client with a certificate of the authority has all permissions",
-    );
+    terminal.say("no ACL: every client with a certificate signed by the CA has all permissions");
   } else {
     terminal.say(`${config.aclPolicyFile} says what clients may do`);
   }

@@ -57,8 +57,8 @@ export function* conflictsOf(config: AgentConfig): Generator<string> {
   const isAlone = isLoopback(host) && config.startJoinAddrs.length === 0;
   if (config.aclPolicyFile !== "" && !hasTls && !isAlone) {
     yield (
-      `--acl-policy-file ${config.aclPolicyFile} is given without --server-tls-cert-file: an access ` +
-      "list identifies clients and other servers by their certificates. Set " +
+      `--acl-policy-file ${config.aclPolicyFile} is given without --server-tls-cert-file: an ACL ` +
+      "identifies clients and other servers by their certificates. Set " +
       "--server-tls-cert-file, --server-tls-key-file and --server-tls-ca-file, or remove " +
       "--acl-policy-file"
     );
@@ -196,7 +196,7 @@ function* archiveProblems(config: AgentConfig): Generator<string> {
   }
   if (archive === "" || archive.includes("://")) return;
   if (archive === "-" || /\.tar$/i.test(archive)) {
-    yield `--archive ${archive} is a tar file, which cannot be continued: use s3://bucket/prefix or a directory`;
+    yield `--archive ${archive} is a tar file, which cannot hold a continuous archive: use s3://bucket/prefix or a directory`;
   }
   if (`${resolve(archive)}${sep}`.startsWith(`${resolve(dataDir)}${sep}`)) {
     yield `--archive ${archive} is in the data directory, and would be lost with it: use another disk`;

@@ -53,7 +53,7 @@ export function warnOfFormerDataDir(dataDir: string, observer: Observer): void {
     DATA_FILES.some((name) => fs.existsSync(path.join(former, name)))
   ) {
     const why = whyNotOurs(former) ?? `${durable} has data of its own`;
-    const reason = `the log in the former default directory is not used, because ${why}. To use it, set --data-dir`;
+    const reason = `the log in the previous default directory is not used, because ${why}. To use it, set --data-dir`;
     observer.log("warn", "data.other-ignored", { directory: former, reason });
   }
 }

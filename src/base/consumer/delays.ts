@@ -16,7 +16,9 @@ export type Delay = Pick<ScheduleChange, "id" | "delayMs" | "atMs" | "cancel">;
 /** The checks that need neither a clock nor the topic. Throws `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`. */
 export function checkSchedule({ topic, changes }: ScheduleRequest): void {
   if (topic === DEFAULT_TOPIC) {
-    throw rejected(`the topic "${DEFAULT_TOPIC}" has no delays and no dedupeId: use another topic`);
+    throw rejected(
+      `the topic "${DEFAULT_TOPIC}" does not support delays or dedupeId: use another topic`,
+    );
   }
   checkTopicName(topic);
   checkNotInternal(topic);
@@ -68,17 +70,18 @@ export function checkChange(change: ScheduleChange): void {
     throw rejected("cancel needs an id, and takes no record, time or dedupeId");
   }
   if (record === undefined) throw rejected("a change needs a record, or cancel");
-  if (times > 1) throw rejected("delayMs, at and cron exclude each other: set one of them");
+  if (times > 1)
+    throw rejected("delayMs, at and cron are mutually exclusive: set only one of them");
   if (times === 0 && id !== undefined) {
-    throw rejected("id needs delayMs, at or cron: to drop repetitions, use dedupeId");
+    throw rejected("id needs delayMs, at or cron: to drop duplicates, use dedupeId");
   }
   if (times === 0 && dedupeId === undefined) throw rejected("set delayMs, at, cron or dedupeId");
   if (cron !== undefined && id === undefined) {
-    throw rejected("cron needs an id, by which the schedule is replaced and cancelled");
+    throw rejected("cron needs an id, so that the schedule can be replaced or cancelled");
   }
   const [bytes, headers] = [recordBytes(record), record.headers?.length ?? 0];
   if (bytes > limits.delayedRecordBytesMax || headers > limits.delayedHeadersMax) {
-    const message = `a record with a delay or a dedupeId can have ${limits.delayedRecordBytesMax} bytes and ${limits.delayedHeadersMax} headers, not ${bytes} and ${headers}`;
+    const message = `a record with a delay or a dedupeId can have at most ${limits.delayedRecordBytesMax} bytes and ${limits.delayedHeadersMax} headers, not ${bytes} and ${headers}`;
     throw new ProglogError("RECORD_TOO_LARGE", message, { notAppended: true });
   }
   checkRecord(record);

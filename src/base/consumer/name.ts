@@ -10,6 +10,6 @@ export function checkConsumerName(group: string): void {
   }
   if (NAME.test(group) && group.length <= consumerNameCharsMax) return;
   throw rejected(
-    `${describeValue(group)} cannot be the name of a group: a name has 1 to ${consumerNameCharsMax} of the characters A-Z, a-z, 0-9, "_" and "-"`,
+    `${describeValue(group)} cannot be the name of a group: use 1 to ${consumerNameCharsMax} characters from A-Z, a-z, 0-9, "_" and "-"`,
   );
 }

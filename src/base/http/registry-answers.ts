@@ -42,7 +42,7 @@ export function registryJson({ status, body }: RegistryAnswer): unknown {
     CODES[status] ?? (status >= 500 ? "UNAVAILABLE" : "INVALID_ARGUMENT"),
     typeof message === "string"
       ? message
-      : `the answer with HTTP status ${status} is not that of a schema registry`,
+      : `the response with HTTP status ${status} is not from a schema registry: check the URL`,
     { details: { error_code: String(number) } },
   );
 }

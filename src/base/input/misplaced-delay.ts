@@ -14,7 +14,7 @@ const ADVICE = "produce(record, { delayMs }) delays a record, and so do the opti
 /** Throws `INVALID_ARGUMENT` if an unknown option looks like a delay, in a call that appends immediately. */
 export function refuseDelayOption(call: string, name: string, value: unknown): void {
   if (!value || !(OPTION.test(name) || (typeof value === "number" && isMistyped(name)))) return;
-  throw rejected(`${call} would ignore the option "${name}", and append at once: ${ADVICE}`);
+  throw rejected(`${call} would ignore the option "${name}" and append immediately: ${ADVICE}`);
 }
 
 /** Detects typos such as `dealyMs` or `deley`. */
@@ -31,5 +31,7 @@ export function isDelayField(name: string, value: unknown): boolean {
 /** Throws `INVALID_ARGUMENT` if a record field looks like a misplaced delay. */
 export function refuseDelayField(name: string, value: unknown): void {
   if (!isDelayField(name, value)) return;
-  throw rejected(`the field "${name}" of a record would be ignored, and not delay it: ${ADVICE}`);
+  throw rejected(
+    `the field "${name}" of a record would be ignored instead of delaying it: ${ADVICE}`,
+  );
 }

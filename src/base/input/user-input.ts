@@ -31,14 +31,14 @@ const CONTROL = /\p{Cc}/u;
 export function pathAsMeant(typed: string, { home, exists }: FileLookups): string {
   // Do not quote the value, because it may be a private key.
   if (typed.includes("-----BEGIN"))
-    throw misconfigured("this is the text of a PEM file: give its path");
+    throw misconfigured("this is the text of a PEM file: pass its path instead");
   if (typed === "" || exists(typed)) return typed;
   const path = asMeant(typed);
   const [variable] = VARIABLE.exec(path) ?? [];
   if (variable !== undefined) {
     const name = variable.replace(/^[\\/]/, "");
     throw misconfigured(
-      `${JSON.stringify(path)} has ${name}, which only a shell replaces; write the full path`,
+      `${JSON.stringify(path)} has ${name}, which only a shell expands; write the full path`,
     );
   }
   if (CONTROL.test(path)) throw misconfigured(`${JSON.stringify(path)} has a control character`);

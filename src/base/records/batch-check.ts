@@ -96,8 +96,8 @@ function checkAttributes(attributes: number, isTransactional: boolean): void {
   if (((attributes & BATCH_ATTRIBUTES.transactional) !== 0) !== isTransactional) {
     throw invalid(
       isTransactional
-        ? "a batch of a transaction lacks the attribute for that"
-        : "a batch is transactional; only Kafka's producers with a transactional id can write such batches",
+        ? "a batch in a transaction must have the transactional attribute"
+        : "a batch is transactional; only Kafka producers with a transactional id can write such batches",
     );
   }
   if ((attributes & BATCH_ATTRIBUTES.control) !== 0) {

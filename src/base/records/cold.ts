@@ -33,7 +33,7 @@ export class ColdRead extends ProglogError {
     spans: ColdRead["spans"] = () => Promise.resolve([]),
     appendedByMs: number = Infinity,
   ) {
-    super("UNAVAILABLE", "the records are in the archive, and were not fetched yet: try again");
+    super("UNAVAILABLE", "the records are in the archive and have not been fetched yet: try again");
     this.fetch = fetch;
     this.spans = spans;
     this.appendedByMs = appendedByMs;

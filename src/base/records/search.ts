@@ -137,19 +137,21 @@ export function searchQueryOf(given: Optional<SearchQuery>): SearchQuery {
     throw invalid(`"text" must be a string of at most ${limits.searchTextBytesMax} bytes`);
   }
   if (/\p{Surrogate}/u.test(text)) {
-    throw invalid('"text" has an unpaired surrogate: it was cut within a character');
+    throw invalid('"text" has an unpaired surrogate: it was cut in the middle of a character');
   }
   if (typeof ignoreCase !== "boolean" || typeof newestFirst !== "boolean") {
-    throw invalid("the options for case and for order must be true or false");
+    throw invalid("the options for ignoring case and for newest-first order must be true or false");
   }
   if (!isListOf(fields, (one) => SEARCH_FIELDS.includes(one as SearchField), 3)) {
-    throw invalid(`"fields" must be a list with some of ${SEARCH_FIELDS.join(", ")}`);
+    throw invalid(`"fields" must be a list of one or more of ${SEARCH_FIELDS.join(", ")}`);
   }
   if (limit !== Infinity && !(isOffset(limit) && limit > 0)) {
-    throw invalid('"limit" must be a whole number from 1 on');
+    throw invalid('"limit" must be a positive integer');
   }
   if (!isOffset(recordBytesMax) || recordBytesMax < 1 || recordBytesMax > limits.recordBytesMax) {
-    throw invalid(`records can be cut to a size from 1 to ${limits.recordBytesMax} bytes`);
+    throw invalid(
+      `the size to which records are truncated must be from 1 to ${limits.recordBytesMax} bytes`,
+    );
   }
   checkBound(from, "from");
   checkBound(to, "to");

@@ -58,7 +58,7 @@ function toBytes(field: string | Uint8Array | null, name: string, utf8: Utf8): U
   if (!isText(field, name)) return field;
   const bytes = utf8(field);
   if (bytes.length === field.length || !LONE_SURROGATE.test(field)) return bytes;
-  const message = `a record's ${name} has an unpaired surrogate: the text was cut within a character`;
+  const message = `a record's ${name} has an unpaired surrogate: the text was cut in the middle of a character`;
   throw rejected(message);
 }
 

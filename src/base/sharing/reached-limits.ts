@@ -5,43 +5,44 @@ import { labelsBy } from "../observer.ts";
 import type { Fields, Observer } from "../observer.ts";
 
 const DELETE_GROUPS = "Delete consumer groups that are not used, with proglog group delete.";
-const REPAIR = "Repair the handlers that fail: proglog group list shows their stuck keys.";
+const REPAIR = "Fix the failing handlers: proglog group list shows their stuck keys.";
 
 /** The values of the label `limit`, and what an operator can do. `docs/reference/metrics.md` describes them. */
 const REMEDIES = {
-  connections: "Let the client reuse its connections, or raise the server's limit of open files.",
-  calls: "Let the client run fewer calls at once, or give the server more memory.",
-  call_memory: "Let the client read its answers sooner, or give the server more memory.",
-  read_memory: "Let clients read their answers sooner, or give the server more memory.",
-  password_checks: "Correct clients that log in again and again, or let them use SCRAM.",
-  pending_appends: "Let the client append more slowly, or use faster disks.",
-  compressed_appends: "Let the client send fewer compressed batches at once.",
-  schema_checks: "Let the client send larger batches and fewer at once, or simplify its schemas.",
-  forwarded_commands: "Let the client run fewer commands at once, or send them to the leader.",
-  forwarded_streams: "Let the client reuse its connections, or send its appends to the leader.",
-  peer_calls: "Find out why the called server answers slowly: look at its disk and its load.",
-  waiting_reads: "Let the client follow fewer partitions, or spread its readers over the servers.",
-  searches: "Let the client run fewer searches at once.",
+  connections: "Make the client reuse its connections, or raise the server's open file limit.",
+  calls: "Reduce the client's concurrent calls, or give the server more memory.",
+  call_memory: "Make the client read its responses faster, or give the server more memory.",
+  read_memory: "Make clients read their responses faster, or give the server more memory.",
+  password_checks: "Fix clients that log in repeatedly, or switch them to SCRAM.",
+  pending_appends: "Reduce the client's append rate, or use faster disks.",
+  compressed_appends: "Reduce the number of compressed batches that the client has in flight.",
+  schema_checks: "Make the client send fewer, larger batches, or simplify its schemas.",
+  forwarded_commands: "Reduce the client's concurrent commands, or send them to the leader.",
+  forwarded_streams: "Make the client reuse its connections, or send its appends to the leader.",
+  peer_calls: "Find out why the peer responds slowly: check its disk and its load.",
+  waiting_reads: "Make the client follow fewer partitions, or spread its readers over the servers.",
+  searches: "Reduce the client's concurrent searches.",
   backups: "Run fewer backups at once.",
-  schemas: "Delete schemas that are not used, first softly and then permanently.",
-  schema_changes: "Let the client register fewer schemas at once.",
+  schemas: "Soft-delete unused schemas, then delete them permanently.",
+  schema_changes: "Reduce the client's concurrent schema registrations.",
   partitions: "Delete topics that are not used.",
   erasures: "Run fewer erasures of one topic at once.",
   erased_ranges:
     "Erase fewer and wider ranges. A range is forgotten only when retention has deleted all older records, cold ones too.",
-  producers: "Let the client reuse its producers, or give them names.",
-  producer_batches: "Use fewer idempotent producers, or let each write to fewer partitions.",
+  producers: "Make the client reuse its producers, or give them names.",
+  producer_batches: "Use fewer idempotent producers, or have each write to fewer partitions.",
   transient_batches:
-    "Reuse Node clients, or let each write to fewer partitions: beyond this limit, produce() is not idempotent. Idle clients expire only from feature level 7.",
+    "Reuse Node clients, or have each write to fewer partitions: beyond this limit, produce() is not idempotent. Idle clients expire only from feature level 7.",
   transactional_ids:
-    "Let the application reuse its transactional ids: limit.reached names those that are evicted.",
+    "Make the application reuse its transactional ids: limit.reached names those that are evicted.",
   open_transactions: "End transactions sooner: proglog transaction list shows the oldest.",
   group_offsets: DELETE_GROUPS as string,
   group_members: "Stop consumers that are not needed, or delete groups with proglog group delete.",
   group_size: "Split the group, or give it fewer members, fewer topics or less metadata.",
   consumer_groups: DELETE_GROUPS as string,
   consumer_partitions: DELETE_GROUPS as string,
-  consumer_letters: "Redrive or discard the dead letters between those that were chosen.",
+  consumer_letters:
+    "Redrive or discard the dead letters that remain between the ranges already handled.",
   consumer_polls: "Stop workers that are not needed.",
   consumer_calls: "Use fewer workers with a higher concurrency.",
   job_waits: "Wait for fewer jobs at a time.",

@@ -19,17 +19,17 @@ export function* lossLines(report: LossReport): Generator<string> {
   const states = ranges.filter(({ isInternal, kind }) => isInternal && kind === "lost");
   for (const topic of new Set(states.map((range) => range.topic))) {
     yield (
-      `${topic} has ${internalContentOf(topic).what}, and the server cannot use a part of them. ` +
+      `${topic} has ${internalContentOf(topic).what}, and the server cannot use an incomplete set. ` +
       `${guessed === undefined ? "Put the pack back, or give" : "Give"} them all up: ` +
       `start the server, and run "proglog topic delete ${topic} --force"`
     );
     if (topic === SCHEMAS_TOPIC)
-      yield "ids then begin at 1 again, although records have the former ones: import the schemas with their ids before a client registers one";
+      yield "ids then begin at 1 again, but existing records still use the old ids: import the schemas with their ids before a client registers one";
   }
   if (guessed === undefined) return;
-  yield "the last pack is lost, so a partition without later records skips as many offsets as that pack can have had";
-  yield "its changes of topics, schemas, groups and delays are undone, and so are its deletions: repeat them";
-  yield "this cluster continues without that pack, also if you put it back";
+  yield "the last pack is lost, so a partition without later records skips as many offsets as that pack could have held";
+  yield "its changes to topics, schemas, groups and delays are undone, and so are its deletions: repeat them";
+  yield "this cluster continues without that pack, even if you put it back";
   for (const name of guessed.renamedTopics)
     yield `the name and the settings of a topic are lost: its later records are in the topic ${name}`;
 }

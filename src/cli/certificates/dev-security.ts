@@ -70,6 +70,6 @@ export async function makeDevSecurity(
       `PROGLOG_TLS_KEY_FILE=${shellWord(root.key)}`,
     ].join(" "),
     curl: `--cacert ${shellWord(ca.cert)} --cert ${shellWord(root.cert)} --key ${shellWord(root.key)}`,
-    browser: `import ${file} with the password ${password}, and trust the authority ${ca.cert}`,
+    browser: `import ${file} with the password ${password}, and trust the CA ${ca.cert}`,
   };
 }

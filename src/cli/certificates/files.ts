@@ -61,7 +61,7 @@ export async function issueFromFiles(
   const fileName = kind === "peer" && name === ANY_PEER ? ALL_PEERS : fileNameOf(name, kind);
   const certified = kind === "server" ? { ...options, name: name.toLowerCase() } : options;
   const advice = "create one with proglog certs init";
-  const { pem: authority } = await readFiles(filesOf(folder, AUTHORITY), "the authority", advice);
+  const { pem: authority } = await readFiles(filesOf(folder, AUTHORITY), "the CA", advice);
   return write(filesOf(folder, fileName), await issueCertificate({ ...certified, authority }));
 }
 
@@ -101,7 +101,7 @@ function fileNameOf(name: string, kind: IssueOptions["kind"]): string {
 }
 
 function problemOfName(name: string, kind: IssueOptions["kind"]): string | undefined {
-  if (name === AUTHORITY) return "this name is reserved for the files of the authority";
+  if (name === AUTHORITY) return "this name is reserved for the CA's files";
   if (kind === "client" && !isClientName(name)) {
     return (
       "the name of a client may have up to 64 letters, digits, spaces and ._@:/-, must begin with a letter or " +

@@ -71,16 +71,16 @@ function* warningsOf(loss: Loss): Generator<string> {
   if (archiveIsAbsent && !givenUp) {
     yield (
       "THE LEADER FINDS NONE OF ITS ARCHIVE. If its --archive is wrong, or a disk is not mounted, these records " +
-      "are NOT lost: correct that instead. If you give them up, the cluster cannot use the former archive again"
+      "are NOT lost: correct that instead. If you give them up, the cluster cannot use the previous archive again"
     );
   }
   for (const name of givenUp ? [] : silentServers)
-    yield `the server ${name} does not answer, and its disk may have some of these records: start it first if you can`;
+    yield `the server ${name} is not responding, and its disk may have some of these records: start it first if you can`;
   for (const topic of new Set(ranges.map((range) => range.topic))) {
     if (!isInternalName(topic)) continue;
     const { what } = internalContentOf(topic);
     yield givenUp
-      ? `${topic} has ${what}, and the server cannot use a part of them: run "proglog topic delete ${topic} --force", and create them again`
+      ? `${topic} has ${what}, and the server cannot use an incomplete set: run "proglog topic delete ${topic} --force", and create them again`
       : `${topic} has ${what}, all of which you must then delete. A server that has been in the cluster longer may have them: ` +
         'make it the leader with "proglog cluster transfer-leader", and run this command again';
   }

@@ -77,7 +77,7 @@ async function status(context: Context, location: string, options: ArchiveOption
 
 async function verify(context: Context, location: string, options: ArchiveOptions): Promise<void> {
   const { signal, json, out } = context;
-  const whenInterrupted = "The archive was not checked to its end";
+  const whenInterrupted = "The archive was only partly checked";
   const leftOut: string[] = [];
   const onLeftOut = (key: string, isOnlyCopy: boolean): void => {
     leftOut.push(key);
@@ -99,7 +99,7 @@ async function verify(context: Context, location: string, options: ArchiveOption
     if (isRebuilt)
       notice(
         context,
-        "head was missing, and is written again. Check that the archive ends where you expect",
+        "head was missing, and has been rebuilt. Check that the archive ends where you expect",
       );
     const onProgress = ({ doneBytes, totalBytes }: Progress): void =>
       show(doneBytes / totalBytes, doneBytes);
@@ -161,7 +161,7 @@ function print(
     out.line("its cluster has used --local-bytes, so this can be the only copy of older records");
   if (pendingErasures > 0)
     out.line(
-      `objects may still have the content of ${counted(pendingErasures, "erasure")}; no restore has it`,
+      `objects may still have the content of ${counted(pendingErasures, "erasure")}; it is never restored`,
     );
 }
 

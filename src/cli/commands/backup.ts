@@ -78,7 +78,7 @@ async function backUp(context: Context, location: string, options: BackupOptions
   }
   if (location === "-" && context.out.isTerminal) {
     const message =
-      "a tar file is not written to a terminal: redirect standard output, or give FILE.tar";
+      "cannot write a tar file to a terminal: redirect standard output, or specify FILE.tar";
     throw invalid(message);
   }
   if (context.ownsProcess) letHeapGrow();
@@ -96,7 +96,7 @@ async function backUp(context: Context, location: string, options: BackupOptions
     ) {
       notice(
         context,
-        `no directory can take temporary files, so this backup may need ${UNSPOOLED_MIB} MiB of memory: set TMPDIR to a writable disk with free space`,
+        `no directory is usable for temporary files, so this backup may need ${UNSPOOLED_MIB} MiB of memory: set TMPDIR to a writable disk with free space`,
       );
     }
     const run: Omit<Parameters<typeof runBackup>[0], "store"> = {
@@ -166,8 +166,7 @@ async function reachSource(client: ClusterClient, first: AbortSignal): Promise<B
 function withAdvice(caught: unknown): unknown {
   const { code, message } = ProglogError.from(caught);
   if (code !== "PERMISSION_DENIED") return caught;
-  const advice =
-    "The access list needs a line that names the action, such as: p, CLIENT, *, backup";
+  const advice = "The ACL needs a line that names the action, such as: p, CLIENT, *, backup";
   return new ProglogError(code, `${message}. ${advice}`, { cause: caught });
 }
 

@@ -55,9 +55,9 @@ export function defineErase(parent: Command, run: Run): void {
 function checkChoice(command: Command): void {
   const { key, keyBase64, partition = ALL_PARTITIONS } = command.opts<EraseOptions>();
   const hasKey = (key ?? keyBase64) !== undefined;
-  if (hasKey === command.args.length > 0) command.error("error: give either an offset or --key");
+  if (hasKey === command.args.length > 0) command.error("error: specify either an offset or --key");
   if (hasKey && partition !== ALL_PARTITIONS)
-    command.error("error: a key is erased in all partitions: leave out --partition");
+    command.error("error: a key is erased in all partitions: remove --partition");
   // An unset shell variable must not look like a successful erasure.
   if (key === "")
     command.error('error: --key is empty. To erase the empty key, use --key-base64 ""');
@@ -80,11 +80,11 @@ async function eraseRange(
   if (context.json) return;
   if (mayRevive)
     context.terminal.say(
-      `a table of ${topic} now shows the former value of the key, if it has one: --key erases all of them`,
+      `a table of ${topic} now shows the previous value of the key, if it has one: --key erases all of them`,
     );
   if (tombstones === undefined) return;
   context.terminal.say(
-    `appended ${counted(tombstones, "tombstone")}, so that no former value is current again. A tombstone has the key: --key erases that too`,
+    `appended ${counted(tombstones, "tombstone")}, so that no earlier value becomes current again. A tombstone has the key: --key erases that too`,
   );
 }
 
@@ -110,7 +110,7 @@ async function eraseKey(
   for (const problem of incomplete) context.terminal.warn(problem);
   throw new ProglogError(
     "UNAVAILABLE",
-    "the erasure may be incomplete: remove the cause, and run the command again",
+    "the erasure may be incomplete: fix the cause, and run the command again",
   );
 }
 

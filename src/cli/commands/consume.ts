@@ -138,7 +138,9 @@ export function define(command: Command, run: Run): void {
     .action(async (_topic: unknown, options: ConsumeOptions) => {
       const { format = options.json === true ? "json" : "value", keySeparator } = options;
       if (keySeparator !== undefined && (format === "json" || format === "columns")) {
-        command.error(`error: --format ${format} has the keys: leave out --key-separator`);
+        command.error(
+          `error: --format ${format} already includes the keys: remove --key-separator`,
+        );
       }
       const conflict = conflictOfSearch(options) ?? conflictOfGroup(options);
       if (conflict !== undefined) command.error(`error: ${conflict}`);
@@ -168,7 +170,7 @@ function searchFields(text: string): readonly SearchField[] {
 
 function conflictOfSearch(options: ConsumeOptions): string | undefined {
   if (options.search !== undefined) {
-    return options.group && "a group finishes every record that it gets: leave out --search";
+    return options.group && "a group finishes every record that it gets: remove --search";
   }
   if (options.in !== undefined) return "--in needs --search";
   return options.ignoreCase === true ? "--ignore-case needs --search" : undefined;
@@ -180,12 +182,12 @@ function conflictOfGroup(options: ConsumeOptions): string | undefined {
     return "--rate-per-second and --group-concurrency need --group";
   }
   if (group === undefined) return order === undefined ? undefined : "--order needs --group";
-  if (typeof partition === "number") return "a group reads all partitions: leave out --partition";
-  if (options.decode === true) return "a group gets records as they are stored: leave out --decode";
+  if (typeof partition === "number") return "a group reads all partitions: remove --partition";
+  if (options.decode === true) return "a group gets records as they are stored: remove --decode";
   if (last !== undefined) {
-    return "a group continues at its stored place: leave out --last, or move it with proglog group reset";
+    return "a group continues from its stored position: remove --last, or move it with proglog group reset";
   }
-  return stale === true ? "a group gets its records from the leader: leave out --stale" : undefined;
+  return stale === true ? "a group gets its records from the leader: remove --stale" : undefined;
 }
 
 /** Succeeds at the end of the log. With `--follow`, a termination signal is a success too. */
@@ -322,7 +324,7 @@ async function noticeOfWait(context: Context, log: Source["log"]): Promise<void>
   // Ignore server errors here, because the read itself reports them.
   const offsets = await log.offsets({ signal: context.signal }).catch(() => []);
   if ([offsets].flat().some(({ stable }) => stable !== undefined)) {
-    const result = "waiting for its end. --stale prints only the records before it";
+    const result = "waiting for it to end. --stale prints only the records before it";
     notice(context, `${log.name} has an open transaction: ${result}`);
   }
 }

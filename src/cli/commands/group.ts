@@ -190,7 +190,7 @@ function orAll(command: Command, description: string): Command {
     .hook("preAction", (self) => {
       const { offset, all } = self.opts();
       if (offset === undefined && all === undefined)
-        self.error("error: give either --offset or --all");
+        self.error("error: specify either --offset or --all");
     });
 }
 
@@ -198,7 +198,7 @@ function ranges(text: string, earlier: readonly GroupRange[] = []): GroupRange[]
   const added = text.split(",").map((part) => {
     const [, first, last = first] = /^(\d{1,15})(?:-(\d{1,15}))?$/.exec(part.trim()) ?? [];
     if (Number(first) <= Number(last)) return { from: Number(first), to: Number(last) + 1 };
-    throw new InvalidArgumentError("Give offsets or ascending ranges, such as 4,7-9.");
+    throw new InvalidArgumentError("Expected offsets or ascending ranges, such as 4,7-9.");
   });
   return [...earlier, ...added];
 }
@@ -258,7 +258,7 @@ async function retry(
   const { topic, paused, retried: records } = await context.ask("ChangeGroup", request);
   const outcome =
     records === 0
-      ? `has no ${offset === undefined ? "" : "such "}record of ${topic} that waits`
+      ? `has no ${offset === undefined ? "" : "such "}record of ${topic} waiting for a retry`
       : `will retry ${counted(records, "record")} of ${topic} ${paused ? "when it is resumed" : "now"}`;
   context.print({ group, topic, records }, `${printable(group)} ${outcome}`);
 }
@@ -298,7 +298,7 @@ async function discard(
 
 function noLetters(topic: string, { offset }: LetterOptions): string {
   const reason =
-    " at these offsets: they are redriven, discarded, erased, or not in the topic of the dead letters";
+    " at these offsets: they are redriven, discarded, erased, or not in the dead-letter queue";
   return `has no dead letters of ${topic}${offset === undefined ? "" : reason}`;
 }
 
@@ -355,7 +355,7 @@ async function list(context: OperatorContext, _options: GroupOptions, prefix = "
   for (let after: string | undefined; ;) {
     const page = await context.ask("ListGroups", { prefix, after, limit: 0 });
     if (page.problem !== undefined && after === undefined) {
-      notice(context, `only the groups of Kafka's clients are listed: ${page.problem}`);
+      notice(context, `only Kafka consumer groups are listed: ${page.problem}`);
     }
     if (json) for (const group of page.groups) out.json(group);
     else rows.push(...page.groups.map(rowOf));

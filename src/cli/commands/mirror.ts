@@ -129,7 +129,9 @@ async function mirrorPartition(
   const { signal, json, terminal } = context;
   const { topic = DEFAULT_TOPIC, shift: [shift = 0, ...others] = [], untilEnd = false } = options;
   if (others.length > 0) {
-    throw invalid("--shift has several offsets, for one partition");
+    throw invalid(
+      "--shift has several offsets, but only one partition is mirrored: specify one offset",
+    );
   }
   const partition = typeof options.partition === "number" ? options.partition : 0;
   const choice = partition === 0 && topic === DEFAULT_TOPIC ? {} : { ...options, partition };

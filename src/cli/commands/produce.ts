@@ -95,7 +95,7 @@ export function define(command: Command, run: Run): void {
     .option("--json", "print each acknowledgement as a JSON line")
     .action(async (_topic: unknown, options: ProduceOptions) => {
       if (options.keySeparator !== undefined && options.format === "json") {
-        command.error("error: --format json has the keys: leave out --key-separator");
+        command.error("error: --format json already includes the keys: remove --key-separator");
       }
       await run(options, (context) => produce(context, withDefaultPartition(context, options)));
     });
@@ -105,7 +105,7 @@ export function define(command: Command, run: Run): void {
 function recordSize(text: string): number {
   const bytes = byteSize(text);
   if (bytes >= baseLimits.recordBytesMax && bytes <= baseLimits.largeRecordBytesMax) return bytes;
-  throw new InvalidArgumentError("Give a size from 1MiB to 16MiB, like 10MB or 10000000.");
+  throw new InvalidArgumentError("Expected a size from 1MiB to 16MiB, like 10MB or 10000000.");
 }
 
 function collect(text: string, before: readonly string[] = []): string[] {
@@ -114,7 +114,7 @@ function collect(text: string, before: readonly string[] = []): string[] {
 
 function header(text: string, before: readonly RecordHeader[] = []): RecordHeader[] {
   const at = text.indexOf("=");
-  if (at < 1) throw new InvalidArgumentError("Give a header as name=value.");
+  if (at < 1) throw new InvalidArgumentError("Expected a header as name=value.");
   return [...before, { key: text.slice(0, at), value: Buffer.from(text.slice(at + 1)) }];
 }
 
@@ -323,7 +323,7 @@ class Acks {
   /** Warns if records were sent and none was acknowledged. */
   warnOfSilence(address: string, seconds: number): void {
     if (this.#context.json || this.#sent === 0 || this.#acknowledged > 0) return;
-    this.#context.terminal.warn(`no answer from ${address} yet; waiting up to ${seconds} s`);
+    this.#context.terminal.warn(`no response from ${address} yet; waiting up to ${seconds} s`);
   }
 
   /** The error if standard output was closed before the end of the input. */

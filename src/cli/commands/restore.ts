@@ -59,7 +59,7 @@ export function define(command: Command, run: Run): void {
     .addOption(
       new Option(
         "--take-over",
-        "transfer the continuous archive to the restored cluster; its former cluster can no longer write to it",
+        "transfer the continuous archive to the restored cluster; its original cluster can no longer write to it",
       ).conflicts(["to", "toIndex"]),
     )
     .option(
@@ -139,7 +139,7 @@ async function restore(context: Context, location: string, options: RestoreOptio
   for (const line of losses === undefined ? [] : lossLines(losses)) out.line(line);
   for (const { fromIndex, toIndex } of givenUp ?? [])
     out.line(
-      `the former cluster gave up the entries ${fromIndex} to ${toIndex}; reads of their records fail with DATA_LOSS`,
+      `the original cluster gave up the entries ${fromIndex} to ${toIndex}; reads of their records fail with DATA_LOSS`,
     );
   if (lacksSchemas)
     out.line(

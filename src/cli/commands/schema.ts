@@ -110,7 +110,7 @@ export function define(command: Command, run: Run): void {
 function withReference(text: string, before: References = []): References {
   const [, name, subject = "", version] = /^([^=]+)=(.+):(\d+)$/.exec(text) ?? [];
   if (name !== undefined) return [...before, { name, subject, version: Number(version) }];
-  throw new InvalidArgumentError("Give it like money.proto=money:1.");
+  throw new InvalidArgumentError("Expected name=subject:version, such as money.proto=money:1.");
 }
 
 async function list(context: OperatorContext): Promise<void> {
@@ -216,7 +216,7 @@ async function checkCompatible(
 async function adviceFor(registry: Registry, subject: string, body: GivenSchema): Promise<string> {
   if (body.schemaType !== "JSON" || body.compatibilityPolicy !== undefined) return "";
   const { is_compatible: isCompatible } = await compare(registry, subject, { ...body, ...LENIENT });
-  return isCompatible ? ". To allow this, give --lenient" : "";
+  return isCompatible ? ". To allow this, add --lenient" : "";
 }
 
 async function exportAll(context: OperatorContext, options: SchemaOptions): Promise<void> {
@@ -234,7 +234,7 @@ async function importAll(
 ): Promise<void> {
   let lines: ExportLine[] = [];
   if (options.from === undefined) lines = parseExport(await textOf(context, file));
-  else if (file !== "-") throw invalid("both a file and --from are given: leave out one of them");
+  else if (file !== "-") throw invalid("both a file and --from are given: remove one of them");
   else for await (const line of exportOf(sourceOf(context, options))) lines.push(line);
   if (lines.length === 0) throw invalid("the input is empty");
   if (options.allContexts !== true) lines = inDefaultContext(context, lines);
@@ -257,12 +257,12 @@ async function schemaIn(
 ): Promise<GivenSchema> {
   const { type = TYPES[extname(file).toLowerCase()], reference: references } = options;
   if (type === undefined)
-    throw invalid(`the name ${file} does not show the kind of schema: give --type`);
+    throw invalid(`cannot infer the schema type from the file name ${file}: specify --type`);
   const schema = await textOf(context, file);
   if (type === "json" && /"type"\s*:\s*"record"/.test(schema)) {
     notice(
       context,
-      `${file} is read as JSON Schema, but looks like Avro: if it is, give --type avro`,
+      `${file} is read as JSON Schema, but looks like Avro: if it is, add --type avro`,
     );
   }
   return {

@@ -46,7 +46,7 @@ interface TopicOptions extends PendingOptions, RetentionOptions {
 const SIZE_SETTINGS: readonly string[] = ["retention.bytes", "max.message.bytes", "segment.bytes"];
 
 const NOTHING_TO_SET =
-  "there is nothing to change: give --partitions, --retention, --retention-bytes, --keep-unfinished, --compact or --set";
+  "there is nothing to change: specify --partitions, --retention, --retention-bytes, --keep-unfinished, --compact or --set";
 
 export function define(command: Command, run: Run): void {
   command.addHelpText(
@@ -179,7 +179,7 @@ export function define(command: Command, run: Run): void {
     });
     if (reclaimableBytes + reclaimedBytes > 0) {
       out.line(
-        `removed records: ${reclaimedBytes} bytes were given back, ${reclaimableBytes} are still on the disk`,
+        `removed records: ${reclaimedBytes} bytes were reclaimed, ${reclaimableBytes} are still on the disk`,
       );
     }
     if (pendingErasures > 0) {
@@ -214,7 +214,7 @@ function addSettings(command: Command, partitions: string): void {
 
 function pair(text: string, before: TopicSettings = {}): TopicSettings {
   const at = text.indexOf("=");
-  if (at < 1) throw new InvalidArgumentError("Give a setting as name=value.");
+  if (at < 1) throw new InvalidArgumentError("Expected a setting as name=value.");
   const name = text.slice(0, at);
   const value = text.slice(at + 1);
   // Like Kafka, the server accepts only plain numbers, so units are converted here.
@@ -241,7 +241,7 @@ function settingsOf(options: TopicOptions, present: TopicSettings): TopicSetting
   if (options.compact !== true) return given;
   const policy = given["cleanup.policy"];
   if (policy !== undefined && !hasCompactPolicy(given)) {
-    throw invalid(`--compact contradicts cleanup.policy=${policy}: leave one of them out`);
+    throw invalid(`--compact contradicts cleanup.policy=${policy}: remove one of them`);
   }
   // Set explicitly, because a leader of release 0.2.0 would not add this setting.
   const enabled = { [COMPACTION_ENABLED]: "true" };

@@ -21,7 +21,7 @@ interface TransactionOptions extends ClientOptions, TopicChoice {
 export function define(command: Command, run: Run): void {
   command.addHelpText(
     "after",
-    "\nReaders of a partition stop at the first record of an open transaction, until that ends.\n" +
+    "\nReaders of a partition stop at the first record of an open transaction, until the transaction ends.\n" +
       "With an ACL, list needs the monitor permission, and abort needs administer for default.",
   );
   const add = subcommandsOf<TransactionOptions>(command, run);

@@ -152,7 +152,7 @@ export class TopicMirror {
       if (Object.keys(settings).length === 0) return;
       notice(
         this.#context,
-        `${name} is created without its settings, which need the permission administer`,
+        `${name} is created without its settings, which need the administer permission`,
       );
     }
   }

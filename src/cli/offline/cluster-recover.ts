@@ -49,7 +49,7 @@ export async function recover(
     throw invalid(text);
   }
   if (!yes) {
-    throw misconfigured("nothing was changed: to confirm, give --yes");
+    throw misconfigured("nothing was changed: to confirm, add --yes");
   }
   const observer = terminal.observer(json);
   const recovered = await recoverDataLog(directory, observer).catch((error: unknown) => {

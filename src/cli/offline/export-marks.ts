@@ -49,7 +49,7 @@ export function readMark(line: Uint8Array, where: string): Mark {
   try {
     return markOf(JSON.parse(Buffer.from(line).toString()) as Record<string, unknown>);
   } catch (cause) {
-    const message = `${where} is not as log export writes it: ${ProglogError.from(cause).message}`;
+    const message = `${where} is not valid log export output: ${ProglogError.from(cause).message}`;
     throw new ProglogError("INVALID_ARGUMENT", message, { cause });
   }
 }

@@ -305,7 +305,7 @@ export class ClusterSource implements ExportSource {
       if (!(await this.#isOvertaken(range))) return count;
       range = await this.range(range, range.end, to.signal);
     }
-    const message = `compaction overtakes the export of "${first.topic}", which would lack keys: raise min.compaction.lag.ms of the topic, and export again`;
+    const message = `compaction keeps overtaking the export of "${first.topic}", which would lack keys: raise min.compaction.lag.ms of the topic, and export again`;
     throw new ProglogError("UNAVAILABLE", message);
   }
 

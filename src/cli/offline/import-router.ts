@@ -77,7 +77,7 @@ export class ImportRouter {
     if (this.#hasGaps || offset === undefined || offset <= (expected ?? offset)) return;
     this.#hasGaps = true;
     const where = `offset ${expected} for ${this.#target?.topic}, partition ${this.#target?.partition}`;
-    const text = `the input has no record at ${where}: this gap and all others are closed, so later records get other offsets`;
+    const text = `the input has no record at ${where}: this gap and all others are closed, so later records get different offsets`;
     notice(this.#context, text);
   }
 
@@ -140,7 +140,7 @@ export class ImportRouter {
     const { partition } = this.#choice;
     if (typeof partition === "number") {
       throw invalid(
-        `the input has the whole topic ${topic.name}, which cannot go into one partition: leave out --partition ${partition}`,
+        `the input has the whole topic ${topic.name}, which cannot go into one partition: remove --partition ${partition}`,
       );
     }
     if (this.#state === "partition" || this.#topics.has(topic.name)) {

@@ -60,7 +60,8 @@ async function openSource(
     return new DirectorySource(context, await openOffline(context, directory, "read"), format);
   }
   if (directory !== undefined || address === undefined) {
-    const text = "the source of the export is not unique: give a data directory or --address";
+    const text =
+      "the export needs exactly one source: specify either a data directory or --address";
     throw misconfigured(text);
   }
   if (format === "batches") {
@@ -78,10 +79,7 @@ async function wholeTopics(
   if (allTopics) {
     const topics = await source.topics();
     if (address !== undefined) {
-      notice(
-        context,
-        "exporting the topics that this client may use: an access list can hide others",
-      );
+      notice(context, "exporting the topics that this client may use: an ACL can hide others");
     }
     for (const { name } of topics.filter(isInternalTopic)) {
       notice(context, `${name} is left out: ${whyLeftOut(name)}`);

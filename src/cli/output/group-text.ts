@@ -123,7 +123,7 @@ function adviceFor(name: string, group: GroupTopic, command: CommandLine): strin
   const { topic, order, workers, lagRecords, deadTopic, deadRecords, lanes } = group;
   const advice: string[][] = [];
   if (group.paused === true) {
-    advice.push(["End the pause:", command("group resume", `--topic ${topic}`, name)]);
+    advice.push(["Resume the group:", command("group resume", `--topic ${topic}`, name)]);
   }
   if (workers.length === 0 && lagRecords > 0) {
     advice.push([`No worker has asked for records of ${topic} recently. Start one.`]);
@@ -145,11 +145,11 @@ function adviceFor(name: string, group: GroupTopic, command: CommandLine): strin
         "consume",
         `--topic ${source} --partition ${partition} --from ${offset} --limit 1 --json`,
       ),
-      "Correct the handler, or make the record a dead letter now:",
+      "Fix the handler, or move the record to the dead-letter queue now:",
       command("group skip", `--topic ${topic} ${lane}`, name),
       ...(stuck.waitMs > 0
         ? [
-            "If the cause is corrected, end the wait:",
+            "If the cause is fixed, retry now:",
             command("group retry", `--topic ${topic} ${lane}`, name),
           ]
         : []),
@@ -167,7 +167,7 @@ function adviceFor(name: string, group: GroupTopic, command: CommandLine): strin
       ...(offsets.length > 0
         ? [`These offsets are already redriven or discarded: ${namesInWords(offsets)}.`]
         : []),
-      "When the cause is corrected, redrive the dead letters, or some of them with --offset:",
+      "When the cause is fixed, redrive the dead letters, or some of them with --offset:",
       command("group redrive", `--topic ${topic}`, name),
     ]);
   }

@@ -30,7 +30,7 @@ export function otherRegistry(context: Context, url: string, timeoutMs: number):
     const signal = AbortSignal.any([context.signal, AbortSignal.timeout(Math.ceil(timeoutMs))]);
     try {
       const { status, body } = await fetch(address, { headers, signal, redirect: "manual" });
-      const bytes = await readWhole(body ?? [], "the answer");
+      const bytes = await readWhole(body ?? [], "the response");
       return registryJson({ status, body: bytes.toString() }) as never;
     } catch (caught) {
       context.signal.throwIfAborted();
