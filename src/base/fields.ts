@@ -86,7 +86,7 @@ export class FieldWriter {
     this.#bytes.set(bytes, at);
   }
 
-  /** The written bytes, without unused memory behind them. */
+  /** Returns the written bytes, trimmed of spare capacity. */
   finish(): Uint8Array {
     return this.#end === this.#bytes.length ? this.#bytes : this.#bytes.slice(0, this.#end);
   }
@@ -110,7 +110,7 @@ export class FieldWriter {
 
 /** Reads what `FieldWriter` wrote. Throws the error of `malformed` if the bytes are invalid. */
 export class FieldReader {
-  /** The error of the format. `why` is a predicate, such as "is truncated". */
+  /** Creates the error for malformed input. `why` completes the sentence, as in "is truncated". */
   readonly malformed: (why: string) => ProglogError;
   readonly #bytes: Uint8Array;
   #at = 0;
@@ -152,7 +152,7 @@ export class FieldReader {
 
   text(): string {
     const text = this.nullableText();
-    if (text === null) throw this.malformed("lacks a text");
+    if (text === null) throw this.malformed("has a null where a string is required");
     return text;
   }
 
@@ -163,19 +163,19 @@ export class FieldReader {
     try {
       return length === 0 ? "" : decoder.decode(this.#bytes.subarray(at, at + length));
     } catch {
-      throw this.malformed("has a text that is not UTF-8");
+      throw this.malformed("has a string that is not UTF-8");
     }
   }
 
   /** Invalid UTF-8 becomes U+FFFD, because a sender may have cut the text within a character. */
   shortText(bytesMax: number = SHORT_TEXT_BYTES_MAX): string {
     const length = this.u16();
-    if (length > bytesMax) throw this.malformed("has a text that is too long");
+    if (length > bytesMax) throw this.malformed("has a string that is too long");
     const at = this.#skip(length);
     return getUtf8(this.#bytes, at, at + length);
   }
 
-  /** A copy, so that it does not keep the whole input in memory. */
+  /** Returns a copy, so that the result does not keep the whole input in memory. */
   bytes(): Uint8Array {
     const length = this.u32();
     const at = this.#skip(length);

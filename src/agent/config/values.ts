@@ -1,8 +1,15 @@
-import { asMeant, BYTE_UNITS, FEATURE_LEVEL_MAX, isUnlimited, parseWithUnit } from "#base";
+import {
+  asMeant,
+  FEATURE_LEVEL_MAX,
+  isUnlimited,
+  parseSize,
+  parseWithUnit,
+  sizeAmbiguity,
+} from "#base";
 
 /**
- * The types of settings. Each accepts the text of a flag or a variable, and the numbers, booleans and lists of a file or
- * a program. Errors say what is expected.
+ * Parses one type of setting. It accepts strings from flags and environment variables, as well as numbers, booleans and
+ * arrays from a file or a program. Errors state what is expected.
  */
 export interface ValueSchema<T> {
   safeParse(given: unknown): Parsed<T>;
@@ -17,18 +24,25 @@ export type Parsed<T> =
       readonly error: { readonly issues: readonly { readonly message: string }[] };
     };
 
-/** Creates a schema from a function that returns undefined for invalid values. */
-function value<T>(expected: string, read: (given: unknown) => T | undefined): ValueSchema<T> {
-  const message = `is not ${expected}`;
+/**
+ * Creates a schema from a function that returns undefined for invalid values. `explain` can replace the general error
+ * message with a more specific one.
+ */
+function value<T>(
+  expected: string,
+  read: (given: unknown) => T | undefined,
+  explain?: (given: unknown) => string | undefined,
+): ValueSchema<T> {
+  const messageFor = (given: unknown): string => explain?.(given) ?? `is not ${expected}`;
   return {
     safeParse(given) {
       const data = read(given);
-      if (data === undefined) return { success: false, error: { issues: [{ message }] } };
-      return { success: true, data };
+      if (data !== undefined) return { success: true, data };
+      return { success: false, error: { issues: [{ message: messageFor(given) }] } };
     },
     parse(given) {
       const data = read(given);
-      if (data === undefined) throw new Error(message);
+      if (data === undefined) throw new Error(messageFor(given));
       return data;
     },
   };
@@ -57,7 +71,7 @@ export const ratio: ValueSchema<number | "auto"> = value(
   },
 );
 
-/** A whole number; the empty text is 0. */
+/** A non-negative integer. The empty string means 0. */
 export function count(max: number): ValueSchema<number> {
   return value(`a number from 0 to ${max}`, (given) =>
     given === "" ? 0 : between(0, max, wholeNumber(given)),
@@ -133,18 +147,21 @@ export function bytes(
     atMost === Number.MAX_SAFE_INTEGER
       ? `of at least ${atLeast} bytes`
       : `from ${atLeast} to ${atMost} bytes`;
-  return value(`a size ${range}, like 1048576, 64MiB or 1.5GB`, (given) =>
-    between(atLeast, atMost, withUnit(given, BYTE_UNITS)),
+  return value(
+    `a size ${range}, like 1048576, 64MiB or 1.5GB`,
+    (given) => between(atLeast, atMost, readSize(given)),
+    sizeAmbiguity,
   );
 }
 
-/** Node's own flags count in MiB, so a small number is a forgotten unit. */
+/** Node's own memory flags are in MiB, so a size below 1 MiB is rejected as a forgotten unit. */
 export const memorySize: ValueSchema<number> = value(
   "a memory size with a unit such as MiB or GiB, like 256MiB, or 0 for the container's limit",
   (given) => {
-    const size = withUnit(given, BYTE_UNITS);
+    const size = readSize(given);
     return size === 0 ? 0 : between(2 ** 20, Number.MAX_SAFE_INTEGER, size);
   },
+  sizeAmbiguity,
 );
 
 const MILLISECONDS: Readonly<Record<string, number>> = {
@@ -163,20 +180,25 @@ export const duration: ValueSchema<number> = value(
   (given) => withUnit(given, MILLISECONDS),
 );
 
-/** The limits of a retention. `unlimited` becomes 0. */
+/** Retention limits. `unlimited` is parsed as 0. */
 export const retentionDuration: ValueSchema<number> = value(
   "a duration: milliseconds, a number with ms, s, m, h, d or w, or unlimited",
   (given) => (isUnlimited(given) ? 0 : withUnit(given, MILLISECONDS)),
 );
 export const retentionSize: ValueSchema<number> = value(
   "a size, like 1048576, 64MiB or 1.5GB, or unlimited",
-  (given) => (isUnlimited(given) ? 0 : withUnit(given, BYTE_UNITS)),
+  (given) => (isUnlimited(given) ? 0 : readSize(given)),
+  sizeAmbiguity,
 );
 
 export function durationBetween(msMin: number, msMax: number): ValueSchema<number> {
   return value(`a duration from ${msMin}ms to ${msMax / 1_000}s`, (given) =>
     between(msMin, msMax, withUnit(given, MILLISECONDS)),
   );
+}
+
+function readSize(given: unknown): number | undefined {
+  return wholeNumber(typeof given === "string" ? parseSize(given) : given);
 }
 
 function withUnit(given: unknown, units: Readonly<Record<string, number>>): number | undefined {
@@ -212,14 +234,14 @@ function readAddress(given: unknown): string | undefined {
 
 export const address: ValueSchema<string> = value("an address: host:port", readAddress);
 
-/** An address, or the empty text. */
+/** An address, or the empty string. */
 export const optionalAddress: ValueSchema<string> = value("an address: host:port", (given) =>
   given === "" ? given : readAddress(given),
 );
 
 type ListSchema = ValueSchema<readonly string[]>;
 
-/** An array, or text with commas. One invalid item makes the list invalid. */
+/** An array or a comma-separated string. One invalid item makes the whole list invalid. */
 function list(expected: string, readItem: (given: string) => string | undefined): ListSchema {
   return value(expected, (given) => {
     const parts: unknown = typeof given === "string" ? given.split(",") : given;

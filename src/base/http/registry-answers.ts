@@ -35,19 +35,19 @@ export function registryJson({ status, body }: RegistryAnswer): unknown {
     json = JSON.parse(body) as object | null;
     if (status === 200) return json;
   } catch {
-    // A proxy or another kind of server has answered.
+    // The body is not JSON, so the response came from a proxy or another kind of server.
   }
   const { message, error_code: number = status } = json ?? {};
   throw new ProglogError(
     CODES[status] ?? (status >= 500 ? "UNAVAILABLE" : "INVALID_ARGUMENT"),
     typeof message === "string"
       ? message
-      : `the answer with HTTP status ${status} is not that of a schema registry`,
+      : `the response with HTTP status ${status} is not from a schema registry: check the URL`,
     { details: { error_code: String(number) } },
   );
 }
 
-/** For `catch`: undefined if the subject, or its own level or mode, does not exist. */
+/** A `catch` handler that returns undefined if the subject, or its compatibility level or mode, does not exist. */
 export function ifUnregistered(caught: unknown): undefined {
   if (/^4040[189]$/.test(ProglogError.from(caught).details["error_code"] ?? "")) return undefined;
   throw caught;

@@ -1,5 +1,6 @@
 import { assert } from "../assert.ts";
 import { invalid, ProglogError } from "../errors.ts";
+import { describeType, describeValue } from "../input/describe-value.ts";
 import { batchRecordsMax, recordBytesMax, recordHeadersMax } from "../limits.ts";
 import { putUtf8, utf8Length } from "../utf8.ts";
 import type { ProducerStamp, RecordInput } from "./append.ts";
@@ -27,10 +28,7 @@ const NO_STAMP: ProducerStamp = { id: -1, epoch: -1, sequence: -1 };
 export interface BatchBuilderOptions {
   /** The initial capacity, so that a batch of known size does not need to grow. */
   readonly capacityBytes?: number;
-  /**
-   * A batch with records accepts no further one beyond this size. An empty batch accepts any valid
-   * record.
-   */
+  /** A non-empty batch does not grow beyond this size. An empty batch accepts any valid record. */
   readonly bytesMax?: number;
   /** The largest valid record. Default: `limits.recordBytesMax`. */
   readonly recordBytesMax?: number | undefined;
@@ -171,10 +169,7 @@ export class BatchBuilder {
   }
 }
 
-/**
- * A copy of a batch with another block of records, and with other attributes for codec and erased
- * records. Everything else stays.
- */
+/** Copies a batch, replacing only its records and its codec and `erased` attributes. */
 export function replaceRecords(
   batch: Uint8Array,
   block: Uint8Array,
@@ -367,7 +362,7 @@ export function isBytes(field: unknown): field is Uint8Array | null {
 /** Without this check, JavaScript programs that pass a string would store zeros. */
 function noBytes(name: string, field: unknown): ProglogError {
   const hint = typeof field === "string" ? "; convert it with new TextEncoder().encode(text)" : "";
-  const message = `a record's ${name} must be a Uint8Array or null, not ${typeof field}${hint}`;
+  const message = `a record's ${name} must be a Uint8Array or null, not ${describeType(field)}${hint}`;
   return invalid(message);
 }
 
@@ -381,7 +376,7 @@ export function checkRecord(record: RecordInput, bytesMax: number = recordBytesM
   }
   if (timestampMs !== undefined && !(Number.isSafeInteger(timestampMs) && timestampMs >= 0)) {
     throw invalid(
-      `a record's timestamp must be a whole number of milliseconds since 1970, not ${timestampMs}`,
+      `a record's timestamp must be a whole number of milliseconds since 1970, not ${describeValue(timestampMs)}`,
     );
   }
   if (headers !== undefined && headers.length > recordHeadersMax) {
