@@ -11,9 +11,7 @@ import { bodyOf, doc, exportedName, exportedTypes, valueTypeOf, wireTypeOf } fro
 const HEADER = "// Generated from the files in proto/ by `npm run generate`. Do not edit.\n";
 
 /** The hand-written types that the types of `#base` use. */
-const BASE_IMPORTS = `import type { ConsumerStart, LeasedRecord, WorkOutput, WorkRefusal } from "../consumer/work.ts";
-import type { RecordInput } from "../records/append.ts";
-import type { GroupPosition } from "../topic.ts";
+const BASE_IMPORTS = `import type { ConsumerStart, GroupPosition, LeasedRecord, RecordInput, WorkOutput, WorkRefusal } from "../field-types.ts";
 `;
 
 /** The generated files by their paths. `control`: the operators' methods. `source`: the text of the proto files. */

@@ -36,6 +36,7 @@ export * from "./entry.ts";
 export * from "./errors.ts";
 export * from "./shutdown-error.ts";
 export { FieldReader, FieldWriter, textFieldBytes } from "./fields.ts";
+export type * from "./field-types.ts";
 export type * from "./gen/messages.ts";
 export { isDelayField } from "./input/misplaced-delay.ts";
 export { nearest } from "./input/nearest.ts";

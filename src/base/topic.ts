@@ -176,9 +176,6 @@ export interface TopicState {
   readonly partitionCount: number;
 }
 
-/** A position in a partition: its start or end, an offset, or the first record since a time. */
-export type GroupPosition = "start" | "end" | number | Date;
-
 /** The number of records in a partition. Without compaction, this is the size of its offset range. */
 export function recordsIn({ lowest, next, compaction }: PartitionInfo): number {
   return compaction?.records ?? next - lowest;

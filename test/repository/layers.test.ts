@@ -2,11 +2,18 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
-import { isTest, readSources, type Source } from "../support/sources.ts";
+import {
+  isGenerated,
+  isTest,
+  readAllSources,
+  readSources,
+  type Source,
+} from "../support/sources.ts";
 import { findCycles, findLayerViolations } from "./layer-rules.ts";
 import { findClosedFolders, findStyleViolations } from "./style-rules.ts";
 
-const src = readSources("src");
+const allSrc = readAllSources("src");
+const src = allSrc.filter(({ path }) => !isGenerated(path));
 const sim = readSources("sim");
 const around = ["test", "bench", "scripts"].flatMap((folder) => readSources(folder));
 
@@ -15,8 +22,8 @@ describe("the repository", () => {
     assert.deepEqual(findLayerViolations([...src, ...sim]), []);
   });
 
-  test("there are no import cycles", () => {
-    assert.deepEqual(findCycles([...src, ...sim]), []);
+  test("there are no import cycles, even through generated files", () => {
+    assert.deepEqual(findCycles([...allSrc, ...sim]), []);
   });
 
   test("the rules of style are followed", () => {

@@ -25,10 +25,15 @@ function findImports(text: string): string[] {
 
 /** The TypeScript files in a folder of the repository, without generated code. */
 export function readSources(folder: string, base: string = root): Source[] {
+  return readAllSources(folder, base).filter(({ path }) => !isGenerated(path));
+}
+
+/** Like `readSources`, but includes generated code. */
+export function readAllSources(folder: string, base: string = root): Source[] {
   if (!existsSync(join(base, folder))) return [];
   return readdirSync(join(base, folder), { recursive: true, encoding: "utf8" })
     .map((name) => join(folder, name).split(sep).join("/"))
-    .filter((path) => /\.tsx?$/.test(path) && !path.includes("/gen/"))
+    .filter((path) => /\.tsx?$/.test(path))
     .sort()
     .map((path) => {
       const text = readFileSync(join(base, path), "utf8");
@@ -50,6 +55,10 @@ export function resolveImport(source: Source, specifier: string): string | undef
   return normalize(join(dirname(source.path), specifier))
     .split(sep)
     .join("/");
+}
+
+export function isGenerated(path: string): boolean {
+  return path.includes("/gen/");
 }
 
 export function isTest(path: string): boolean {

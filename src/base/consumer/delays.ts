@@ -4,14 +4,12 @@
  */
 import { ProglogError, rejected } from "../errors.ts";
 import { describeValue } from "../input/describe-value.ts";
+import type { Delay } from "../field-types.ts";
 import type { ScheduleChange, ScheduleRequest } from "../gen/messages.ts";
 import * as limits from "../limits.ts";
 import { checkRecord, recordBytes } from "../records/batch-write.ts";
 import { checkNotInternal, checkTopicName, DEFAULT_TOPIC } from "../topic.ts";
 import { utf8Length } from "../utf8.ts";
-
-/** The scheduling fields that a handler's output can also have. */
-export type Delay = Pick<ScheduleChange, "id" | "delayMs" | "atMs" | "cancel">;
 
 /** The checks that need neither a clock nor the topic. Throws `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`. */
 export function checkSchedule({ topic, changes }: ScheduleRequest): void {

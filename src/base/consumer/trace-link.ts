@@ -4,7 +4,7 @@
  *
  * The mark repeats `traceparent`. If a handler copies it into an output, it does not match that output's trace.
  */
-import type { RecordInput } from "../records/append.ts";
+import type { RecordInput } from "../field-types.ts";
 import type { RecordHeader } from "../records/batch.ts";
 
 const LINK = "proglog-trace-link";

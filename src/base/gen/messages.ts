@@ -1,8 +1,6 @@
 // Generated from the files in proto/ by `npm run generate`. Do not edit.
 
-import type { ConsumerStart, LeasedRecord, WorkOutput, WorkRefusal } from "../consumer/work.ts";
-import type { RecordInput } from "../records/append.ts";
-import type { GroupPosition } from "../topic.ts";
+import type { ConsumerStart, GroupPosition, LeasedRecord, RecordInput, WorkOutput, WorkRefusal } from "../field-types.ts";
 
 export type MemberRole = "voter" | "learner";
 

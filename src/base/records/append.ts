@@ -1,4 +1,5 @@
 import type { ProglogError } from "../errors.ts";
+import type { RecordInput } from "../field-types.ts";
 import type { Span } from "../observer.ts";
 import type { TopicPartition } from "../topic.ts";
 import type { RecordHeader } from "./batch.ts";
@@ -138,20 +139,6 @@ export interface AppendedBatch {
   /** The offset of its first record. */
   readonly baseOffset: number;
   readonly topicEpoch: number;
-}
-
-/**
- * A record to append. Only `value` is required. `Bytes` is the type of keys and values: the client
- * accepts `string | Uint8Array` and stores strings as UTF-8.
- */
-export interface RecordInput<Bytes = Uint8Array> {
-  /** Null is stored as null, which is different from an empty value. */
-  readonly value: Bytes | null;
-  readonly key?: Bytes | null | undefined;
-  /** A list of `{ key, value }`. The same key may occur several times. */
-  readonly headers?: readonly RecordHeader<Bytes>[] | undefined;
-  /** Milliseconds since 1970. If undefined or 0, the server's clock is used. */
-  readonly timestampMs?: number | undefined;
 }
 
 /** A record to produce. Strings are stored as UTF-8. */

@@ -3,7 +3,8 @@ import { invalid, ProglogError } from "../errors.ts";
 import { describeType, describeValue } from "../input/describe-value.ts";
 import { batchRecordsMax, recordBytesMax, recordHeadersMax } from "../limits.ts";
 import { putUtf8, utf8Length } from "../utf8.ts";
-import type { ProducerStamp, RecordInput } from "./append.ts";
+import type { RecordInput } from "../field-types.ts";
+import type { ProducerStamp } from "./append.ts";
 import {
   BATCH_ATTRIBUTES,
   BATCH_CRC_START,

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { RecordInput } from "./append.ts";
+import type { RecordInput } from "../field-types.ts";
 import { checkBatchChecksum } from "./batch-check.ts";
 import { decodeBatch, RecordCursor } from "./batch-read.ts";
 import { encodeBatch } from "./batch-write.ts";

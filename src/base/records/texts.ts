@@ -1,6 +1,7 @@
 import { rejected } from "../errors.ts";
 import { describeType } from "../input/describe-value.ts";
-import type { ProducerRecord, RecordInput } from "./append.ts";
+import type { RecordInput } from "../field-types.ts";
+import type { ProducerRecord } from "./append.ts";
 import { isBytes } from "./batch-write.ts";
 import type { RecordHeader } from "./batch.ts";
 

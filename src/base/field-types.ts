@@ -1,0 +1,68 @@
+/**
+ * The hand-written types of message fields whose application type differs from their wire type. `gen/messages.ts`
+ * imports them, so they must not depend on generated types.
+ */
+import type { ProglogError } from "./errors.ts";
+import type { RecordHeader } from "./records/batch.ts";
+
+/**
+ * A record to append. Only `value` is required. `Bytes` is the type of keys and values: the client
+ * accepts `string | Uint8Array` and stores strings as UTF-8.
+ */
+export interface RecordInput<Bytes = Uint8Array> {
+  /** Null is stored as null, which is different from an empty value. */
+  readonly value: Bytes | null;
+  readonly key?: Bytes | null | undefined;
+  /** A list of `{ key, value }`. The same key may occur several times. */
+  readonly headers?: readonly RecordHeader<Bytes>[] | undefined;
+  /** Milliseconds since 1970. If undefined or 0, the server's clock is used. */
+  readonly timestampMs?: number | undefined;
+}
+
+/** A position in a partition: its start or end, an offset, or the first record since a time. */
+export type GroupPosition = "start" | "end" | number | Date;
+
+/** Where a new group begins. A list has one offset for each partition. */
+export type ConsumerStart = "start" | "end" | Date | readonly number[];
+
+/** The scheduling fields that a handler's output can also have. */
+export interface Delay {
+  /** Replaces the pending record with this id. Default: a new id. */
+  readonly id?: string | undefined;
+  /** How long from now until the record is due. */
+  readonly delayMs?: number | undefined;
+  /** When the record is due, in milliseconds since 1970. */
+  readonly atMs?: number | undefined;
+  /** Removes the pending record with `id`. */
+  readonly cancel?: boolean | undefined;
+}
+
+/**
+ * A handler's output. It is appended in the same entry that finishes the handled record, and therefore exactly once.
+ */
+export interface WorkOutput {
+  readonly topic: string;
+  /** Default: the partition of the key; for a record without a key, any. */
+  readonly partition?: number | undefined;
+  readonly record: RecordInput;
+  /** With `cancel`, the record is ignored. */
+  readonly delay?: Delay | undefined;
+}
+
+export interface LeasedRecord {
+  readonly offset: number;
+  readonly term: number;
+  readonly timestampMs: number;
+  readonly key: Uint8Array | null;
+  readonly value: Uint8Array | null;
+  readonly headers: readonly RecordHeader[];
+}
+
+/** A result that was not applied as it was sent. The worker no longer has the lease. */
+export interface WorkRefusal {
+  readonly lease: string;
+  /**
+   * Either `LEASE_LOST`, or the reason why an output could not be appended, in which case the record counts as failed.
+   */
+  readonly error: ProglogError;
+}
