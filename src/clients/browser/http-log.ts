@@ -1,9 +1,12 @@
 import {
   ALL_PARTITIONS,
+  checkArray,
+  checkScalar,
   checkTopicName,
   type ClosableStream,
   DEFAULT_TOPIC,
   endByError,
+  invalid,
   type JobPosition,
   offsetOutOfRange,
   ProglogError,
@@ -173,6 +176,9 @@ export function connect(
     if (problem !== undefined) endpoint.warnings.once(`${problem}. The option is ignored.`);
     return new HttpLog(endpoint, options);
   }
+  if (Array.isArray(first) && first.length > 0) {
+    throw invalid("the URL must be a string, not an array: this client connects to one server");
+  }
   const own = (first ?? {}) as AnyBrowserOptions;
   const problem = unusableOption(own, OPTIONS);
   if (problem !== undefined) throw new ProglogError("INVALID_ARGUMENT", problem);
@@ -215,6 +221,7 @@ export class HttpLog extends Admin {
     checkTopicName(name);
     this.#endpoint.warnings.ofOptions("topic()", options, TOPIC_OPTIONS);
     const { partition = this.#endpoint.defaultPartition, create = false } = options;
+    checkScalar("partition", 'a number or "all"', partition);
     return partition === ALL_PARTITIONS
       ? new HttpWholeTopic(this.#endpoint, name, create)
       : new HttpLog(this.#endpoint, {}, { topic: name, partition, create });
@@ -311,6 +318,7 @@ export class HttpLog extends Admin {
     options: SignalOptions = {},
   ): Promise<readonly number[]> {
     this.#endpoint.warnings.ofAppendOptions("produceAll()", options, { signal: true });
+    checkArray("the records", records);
     const json = records.map((record) => recordToJson(record, this.#endpoint.warnings));
     return this.#append(JSON.stringify({ records: json }), options.signal);
   }
@@ -324,7 +332,8 @@ export class HttpLog extends Admin {
    * const record = await client.topic("orders").read(0);
    * ```
    */
-  read(offset: number, options: ReadOptions = {}): Promise<ReadRecord> {
+  async read(offset: number, options: ReadOptions = {}): Promise<ReadRecord> {
+    checkScalar("an offset", "a number", offset);
     const path = `/v1/records?offset=${offset}&limit=1${this.#topic}${this.#readQuery(options)}`;
     return this.#endpoint.get(path, options.signal, async (response) => {
       const text = await response.text();

@@ -1,4 +1,5 @@
 import {
+  checkRecordShape,
   type DecodedRecord,
   located,
   type ProducerRecord,
@@ -40,6 +41,7 @@ export function textOf(bytes: Uint8Array | null): string {
 
 /** Converts a record to the body of a request. */
 export function recordToJson(record: HttpRecordInput, warnings: Warnings): Json {
+  checkRecordShape(record);
   warnings.ofFields(record, "log.topic");
   const { value, key, headers, timestampMs } = record;
   return {

@@ -1,5 +1,6 @@
 import {
   ALL_PARTITIONS,
+  checkArray,
   type ClosableStream,
   DEFAULT_TOPIC,
   heldRange,
@@ -163,6 +164,7 @@ export class HttpWholeTopic {
     records: readonly HttpRecordInput[],
     options: SignalOptions = {},
   ): Promise<readonly PartitionAnswer[]> {
+    checkArray("the records", records);
     if ("expectedOffset" in options && options.expectedOffset !== undefined) {
       throw rejected('expectedOffset applies to one partition: give its number instead of "all"');
     }

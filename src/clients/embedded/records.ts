@@ -4,6 +4,7 @@ import {
   batchEndOffset,
   type DecodedRecord,
   DEFAULT_TARGET,
+  describeValue,
   heldRange,
   type IncompleteOptions,
   invalid,
@@ -131,7 +132,7 @@ export abstract class EmbeddedRecords {
    */
   async read(offset: number): Promise<EmbeddedRecord> {
     if (!Number.isSafeInteger(offset) || offset < 0) {
-      throw invalid(`an offset must be an integer from 0, not ${offset}`);
+      throw invalid(`an offset must be an integer from 0, not ${describeValue(offset)}`);
     }
     return await this.#writer.betweenTruncations(() => this.#recordAt(offset));
   }

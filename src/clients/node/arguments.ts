@@ -1,5 +1,12 @@
 import type { RequestedTarget } from "#api/codecs";
-import { checkRecord, encodeTexts, invalid, type ProducerRecord, type RecordInput } from "#base";
+import {
+  checkRecord,
+  describeValue,
+  encodeTexts,
+  invalid,
+  type ProducerRecord,
+  type RecordInput,
+} from "#base";
 import { checkName } from "#clients/core";
 import { notSent } from "./not-sent.ts";
 import type { ConnectOptions, RecordsOptions } from "./options.ts";
@@ -33,7 +40,8 @@ export function inBytes(record: ProducerRecord): RecordInput {
 export function checkOffset(offset: number, name = "an offset"): void {
   if (Number.isSafeInteger(offset) && offset >= 0) return;
   const given: unknown = offset;
-  const shown = typeof given === "string" ? `the string ${JSON.stringify(given)}` : String(given);
+  const shown =
+    typeof given === "string" ? `the string ${JSON.stringify(given)}` : describeValue(given);
   throw invalid(`${name} must be a whole number from 0 on, not ${shown}`);
 }
 
@@ -59,14 +67,12 @@ export function checkRecords({ from, limit, minOffset, onIncomplete }: RecordsOp
     throw invalid('"onIncomplete" must be a function');
   if (minOffset !== undefined) checkOffset(minOffset, "minOffset");
   if (limit !== undefined && !(limit >= 0))
-    throw invalid(`"limit" must be a non-negative number, not ${limit}`);
+    throw invalid(`"limit" must be a number from 0 on, not ${describeValue(limit)}`);
   if (typeof from === "number") checkOffset(from, "from");
   else if (from instanceof Date && Number.isNaN(from.getTime()))
     throw invalid('"from" is an invalid Date');
   else if (typeof from === "string" && !WORDS.includes(from)) {
-    throw invalid(
-      `"from" must be "start", "end", an offset or a Date, not ${JSON.stringify(from)}`,
-    );
+    throw invalid(`"from" must be "start", "end", an offset or a Date, not ${describeValue(from)}`);
   }
 }
 

@@ -123,7 +123,8 @@ test("invalid arguments are rejected before anything is sent, and named", () =>
     for (const [bad, words] of [
       [undefined, /a record must be an object like { value }, not undefined/],
       [null, /not null/],
-      ["a text", /not string/],
+      ["a text", /not a string/],
+      [[{ value }], /not an array/],
       [{ value, headers: new Map() }, /headers must be an array of { key, value }/],
       [{ value, headers: null }, /headers must be an array/],
       [{ value, headers: [null] }, /headers must be an array/],

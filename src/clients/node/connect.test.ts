@@ -66,7 +66,8 @@ describe("connect without an address", () => {
   });
 
   test("rejects an explicit undefined, as from an unset variable", () => {
-    for (const address of [undefined, null, 8400, ["a:1"]]) {
+    assert.throws(() => connect(["a:1"] as never), /not an array: separate .* with commas/);
+    for (const address of [undefined, null, 8400]) {
       const call = (): unknown => connect(address as unknown as string);
       assert.throws(call, /the address must be a string .*check that the variable is set/);
     }

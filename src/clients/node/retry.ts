@@ -1,4 +1,4 @@
-import { backoffMs, invalid, pause, ProglogError } from "#base";
+import { backoffMs, describeValue, invalid, pause, ProglogError } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
@@ -39,7 +39,7 @@ export function retryPolicyOf(
     // Accept numeric strings, because existing applications may pass an environment variable.
     const value: unknown = given?.[name] ?? fallback;
     if (!Number.isNaN(Number(value))) return Number(value);
-    throw invalid(`retry.${name} must be a number, not ${String(value)}`);
+    throw invalid(`retry.${name} must be a number, not ${describeValue(value)}`);
   };
   const delayMsMin = field("delayMsMin");
   const delayMsMax = field("delayMsMax", Math.max(defaults.delayMsMax, delayMsMin));

@@ -1,7 +1,7 @@
 import { isIP } from "node:net";
 import { networkInterfaces } from "node:os";
 import { type KafkaListener, parseAddress } from "#agent";
-import { formatAddress, misconfigured } from "#base";
+import { describeValue, formatAddress, misconfigured } from "#base";
 
 const ALL_IPV4 = "0.0.0.0";
 
@@ -13,7 +13,7 @@ export function kafkaListenerOf(
   const host = typeof given === "string" ? parseAddress(formatAddress(given, 1))?.host : undefined;
   if (host === undefined || (host.includes(":") && isIP(host) === 0)) {
     throw misconfigured(
-      `"host" must be a host name or an IP address without a port, not ${JSON.stringify(given)}`,
+      `"host" must be a host name or an IP address without a port, not ${describeValue(given)}`,
     );
   }
   if (host !== ALL_IPV4 && host !== "::") {

@@ -1,5 +1,5 @@
 /** Implements `TestServer.records`. */
-import { foregroundClock, hasCode, invalid, ProglogError, sleep } from "#base";
+import { describeValue, foregroundClock, hasCode, invalid, ProglogError, sleep } from "#base";
 import type { ReadRecord, WholeTopic } from "#clients/node";
 import type { Failures } from "./failures.ts";
 import * as limits from "./limits.ts";
@@ -21,7 +21,7 @@ export async function awaitRecords(
   { count, timeoutMs, signal }: Wanted,
 ): Promise<ReadRecord[]> {
   if (!Number.isSafeInteger(count) || count < 0) {
-    throw invalid(`count must be a non-negative integer, not ${String(count)}`);
+    throw invalid(`count must be a non-negative integer, not ${describeValue(count)}`);
   }
   const endMs = foregroundClock.monotonic() + timeoutMs;
   let records: ReadRecord[] = [];

@@ -1,6 +1,7 @@
 import { types } from "node:util";
 import type { Agent, AgentConfig } from "#agent";
 import {
+  describeValue,
   foregroundClock,
   invalid,
   linkTestServer,
@@ -292,7 +293,7 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
   const { failOnError = false, strict = failOnError, fakeDate = false, now } = options;
   for (const [name, value] of Object.entries({ failOnError, strict, fakeDate })) {
     if (typeof value !== "boolean")
-      throw invalid(`"${name}" must be true or false, not ${JSON.stringify(value)}`);
+      throw invalid(`"${name}" must be true or false, not ${describeValue(value)}`);
   }
   if (failOnError && !strict)
     throw invalid('"failOnError" implies "strict": remove "strict: false"');
@@ -344,7 +345,7 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
 
 function checkReplicas(count: unknown, settings: Partial<AgentConfig> = {}): void {
   if (count === 1) return;
-  if (count !== 3) throw invalid(`"replicas" must be 1 or 3, not ${JSON.stringify(count)}`);
+  if (count !== 3) throw invalid(`"replicas" must be 1 or 3, not ${describeValue(count)}`);
   if ((settings.kafkaExternalPort ?? 0) !== 0) {
     throw misconfigured(
       '"kafkaExternalPort" needs an address for each replica, but the settings hold only one: remove either that setting or "replicas"',
@@ -497,5 +498,7 @@ function timeoutOf(
 
 function checkMs(name: string, ms: unknown, max: number): void {
   if (typeof ms === "number" && ms >= 0 && ms <= max) return;
-  throw invalid(`${name} must be a number of milliseconds from 0 to ${max}, not ${String(ms)}`);
+  throw invalid(
+    `${name} must be a number of milliseconds from 0 to ${max}, not ${describeValue(ms)}`,
+  );
 }

@@ -1,16 +1,17 @@
 import {
   type ChangeGroupResponse,
+  checkScalar,
   type ClientPermissions,
   DEFAULT_TOPIC,
   type DelayedRecord,
   type DelayedRecords,
-  type Refusals,
   type ErasedKey,
   type GroupDetails,
   type GroupPage,
   type GroupSort,
   type GroupSummary,
   invalid,
+  isInternalName,
   isListSearch,
   limits,
   type ListQuery,
@@ -18,12 +19,12 @@ import {
   type PendingPage,
   ProglogError,
   type RedriveGroupResponse,
+  type Refusals,
   type ResetGroupResponse,
   type ServerStatus,
   type SkipRecordResponse,
   type TopicInfo,
   type TopicReaders,
-  isInternalName,
   topicSettingNotices,
   type TopicSettings,
   type TopicSort,
@@ -312,6 +313,7 @@ export class Admin {
    * ```
    */
   async describeGroup(name: string, options: SignalOptions = {}): Promise<GroupDetails> {
+    checkScalar("the name of a group", "a string", name);
     this.#ports.warnings.ofOptions("describeGroup()", options, OF_CALL);
     return this.#ports.call("DescribeGroup", { group: name }, options.signal);
   }
@@ -326,6 +328,7 @@ export class Admin {
    * ```
    */
   async resetGroup(name: string, options: ResetGroupOptions): Promise<ResetGroupResponse> {
+    checkScalar("the name of a group", "a string", name);
     checkOptions("resetGroup()", options, { ...OF_GROUP, partition: true, to: true, order: true });
     const { topic, partition, to, order, signal } = options;
     return this.#ports.call("ResetGroup", { group: name, topic, partition, to, order }, signal);
@@ -342,6 +345,7 @@ export class Admin {
    * ```
    */
   async deleteGroup(name: string, options: GroupTopicOptions = {}): Promise<void> {
+    checkScalar("the name of a group", "a string", name);
     checkOptions("deleteGroup()", options, OF_GROUP);
     const { topic, signal } = options;
     if (topic === undefined) await this.#ports.call("DeleteGroup", { group: name }, signal);
@@ -358,6 +362,7 @@ export class Admin {
    * ```
    */
   async redriveGroup(name: string, options: GroupTopicOptions = {}): Promise<RedriveGroupResponse> {
+    checkScalar("the name of a group", "a string", name);
     checkOptions("redriveGroup()", options, OF_GROUP);
     return this.#ports.call("RedriveGroup", { group: name, topic: options.topic }, options.signal);
   }
@@ -374,6 +379,7 @@ export class Admin {
    * ```
    */
   async changeGroup(group: string, options: ChangeGroupOptions): Promise<ChangeGroupResponse> {
+    checkScalar("the name of a group", "a string", group);
     const known = {
       ...OF_GROUP,
       paused: true,
@@ -400,6 +406,7 @@ export class Admin {
    * it.
    */
   async skipRecord(group: string, options: SkipRecordOptions): Promise<SkipRecordResponse> {
+    checkScalar("the name of a group", "a string", group);
     const known = { ...OF_GROUP, partition: true, offset: true, redriven: true } as const;
     checkOptions("skipRecord()", options, known);
     const { topic, partition, offset, redriven, signal } = options;

@@ -5,6 +5,8 @@ import {
   checkTopicName,
   COMPACTION_ENABLED,
   type ConsumerOrder,
+  describeType,
+  describeValue,
   type GroupPosition,
   hasCompactPolicy,
   isUnlimited,
@@ -170,7 +172,8 @@ export function checkOptions(
 
 /** Also rejects a missing name, which the server could interpret as the topic `default`. */
 export function checkName(topic: string): void {
-  if (typeof topic !== "string") throw rejected("the name of a topic must be a string");
+  if (typeof topic !== "string")
+    throw rejected(`the name of a topic must be a string, not ${describeValue(topic)}`);
   checkTopicName(topic);
 }
 
@@ -209,11 +212,14 @@ function withCompaction(settings: TopicSettings, compact: unknown): TopicSetting
 function settingsOf(options: ChangeTopicOptions): TopicSettings {
   const retention = options.retention ?? {};
   checkOptions('"retention"', retention, OF_RETENTION);
+  if (Array.isArray(options.settings) && typeof options.settings[0] === "object") {
+    throw rejected('"settings" must be an object such as { "retention.ms": "1000" }, not an array');
+  }
   const all = { ...options.settings };
   for (const [name, value] of Object.entries<unknown>(all)) {
     if (typeof value === "string") continue;
     throw rejected(
-      `the setting ${name} of a topic must be a text like "1000", not a ${typeof value}`,
+      `the setting ${name} of a topic must be a string such as "1000", not ${describeType(value)}`,
     );
   }
   for (const unit of ["ms", "bytes"] as const) {
@@ -223,7 +229,7 @@ function settingsOf(options: ChangeTopicOptions): TopicSettings {
     if (name in all) throw rejected(`${name} is given twice, in "retention" and in "settings"`);
     if (!isUnlimited(limit) && !(Number.isSafeInteger(limit) && Number(limit) >= -1)) {
       throw rejected(
-        `${name} must be a whole number from 0 on, or "unlimited", not ${String(limit)}`,
+        `${name} must be a whole number from 0 on, or "unlimited", not ${describeValue(limit)}`,
       );
     }
     all[name] = isUnlimited(limit) ? "unlimited" : String(limit);

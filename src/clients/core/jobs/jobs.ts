@@ -3,6 +3,7 @@ import {
   abortError,
   checkConsumerName,
   checkSignal,
+  describeValue,
   invalid,
   limits,
   onAbort,
@@ -75,7 +76,7 @@ export class JobCalls {
       const { timeoutMs = Infinity, signal } = options;
       if (typeof timeoutMs !== "number" || !(timeoutMs >= 0)) {
         throw invalid(
-          `timeoutMs must be a number of milliseconds from 0 on, not ${String(timeoutMs)}`,
+          `timeoutMs must be a number of milliseconds from 0 on, not ${describeValue(timeoutMs)}`,
         );
       }
       checkSignal(signal);

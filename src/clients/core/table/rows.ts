@@ -1,5 +1,13 @@
 /** The rows of a table, and how far they cover each partition. */
-import { getUtf8, isUtf8, limits, ProglogError, readable, type RecordHeader } from "#base";
+import {
+  describeValue,
+  getUtf8,
+  isUtf8,
+  limits,
+  ProglogError,
+  readable,
+  type RecordHeader,
+} from "#base";
 import type { SourceRecord, TableRecord } from "./types.ts";
 
 export interface Row<Value> {
@@ -16,7 +24,10 @@ const BINARY_PREFIX = "\udc00";
 export function nameOfKey(key: string | Uint8Array): string {
   if (typeof key === "string") return key;
   if (!ArrayBuffer.isView(key)) {
-    throw new ProglogError("INVALID_ARGUMENT", `a key is a string or bytes, not ${String(key)}`);
+    throw new ProglogError(
+      "INVALID_ARGUMENT",
+      `a key is a string or bytes, not ${describeValue(key)}`,
+    );
   }
   if (isUtf8(key, 0, key.length)) return getUtf8(key, 0, key.length);
   return BINARY_PREFIX + Array.from(key, (byte) => byte.toString(16).padStart(2, "0")).join("");

@@ -15,6 +15,7 @@
 import {
   backoffMs,
   compactedEndOf,
+  describeValue,
   keepAlive,
   limits,
   type LinkedTable,
@@ -80,7 +81,7 @@ function checkOptions(options: Options<unknown>): void {
   if (problem !== undefined) throw invalid(problem);
   const { bytesMax = 1 } = options;
   if (typeof bytesMax !== "number" || !(bytesMax > 0)) {
-    throw invalid(`bytesMax must be a number above 0, not ${String(bytesMax)}`);
+    throw invalid(`bytesMax must be a number above 0, not ${describeValue(bytesMax)}`);
   }
   for (const name of ["decode", "onError"] as const) {
     const given: unknown = options[name] ?? undefined;

@@ -3,11 +3,11 @@ import {
   checkConsumerName,
   CONSUMER_ORDERS,
   type ConsumerOrder,
+  describeValue,
   didYouMean,
   limits,
   type ProglogError,
   rejected,
-  textPrefix,
   unknownOptions,
   type WorkSettings,
 } from "#base";
@@ -195,12 +195,5 @@ function isStart(from: unknown): boolean {
 }
 
 export function mustBe(name: string, expected: string, given: unknown): ProglogError {
-  return rejected(`${name} must be ${expected}, not ${shown(given)}`);
-}
-
-function shown(value: unknown): string {
-  if (typeof value === "string") return JSON.stringify(textPrefix(value, limits.topicNameCharsMax));
-  if (typeof value === "function") return "a function";
-  if (typeof value !== "object" || value === null) return String(value);
-  return Array.isArray(value) ? "this list" : "this object";
+  return rejected(`${name} must be ${expected}, not ${describeValue(given)}`);
 }

@@ -1,5 +1,5 @@
 import { isIP } from "node:net";
-import { formatAddress, invalid } from "#base";
+import { describeValue, formatAddress, invalid } from "#base";
 import * as limits from "../limits.ts";
 
 /** A server's address. */
@@ -37,9 +37,11 @@ export function targetOf(address: string): {
 /** Checks the type at run time, because a JavaScript program may pass an unset environment variable. */
 function checkAddress(address: unknown): void {
   if (typeof address === "string") return;
+  const advice = Array.isArray(address)
+    ? 'separate several addresses with commas, as in addresses.join(",")'
+    : "if it comes from an environment variable, check that the variable is set";
   throw invalid(
-    `the address must be a string such as "127.0.0.1:8400", not ${String(address)}: ` +
-      "if it comes from an environment variable, check that the variable is set",
+    `the address must be a string such as "127.0.0.1:8400", not ${describeValue(address)}: ${advice}`,
   );
 }
 

@@ -68,7 +68,7 @@ describe("strings", () => {
         [{ value: Promise.resolve("x") }, /not a Promise: await it/],
         [{ value: new ArrayBuffer(1) }, /not an ArrayBuffer: pass new Uint8Array/],
         [{ value: new Uint16Array(1) }, /not a Uint16Array: pass new Uint8Array/],
-        [{ value: "x", key: 5 }, /key must be a string, a Uint8Array or null, not number/],
+        [{ value: "x", key: 5 }, /key must be a string, a Uint8Array or null, not a number/],
         [{}, /value must be .*, not undefined/],
       ] as const) {
         await assert.rejects(client.produce(record as unknown as RecordInput), (error) => {

@@ -1,4 +1,4 @@
-import { DEFAULT_TOPIC, invalid, ProglogError, Semaphore } from "#base";
+import { DEFAULT_TOPIC, describeValue, invalid, ProglogError, Semaphore } from "#base";
 import { compressBatch, type EncodedCodec } from "#storage/compression";
 import * as limits from "../limits.ts";
 
@@ -8,7 +8,7 @@ export type Compression = "none" | EncodedCodec;
 export function compressorFor(compression: unknown = "none"): Compressor | undefined {
   if (compression === "none") return undefined;
   if (compression === "gzip" || compression === "lz4") return new Compressor(compression);
-  throw invalid(`compression must be "none", "gzip" or "lz4", not ${JSON.stringify(compression)}`);
+  throw invalid(`compression must be "none", "gzip" or "lz4", not ${describeValue(compression)}`);
 }
 
 /** Compresses the batches of one producer, a few at a time. */

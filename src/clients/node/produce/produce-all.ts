@@ -8,6 +8,7 @@ import {
 import {
   ALL_PARTITIONS,
   BatchBuilder,
+  checkArray,
   decodeBatch,
   DEFAULT_TOPIC,
   invalid,
@@ -75,6 +76,7 @@ export async function produceAll(
   appends: readonly TopicAppend[],
   { signal }: CallOptions,
 ): Promise<AppendResult[]> {
+  checkArray("the appends", appends);
   const plain = appends.map((each) => partOf(calls, each));
   const isWhole = appends.map(
     ({ partition = calls.defaultPartition }) => partition === ALL_PARTITIONS,

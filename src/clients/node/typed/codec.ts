@@ -1,4 +1,4 @@
-import { invalid } from "#base";
+import { describeValue, invalid } from "#base";
 import { warnings } from "../warnings.ts";
 import { jsonText } from "./json-value.ts";
 import {
@@ -33,7 +33,7 @@ export const text: Codec<string> = {
   encode: (value) => {
     // TextEncoder would encode null as "null".
     if (typeof value === "string") return new TextEncoder().encode(value);
-    throw invalid(`a text must be a string, not ${String(value)}`);
+    throw invalid(`a text must be a string, not ${describeValue(value)}`);
   },
   decode: (value) => new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(value),
 };

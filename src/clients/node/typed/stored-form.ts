@@ -7,7 +7,7 @@
  * modified copies, once per field. Probing only selects the changes. Unless the result is certain, the value is also
  * read back and compared before it is sent.
  */
-import { errorText, invalid, printable, withFields } from "#base";
+import { describeValue, errorText, invalid, printable, withFields } from "#base";
 import { isTemporary } from "#clients/core";
 import * as limits from "../limits.ts";
 import { processWarnings } from "../warnings.ts";
@@ -360,7 +360,7 @@ export class StoredForm {
 
 function checkChoice(name: string, given: unknown, choices: readonly unknown[]): void {
   if (given === undefined || choices.includes(given)) return;
-  throw invalid(`${name} must be "${choices.join('" or "')}", not ${JSON.stringify(given)}`);
+  throw invalid(`${name} must be "${choices.join('" or "')}", not ${describeValue(given)}`);
 }
 
 function run<T>(steps: Steps<T>, first = steps.next()): T | Promise<T> {

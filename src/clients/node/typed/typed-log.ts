@@ -1,5 +1,6 @@
 import {
   type ClosableStream,
+  describeValue,
   invalid,
   type JobPosition,
   type ProducerRecord,
@@ -248,7 +249,7 @@ function tombstone(key: unknown): ProducerRecord {
   if (typeof key === "string" || ArrayBuffer.isView(key)) {
     return { key: key as string | Uint8Array, value: null };
   }
-  throw rejected(`delete() needs a key as a string or bytes, not ${String(key)}`);
+  throw rejected(`delete() needs a key as a string or bytes, not ${describeValue(key)}`);
 }
 
 const META_OPTIONS = { key: true, headers: true, timestampMs: true } as const;
