@@ -1,4 +1,4 @@
-/** The transport of `Admin` over HTTP, and the descriptions of topics. */
+/** The HTTP transport for `Admin`, and `describeTopic`. */
 import { checkTopicName, type TopicInfo } from "#base";
 import { type AdminPorts, JobCalls } from "#clients/core";
 import { fromJson, httpRequestOf, METHODS, responseFromJson } from "#api/methods";
@@ -6,7 +6,7 @@ import { bodyOf, type Endpoint } from "./endpoint.ts";
 
 const jobCalls = new WeakMap<Endpoint, JobCalls>();
 
-/** The same object for all topics of a client, so that their waits share calls. */
+/** Returns one `JobCalls` per client, so that waits from all its topic handles can share long polls. */
 export function jobsOf(endpoint: Endpoint): JobCalls {
   const jobs = jobCalls.get(endpoint) ?? new JobCalls(adminPorts(endpoint));
   jobCalls.set(endpoint, jobs);

@@ -32,7 +32,7 @@ export function openConsumer(
   options: ConsumerOptions,
 ): Consumer {
   const encoder = new TextEncoder();
-  // This client uses the global timers. If a test fakes them, a test server would wait for the worker in vain, so the
+  // This client uses the global timers. If a test fakes them, a test server would wait for the worker forever, so the
   // worker uses that server's timers.
   const { server } = endpoint.testLink;
   const ports: WorkerPorts = {
@@ -41,7 +41,7 @@ export function openConsumer(
     nextTurn: server?.nextTurn,
     testServer: () => endpoint.testLink.server,
     random: systemRandom,
-    // A page knows neither its host nor its process.
+    // A web page has no host name or process id to put into the name.
     workerName: () => nextWorkerName("browser"),
     warn,
     inBytes: (record) => {

@@ -37,7 +37,7 @@ export interface BrowserOptions extends PasswordOptions {
    */
   readonly credentials?: "omit" | "same-origin" | "include" | undefined;
   /**
-   * The largest output of a consumer, from 1 to 16 MiB, for topics that raise `max.message.bytes`.
+   * The maximum size of a consumer's output record, from 1 to 16 MiB, for topics that raise `max.message.bytes`.
    * @defaultValue 1 MiB
    */
   readonly recordBytesMax?: number | undefined;
@@ -55,7 +55,7 @@ export function warn(text: string): void {
   console.warn(`proglog: ${text}`);
 }
 
-/** The requests to one server, and what all topics of a `connect()` share. */
+/** Sends requests to one server, and holds the state that all topic handles of one client share. */
 export class Endpoint {
   readonly #attemptsMax: number;
   readonly defaultPartition: typeof ALL_PARTITIONS | undefined;
@@ -66,7 +66,10 @@ export class Endpoint {
   readonly #fetch: typeof globalThis.fetch;
   readonly #credentials: BrowserOptions["credentials"];
   readonly #authorization: string | undefined;
-  /** How far the page has written, by topic and partition. The server of a later request may be behind. */
+  /**
+   * The end offsets of this client's appends, by topic and partition. Reads need them, because a later request may
+   * reach a lagging server.
+   */
   readonly #knownEnds = new Map<string, Map<number, OwnEnd>>();
 
   constructor(url: string, options: AnyBrowserOptions) {
@@ -126,7 +129,7 @@ export class Endpoint {
     return reading(() => this.retrying(attempt, { signal }));
   }
 
-  /** With `follow`, the attempts outlast the restart of a server. */
+  /** With `follow`, there are enough attempts to outlast a server restart. */
   retries(follow = false): Retries {
     return new Retries(follow ? limits.followRetryAttemptsMax : this.#attemptsMax);
   }
@@ -147,13 +150,14 @@ export class Endpoint {
     }
   }
 
-  /** The data of the events of one response, without retries. For `onId`, see `readEvents`. */
+  /** Yields the data of each server-sent event in one response, without retries. For `onId`, see `readEvents`. */
   async *events(
     path: string,
     signal: AbortSignal | undefined,
     onId?: (id: string) => boolean,
   ): AsyncGenerator<unknown, void, undefined> {
-    // With JSON, the server can tell this client from an `EventSource`, which cannot read an error status.
+    // Also accepting JSON lets the server distinguish this client from an `EventSource`, which cannot read an error
+    // status.
     const headers = { accept: "text/event-stream, application/json" };
     const { body } = await this.request(path, { headers }, signal);
     if (body === null) return;
@@ -168,7 +172,7 @@ export class Endpoint {
     return errorOfFetch(caught, this.#base, signal);
   }
 
-  /** One attempt. Throws the error of a response that is not successful. */
+  /** Sends the request once, and throws if the response has an error status. */
   async request(
     path: string,
     init: Omit<RequestInit, "headers"> & { readonly headers?: Record<string, string> },
@@ -211,7 +215,7 @@ function protocolOf(url: string): string {
   return new URL(url, location?.href).protocol;
 }
 
-/** Validates the URL, and removes slashes at its end. */
+/** Validates the URL, and removes trailing slashes. */
 function checkedUrl(url: string): string {
   try {
     if (/^https?:$/.test(protocolOf(url))) return url.replace(/\/+$/, "");

@@ -8,10 +8,9 @@ export interface ServerSentEvent {
 }
 
 /**
- * Parses the events of a response in WHATWG's format. `EventSource` is not used because it cannot
- * be ended by a signal, cannot send custom requests, and reconnects without limit. An event that is
- * larger than any record throws `INTERNAL`. `onId` gets the ids that come without data, and returns
- * true to end the response.
+ * Parses the events of a response in WHATWG's format. `EventSource` is not used because it cannot be aborted by a
+ * signal, cannot send custom requests, and reconnects without limit. An event that is larger than any record throws
+ * `INTERNAL`. `onId` gets the ids that come without data, and returns true to end the response.
  */
 export async function* readEvents(
   body: ReadableStream<Uint8Array>,
@@ -19,7 +18,7 @@ export async function* readEvents(
 ): AsyncGenerator<ServerSentEvent, void, undefined> {
   const decoder = new TextDecoder();
   const reader = body.getReader();
-  /** The beginning of the next event. It is joined once, because it may have thousands of parts. */
+  /** The chunks of the incomplete next event. They are joined only once, because there may be thousands. */
   let parts: string[] = [];
   let chars = 0;
   /** A newline at the end of the previous chunk. It may be the first of the two newlines that end an event. */
@@ -50,7 +49,7 @@ export async function* readEvents(
   }
 }
 
-/** A block can be without data, such as a heartbeat comment. */
+/** `data` is undefined for a block without a data line, such as a heartbeat comment. */
 function parseEvent(block: string): { event: string; id: string; data: string | undefined } {
   const fields = { event: "message", id: "", data: undefined as string | undefined };
   for (const line of block.split("\n")) {

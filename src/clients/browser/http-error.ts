@@ -7,10 +7,10 @@ import {
   ProglogError,
 } from "#base";
 
-/** The header of an error that occurred before the append was proposed. */
+/** This header marks an error that occurred before the append was proposed. */
 const NOT_APPENDED = "proglog-not-appended";
 
-/** The closest error code for a response of a proxy or another server. */
+/** The closest error code for each HTTP status, for responses from a proxy or a non-proglog server. */
 const BY_STATUS: Readonly<Record<number, ErrorCode>> = {
   400: "INVALID_ARGUMENT",
   401: "UNAUTHENTICATED",
@@ -47,7 +47,7 @@ export function errorOfBody(body: unknown, notAppended = false): ProglogError {
 }
 
 /**
- * Converts an error of `fetch`: the caller's signal, or a server at `url` that cannot be reached.
+ * Converts a `fetch` error, which means that the caller aborted or that the server at `url` is unreachable.
  */
 export function errorOfFetch(
   caught: unknown,

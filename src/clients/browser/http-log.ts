@@ -187,10 +187,10 @@ export function connect(
 export class HttpLog extends Admin {
   readonly #endpoint: Endpoint;
   readonly #partition: TopicPartition;
-  /** The query parameters that select the topic; empty: `default`. */
+  /** The query parameters that select the topic. Empty for `default`. */
   readonly #topic: string;
   readonly #create: boolean;
-  /** The partition, if the page has named one. */
+  /** The partition, if the caller selected one. */
   readonly #selected: number | undefined;
 
   /** @private Use `connect`. */
@@ -200,7 +200,7 @@ export class HttpLog extends Admin {
     const { topic = DEFAULT_TOPIC, partition, create = false } = selection ?? {};
     this.#endpoint = endpoint;
     this.#partition = { topic, partition: partition ?? 0 };
-    // Without `partition`, the server uses partition 0 and says if there are others.
+    // Without `partition`, the server uses partition 0 and reports in a header if the topic has more.
     const named = partition === undefined ? "" : `&partition=${partition}`;
     this.#topic = selection === undefined ? "" : `&topic=${topic}${named}`;
     this.#create = create;
@@ -281,7 +281,7 @@ export class HttpLog extends Admin {
   }
 
   /**
-   * Returns what has become of a record in a worker group, by the position that `produce()` returned. Delayed and
+   * Returns the state of a record in a worker group, given the position that `produce()` returned. Delayed and
    * deduplicated appends return no position.
    */
   jobState(group: string, position: JobPosition, options: SignalOptions = {}): Promise<JobStatus> {
@@ -391,7 +391,7 @@ export class HttpLog extends Admin {
       try {
         for await (const json of this.#endpoint.events(path(), signal, onId)) {
           const record = recordFromJson(json, this.#partition);
-          // A topic can have offsets without a record.
+          // Named topics can have offset gaps, but `default` cannot.
           if (record.offset < next || (this.#topic === "" && record.offset !== next)) {
             const message = `the server sent offset ${record.offset} instead of ${next}`;
             throw new ProglogError("INTERNAL", message);
@@ -401,7 +401,8 @@ export class HttpLog extends Admin {
           left -= 1;
           reconnects.progressed();
           yield record;
-          // After a gap, the server would wait for more records than the range has.
+          // Stop here: after an offset gap, the requested limit exceeds the records in the range, so the server would
+          // keep waiting.
           if (--asked > 0 && next >= logEnd) return;
         }
         if (next >= logEnd || left <= 0) return;

@@ -1,9 +1,8 @@
 /**
  * # clients/browser: the log from a web page
  *
- * A client of the HTTP API that uses `fetch`, and server-sent events to follow the log. Its
- * interface is that of the Node client, for any environment with `fetch` but without sockets.
- * Browsers can load it without a bundler.
+ * A client of the HTTP API that uses `fetch`, and server-sent events to follow the log. It has the same interface as
+ * the Node client, for any environment with `fetch` but without sockets. Browsers can load it without a bundler.
  *
  * ```ts
  * import { connect } from "proglog/browser";
@@ -19,7 +18,7 @@
  *
  * Invariants:
  *
- * - Neither this folder nor its imports use `node:` modules or globals of Node.
+ * - Neither this folder nor its imports use `node:` modules or Node globals.
  * - A stream continues with the next record after any number of broken connections.
  * - An append is retried only if it certainly did not happen.
  *

@@ -3,7 +3,7 @@ import type { StreamOptions } from "#clients/core";
 import { type Endpoint, queryOf } from "./endpoint.ts";
 import type { Retries } from "./retries.ts";
 
-/** Decides whether and when a stream of records connects again. */
+/** Decides whether and when a record stream reconnects. */
 export class Reconnects {
   readonly #endpoint: Endpoint;
   readonly #follow: boolean;
@@ -31,13 +31,13 @@ export class Reconnects {
     this.#connectedAtMs = performance.now();
   }
 
-  /** Whether the stream had nothing to send. Proxies end such streams, and that must not use up the attempts. */
+  /** Whether the stream was merely idle. Proxies close idle streams, and that must not use up the attempts. */
   async #wasQuiet({ code }: ProglogError, path: string): Promise<boolean> {
     if (code !== "UNAVAILABLE" && code !== "DEADLINE_EXCEEDED") return false;
-    // Otherwise occasional restarts over days would use up the attempts.
+    // A long-lived connection counts as healthy, so that occasional restarts over days do not use up the attempts.
     if (performance.now() - this.#connectedAtMs > limits.sseHeartbeatMs) return true;
-    // A server ends a stream after a temporary error just as a proxy does. A read that does not follow
-    // tells them apart: it is empty only if the server is up to date and has no further record.
+    // A stream that the server closed after a temporary error looks like one that a proxy closed. A read without
+    // `follow` tells the two apart: its response is empty only if the server is up to date and has no further record.
     const query = queryOf(path);
     query.set("follow", "false");
     query.set("limit", "1");
@@ -49,7 +49,7 @@ export class Reconnects {
       );
       return (await response.text()) === "";
     } catch (caught) {
-      // The reader waits for an offset beyond the end.
+      // `OFFSET_OUT_OF_RANGE` counts as idle, because the reader is waiting for an offset beyond the end.
       return this.#endpoint.errorOf(caught, this.#signal).code === "OFFSET_OUT_OF_RANGE";
     }
   }

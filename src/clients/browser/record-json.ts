@@ -50,7 +50,7 @@ export function recordToJson(record: HttpRecordInput, warnings: Warnings): Json 
   };
 }
 
-/** Always a list, which servers of 0.2.0 accept too. */
+/** Always encodes the headers as a list, because 0.2.0 servers also accept that form. */
 function headersToJson(headers: NonNullable<HttpRecordInput["headers"]>): Json[] {
   const toJson = (key: string, value: Bytes | null): Json => ({
     key,

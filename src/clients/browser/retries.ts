@@ -15,8 +15,7 @@ export class Retries {
   }
 
   /**
-   * Waits if another attempt is allowed. Otherwise throws the error; if the signal is aborted, its
-   * reason.
+   * Waits before the next attempt, or throws `error` if no retry is allowed. Also throws if the signal is aborted.
    */
   async failed(error: ProglogError, signal: AbortSignal | undefined): Promise<void> {
     this.#failures += 1;

@@ -39,7 +39,7 @@ export async function sendChange(
   const attempt = (): Promise<Json> =>
     endpoint.postOnce(path, body, signal).catch((cause: unknown) => {
       const error = endpoint.errorOf(cause, signal);
-      // An earlier attempt may have been applied.
+      // An earlier attempt may have been applied, so report `notAppended` only if it holds for every attempt.
       notAppended &&= error.notAppended;
       const { code, message, details } = error;
       throw new ProglogError(code, message, { cause, details, notAppended });

@@ -18,7 +18,7 @@ export interface FoundRecord extends ReadRecord, FoundFacts {}
 
 export type SearchPages = AsyncGenerator<SearchPage<FoundRecord>, void, undefined>;
 
-/** `selection`: the query parameters for the topic and its partitions. */
+/** `selection` holds the query parameters that select the topic and its partitions. */
 export function search(
   endpoint: Endpoint,
   target: Pick<SearchRequest, "log" | "partition">,
@@ -39,12 +39,12 @@ export function search(
 
 function requestToJson(request: SearchRequest): string {
   const limit = Math.min(request.limit, limits.searchRecordsMax);
-  // The query names the partition.
+  // The partition is sent in the query string, so omit it from the body.
   return toJson("SearchRequest", { ...request, limit, partition: undefined });
 }
 
 function pageFromJson(json: Json, topic: string): SearchPage<FoundRecord> {
-  // A page has records of its own type, with methods and without a term.
+  // Decode the records separately, because this client's record type has methods and no term.
   const records = asObjects(json["records"]).map((found) => foundFromJson(found, topic));
   return { ...fromJson("SearchResponse", { ...json, records: [] }), records };
 }
@@ -55,7 +55,7 @@ function foundFromJson(json: unknown, topic: string): FoundRecord {
   });
   const partition = Number(asObject(record)["partition"]);
   const found = Object.assign(recordFromJson(record, { topic, partition }), facts);
-  // As in the Node client, so that a copy of the record says where it is from.
+  // Make `topic` and `partition` enumerable, as in the Node client, so that a copy of the record keeps them.
   const shown = { enumerable: true };
   return Object.defineProperties(found, { topic: shown, partition: shown });
 }

@@ -83,7 +83,7 @@ export interface TopicStream extends ClosableStream<ReadRecord> {
   readonly position: readonly number[] | undefined;
 }
 
-/** The id with which the server ends a complete stream. */
+/** The event id that the server sends at the end of a complete stream. */
 const LAST_OF_ALL = "end";
 
 /** All partitions of a topic. Records are ordered only within a partition. */
@@ -142,7 +142,7 @@ export class HttpWholeTopic {
   }
 
   /**
-   * Returns what has become of a record in a worker group, by the position that `produce()` returned. Delayed and
+   * Returns the state of a record in a worker group, given the position that `produce()` returned. Delayed and
    * deduplicated appends return no position.
    */
   jobState(group: string, position: JobPosition, options: SignalOptions = {}): Promise<JobStatus> {
@@ -229,8 +229,8 @@ export class HttpWholeTopic {
   }
 
   /**
-   * The records of all partitions, each once, over one connection: up to their current ends, or with
-   * `follow: true` also new ones, including those of partitions that are added.
+   * Streams the records of all partitions, each once, over one connection. It stops at the current end offsets. With
+   * `follow: true`, it continues with new records, even in partitions that are added later.
    */
   records(options: TopicRecordsOptions = {}): TopicStream {
     const position: number[] = [];
@@ -291,8 +291,8 @@ export class HttpWholeTopic {
   }
 
   /**
-   * Fills `position` with the start. `epoch` is the query parameter that excludes a later topic with the
-   * same name, whose offsets would mean other records.
+   * Fills `position` with the start offsets. `epoch` is the query parameter that excludes a recreated topic, whose
+   * offsets refer to other records.
    */
   async #resolve(
     { from = "start", signal }: TopicRecordsOptions,
@@ -330,7 +330,7 @@ export class HttpWholeTopic {
     { isLinearizable = false, topicEpoch: askedEpoch = 0 }: Demands = {},
   ): Promise<{ readonly partitions: Json[]; readonly topicEpoch: number }> {
     const time = timestampMs === undefined ? "" : `&timestamp_ms=${timestampMs}`;
-    // The server may be behind the page's own appends.
+    // Read linearizably after this client has appended, because the server may not have those records yet.
     const fresh =
       isLinearizable || this.#endpoint.hasAppendedTo(this.#name) ? "&linearizable=true" : "";
     const path = `/v1/offsets?${this.#query}${epochParameter(askedEpoch)}${time}${fresh}`;

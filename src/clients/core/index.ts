@@ -1,9 +1,8 @@
 /**
- * # clients/core: what the clients for Node and for web pages share
+ * # clients/core: code shared by the Node and browser clients
  *
- * The calls for administration (`admin/`), the loops of a worker (`worker/`) and of a search, the plan of
- * a read, and the table of last values (`table/`). Each is written once, over a small interface that
- * gRPC and `fetch` implement.
+ * This folder has the administration calls (`admin/`), the worker loop (`worker/`), the search loop, read planning, and
+ * the key-value table (`table/`). Each is written once, over a small interface that gRPC and `fetch` implement.
  *
  * Invariant: web pages load this folder, so it uses neither Node's modules nor its globals.
  */

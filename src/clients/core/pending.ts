@@ -1,4 +1,4 @@
-/** The calls of a topic that find a pending record by its id. */
+/** The topic methods that look up a pending record by its id. */
 import { checkPendingCall, ProglogError, readable } from "#base";
 import type { RecordHeader, ValueReader } from "#base";
 import type { AdminPorts } from "./admin/admin.ts";
@@ -9,14 +9,14 @@ import { delayOf } from "./schedule.ts";
 /** A pending delayed record or schedule. */
 export interface PendingRecord extends ValueReader {
   readonly id: string;
-  /** When it is due; for a schedule, its next occurrence. */
+  /** When the record is due; for a schedule, its next occurrence. */
   readonly at: Date;
   readonly key: Uint8Array | null;
   readonly value: Uint8Array | null;
   readonly headers: readonly RecordHeader[];
   /** Absent if the record will be timestamped on release. */
   readonly timestampMs?: number;
-  /** Absent if the key chooses the partition. */
+  /** Absent if the key determines the partition. */
   readonly partition?: number;
   readonly cron?: string;
   readonly timeZone?: string;

@@ -1,13 +1,15 @@
-/** Where the read of a partition begins and ends, and what it leaves out. Each client asks for the offsets itself. */
+/**
+ * Computes where a partition read starts and ends, and which records it omits. Each client fetches the offsets itself.
+ */
 import { heldRange, offsetOutOfRange } from "#base";
 import type { HeldRange, Offsets, PartitionEnds } from "#base";
 import type { OwnEnd, Position } from "./reads.ts";
 
 export interface KnownOffsets {
   readonly partition: number;
-  /** From one server, which may be behind the others. */
+  /** The offsets reported by one server, which may lag behind the others. */
   readonly offsets: Pick<Offsets, "lowest" | "atTimestamp"> & PartitionEnds;
-  /** From a later, linearizable call, if there was one. */
+  /** The end offsets from a later, linearizable call, if there was one. */
   readonly latest?: PartitionEnds | undefined;
   /** The read must include the records below this offset: see `neededEnd`. */
   readonly needed: number;
@@ -20,13 +22,13 @@ export interface PlanOptions {
 
 export interface ReadPlan {
   readonly start: number;
-  /** The read ends before this offset. Infinity if it follows. */
+  /** The read ends before this offset. `Infinity` with `follow`. */
   readonly end: number;
   /** The committed records that the read leaves out, because they are behind an open transaction. */
   readonly heldBack: readonly HeldRange[];
 }
 
-/** The start is not checked: see `checkStart`. */
+/** Does not check that the start offset is in range. See `checkStart`. */
 export function planRead(
   known: KnownOffsets,
   from: Position,
@@ -68,8 +70,8 @@ export function checkStart(start: number, known: KnownOffsets): void {
 }
 
 /**
- * One past the last record that a read must include: the caller's `minOffset`, and the client's own appends
- * to the topic with this epoch. Another server may have acknowledged them, and this one may not have them yet.
+ * One past the last record that a read must include: the caller's `minOffset`, and the client's own appends to the
+ * topic with this epoch. Another server may have acknowledged them, and the server being read may not have them yet.
  */
 export function neededEnd(
   own: OwnEnd | undefined,

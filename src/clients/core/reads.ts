@@ -1,4 +1,4 @@
-/** What both clients need to select a partition and to read it. */
+/** The options and helpers that both clients use to select a partition and to read it. */
 import {
   ALL_PARTITIONS,
   closable,
@@ -75,7 +75,10 @@ export interface StreamOptions extends SignalOptions, IncompleteOptions {
   readonly closeSignal?: AbortSignal | undefined;
 }
 
-/** The stream ends with `read`, by `close()`, or by one of the caller's signals. */
+/**
+ * Wraps `read` in a stream that ends when `read` finishes, `close()` is called, or one of the caller's signals is
+ * aborted.
+ */
 export function streamOf<T>(
   { signal, closeSignal }: StreamOptions,
   read: (signal: AbortSignal) => AsyncGenerator<T, void, undefined>,
@@ -98,9 +101,9 @@ export function streamOf<T>(
 
 /** How far a client has written to a partition. */
 export interface OwnEnd {
-  /** One past the highest acknowledged offset; 0: none. */
+  /** One past the highest acknowledged offset, or 0 if there is none. */
   readonly next: number;
-  /** A topic that was created again has a higher epoch, and its offsets begin at 0. */
+  /** A recreated topic has a higher epoch, and its offsets begin at 0. */
   readonly topicEpoch?: number | undefined;
 }
 

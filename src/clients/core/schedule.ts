@@ -13,7 +13,9 @@ import { checkNames } from "./worker/options.ts";
 
 /** The fields of {@link ScheduleOptions}. */
 interface AnyScheduleOptions extends DelayOptions {
-  /** Five fields, such as `0 9 * * MON`: the record is appended at each of these times. It needs an `id`. */
+  /**
+   * A five-field cron expression, such as `0 9 * * MON`. The record is appended at each matching time. Requires `id`.
+   */
   readonly cron?: string | undefined;
   /**
    * The time zone of `cron`, such as `Europe/Berlin`.
@@ -44,15 +46,15 @@ export type ScheduleOptions = AnyScheduleOptions &
   );
 
 export interface ScheduleAnswer {
-  /** For `cancel`. Empty if the record has no delay. */
+  /** The id to pass to `cancel`. Empty if the record has no delay. */
   readonly id: string;
-  /** When the record is due; for a duplicate, when the first one is or was. */
+  /** When the record is due. For a duplicate, the due time of the original record. */
   readonly at: Date;
   /** The `dedupeId` was used within its window, so the record is dropped. */
   readonly duplicate: boolean;
 }
 
-/** The options that `isScheduled` looks for. The others have no effect without one of these. */
+/** The options that `isScheduled` looks for. The other schedule options have no effect without one of these. */
 export const SCHEDULING_OPTIONS = { delayMs: true, at: true, cron: true, dedupeId: true } as const;
 
 const OPTIONS: Readonly<Record<keyof AnyScheduleOptions, true>> = {
@@ -77,7 +79,10 @@ function hasTerms({ delayMs, at, cron, dedupeId }: AnyScheduleOptions): boolean 
   return delayMs !== undefined || at !== undefined || cron !== undefined || dedupeId !== undefined;
 }
 
-/** An optional delay that is undefined makes an ordinary append, but its caller expects a `ScheduleAnswer`. */
+/**
+ * Adds the `ScheduleAnswer` fields to the result. With `delayMs` or `at` explicitly undefined, the append is an
+ * ordinary one, but the caller's overload still promises those fields.
+ */
 export function withScheduleFields<Answer extends object>(
   options: object,
   appended: Promise<Answer>,
@@ -125,7 +130,8 @@ export function changeOf(
   options: ScheduleOptions,
   warnings: Warnings,
 ): ScheduleChange {
-  // Existing programs can pass an `id` with unknown options, which only warn. `expectedOffset` must never be ignored.
+  // With only an `id`, unknown options cause just a warning, because existing programs may pass them. But
+  // `expectedOffset` must never be ignored.
   if (hasTerms(options) || "expectedOffset" in options)
     checkNames("produce() with a delay, an id or a dedupeId", options, OPTIONS);
   else warnings.ofAppendOptions("produce()", options, OPTIONS);
@@ -138,7 +144,10 @@ export function changeOf(
 /** These abbreviations are also time zone names, so they are unambiguous. */
 const PLAIN_ZONES = /^(UTC|UCT|GMT|CET|EET|MET|WET)$/i;
 
-/** `Intl` accepts some abbreviations, each for one of its meanings: `BST` is Bangladesh, and `EST` has no summer time. */
+/**
+ * `Intl` accepts some abbreviations, but picks just one meaning for each: `BST` is Bangladesh, and `EST` has no
+ * daylight saving time.
+ */
 function warnOfAbbreviation(timeZone: unknown, warnings: Warnings): void {
   if (typeof timeZone !== "string" || !/^[a-z]{3}$/i.test(timeZone)) return;
   if (PLAIN_ZONES.test(timeZone)) return;

@@ -1,4 +1,4 @@
-/** The loop of a search. */
+/** The paging loop behind `search()`. */
 import {
   DEFAULT_TOPIC,
   type HeldRange,
@@ -30,20 +30,20 @@ const OPTIONS: Readonly<Record<keyof SearchOptions, true>> = {
   onIncomplete: true,
 };
 
-/** What a client provides to `searchPages`. Its calls end when the signal of the options is aborted. */
+/** What a client provides to `searchPages`. These calls are cancelled when `options.signal` is aborted. */
 export interface SearchPorts<Found> {
   ask(request: SearchRequest): Promise<SearchPage<Found>>;
   pause(ms: number): Promise<void>;
   readonly warn: (text: string) => void;
 }
 
-/** Asks for one page after the other. Nothing runs on the server between two pages. */
+/** Requests one page at a time. Nothing runs on the server between two pages. */
 export async function* searchPages<Found>(
   ports: SearchPorts<Found>,
   target: Pick<SearchRequest, "log" | "partition">,
   options: SearchOptions,
 ): AsyncGenerator<SearchPage<Found>, void, undefined> {
-  // With a misspelled option, the search would find other records.
+  // Reject unknown options, because ignoring a misspelled one would return the wrong records.
   const problem = unknownOptions("search()", options, OPTIONS);
   if (problem !== undefined) throw invalid(problem);
   const query = searchQueryOf(options);

@@ -1,22 +1,25 @@
-/** Failures of a program's `decode` that say nothing about the record, such as an unreachable registry. */
+/**
+ * Detects failures of an application's `decode` that do not mean that the record is invalid, such as an unreachable
+ * registry.
+ */
 import { errorText, ProglogError, readError } from "#base";
 
-/** The codes of Node's sockets and resolver, of its `fetch`, and of axios. */
+/** Network error codes from Node's sockets, resolver and `fetch`, and from axios. */
 const NETWORK_CODES =
   /^(ECONN(REFUSED|RESET|ABORTED)|E(HOST|NET)(UNREACH|DOWN)|ENETRESET|ETIMEDOUT|EPIPE|EADDRNOTAVAIL|ENOTFOUND|EAI_AGAIN|UND_ERR_(SOCKET|\w+_TIMEOUT)|ERR_(NETWORK|SOCKET_CONNECTION_TIMEOUT))$/;
-/** `fetch` reports a network error as a `TypeError`: with these texts in Node, Chrome, Firefox and Safari. */
+/** `fetch` reports a network error as a `TypeError`. These are its messages in Node, Chrome, Firefox and Safari. */
 const FETCH_MESSAGES: readonly unknown[] = [
   "fetch failed",
   "Failed to fetch",
   "NetworkError when attempting to fetch resource.",
   "Load failed",
 ];
-/** Causes can form a cycle. */
+/** Bounds the search, because an error's causes can form a cycle. */
 const CAUSES_MAX = 16;
 
 /**
- * Whether the error or one of its causes is a network error, or has `retryable: true`. Any other throw means "invalid".
- * Messages are not searched, because those of parsers quote the record.
+ * Whether the error or one of its causes is a network error, or has `retryable: true`. Any other error means that the
+ * record is invalid. Messages are not searched for keywords, because parser errors quote the record.
  */
 export function isTemporary(thrown: unknown): boolean {
   const errors = [thrown];
@@ -33,7 +36,7 @@ export function isTemporary(thrown: unknown): boolean {
   return false;
 }
 
-/** What a reader reports for a temporary failure. */
+/** The error that a reader reports for a temporary failure. */
 export function notDecoded(
   { partition, offset }: { readonly partition: number; readonly offset: number },
   cause: unknown,

@@ -14,7 +14,7 @@ export type { CreateTopicOptions } from "./topics.ts";
 export { EmbeddedLog, openLog } from "./open-log.ts";
 export type { OpenLogOptions } from "./open-log.ts";
 
-// Released programs can import these parts of the storage engine. Nothing is added here.
+// These parts of the storage engine are in the released API, so they stay exported. Do not add more.
 export {
   checkErasure,
   CommittedTopics,

@@ -149,7 +149,7 @@ function isOwn({ hardState }: Log, replicaId: number): boolean {
   return first?.replicaId === replicaId && others.length === 0;
 }
 
-/** The limit as the log stores it, where 0 is none. */
+/** Returns the limit in its stored form, where 0 means unlimited. */
 function limitOf(options: OpenLogOptions, name: "retentionBytes" | "retentionMs"): number {
   const limit = options[name];
   if (limit === 0) warnings.once(zeroKeepsAll(`the option ${name} of openLog()`));
@@ -157,8 +157,7 @@ function limitOf(options: OpenLogOptions, name: "retentionBytes" | "retentionMs"
 }
 
 /**
- * A log opened by `openLog`. Concurrent appends share an fsync. Its own records are those of the
- * topic `default`.
+ * A log opened by `openLog`. Concurrent appends share an fsync. Its record methods use the topic `default`.
  */
 export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
   readonly #data: DataDirectory;
@@ -244,7 +243,7 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
    *
    * @throws `TOPIC_EXISTS` if the topic exists.
    * @throws `INVALID_ARGUMENT` for an invalid name, partition count or setting.
-   * @throws `RESOURCE_EXHAUSTED` if there is no room for it.
+   * @throws `RESOURCE_EXHAUSTED` if the log has no capacity for it.
    * @example
    * ```ts
    * await log.createTopic("clicks", { settings: { "retention.ms": "86400000" } });
@@ -291,10 +290,10 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
   }
 
   /**
-   * Returns the log to its state before a record, which must be the first of a batch: removes the
-   * record and everything that was appended after it, in all topics. Topics that were created later
-   * are removed too. What was deleted stays deleted. Throws `CONFIGURATION` for records that a server
-   * has committed, or after which it has changed a transaction or compacted a topic.
+   * Returns the log to its state before a record, which must be the first of a batch: removes the record and everything
+   * that was appended after it, in all topics. Topics that were created later are removed too. Deletions are not
+   * undone. Throws `CONFIGURATION` for records that a server has committed, or after which a server has changed a
+   * transaction or compacted a topic.
    *
    * A concurrent read sees the log either before or after the call. If the disk fails or fills up halfway, the log
    * rejects all further calls, and the next `openLog` finds it either unchanged or fully truncated.
@@ -332,8 +331,8 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
           configurationIndex: 0,
           featureLevel: 0,
           firstIndex: 1,
-          // As in every new log. Other servers compare this term if the log later becomes part of a
-          // cluster.
+          // Every new log starts with previous term 0. Other servers compare this term if the log later becomes part of
+          // a cluster.
           previousTerm: 0,
           nextOffset: 0,
           appendedAt: 0,

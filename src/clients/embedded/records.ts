@@ -45,14 +45,17 @@ const BATCHES_OPTIONS: Readonly<Record<keyof BatchesOptions, true>> = {
   onIncomplete: true,
 };
 
-/** The first records of a loop are plain objects, for strict comparisons in tests. */
+/**
+ * A loop yields this many plain objects, which pass strict comparisons in tests, before it switches to the faster
+ * `sharedRecord`.
+ */
 const PLAIN_RECORDS = 10_000;
 
 /** The durable records of a partition. */
 export interface DurableRecords extends PartitionReads {
   /** The offset after the last durable record. */
   readonly highWatermark: number;
-  /** Reads end here. It is lower if a server has left a transaction open. */
+  /** Reads end here. It is below `highWatermark` if a server has left a transaction open. */
   readonly stableOffset: number;
   /** As in `PartitionEnds`. */
   readonly visibleEnd?: number;
@@ -64,7 +67,7 @@ export abstract class EmbeddedRecords {
   readonly #find: () => DurableRecords;
   readonly #of: TopicPartition;
 
-  /** `find` returns the present records. It may throw `UNKNOWN_LOG`. */
+  /** `find` returns the partition's current records. It may throw `UNKNOWN_LOG`. */
   constructor(
     writer: EmbeddedWriter,
     find: () => DurableRecords,
@@ -143,7 +146,7 @@ export abstract class EmbeddedRecords {
     const [batch] = offset < stableOffset ? await this.#read(found, offset, options) : [];
     const cursor = batch && (await openBatch(batch));
     cursor?.skipTo(offset);
-    // The offsets of markers and aborted records have no record.
+    // The offsets of transaction markers and aborted records have no record.
     if (cursor?.next() === true && cursor.offset === offset) return plainRecord(cursor, this.#of);
     throw offsetOutOfRange(offset, { lowestOffset, highWatermark });
   }
@@ -155,7 +158,7 @@ export abstract class EmbeddedRecords {
     const found = this.#find();
     const ends = partitionEnds(found);
     const { stableOffset } = found;
-    // The offsets after a truncation are reused, so the loop must end there.
+    // Truncated offsets are reused, so the loop must stop at the truncation point.
     const truncatedAt = this.#writer.watchTruncations(this.#of);
     const readPage = async (offset: number): Promise<Uint8Array[] | undefined> => {
       const limitOffset = Math.min(stableOffset, truncatedAt());
@@ -172,7 +175,7 @@ export abstract class EmbeddedRecords {
         signal?.throwIfAborted();
         const batches: Uint8Array[] | undefined = await page;
         if (batches === undefined) break;
-        // The next page is read while this one is used. Its error is thrown when it is needed.
+        // Prefetch the next page while the caller consumes this one. A read error is thrown when that page is awaited.
         page = pageFrom(endOf(batches));
         page?.catch(() => undefined);
         for (const batch of batches) if (batchEndOffset(batch) <= truncatedAt()) yield batch;

@@ -11,7 +11,7 @@ import type { LogStart, Removal } from "#storage/log";
 import * as baseLimits from "../../base/limits.ts";
 import type { EmbeddedWriter } from "./writer.ts";
 
-/** Deletes old records of an embedded log, by its options and by the settings of its topics. */
+/** Deletes old records of an embedded log, according to its options and the settings of its topics. */
 export class EmbeddedRetention {
   readonly #writer: EmbeddedWriter;
   readonly #rule: Pick<LogStart, "retentionBytes" | "retentionMs">;
@@ -25,7 +25,7 @@ export class EmbeddedRetention {
     this.#loop = new BackgroundLoop({ name: "embedded.retention", clock: writer.clock, step });
   }
 
-  /** Plans the next pass, unless there is no rule and no topic. */
+  /** Schedules the next retention pass, unless `default` has no retention limit and there are no other topics. */
   schedule(): void {
     if (this.#isNeeded) this.#loop.start(baseLimits.retentionIntervalMs);
   }
@@ -34,7 +34,7 @@ export class EmbeddedRetention {
     this.#loop.stop();
   }
 
-  /** Stores a new start of the log, and deletes the segments before it. Call it within `exclusively`. */
+  /** Stores a new log start, and deletes the segments before it. Call it within `exclusively`. */
   async startAt(start: LogStart): Promise<void> {
     this.#writer.put(ENTRY_TYPE.logStart, encodeLogStart(start));
     await this.#writer.sync();
@@ -50,7 +50,7 @@ export class EmbeddedRetention {
     }
   }
 
-  /** Deletes the segments without a record that can still be read. Call it within `exclusively`. */
+  /** Deletes the segments that no longer have a readable record. Call it within `exclusively`. */
   async freeSegments(): Promise<void> {
     const { log } = this.#writer;
     for (;;) {
@@ -68,12 +68,12 @@ export class EmbeddedRetention {
 
   get #isNeeded(): boolean {
     const { log, isClosed } = this.#writer;
-    // During a truncation, the table of topics can be empty for a moment.
+    // During a truncation, the topic table can be briefly empty, so the loop must keep running.
     return !isClosed && (this.#hasRule || log.topics.size > 0 || log.truncation.isRunning);
   }
 
   async #step(): Promise<number> {
-    // A failure of the log is reported by the next append.
+    // Errors can be ignored here, because the next append reports a log failure.
     await this.#writer.exclusively(() => this.#pass()).catch(problemOf);
     return this.#isNeeded ? baseLimits.retentionIntervalMs : Infinity;
   }
@@ -95,7 +95,7 @@ export class EmbeddedRetention {
     if (log.topics.size > 0) await this.freeSegments();
   }
 
-  /** Deletes the records of `default` that are too old in a segment that is still needed. */
+  /** Deletes expired records of `default` from a segment that is still needed. */
   async #expire(): Promise<void> {
     const { log, clock } = this.#writer;
     if (log.retention.planLogStart(clock.now(), log.entries.syncedIndex) !== undefined) return;
@@ -110,7 +110,7 @@ export class EmbeddedRetention {
     await this.#writer.sync();
   }
 
-  /** Removes the records of topics that their settings do not keep, and then empty topics. */
+  /** Applies each topic's retention settings, and then deletes the emptied topics whose settings call for it. */
   async #removeFromTopics(): Promise<void> {
     const { log, clock } = this.#writer;
     if (log.topics.size === 0) return;
@@ -119,7 +119,7 @@ export class EmbeddedRetention {
       await log.retention.planBatchRemovals(clock.now(), () => !this.#writer.isClosed),
     );
     for (const topic of await emptiedTopics(log.topics)) {
-      // Records may have been appended meanwhile.
+      // Check again, because records may have been appended during the `await`.
       if (log.topics.withId(topic.id) !== topic || !isEmptied(topic)) continue;
       const topicId = topic.id;
       this.#writer.put(ENTRY_TYPE.topic, encodeTopicChange({ kind: "delete", topicId }));

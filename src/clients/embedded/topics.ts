@@ -67,7 +67,7 @@ export class EmbeddedTopics {
     return Array.from(this.#writer.log.committedTopics.table.all, ({ name }) => name);
   }
 
-  /** A topic that does not exist has an empty partition 0. Throws `UNKNOWN_LOG` for others. */
+  /** A topic that does not exist has an empty partition 0. Throws `UNKNOWN_LOG` for any other missing partition. */
   durable(of: TopicPartition): DurableRecords {
     const { table } = this.#writer.log.committedTopics;
     const isMissing = of.partition === 0 && table.named(of.topic) === undefined;
@@ -125,7 +125,7 @@ export class EmbeddedTopics {
       if (log.topics.erasures.count >= erasedRangesMax) await this.#forgetErasures();
       checkErasure(records, erasure, log.topics.erasures);
       await tryErasure(records, erasure).catch((error: unknown) => {
-        // Parts of damaged records may still be on the disk.
+        // Erase damaged records too, because parts of them may still be on disk.
         if (ProglogError.from(error).code !== "DATA_LOSS") throw error;
       });
       this.#writer.raiseLevel(TOPICS_LEVEL);
@@ -141,7 +141,7 @@ export class EmbeddedTopics {
     this.#writer.putForgotten(await goneErasures(table, (id) => this.#partitions.recordsOf(id)));
   }
 
-  /** The partition for an append, which creates a missing topic. */
+  /** Returns the partition to append to. An append to partition 0 creates the topic if it is missing. */
   partitionFor({ topic: name, partition }: TopicPartition): Partition {
     if (partition === 0 && this.#table.named(name) === undefined) this.#putTopic(name);
     if (validatedParts(this.#table.named(name)?.settings) !== undefined) {
@@ -254,7 +254,7 @@ export function durableRecords(log: ReleasedLog, of: TopicPartition): DurableRec
   return new Partitions(realLogOf(log)).find(of);
 }
 
-/** Throws `UNKNOWN_LOG`. */
+/** Returns the partition's row in the topic table. Throws `UNKNOWN_LOG` if the partition does not exist. */
 function rowOf(table: TopicTable, of: TopicPartition): Partition {
   const row = table.partition(findPartition(table, of));
   assert(row !== undefined, "only the partition of default has no row");

@@ -20,8 +20,9 @@ import type { EmbeddedRetention } from "./retention.ts";
 import type { EmbeddedWriter } from "./writer.ts";
 
 /**
- * Truncates the end of an embedded log. Deletions and erasures are entries too, but their records may have left the
- * disk, so they must outlast a truncation. They are saved in `deletions.side` first, and appended again afterwards.
+ * Truncates the end of an embedded log. Deletions and erasures are entries too, but their records may already be gone
+ * from disk, so these entries must survive a truncation. They are saved in `deletions.side` first, and appended again
+ * afterwards.
  *
  * Invariants: no reader sees the log without its deletions and erasures; nothing else is appended while
  * `deletions.side` exists.
@@ -39,7 +40,8 @@ export class EmbeddedTruncation {
   async removeFrom(fromIndex: number): Promise<void> {
     const { log } = this.#writer;
     await checkTruncation(log, fromIndex);
-    // If a running append fills the disk, the topics are incomplete until it is rejected.
+    // Wait for in-flight appends. If one of them fills the disk, the topic table is incomplete until that append is
+    // rejected.
     await this.#writer.sync().catch(problemOf);
     try {
       const before = await log.truncation.saveDeletions();
@@ -73,7 +75,8 @@ export class EmbeddedTruncation {
     const former = new TopicTable();
     former.restore(topicsIn(before.state));
     for (const { id } of [...this.#table.all]) {
-      // Up to 0.6.0, a rejected truncation left the file behind, so the log can have newer topics.
+      // Up to 0.6.0, a rejected truncation left `deletions.side` behind, so the log can have topics that are newer than
+      // that file.
       if (id >= before.firstIndex || former.withId(id) !== undefined) continue;
       this.#writer.put(ENTRY_TYPE.topic, encodeTopicChange({ kind: "delete", topicId: id }));
     }
@@ -113,7 +116,7 @@ export class EmbeddedTruncation {
     const stored = (erasure: Erasure): Erasure[] => {
       const isDefault = erasure.topicId === DEFAULT_TOPIC_ID;
       const { nextOffset } = isDefault ? this.#writer.log : (this.#table.partition(erasure) ?? {});
-      // The content of a deleted topic can still be on the disk.
+      // The content of a deleted topic can still be on disk, so keep its erasures in full.
       const end = nextOffset ?? erasure.to;
       return erasure.from < end ? [{ ...erasure, to: Math.min(erasure.to, end) }] : [];
     };
@@ -139,7 +142,7 @@ const FINAL_ENTRIES: ReadonlyMap<number, string> = new Map([
 
 async function checkTruncation(log: Log, fromIndex: number): Promise<void> {
   if (log.control.featureLevel < TRANSACTIONS_LEVEL) return;
-  // Only servers write such entries, so appends that are not durable yet have none.
+  // Only servers write such entries, so the entries that are not durable yet need no check.
   for (let index = fromIndex; index <= log.entries.syncedIndex;) {
     const entries = await log.entries.read(index, { maxBytes: baseLimits.readChunkBytes });
     for (const { type } of entries) {
@@ -148,7 +151,8 @@ async function checkTruncation(log: Log, fromIndex: number): Promise<void> {
       const message = `a server has ${what} after these records; they cannot be truncated`;
       throw new ProglogError("CONFIGURATION", message);
     }
-    // These entries include no skip: sparse segments are committed, and the caller rejects committed entries.
+    // None of these entries is a skip, which spans several indexes: sparse segments are committed, and the caller
+    // rejects committed entries.
     index = (entries.at(-1)?.index ?? log.entries.syncedIndex) + 1;
   }
 }

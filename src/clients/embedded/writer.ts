@@ -20,7 +20,7 @@ const utf8 = (text: string): Uint8Array => Buffer.from(text);
 /** The time between two truncations or resets. Only running readers keep earlier epochs in memory. */
 interface Epoch {
   next?: Epoch;
-  /** The ends of each topic's partitions after the truncation that has ended this epoch. */
+  /** The end offsets of each topic's partitions after the truncation that has ended this epoch. */
   endOffsets?: ReadonlyMap<string, readonly number[]>;
 }
 
@@ -31,7 +31,7 @@ interface Epoch {
 export class EmbeddedWriter {
   readonly log: Log;
   readonly clock: Clock;
-  /** The last change of the log's start or end. */
+  /** Settles when the last queued change to the log's start or end has finished. */
   #changed: Promise<unknown> = Promise.resolve();
   /** A running truncation; appends wait for it. */
   #cutting: Promise<unknown> | undefined;
@@ -49,7 +49,9 @@ export class EmbeddedWriter {
     return this.#isClosed;
   }
 
-  /** Returns a function for the lowest end that a partition has had after any truncation from now on. */
+  /**
+   * Returns a function that reports the lowest end offset to which the partition has been truncated since this call.
+   */
   watchTruncations({ topic, partition }: TopicPartition): () => number {
     let epoch = this.#epoch;
     let lowestEnd = Infinity;
@@ -93,12 +95,12 @@ export class EmbeddedWriter {
     });
   }
 
-  /** Runs `work`, which puts entries, when appends are possible, and resolves when they are durable. */
+  /** Waits until appends are possible, runs `work` to add entries, and resolves once they are durable. */
   async write<T>(work: () => T): Promise<T> {
     while (this.#cutting !== undefined) await this.#cutting;
     this.refuseClosed();
     if (this.log.failure !== undefined) throw this.log.failure;
-    // `work` would look at incomplete topics, and could report one as unknown.
+    // During a truncation the topic table is incomplete, so `work` could report an existing topic as unknown.
     if (this.log.truncation.isRunning) throw diskFull("appended");
     const full = this.log.space.admission();
     if (full !== undefined) throw full;
@@ -113,7 +115,8 @@ export class EmbeddedWriter {
     payload: Uint8Array,
     options: { readonly recordCount?: number; readonly appendedAt?: number } = {},
   ): void {
-    // As in `write`. A program can also truncate or repair through `engine`, which takes no lock here.
+    // Repeats the check in `write`, because a program can also truncate or repair through `engine`, which takes no lock
+    // here.
     if (this.log.truncation.isRunning) throw diskFull("appended");
     const { recordCount = 0, appendedAt = this.#nextTime() } = options;
     this.log.append({
@@ -136,7 +139,7 @@ export class EmbeddedWriter {
     }
   }
 
-  /** Call it before the first entry that needs the feature level, so that older versions reject the log. */
+  /** Call this before the first entry that needs the feature level, so that older versions reject the log. */
   raiseLevel(level: number, appendedAt: number = this.#nextTime()): void {
     if (this.log.control.featureLevel >= level) return;
     const payload = new Uint8Array(4);
@@ -159,10 +162,10 @@ export class EmbeddedWriter {
    */
   exclusively<T>(work: () => Promise<T>): Promise<T> {
     const done = this.#changed.then(async () => {
-      // After a full disk, the topics are incomplete until the failed appends are rejected.
+      // After the disk fills up, the topic table is incomplete until the failed appends are rejected.
       if (this.log.truncation.isRunning) await this.log.sync().catch(() => undefined);
       this.refuseClosed();
-      // The topics of a stopped log include entries that were never written.
+      // Do not run `work` on a failed log, because its topic table reflects entries that were never written.
       if (this.log.failure !== undefined) throw this.log.failure;
       return work();
     });
@@ -172,7 +175,7 @@ export class EmbeddedWriter {
 
   /**
    * Runs work that must see the log either before or after a truncation, because offsets and topic ids are reused. If a
-   * truncation overlaps the work, the result is discarded. The second attempt keeps truncations out, so it cannot
+   * truncation overlaps the work, the result is discarded. The second attempt locks out truncations, so it cannot
    * starve.
    */
   async betweenTruncations<T>(work: () => Promise<T>): Promise<T> {

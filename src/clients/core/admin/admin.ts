@@ -83,7 +83,7 @@ const OF_PAGE = {
 const OF_CHANGE = { partitions: true, retention: true, settings: true, ...OF_CALL } as const;
 const OF_GROUP = { topic: true, ...OF_CALL } as const;
 
-/** The calls for topics, groups and the state of the cluster. Both clients have them as their own methods. */
+/** Administration methods for topics, groups and cluster status. The Node and browser clients both expose them. */
 export class Admin {
   readonly #ports: AdminPorts;
 
@@ -475,7 +475,10 @@ function topicLists(topics: readonly string[]): string[][] {
   return lists;
 }
 
-/** A leader of release 0.3 ignores the fields that it does not know, and would return the wrong rows. */
+/**
+ * Throws if the server did not apply the search or sort. A 0.3 leader ignores unknown fields, and would return the
+ * wrong rows.
+ */
 function checkedPage<Page extends GroupPage | TopicTotalsPage>(query: ListQuery, page: Page): Page {
   if (!isListSearch(query) || page.matches !== undefined) return page;
   throw invalid("the server's release cannot search or sort this list: upgrade all servers first");

@@ -33,12 +33,12 @@ export interface DeleteTopicOptions extends SignalOptions {
 }
 
 export interface ListOptions extends SignalOptions {
-  /** Only names that begin with this. */
+  /** Only names that begin with this prefix. */
   readonly prefix?: string | undefined;
 }
 
 export interface PageOptions extends ListOptions {
-  /** Only names that come after this one: the last of the previous page. */
+  /** Only names that come after this one. Pass the last name of the previous page. */
   readonly after?: string | undefined;
   /**
    * The page size.
@@ -73,7 +73,7 @@ export interface TopicRetention {
 
 /** Omitted options stay unchanged. */
 export interface ChangeTopicOptions extends SignalOptions {
-  /** From 1 to 1,024. The number cannot decrease. */
+  /** The number of partitions, from 1 to 1,024. It cannot decrease. */
   readonly partitions?: number | undefined;
   readonly retention?: TopicRetention | undefined;
   /** Kafka topic configs, such as `max.message.bytes`. In `changeTopic`, an empty value removes a setting. */
@@ -114,7 +114,7 @@ export interface ResetGroupOptions extends GroupTopicOptions {
 
 /** Identifies a record by the fields of its `GroupLane`. */
 export interface SkipRecordOptions extends GroupTopicOptions {
-  /** Optional if the topic has only one. */
+  /** Optional if the topic has only one partition. */
   readonly partition?: number | undefined;
   readonly offset: number;
   readonly redriven?: boolean | undefined;
@@ -130,7 +130,7 @@ export interface PendingPageOptions extends SignalOptions {
    * @defaultValue 100
    */
   readonly limit?: number | undefined;
-  /** Only the schedules. */
+  /** Lists only schedules. */
   readonly schedules?: boolean | undefined;
 }
 
@@ -155,7 +155,9 @@ const OF_RETENTION: Readonly<Record<keyof TopicRetention, true>> = {
   keepUnfinished: true,
 };
 
-/** Changes reject unknown options, because a topic with an unintended retention loses records. */
+/**
+ * Rejects unknown options instead of warning, because a typo could give a topic the wrong retention and lose records.
+ */
 export function checkOptions(
   call: string,
   options: unknown,
@@ -174,7 +176,7 @@ export function checkName(topic: string): void {
   checkTopicName(topic);
 }
 
-/** The request of `CreateTopic` and `SetTopic`. */
+/** Builds the request for `CreateTopic` and `SetTopic`. */
 export function topicChangeOf(
   name: string,
   options: CreateTopicOptions,
@@ -205,7 +207,7 @@ function withCompaction(settings: TopicSettings, compact: unknown): TopicSetting
   };
 }
 
-/** `retention` is a shorter way to write three settings. */
+/** Merges `settings` with the `retention` option, which is shorthand for three settings. */
 function settingsOf(options: ChangeTopicOptions): TopicSettings {
   const retention = options.retention ?? {};
   checkOptions('"retention"', retention, OF_RETENTION);
@@ -237,7 +239,9 @@ function settingsOf(options: ChangeTopicOptions): TopicSettings {
   return withNumericRetention({ ...all, ...unfinishedSetting(keepUnfinished) });
 }
 
-/** Accepts numeric strings: pages pass the values of input fields, and the HTTP API has always allowed that. */
+/**
+ * Accepts numeric strings, because web pages pass the values of input fields, and the HTTP API has always allowed that.
+ */
 function digitsAsNumber<Value>(value: Value): Value | number {
   return typeof value === "string" && /^\d+$/.test(value) ? Number(value) : value;
 }

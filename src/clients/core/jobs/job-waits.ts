@@ -20,8 +20,8 @@ interface Call {
 }
 
 /**
- * A client's waits for the jobs of one group in one partition. They share long polls, so that thousands of them need few
- * calls. The more calls and waits are open, the longer the next one collects jobs.
+ * A client's waits for the jobs of one group in one partition. They share long polls, so that thousands of them need
+ * few calls. The more calls and waits are open, the longer the next call lingers to collect jobs.
  */
 export class JobWaits {
   readonly #poll: Poll;
@@ -47,7 +47,7 @@ export class JobWaits {
     else void Promise.resolve().then(() => this.#sendAll());
   }
 
-  /** Call it once for each wait, when it has ended in any way. */
+  /** Call this once for each wait when it ends, whatever the outcome. */
   remove(wait: JobWait): void {
     const call = this.#sent.get(wait);
     this.#unsent.delete(wait);
@@ -59,7 +59,7 @@ export class JobWaits {
 
   #sendAll(): void {
     this.#isCollecting = false;
-    // Neighbors tend to end together, so the other calls stay open.
+    // Sort by offset: adjacent jobs tend to finish together, so they complete one poll while the other polls stay open.
     const waits = [...this.#unsent].sort((a, b) => a.position.offset - b.position.offset);
     this.#unsent.clear();
     while (waits.length > 0) void this.#send(waits.splice(0, limits.waitedJobsPerCallMax));

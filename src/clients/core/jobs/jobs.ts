@@ -1,4 +1,4 @@
-/** The calls of a topic that report what has become of a record in a worker group. */
+/** The topic methods that report the state of a record in a worker group. */
 import {
   abortError,
   checkConsumerName,
@@ -15,13 +15,16 @@ import type { SignalOptions } from "../admin/options.ts";
 import { JobWaits } from "./job-waits.ts";
 import type { Poll } from "./job-waits.ts";
 
-/** What has become of a record in a worker group. */
+/** The state of a record in a worker group. */
 export interface JobStatus {
-  /** `unknown` if there is no such record, if the group has skipped it, or if the evidence has been deleted. */
+  /**
+   * `unknown` if there is no such record, if the group has skipped it, or if the data that would show its outcome has
+   * been deleted.
+   */
   readonly state: JobState;
   /** The attempts so far, including a running one. Absent for a finished job. */
   readonly attempts?: number;
-  /** The last error. That of a dead letter needs the permission `consume` for the dead-letter queue. */
+  /** The last error. To see a dead letter's error, you need the permission `consume` for the dead-letter queue. */
   readonly error?: string;
   /** For a retrying or postponed job: when its next attempt is due. */
   readonly nextAttemptAt?: Date;
@@ -35,13 +38,13 @@ export interface WaitForJobOptions extends SignalOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-/** `partition` is that of the handle, which applies to a position without one. */
+/** `partition` is the topic handle's partition. It is the default for a position that names no partition. */
 interface JobTopic {
   readonly topic: string;
   readonly partition?: number | undefined;
 }
 
-/** For all topics of a client. */
+/** Implements `jobState` and `waitForJob`. One instance serves all topics of a client. */
 export class JobCalls {
   readonly #ports: AdminPorts;
   readonly #waits = new Map<string, JobWaits>();
@@ -99,7 +102,7 @@ export class JobCalls {
     });
   }
 
-  /** Partitions share no calls, so that a wrong one fails only its own waits. */
+  /** Each partition has its own polls, so that an invalid partition number fails only its own waits. */
   #waitsFor(log: string, group: string, { partition }: JobPosition): JobWaits {
     const key = `${log} ${group} ${partition}`;
     const poll: Poll = async (jobs, waitMs, signal) => {

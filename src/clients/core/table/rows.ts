@@ -1,4 +1,4 @@
-/** The rows of a table, and how far they cover each partition. */
+/** The rows of a table, and the offset that they have reached in each partition. */
 import { getUtf8, isUtf8, limits, ProglogError, readable, type RecordHeader } from "#base";
 import type { SourceRecord, TableRecord } from "./types.ts";
 
@@ -85,7 +85,7 @@ export class Rows<Value> {
 }
 
 function bytesOf({ key, value, headers }: SourceRecord): number {
-  // The key is also kept as a text.
+  // The key counts twice, because it is also stored as a string.
   let bytes = limits.tableRowBytes + 2 * (key?.length ?? 0) + (value?.length ?? 0);
   for (const each of headers) {
     bytes += limits.tableRowBytes / 2 + each.key.length + (each.value?.length ?? 0);
@@ -96,7 +96,7 @@ function bytesOf({ key, value, headers }: SourceRecord): number {
 const NO_HEADERS: readonly RecordHeader[] = Object.freeze([]);
 
 /**
- * A record stored in a table. It copies the bytes, because a view would keep the whole message of the server in memory.
+ * A record stored in a table. It copies the bytes, because a view would keep the server's whole response in memory.
  */
 export class KeptRecord implements TableRecord {
   readonly partition: number;

@@ -1,16 +1,16 @@
 /**
- * `topic.table()` of both clients.
+ * Implements `topic.table()` for both clients.
  *
- * One stream follows the topic. It cannot show that the table is complete, because the last offsets may
- * have no record, and its server may be cut off. A _check_ does: it asks for the linearizable ends, and
- * reads up to them if the stream has not. Both readers skip what the other has applied.
+ * One stream follows the topic. The stream cannot prove that the table is up to date, because the last offsets may have
+ * no record, and its server may be partitioned from the cluster. A _check_ proves it: it fetches the linearizable end
+ * offsets, and reads up to them if the stream is behind. The stream and the check each skip records that the other has
+ * applied.
  *
- * A tombstone that the last check has not covered was appended after that check began, and stays for
- * `delete.retention.ms`. If half of that time passes before the next check succeeds, the table reads
- * everything again.
+ * A tombstone that the last check has not covered was appended after that check began, and is retained for
+ * `delete.retention.ms`. If half of that time passes before the next check succeeds, the table reloads.
  *
- * A check also deletes the keys whose last record retention has removed, because a new table lacks them.
- * After an erasure it reads everything again, because no record says which key has lost its value.
+ * A check also deletes the keys whose last record retention has removed, because a newly opened table would not have
+ * them. After an erasure, the check reloads the table, because no record says which key has lost its value.
  */
 import {
   backoffMs,
@@ -51,7 +51,7 @@ const OPTIONS: Readonly<Record<keyof Options<unknown>, true>> = {
   signal: true,
 };
 
-/** Resolves when the table has all records that were acknowledged before. */
+/** Resolves when the table has all records that were acknowledged before the call. */
 export async function openTable<Value>(
   source: TableSource,
   options: Options<Value>,
@@ -67,7 +67,7 @@ export async function openTable<Value>(
   return table;
 }
 
-/** Throws `INVALID_ARGUMENT` if `topic()` got the number of a partition. */
+/** Throws `INVALID_ARGUMENT` if `topic()` was given a partition number. */
 export function checkTablePartition(partition: number | undefined): void {
   if (partition === undefined) return;
   throw invalid(
@@ -93,7 +93,10 @@ function invalid(message: string): ProglogError {
   return readError(new ProglogError("INVALID_ARGUMENT", message));
 }
 
-/** The monotonic clock can stop while a computer sleeps, and the wall clock can be set back. */
+/**
+ * A reading of both clocks, because the monotonic clock can stop while a computer sleeps, and the wall clock can be set
+ * back.
+ */
 type Moment = readonly [wallMs: number, monotonicMs: number];
 
 interface Check extends TopicEnds {
@@ -114,7 +117,7 @@ class LiveTable<Value> implements Table<Value> {
   #topicEpoch: number | undefined;
   #mustLoad = true;
   #failure: ProglogError | undefined;
-  /** The check that has not begun yet. Calls of `sync` share it. */
+  /** The queued check, which has not started yet. Concurrent `sync` calls share it. */
   #nextCheck: Promise<void> | undefined;
   /** Settles after all checks so far, and never rejects. */
   #checks: Promise<void> = Promise.resolve();
@@ -232,7 +235,7 @@ class LiveTable<Value> implements Table<Value> {
     this.#hasSeenErased = false;
     const applied = [...this.#rows.position];
     const topic = await this.#ends();
-    // The log was restored from an older copy.
+    // If the table is ahead of the log, the log was restored from an older copy, so reload.
     if (applied.some((next, partition) => next > (topic.ends[partition] ?? 0)))
       this.#mustLoad = true;
     const known = this.#checked?.lastErasures ?? [];
@@ -245,7 +248,7 @@ class LiveTable<Value> implements Table<Value> {
     for (const [key, { value }] of this.#rows.deleteBelow(topic.starts)) {
       this.#changed(key, undefined, value);
     }
-    // A listener can have closed the table.
+    // A listener may have closed the table.
     if (this.#hasEnded) return;
     this.#checked = { began, ...topic };
     this.#follower ??= this.#follow();
@@ -254,7 +257,7 @@ class LiveTable<Value> implements Table<Value> {
     this.#checkAfter(Math.max(tableCheckMsMin, waitMs));
   }
 
-  /** A method, because the compiler would assume that an `await` changes no field. */
+  /** This is a method because TypeScript would otherwise keep the field's narrowed type across an `await`. */
   #isCheckUrgent(): boolean {
     return this.#hasSeenErased;
   }
@@ -274,7 +277,7 @@ class LiveTable<Value> implements Table<Value> {
     return isLate && ends.some((end, partition) => end > (last.ends[partition] ?? 0));
   }
 
-  /** Returns false if records that `rows` lacks were removed before it could read them. */
+  /** Reads up to the topic's end offsets. Returns false if needed records were removed before they could be read. */
   async #readTo(topic: TopicEnds, rows: Rows<Value>): Promise<boolean> {
     const lacks = (ends: readonly number[]): boolean =>
       ends.some((end, partition) => !rows.covers(partition, end - 1));
@@ -358,7 +361,8 @@ class LiveTable<Value> implements Table<Value> {
 
   #apply(rows: Rows<Value>, record: SourceRecord, value: Value | undefined): void {
     if (record.key === null) {
-      // An erased record has no value either. It may have been the tombstone of an erased key.
+      // A record with neither key nor value may have been erased. It may have been the tombstone of an erased key, so
+      // schedule a check soon.
       if (record.value === null && this.#follower !== undefined && !this.#hasSeenErased) {
         this.#hasSeenErased = true;
         this.#checkAfter(limits.tableCheckMsMin);
@@ -376,8 +380,8 @@ class LiveTable<Value> implements Table<Value> {
   }
 
   /**
-   * An invalid value deletes its key: after compaction, a new table would not have the older one either.
-   * A temporary failure that outlasts the attempts ends the read, and the next check begins at its record.
+   * An invalid value deletes its key: after compaction, a new table would not have the older value either. If a
+   * temporary failure persists through all attempts, the read fails, and the next check resumes at this record.
    */
   #decode(
     record: SourceRecord,
@@ -462,7 +466,7 @@ class LiveTable<Value> implements Table<Value> {
     }
   }
 
-  /** Once for each kind, because a topic can have millions of invalid records. */
+  /** Warns only once per kind, because a topic can have millions of invalid records. */
   #warn(kind: string, text: string): void {
     if (this.#warned.has(kind)) return;
     this.#warned.add(kind);
@@ -480,7 +484,7 @@ class LiveTable<Value> implements Table<Value> {
   }
 }
 
-/** Under Jest, a promise can belong to another realm. */
+/** Avoids `instanceof`, because under Jest a promise can belong to another realm. */
 function isThenable<T>(value: T | Promise<T>): value is Promise<T> {
   return typeof (value as Partial<Promise<T>> | null | undefined)?.then === "function";
 }
@@ -495,7 +499,7 @@ function unusable(
   return new ProglogError("INVALID_ARGUMENT", message, { cause, details });
 }
 
-/** `offsets` must be linearizable. `default` has no description. */
+/** `offsets` must be linearizable. `description` is undefined for the topic `default`. */
 export function topicEndsOf(
   offsets: readonly {
     readonly lowest: number;

@@ -1,4 +1,4 @@
-/** What programs see of a table, and what a table needs from its client. */
+/** The public table types, and the interface that a table needs from its client. */
 import type { Clock, LinkedServer, DecodedRecord, ProglogError, ValueReader } from "#base";
 
 export interface TableOptions {
@@ -9,12 +9,12 @@ export interface TableOptions {
    */
   readonly bytesMax?: number | undefined;
   /**
-   * Receives lost connections, records without a key, invalid values, and the error that stops the table.
-   * A key with an invalid value is absent.
+   * Receives errors for lost connections, records without a key, invalid values, and the error that stops the table. A
+   * key with an invalid value is absent.
    * @defaultValue logs a warning
    */
   readonly onError?: ((error: ProglogError) => void) | undefined;
-  /** Cancels the loading. Afterwards, use `close`. */
+  /** Cancels the initial load. Afterwards, use `close`. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -60,8 +60,8 @@ export interface Table<Value = TableRecord> extends Iterable<[string, Value]>, A
   /** Calls the listener after each change. Returns a function that removes it. */
   onChange(listener: TableListener<Value>): () => void;
   /**
-   * Resolves when the table has all records that were acknowledged to any client before this call. It
-   * waits for open transactions before them.
+   * Resolves when the table has all records that were acknowledged to any client before this call. It waits for open
+   * transactions that precede those records.
    */
   sync(options?: { readonly signal?: AbortSignal | undefined }): Promise<void>;
   /** Stops following. The table keeps its last values. */
@@ -79,11 +79,11 @@ export interface TopicEnds {
   readonly ends: readonly number[];
   /** The end of the last compaction round in each partition. */
   readonly compactedTo: readonly number[];
-  /** For each partition, a number that changes with each erasure. Always 0 from a server of 0.3.0. */
+  /** For each partition, a number that changes with each erasure. Always 0 from a 0.3.0 server. */
   readonly lastErasures: readonly number[];
   /** Changes if the topic is deleted and recreated. */
   readonly topicEpoch: number | undefined;
-  /** How long tombstones stay at least; `Infinity` without compaction. */
+  /** The minimum time that tombstones are retained, or `Infinity` without compaction. */
   readonly tombstoneMs: number;
 }
 
@@ -101,6 +101,6 @@ export interface TableSource {
   readonly testServer?: LinkedServer | undefined;
   warn(text: string): void;
   ends(signal: AbortSignal): Promise<TopicEnds>;
-  /** Fails with `UNKNOWN_LOG` if the topic has another epoch. */
+  /** Fails with `UNKNOWN_LOG` if the topic has a different epoch. */
   records(range: SourceRange, topicEpoch: number | undefined): AsyncIterable<SourceRecord>;
 }

@@ -16,9 +16,9 @@ export class Batch {
   /** The leases that the worker still holds. */
   readonly leases: Set<HeldLease>;
   isRunning = false;
-  /** What the handler threw for several records, unless a single one has turned out to be the cause. */
+  /** The error from a handler call with several records. Cleared if a single record turns out to be the cause. */
   unexplained: { readonly thrown: unknown } | undefined;
-  /** The records for further calls; the last part is next. */
+  /** A stack with the records for each remaining handler call. The last element runs next. */
   readonly #parts: (readonly Item[])[];
 
   constructor(leases: readonly HeldLease[]) {
@@ -35,7 +35,7 @@ export class Batch {
     return true;
   }
 
-  /** Takes the next part. Undefined if all its records were released. */
+  /** Prepares the handler call for the next part. Returns undefined if all its records were released. */
   begin(ports: WorkerPorts, nowMs: number): BatchCall | undefined {
     const part = this.#parts.pop() as readonly Item[];
     const [item, ...others] = part.filter(({ held }) => this.leases.has(held));
@@ -58,7 +58,9 @@ export class Batch {
   }
 }
 
-/** The records of a call share the signal of the first, so that a handler can use any of them. */
+/**
+ * All records of a handler call share the first record's abort signal, so the handler can watch any record's `signal`.
+ */
 export class BatchHandling extends Handling implements Item {
   readonly held: HeldLease;
   readonly index: number;

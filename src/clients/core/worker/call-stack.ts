@@ -1,9 +1,9 @@
 /**
  * Tells whether code runs within a handler, so that `close` does not wait for its own caller.
  *
- * V8's stack traces include the functions that await the running one, at no cost until a trace is made.
- * `AsyncLocalStorage` would slow down every promise of the program, and browsers lack it. In an engine
- * without such traces, a `close` that a handler awaits after another `await` ends by its timeout.
+ * V8's stack traces include the functions that await the running function, at no cost until a trace is captured.
+ * `AsyncLocalStorage` would slow down every promise of the program, and browsers lack it. In an engine without such
+ * traces, a `close` that a handler awaits after another `await` blocks until it times out.
  */
 
 const FRAMES_MAX = 200;

@@ -1,4 +1,4 @@
-/** What programs see of a consumer, in Node and in a web page. */
+/** The public consumer types, shared by the Node and browser clients. */
 import type {
   ConsumerOrder,
   ConsumerStart,
@@ -24,7 +24,7 @@ export interface ConsumerOptions
    */
   readonly from?: ConsumerStart | undefined;
   /**
-   * Which records wait for each other. It is stored with a new group, and all its workers must agree.
+   * Which records are handled in order. The setting is stored with a new group, and all its workers must agree.
    * @defaultValue `"key"` for `run`, `"partition"` for a loop
    */
   readonly order?: ConsumerOrder | undefined;
@@ -65,7 +65,7 @@ export interface ConsumerOptions
   /** Closes the consumer like `close()`. */
   readonly closeSignal?: AbortSignal | undefined;
   /**
-   * Receives the errors after which the consumer continues.
+   * Receives non-fatal errors, after which the consumer continues.
    * @defaultValue logs a warning
    */
   readonly onError?: ConsumerErrorListener | undefined;
@@ -78,8 +78,8 @@ export interface RunOptions {
    */
   readonly concurrency?: number | undefined;
   /**
-   * After this long in a handler, `record.signal` is aborted and the attempt fails. A handler that
-   * continues can overlap with later ones for its key, and its outputs are dropped.
+   * After this long in a handler, `record.signal` is aborted and the attempt fails. A handler that continues can
+   * overlap with later handlers for its key, and its outputs are dropped.
    * @defaultValue no limit
    */
   readonly timeoutMs?: number | undefined;

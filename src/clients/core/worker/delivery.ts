@@ -29,13 +29,13 @@ const PRODUCE_OPTIONS = { partition: true, id: true, delayMs: true, at: true } a
 /** The bytes that the server stores for a delayed output, in addition to its record and its id. */
 const DELAY_BYTES = 200;
 
-/** What a handler has asked for in place of `done`. */
+/** The outcome that a handler has requested instead of `done`. */
 export type Verdict =
   | { readonly outcome: "release"; readonly delayMs: number }
   | { readonly outcome: "reject"; readonly reason: unknown }
   | { readonly outcome: "fail"; readonly reason: unknown };
 
-/** The worker's side of one call of a handler. */
+/** The worker's state for one handler call. */
 export class Handling {
   readonly record: Delivery;
   readonly ports: WorkerPorts;
@@ -43,7 +43,7 @@ export class Handling {
   span: HandlerSpan | undefined;
   verdict: Verdict | undefined;
   outputs: WorkOutput[] | undefined;
-  /** An upper bound for the size of the outputs in a call. */
+  /** An upper bound for the size of the outputs in a `Work` call. */
   outputsBytes = 0;
   hasReturned = false;
   /** The worker has decided the outcome. After a timeout, this happens before the handler returns. */
@@ -66,7 +66,7 @@ export class Handling {
     return this.#controller.signal;
   }
 
-  /** Whether the handler can have seen an abort. */
+  /** Whether the handler may have seen an abort. */
   get isInterrupted(): boolean {
     return this.#controller?.signal.aborted === true;
   }
@@ -77,7 +77,7 @@ export class Handling {
     return recordSize(record) + topic.length + framing + delayBytes;
   }
 
-  /** Lets the outputs continue the trace, unless they would then not fit into a call. */
+  /** Adds trace headers to the outputs, unless that would make them too large for a `Work` call. */
   traceOutputs(): void {
     const { span, outputs } = this;
     if (span === undefined || outputs === undefined) return;

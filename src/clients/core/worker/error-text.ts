@@ -2,13 +2,19 @@
 import { isError, limits, textPrefix, utf8Length } from "#base";
 import { HANDLER_PREFIX } from "./call-stack.ts";
 
-/** The messages leave a quarter of a stored error to the stack. */
+/** Messages may use three quarters of a stored error. The last quarter is reserved for the stack trace. */
 const MESSAGES_BYTES_MAX = (limits.laneErrorBytesMax * 3) / 4;
 
-/** What is shown of a cause that is a plain object. It is often a whole request or response, with credentials. */
+/**
+ * Only these fields of a plain-object cause are shown, because it is often a whole request or response, including
+ * credentials.
+ */
 const CAUSE_FIELDS = ["name", "code", "status", "statusCode", "message"];
 
-/** The value with its causes and their codes. Each gets a part of the limit, so that a long message hides no cause. */
+/**
+ * Formats a thrown value with its causes and their codes. Each gets a share of the size limit, so that a long message
+ * hides no cause.
+ */
 export function describeError(thrown: unknown): string {
   const brief = textsOf(thrown, "without quoted");
   const fits = brief.reduce((sum, text) => sum + utf8Length(text), 0) <= MESSAGES_BYTES_MAX;
@@ -31,7 +37,10 @@ function shortened(texts: readonly string[]): string[] {
   return texts.map((text) => text.slice(0, encoder.encodeInto(text, buffer).read));
 }
 
-/** The first frames of an error's stack, with a leading space; or nothing. Those of the program's own code are preferred. */
+/**
+ * Formats the top frames of an error's stack with a leading space, or returns "". Prefers frames in the application's
+ * own code.
+ */
 export function describeOrigin(thrown: unknown, framesMax: number): string {
   try {
     const all = (thrown as Error).stack?.match(/(?<=^ {4})at .*/gm) ?? [];
@@ -70,7 +79,7 @@ function causesOf(value: unknown): unknown[] {
   return cause === undefined || cause === null ? parts : [cause, ...parts];
 }
 
-/** Many errors repeat the message of their cause. */
+/** Whether one of `texts` already quotes this error. Many errors repeat the message of their cause. */
 function isQuoted(value: unknown, texts: readonly string[]): boolean {
   if (!isError(value) || value.message === "") return false;
   return texts.some((text) => text.includes(`: ${value.message}`) && text.includes(codeOf(value)));

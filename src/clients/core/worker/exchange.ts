@@ -33,13 +33,13 @@ export interface Answer {
 }
 
 export interface WorkExchangeListener {
-  /** The handlers that have no lease. */
+  /** The number of handler slots that hold no lease. */
   freeSlots(): number;
   runRecords(): number;
   answered(answer: Answer): void;
   /** The final poll of a draining worker has failed, and is not retried. */
   pollEnded(): void;
-  /** No further call can succeed. */
+  /** Reports a permanent error, after which no call can succeed. */
   failed(error: ProglogError): void;
 }
 
@@ -56,10 +56,10 @@ export const OLD_SERVER: RegExp =
 const NO_RESULTS: readonly WorkResult[] = [];
 
 /**
- * The calls of one worker: at most one with results, and one poll.
+ * Makes one worker's `Work` calls. At most one call with results and one poll are in flight.
  *
- * Results are sent in their order, one call after the other. Each result finishes the earlier records of its lease, so
- * reordering could drop the outputs of an earlier result.
+ * Results are sent in order, one call at a time. Each result finishes the earlier records of its lease, so reordering
+ * could drop the outputs of an earlier result.
  */
 export class WorkExchange {
   readonly #ports: WorkerPorts;
@@ -71,13 +71,13 @@ export class WorkExchange {
   #queuedBytes = 0;
   #report: RepeatedCall | undefined;
   #poll: RepeatedCall | undefined;
-  /** The slots for which running calls have asked for leases. */
+  /** The number of slots for which in-flight calls have requested leases. */
   #reserved = 0;
   #requests = 0;
   #isScheduled = false;
   #isSuspended = false;
   #cancelPause: (() => void) | undefined;
-  /** Callbacks of `afterResults`: for the running call, and for the queue. */
+  /** The `afterResults` callbacks that wait for the in-flight results, and those that wait for the queued results. */
   #afterReport: (() => void)[] = [];
   #afterQueue: (() => void)[] = [];
   #state: "leasing" | "draining" | "stopped" = "leasing";
@@ -115,7 +115,7 @@ export class WorkExchange {
     return this.#queuedBytes > limits.workOutputsBytesMax;
   }
 
-  /** Sends the result together with the others of this turn. */
+  /** Queues the result, so that all results from this event loop turn are sent together. */
   add(result: WorkResult, outputsBytes = 0): void {
     if (this.#state === "stopped") return;
     const bytes = outputsBytes + ERROR_BYTES_PER_CHAR * (result.error?.length ?? 0);
@@ -141,7 +141,7 @@ export class WorkExchange {
     else callback();
   }
 
-  /** Makes the calls that are due, in the next turn. */
+  /** Makes the calls that are due, in the next event loop turn. */
   schedule(): void {
     if (this.#isScheduled || this.#state === "stopped") return;
     this.#isScheduled = true;
@@ -153,7 +153,10 @@ export class WorkExchange {
     });
   }
 
-  /** Stops requesting leases. Resending the running poll ends it, and the response has any leases that it has taken. */
+  /**
+   * Stops requesting leases. An in-flight poll is resent, which makes the server end it and return any leases that it
+   * has acquired.
+   */
   drain(): void {
     if (this.#state !== "leasing") return;
     this.#state = "draining";
@@ -163,7 +166,7 @@ export class WorkExchange {
     this.#poll.send(limits.workLastPollTimeoutMs);
   }
 
-  /** Removes a drained, idle worker from the list of its group, in one attempt. Returns whether that needs a call. */
+  /** Removes a drained, idle worker from its group's member list, without retries. Returns whether a call was sent. */
   leave(): boolean {
     if (!this.#isListed || this.#state !== "draining") return false;
     this.#isListed = false;
@@ -172,7 +175,7 @@ export class WorkExchange {
     return true;
   }
 
-  /** A call that only reports these results, for the `LeaseKeeper`. */
+  /** Builds a request that only reports these results, for the `LeaseKeeper`. */
   requestWith(results: readonly WorkResult[]): WorkRequest {
     const { topic, group, worker } = this.#identity;
     const [topicEpoch, settings] = [this.#topicEpoch, this.#settings];
@@ -190,23 +193,23 @@ export class WorkExchange {
     };
   }
 
-  /** For the reset of a test server: ends the calls, and drops the results, whose leases no longer exist. */
+  /** Called when a test server is reset. Cancels the calls, and drops the results, whose leases no longer exist. */
   suspend(): void {
     this.#isSuspended = true;
     this.#dropCalls();
   }
 
-  /** Begins like a new worker, which waits for its topic and accepts any epoch of it. */
+  /** Restarts like a new worker, which waits for its topic and accepts any topic epoch. */
   resume(): void {
     this.#isSuspended = this.#hasAnswer = this.#isListed = this.#isTopicMissing = false;
     this.#topicEpoch = undefined;
     const { settings } = this.#identity;
-    // The server is empty, so all records are newer than this worker, even those before its next call.
+    // The server is empty, so all records are newer than this worker, even those appended before its next call.
     this.#settings = settings.from === "end" ? { ...settings, from: "start" } : settings;
     this.schedule();
   }
 
-  /** Ends the calls, and drops the unsent results. */
+  /** Cancels the calls, and drops the unsent results. */
   stop(): void {
     this.#state = "stopped";
     this.#dropCalls();
@@ -231,7 +234,7 @@ export class WorkExchange {
       outputs += next.result.outputs?.length ?? 0;
       bytes += next.bytes;
       const isFull = outputs > limits.workOutputsMax || bytes > limits.workOutputsBytesMax;
-      // A result with large outputs has a call of its own.
+      // A result with large outputs is sent in a call of its own.
       if (isFull && results.length > 0) break;
       this.#queue.shift();
       this.#queuedBytes -= next.bytes;
@@ -247,7 +250,7 @@ export class WorkExchange {
     const { clock } = this.#ports;
     const poll = this.#call(NO_RESULTS, this.#pollWaitMs(), ({ leases }) => {
       this.#poll = undefined;
-      // A server that answers polls immediately must not cause a busy loop.
+      // A server that responds to polls immediately must not cause a busy loop.
       const pauseMs = poll.sentMs + limits.workPollIntervalMsMin - clock.monotonic();
       if (leases.length > 0 || pauseMs <= 0 || this.#state !== "leasing") return;
       this.#cancelPause = clock.after(pauseMs, () => {
@@ -261,7 +264,8 @@ export class WorkExchange {
 
   #pollWaitMs(): number {
     if (!this.#identity.follow) return this.#hasAnswer ? limits.workPollIntervalMsMin : 0;
-    // The poll's wait counts against the lease, because the worker cannot know when during it the lease began.
+    // The poll's wait counts against the lease, because the worker cannot know at which point in the wait the lease
+    // began.
     const extensionMs = this.#settings.leaseMs / limits.extensionsPerLease;
     return Math.min(limits.workPollMs, Math.floor(extensionMs));
   }
@@ -327,7 +331,7 @@ export class WorkExchange {
     for (const callback of due) callback();
   }
 
-  /** Returns whether to repeat the call. */
+  /** Returns whether to retry the call. */
   #failed(call: RepeatedCall, error: ProglogError): boolean {
     if (call === this.#poll && this.#state === "draining") {
       // Any leases that the poll has taken will expire. Releasing them is not worth delaying the process's exit.
@@ -359,7 +363,7 @@ export class WorkExchange {
   #awaitTopic(error: ProglogError): void {
     if (this.#isTopicMissing) return;
     this.#isTopicMissing = true;
-    // All records of the topic will be newer than this consumer, even those before its next call.
+    // All records of the topic will be newer than this consumer, even those appended before its next call.
     if (this.#settings.from === "end") this.#settings = { ...this.#settings, from: "start" };
     const message = `the consumer waits until its topic is created: ${error.message}`;
     this.#problems.ofWorker(reworded(error, message));
@@ -385,7 +389,8 @@ export class WorkExchange {
 
 /** Whether a retry can succeed without a change to the program. */
 function canPass(error: ProglogError, failures: number): boolean {
-  // An operator frees a full disk, and another server takes over from a failed or removed one.
+  // These errors are temporary: an operator can free disk space, and another server takes over from a failed or removed
+  // one.
   if (error.retryable || error.code === "STORAGE_FAILED" || error.code === "REMOVED") return true;
   // Proxies and broken connections cause occasional `INTERNAL` errors.
   return error.code === "INTERNAL" && failures < limits.retryAttemptsMax;

@@ -34,7 +34,10 @@ interface Started {
   readonly ended: Promise<ProglogError | undefined>;
 }
 
-/** Lets a test server wait for the worker, from before its first call. Returns the function that ends this. */
+/**
+ * Registers the worker with a test server, which can then wait for it even before its first call. Returns a function
+ * that unregisters it.
+ */
 function linkWorker(ports: WorkerPorts, worker: Worker, isLoop: boolean): (() => void) | undefined {
   const workers = ports.testServer?.()?.workers;
   if (workers === undefined) return undefined;
@@ -43,7 +46,9 @@ function linkWorker(ports: WorkerPorts, worker: Worker, isLoop: boolean): (() =>
   return () => void workers.delete(link);
 }
 
-/** The `Consumer` of all clients. `run` and the loop are one `Worker` with different defaults. */
+/**
+ * Implements `Consumer` for all clients. `run` and the `for await` loop use the same `Worker` with different defaults.
+ */
 export class GroupConsumer implements Consumer {
   readonly #ports: WorkerPorts;
   readonly #topic: string;
@@ -53,7 +58,7 @@ export class GroupConsumer implements Consumer {
   #isClosed = false;
   #isInLoopBody = false;
 
-  /** Sends nothing. Throws `INVALID_ARGUMENT`. */
+  /** Sends no request. Throws `INVALID_ARGUMENT` for an invalid group name or option. */
   constructor(ports: WorkerPorts, topic: string, group: string, options: ConsumerOptions = {}) {
     checkConsumer(group, options);
     this.#ports = ports;
@@ -79,7 +84,8 @@ export class GroupConsumer implements Consumer {
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Delivery, void, undefined> {
-    // The worker starts a record only after the previous one, so the loop always waits for it by then.
+    // The worker starts a record only after the previous one has finished, so the loop is always waiting when `offer`
+    // is called.
     let offer: (handover: Handover | undefined) => void;
     const nextOffer = (): Promise<Handover | undefined> =>
       new Promise((resolve) => (offer = resolve));
@@ -133,7 +139,7 @@ export class GroupConsumer implements Consumer {
     await this.close();
   }
 
-  /** Undefined if the consumer is closed: a shutdown signal can arrive before the start. */
+  /** Returns undefined if the consumer is already closed, because a shutdown signal can arrive before the start. */
   #start(kind: "run" | "loop", handler: Handler, options: RunOptions): Started | undefined {
     const { closeSignal, follow = true } = this.#options;
     if (this.#isClosed || closeSignal?.aborted === true) return undefined;

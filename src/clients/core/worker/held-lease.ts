@@ -1,7 +1,9 @@
 import { type Lease, type LeasedRecord, limits } from "#base";
 import type { Handling } from "./delivery.ts";
 
-/** A lease in a worker. Outside of a batch, it takes one slot, and its records are handled one after the other. */
+/**
+ * A lease that a worker holds. Outside of a batch, it takes one slot, and its records are handled one after the other.
+ */
 export class HeldLease {
   readonly lease: Lease;
   /** The index of the first unfinished record. */
@@ -10,16 +12,18 @@ export class HeldLease {
   reported = 0;
   /** The running handler call. In a batch, this is the `Handling` of the lease's first record in that call. */
   handling: Handling | undefined;
-  /** The server's lease lasts at least until then. */
+  /** The earliest time at which the lease can expire on the server. */
   deadlineMs = 0;
-  /** No record starts from then on, until an extension is confirmed. */
+  /** After this time, no record may start until the server confirms an extension. */
   startUntilMs = 0;
   /** The next record is waiting for the server to confirm an extension. */
   isStalled = false;
   isExtending = false;
   /** The server has rejected a result. Only a late `done` can still count. */
   isLost = false;
-  /** The server may have dropped outputs. A later `done` would finish their record without them. */
+  /**
+   * The server may have dropped outputs, so no further `done` may be sent: it would finish their record without them.
+   */
   isVoid = false;
   readonly takenMs: number;
 
@@ -32,11 +36,12 @@ export class HeldLease {
     return (this.lease.records[index] as LeasedRecord).offset;
   }
 
-  /** The server has given or extended the lease, at some time between `sentMs` and `nowMs`. */
+  /** Records that the server granted or extended the lease, at some time between `sentMs` and `nowMs`. */
   confirm(sentMs: number, nowMs: number, leaseMs: number): void {
     this.isExtending = false;
     this.deadlineMs = Math.max(this.deadlineMs, sentMs + leaseMs);
-    // After two missed extensions, a handler that blocks would have too little of the lease left.
+    // Stop starting records after two missed extensions, because a handler that blocks would have too little of the
+    // lease left.
     const freshMs = (2 * leaseMs) / limits.extensionsPerLease;
     this.startUntilMs = Math.min(this.deadlineMs, nowMs + freshMs);
   }

@@ -1,6 +1,6 @@
 import { randomId, systemRandom, textPrefix } from "#base";
 
-/** Leaves room for the rest of a name within `consumerNameCharsMax`. */
+/** Leaves space for the rest of the worker name within `consumerNameCharsMax`. */
 const HOST_CHARS_MAX = 72;
 
 let processId: string | undefined;
@@ -8,7 +8,8 @@ let workersCount = 0;
 
 /**
  * `<host>:<id of the process>#<number>`. The server treats workers with the same name before the `#` as one process,
- * all of whose workers crash together on a poison record. The id is random, because containers repeat hosts and pids.
+ * all of whose workers crash together on a poison record. The id is random, because containers reuse host names and
+ * pids.
  */
 export function nextWorkerName(host: string): string {
   processId ??= randomId(systemRandom).toString(36);

@@ -45,10 +45,10 @@ const RUN_OPTIONS: Readonly<Record<keyof RunOptions, true>> = {
 };
 const BATCH_OPTIONS: Readonly<Record<keyof RunBatchOptions, true>> = { size: true, ...RUN_OPTIONS };
 const CLOSE_OPTIONS: Readonly<Record<keyof ConsumerCloseOptions, true>> = { timeoutMs: true };
-/** Attempts are sent in 32 bits. */
+/** `attempts` is a 32-bit field on the wire. */
 const ATTEMPTS_MAX = 2 ** 31 - 1;
 
-/** The settings with their defaults. */
+/** The settings after defaults are applied. */
 export interface WorkerSettings extends WorkSettings {
   readonly order: ConsumerOrder;
   readonly attempts: number;
@@ -163,7 +163,7 @@ export function checkNames(
   }
 }
 
-/** The option of a client, or its default. Throws `INVALID_ARGUMENT`. */
+/** Returns a client's `recordBytesMax` option or its default. Throws `INVALID_ARGUMENT` if it is out of range. */
 export function checkRecordBytesMax(bytes: number | undefined): number {
   checkWhole("recordBytesMax", bytes, limits.recordBytesMax, limits.largeRecordBytesMax);
   return bytes ?? limits.recordBytesMax;

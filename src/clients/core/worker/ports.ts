@@ -12,7 +12,7 @@ import type {
 import type { Consumer, Delivery } from "./consumer-types.ts";
 
 export interface WorkerPorts {
-  /** One attempt. The worker repeats calls, and aborts the signal when it has waited long enough. */
+  /** Makes one attempt. The worker handles retries, and aborts the signal on a timeout. */
   work(request: WorkRequest, signal: AbortSignal): Promise<WorkResponse>;
   readonly clock: Clock;
   readonly random: Random;
@@ -20,16 +20,19 @@ export interface WorkerPorts {
   readonly nextTurn?: ((callback: () => void) => void) | undefined;
   /** The name of a new worker. Default: a random one. */
   readonly workerName?: (() => string) | undefined;
-  /** Called for each worker. Without it, leases are extended only while the event loop turns. */
+  /** Called for each worker. Without it, leases are extended only while the event loop is not blocked. */
   readonly leaseKeeper?: (() => LeaseKeeper) | undefined;
   warn(text: string): void;
   /** Called at the end of the topic if the server has not reported which records open transactions hold back. */
   readonly heldBack?: ((topic: string) => Promise<readonly HeldRange[]>) | undefined;
   /** Encodes the strings of an output. Throws `INVALID_ARGUMENT`. */
   inBytes(record: ProducerRecord): RecordInput;
-  /** What the protocol adds to each output and each of its headers, beyond their size in a batch. */
+  /** The bytes that the protocol adds to each output and each of its headers, beyond their size in a batch. */
   readonly framingBytes?: number | undefined;
-  /** The client's option. If it is raised, it also limits the outputs of one record together. */
+  /**
+   * The client's `recordBytesMax` option. If it is above the default, it also determines the limit on one record's
+   * total outputs.
+   */
   readonly recordBytesMax?: number | undefined;
   /** Called when a consumer starts. The returned function is called when it has ended. */
   readonly started?: ((consumer: RunningConsumer) => () => void) | undefined;
@@ -54,13 +57,13 @@ export interface KeptLeases {
   readonly sentMs: number;
 }
 
-/** Its `close` can resolve before the consumer has ended. */
+/** A consumer that has started. Its `close` can resolve before the consumer has ended. */
 export type RunningConsumer = Pick<Consumer, "close">;
 
 export interface HandlerSpan {
   /** Calls the handler with this span as the active one. */
   within(call: () => unknown): unknown;
-  /** The output with the headers that continue the trace. */
+  /** Returns the output with headers that propagate the trace. */
   carriedBy(output: RecordInput): RecordInput;
   /** `failure` is the message of the handler's error. */
   end(failure: string | undefined): void;

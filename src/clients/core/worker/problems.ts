@@ -25,7 +25,10 @@ export class Problems {
     return this.#listener !== undefined;
   }
 
-  /** `run()` rejects with this error. A test server gets it too, because applications often just log that rejection. */
+  /**
+   * Reports the fatal error with which `run()` rejects. A test server gets it too, because applications often just log
+   * that rejection.
+   */
   ofExit(error: ProglogError): void {
     if (this.#listener === undefined) this.#tellTestServer(error, () => error.message);
   }
@@ -36,7 +39,10 @@ export class Problems {
     else void this.#call(this.#listener, error);
   }
 
-  /** Reports each reason once, and again after an interval without it: a group at a limit reaches it often. */
+  /**
+   * Reports each wait reason once, and again only after it has been absent for an interval, because a group near a
+   * limit hits that limit repeatedly.
+   */
   ofWaits(waits: readonly GroupWait[], nowMs: number): void {
     for (const [reason, seenMs] of this.#waitsSeenMs) {
       const isOver = nowMs - seenMs >= limits.workerWarningsIntervalMs;
@@ -53,7 +59,7 @@ export class Problems {
     }
   }
 
-  /** `text` is for the warning. */
+  /** Reports an error that concerns one record. `text` builds the warning that is logged if there is no `onError`. */
   ofRecord(error: unknown, record: Delivery | undefined, text: () => string): void {
     if (this.#listener === undefined) this.#unhandled(error, text);
     else void this.#call(this.#listener, error, record);
@@ -74,7 +80,7 @@ export class Problems {
 
   #tellTestServer(error: unknown, text: () => string): void {
     const server = this.#ports.testServer?.();
-    // A healthy worker can lose a lease in a failover, and the record is then redelivered.
+    // Ignore `LEASE_LOST`: a healthy worker can lose a lease in a failover, and the record is then redelivered.
     if (server === undefined || hasCode(error, "LEASE_LOST")) return;
     server.onUnhandled?.(this.#subject, error, text);
   }
@@ -100,6 +106,6 @@ export class Problems {
 
 /** Names a record in a message. */
 export function describeRecord({ offset, partition, topic }: Delivery): string {
-  // After a redrive, this is the topic of the dead letters.
+  // After a redrive, `topic` is the dead-letter topic.
   return `offset ${offset} of partition ${partition} of "${topic}"`;
 }

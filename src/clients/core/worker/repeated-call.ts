@@ -5,13 +5,16 @@ export interface CallListener {
   /** The request of the next attempt. Its id and its results stay the same. */
   request(): WorkRequest;
   answered(response: WorkResponse): void;
-  /** Returns whether to repeat the call. */
+  /** Returns whether to retry the call. */
   failed(error: ProglogError): boolean;
 }
 
-/** One call of `Work`, which is repeated with a growing delay. */
+/** One `Work` call, which is retried with exponential backoff. */
 export class RepeatedCall {
-  /** The first attempt can have taken leases, so their time is counted from here. */
+  /**
+   * When the first attempt was sent. That attempt may have acquired leases, so lease deadlines are measured from this
+   * time.
+   */
   readonly sentMs: number;
   readonly #ports: WorkerPorts;
   readonly #listener: CallListener;
@@ -29,7 +32,7 @@ export class RepeatedCall {
     return this.#failures;
   }
 
-  /** Starts an attempt now, in place of a running one. `timeoutMs` is added to the request's wait. */
+  /** Starts an attempt now, cancelling any attempt in flight. `timeoutMs` is added to the request's wait. */
   send(timeoutMs: number = limits.workTimeoutMs): void {
     this.cancel();
     const request = this.#listener.request();
@@ -72,7 +75,7 @@ export class RepeatedCall {
     const longestMs =
       error.code === "NOT_LEADER" ? limits.workElectionDelayMsMax : limits.workRetryDelayMsMax;
     const delayMs = backoffMs(this.#failures, limits.retryDelayMsMin, longestMs);
-    // Set first: the listener runs the program's `onError`, which can end or restart this call.
+    // Set the timer first: the listener runs the program's `onError`, which can end or restart this call.
     this.#cancelTimer = clock.after(delayMs - below(random, delayMs / 2), () => this.send());
     if (!this.#listener.failed(error)) this.cancel();
   }

@@ -31,11 +31,14 @@ export type WorkerOptions = WorkerIdentity &
   Handler & {
     readonly concurrency: number;
     readonly timeoutMs: number | undefined;
-    /** The most records in one lease. */
+    /** The maximum number of records per lease. */
     readonly runRecordsMax: number;
   };
 
-/** What the handler of a loop throws after `break` or an exception, which an iterator cannot tell apart. */
+/**
+ * Thrown by the internal handler of a `for await` loop after `break` or an exception, which an iterator cannot tell
+ * apart.
+ */
 export const LOOP_LEFT: unique symbol = Symbol("the loop was left");
 
 /**
@@ -63,7 +66,7 @@ export class Worker {
   readonly #held = new Map<string, HeldLease>();
   /** Leases whose next record can start. */
   readonly #ready = new Deque<HeldLease>();
-  /** With batches, these take the place of `#ready`. */
+  /** In batch mode, this set replaces `#ready`. */
   readonly #batches = new Set<Batch>();
   readonly #batchOf = new Map<HeldLease, Batch>();
   #state: "running" | "closing" | "ended" = "running";
@@ -126,7 +129,10 @@ export class Worker {
     this.#exchange.schedule();
   }
 
-  /** What a test server needs of this worker. A loop cannot take a record before its body has ended. */
+  /**
+   * Returns a test server's view of this worker. A loop keeps its slot when suspended, because it cannot take another
+   * record until its body has finished.
+   */
   link(isLoop: boolean): LinkedWorker {
     const { topic, group, size, concurrency, settings } = this.#options;
     const slots = size === undefined ? this.#held : this.#batches;
@@ -148,7 +154,7 @@ export class Worker {
     return this.#held.size > 0 && isCalledWithin(this.#handle.name);
   }
 
-  /** Starts no more records. The earliest timeout of all calls applies. */
+  /** Stops starting records. If `close` is called several times, the earliest deadline applies. */
   close(timeoutMs: number = limits.consumerCloseMs): void {
     if (this.#state === "ended") return;
     const { clock } = this.#ports;
@@ -175,7 +181,7 @@ export class Worker {
     const running = [...this.#held.values()].flatMap(({ handling }) => handling ?? []);
     for (const held of this.#held.values()) {
       held.isLost = held.isVoid = true;
-      // A handler that ignores its signal would otherwise block the next test.
+      // Free the slot now, so that a handler that ignores its signal does not block the next test.
       if (held.handling !== undefined && !keepsSlots)
         this.#leave(held, held.handling, reason.message);
       if (held.handling === undefined) this.#continue(held);
@@ -266,7 +272,8 @@ export class Worker {
 
   #start(held: HeldLease, nowMs: number): void {
     if (held.next > 0 && nowMs - held.takenMs >= limits.runMsMax) {
-      // Records have become slower, and other partitions must not wait for the rest of this run.
+      // The handler has slowed down, so release the lease rather than make other partitions wait for its remaining
+      // records.
       this.#adaptRuns(held);
       this.#giveUp(held, "release");
     } else if (nowMs >= held.startUntilMs) {
@@ -317,7 +324,10 @@ export class Worker {
     void this.#handleBatch(batch, call);
   }
 
-  /** Only a record that fails alone uses an attempt. Its lease ends, so its key does not continue. */
+  /**
+   * Processes the outcome of a batch handler call. A failure counts as an attempt only if the call had a single record.
+   * That record's lease then ends, so later records with its key do not run.
+   */
   #callEnded(batch: Batch, call: BatchCall, failure: Batch["unexplained"]): void {
     const [first] = call;
     const error = this.#interruption?.message ?? (failure && describeError(failure.thrown));
@@ -357,7 +367,8 @@ export class Worker {
       this.#turnMs = this.#ports.clock.monotonic();
       this.#advance();
     };
-    // A call needs several turns. If each took this long, results would fall far behind.
+    // A `Work` call needs several event loop turns. If each took this long, results would fall far behind, so wait
+    // until they are committed.
     const isSlow = busyMs >= limits.runProgressMs;
     nextTurn(this.#ports, isSlow ? () => this.afterResults(resume) : resume);
   }
@@ -419,7 +430,7 @@ export class Worker {
       this.#leave(held, handling, undefined);
       this.#giveUp(held, "fail", 0, "the loop was left by break or an exception");
     } else if (handling.isInterrupted) {
-      // The abort is the likely cause, and no fault of the record.
+      // The abort probably caused the error, so release the record without counting an attempt.
       this.#leave(held, handling, describeError(thrown));
       this.#giveUp(held, "release");
     } else {
@@ -459,7 +470,7 @@ export class Worker {
     handling.span?.end(failure);
   }
 
-  /** Decides what follows for a lease without a running handler. */
+  /** Decides the next step for a lease without a running handler. */
   #continue(held: HeldLease): void {
     const { length } = held.lease.records;
     const { size, runRecordsMax } = this.#options;
@@ -541,7 +552,8 @@ export class Worker {
     let deadlineMs = Infinity;
     for (const [lease, held] of this.#held) {
       if (held.isLost) continue;
-      // A later offset would finish earlier records, whose outputs may not be sent yet.
+      // Extend at the lease's first offset. A later offset would finish earlier records, whose outputs may not be sent
+      // yet.
       results.push({ lease, offset: held.offsetAt(0), outcome: "extend" });
       deadlineMs = Math.min(deadlineMs, held.deadlineMs);
     }
@@ -564,7 +576,7 @@ export class Worker {
     }
   }
 
-  /** One timer serves all leases. It is early if a deadline comes before the next extension. */
+  /** One timer serves all leases. It fires early if a lease deadline comes before the next extension. */
   #scheduleExtension(): void {
     const { clock } = this.#ports;
     const nowMs = clock.monotonic();
