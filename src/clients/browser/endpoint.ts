@@ -190,7 +190,7 @@ export class Endpoint {
     if (count !== null) {
       const topic = queryOf(path).get("topic") ?? "";
       this.warnings.once(
-        `the topic "${topic}" has ${count} partitions, and only partition 0 is used. Pass { partition: "all" } to topic() for all of them, or the number of one.`,
+        `the topic "${topic}" has ${count} partitions, and only partition 0 is used. Pass { partition: "all" } to topic() to use all of them, or pass a partition number.`,
         `partitions of ${topic}`,
       );
     }

@@ -31,7 +31,7 @@ export async function errorOfResponse(response: Response): Promise<ProglogError>
     return errorOfBody(JSON.parse(text), notAppended);
   } catch {
     const code = BY_STATUS[response.status] ?? "INTERNAL";
-    const message = `the server answered with HTTP status ${response.status}`;
+    const message = `the server responded with HTTP status ${response.status}`;
     return new ProglogError(code, message, { notAppended });
   }
 }
@@ -59,7 +59,7 @@ export function errorOfFetch(
   const { location } = globalThis as { readonly location?: { readonly origin: string } };
   // A browser does not report whether the origin was rejected or the server is not running.
   const page = location === undefined ? "" : ` with --http-allow-origin ${location.origin}`;
-  const message = `the server at ${url} cannot be reached: ${reasonOf(caught)}. Check that it runs there${page}`;
+  const message = `the server at ${url} cannot be reached: ${reasonOf(caught)}. Check that it is running at that address${page}`;
   return new ProglogError("UNAVAILABLE", message, { cause: caught });
 }
 

@@ -164,7 +164,7 @@ export class HttpWholeTopic {
     options: SignalOptions = {},
   ): Promise<readonly PartitionAnswer[]> {
     if ("expectedOffset" in options && options.expectedOffset !== undefined) {
-      throw rejected('expectedOffset applies to one partition: give its number instead of "all"');
+      throw rejected('expectedOffset applies to one partition: pass a partition number instead of "all"');
     }
     const endpoint = this.#endpoint;
     endpoint.warnings.ofAppendOptions("an append to a whole topic", options, { signal: true });

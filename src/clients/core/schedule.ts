@@ -115,7 +115,7 @@ export function delayOf(options: AnyScheduleOptions): Delay {
   const { delayMs = isNow ? 0 : undefined } = options;
   const isDate = typeof (at as Partial<Date> | null | undefined)?.getTime === "function";
   if (at !== undefined && ((!isDate && typeof at !== "number") || Number.isNaN(Number(at)))) {
-    throw rejected("at must be a valid Date, or milliseconds since 1970");
+    throw rejected("the option at must be a valid Date, or milliseconds since 1970");
   }
   return {
     id,
@@ -154,7 +154,7 @@ function warnOfAbbreviation(timeZone: unknown, warnings: Warnings): void {
   try {
     const meant = Intl.DateTimeFormat("en", { timeZone }).resolvedOptions().timeZone;
     warnings.once(
-      `timeZone "${timeZone}" is ambiguous, and means ${meant}: use a name such as Europe/London`,
+      `timeZone "${timeZone}" is ambiguous, and is interpreted as ${meant}: use a name such as Europe/London`,
     );
   } catch {
     // The server rejects an unknown zone.

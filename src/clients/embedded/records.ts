@@ -134,7 +134,7 @@ export abstract class EmbeddedRecords {
    */
   async read(offset: number): Promise<EmbeddedRecord> {
     if (!Number.isSafeInteger(offset) || offset < 0) {
-      throw invalid(`an offset must be an integer from 0, not ${offset}`);
+      throw invalid(`an offset must be a non-negative integer, not ${offset}`);
     }
     return await this.#writer.betweenTruncations(() => this.#recordAt(offset));
   }

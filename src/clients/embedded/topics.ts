@@ -94,7 +94,7 @@ export class EmbeddedTopics {
     if (count === 1) return;
     warnings.once(
       `the topic "${topic}" has ${count} partitions, and this program uses only partition 0. ` +
-        `Name each partition by log.topic("${topic}", { partition }); with { partition: 0 } there is no warning.`,
+        `Select each partition with log.topic("${topic}", { partition }), or pass { partition: 0 } to silence this warning.`,
       `partitions of ${topic}`,
     );
   }
@@ -146,7 +146,7 @@ export class EmbeddedTopics {
     if (partition === 0 && this.#table.named(name) === undefined) this.#putTopic(name);
     if (validatedParts(this.#table.named(name)?.settings) !== undefined) {
       throw rejected(
-        `the topic "${name}" has schema.validation, and only a server can check its records`,
+        `the topic "${name}" has schema.validation set, and only a server can validate records: append through a server`,
       );
     }
     return rowOf(this.#table, { topic: name, partition });

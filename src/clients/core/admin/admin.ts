@@ -390,7 +390,7 @@ export class Admin {
     } catch (cause) {
       if (ProglogError.from(cause).code !== "UNKNOWN_METHOD") throw cause;
       const message =
-        "to pause a group, retry its records or choose dead letters, the servers need a version of proglog after 0.3.0: upgrade all servers first";
+        "to pause a group, retry its records or select dead letters, the servers need a version of proglog after 0.3.0: upgrade all servers first";
       throw new ProglogError("UNKNOWN_METHOD", message, { cause });
     }
   }
@@ -481,5 +481,5 @@ function topicLists(topics: readonly string[]): string[][] {
  */
 function checkedPage<Page extends GroupPage | TopicTotalsPage>(query: ListQuery, page: Page): Page {
   if (!isListSearch(query) || page.matches !== undefined) return page;
-  throw invalid("the server's release cannot search or sort this list: upgrade all servers first");
+  throw invalid("this server version cannot search or sort this list: upgrade all servers first");
 }

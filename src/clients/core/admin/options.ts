@@ -172,7 +172,7 @@ export function checkOptions(
 
 /** Also rejects a missing name, which the server could interpret as the topic `default`. */
 export function checkName(topic: string): void {
-  if (typeof topic !== "string") throw rejected("the name of a topic must be a string");
+  if (typeof topic !== "string") throw rejected("the topic name must be a string");
   checkTopicName(topic);
 }
 
@@ -194,7 +194,7 @@ function withCompaction(settings: TopicSettings, compact: unknown): TopicSetting
   const policy = settings["cleanup.policy"];
   if (policy !== undefined && hasCompactPolicy(settings) !== compact) {
     throw rejected(
-      `compact: ${compact} contradicts cleanup.policy=${policy}: leave one of them out`,
+      `compact: ${compact} contradicts cleanup.policy=${policy}: remove one of them`,
     );
   }
   if (!compact) return settings;
@@ -222,7 +222,7 @@ function settingsOf(options: ChangeTopicOptions): TopicSettings {
     const limit = digitsAsNumber(retention[unit]);
     if (limit === undefined) continue;
     const name = `retention.${unit}`;
-    if (name in all) throw rejected(`${name} is given twice, in "retention" and in "settings"`);
+    if (name in all) throw rejected(`${name} is given twice, in "retention" and in "settings": remove one`);
     if (!isUnlimited(limit) && !(Number.isSafeInteger(limit) && Number(limit) >= -1)) {
       throw rejected(
         `${name} must be a whole number from 0 on, or "unlimited", not ${String(limit)}`,
@@ -234,7 +234,7 @@ function settingsOf(options: ChangeTopicOptions): TopicSettings {
   if (keepUnfinished === undefined) return withNumericRetention(all);
   if (typeof keepUnfinished !== "boolean") throw rejected('"keepUnfinished" must be true or false');
   if (RETENTION_UNFINISHED in all) {
-    throw rejected(`${RETENTION_UNFINISHED} is given twice, in "retention" and in "settings"`);
+    throw rejected(`${RETENTION_UNFINISHED} is given twice, in "retention" and in "settings": remove one`);
   }
   return withNumericRetention({ ...all, ...unfinishedSetting(keepUnfinished) });
 }

@@ -92,7 +92,7 @@ export class JobCalls {
         else resolve(statusOf(outcome));
       };
       const timeOut = (): void => {
-        const message = `the group "${group}" has not finished offset ${position.offset} of "${of.topic}" within ${timeoutMs} ms`;
+        const message = `the group "${group}" did not finish offset ${position.offset} of "${of.topic}" within ${timeoutMs} ms`;
         end(new ProglogError("DEADLINE_EXCEEDED", message));
       };
       const wait = { position, timeoutMs, end };

@@ -60,7 +60,7 @@ export class Rows<Value> {
     if (this.#bytes > this.#bytesMax) {
       throw new ProglogError(
         "RESOURCE_EXHAUSTED",
-        `the table of "${this.#topic}" needs more than ${this.#bytesMax} bytes, at ${this.byKey.size} keys: raise bytesMax of table(), or delete keys`,
+        `the table of "${this.#topic}" needs more than ${this.#bytesMax} bytes after ${this.byKey.size} keys: raise bytesMax in table(), or delete keys`,
         { details: { topic: this.#topic, retryable: "false" } },
       );
     }

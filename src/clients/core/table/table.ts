@@ -266,7 +266,7 @@ class LiveTable<Value> implements Table<Value> {
     const topic = await this.#source.ends(this.#stop.signal);
     this.#topicEpoch ??= topic.topicEpoch;
     if (topic.topicEpoch === this.#topicEpoch) return topic;
-    const message = `the topic "${this.#source.topic}" was deleted, and another one has its name now`;
+    const message = `the topic "${this.#source.topic}" was deleted and recreated: open the table again`;
     throw new ProglogError("UNKNOWN_LOG", message);
   }
 
@@ -314,11 +314,11 @@ class LiveTable<Value> implements Table<Value> {
       this.#mustLoad = false;
       this.#replaceRows(rows);
       if (this.#msSince(began) <= tombstoneMs) return;
-      const message = `loading took longer than delete.retention.ms (${tombstoneMs}), so the table can have deleted keys: raise that setting of the topic`;
+      const message = `loading took longer than delete.retention.ms (${tombstoneMs}), so the table may still contain deleted keys: raise that setting on the topic`;
       this.#report(new ProglogError("CONFIGURATION", message));
       return;
     }
-    const message = `the records of "${this.#source.topic}" are removed faster than the table reads them`;
+    const message = `the records of "${this.#source.topic}" are being removed faster than the table can read them`;
     throw new ProglogError("UNAVAILABLE", message);
   }
 
@@ -370,7 +370,7 @@ class LiveTable<Value> implements Table<Value> {
       if (record.value === null || this.#hasKeyless) return;
       this.#hasKeyless = true;
       this.#report(
-        unusable(record, "has no key, so the table skips it, and all others without one"),
+        unusable(record, "has no key, so the table skips it and all other records without a key"),
       );
       return;
     }
@@ -394,7 +394,7 @@ class LiveTable<Value> implements Table<Value> {
     if (decode === undefined) return kept as Value;
     const failed = (cause: unknown): Promise<Value | undefined> | undefined => {
       if (!isTemporary(cause)) {
-        const problem = `is invalid, so its key is absent: ${describeError(cause)}`;
+        const problem = `is invalid, so its key is absent from the table: ${describeError(cause)}`;
         this.#report(unusable(record, problem, cause));
         return undefined;
       }
@@ -418,7 +418,7 @@ class LiveTable<Value> implements Table<Value> {
       try {
         listener(key, value, previous);
       } catch (cause) {
-        const message = `a listener of onChange threw ${describeError(cause)}`;
+        const message = `an onChange listener threw ${describeError(cause)}`;
         this.#report(new ProglogError("INTERNAL", message, { cause }));
       }
     }

@@ -187,7 +187,7 @@ class DeliveredRecord implements Delivery {
     if (outputs.length >= limits.workOutputsMax || bytes > bytesMax) {
       throw new ProglogError(
         "BATCH_TOO_LARGE",
-        `one record can have ${limits.workOutputsMax} outputs with ${bytesMax} bytes, not ${outputs.length + 1} with ${bytes}: append more with a producer`,
+        `one record can have at most ${limits.workOutputsMax} outputs and ${bytesMax} output bytes, but this one has ${outputs.length + 1} and ${bytes}: use a producer to append more`,
         { notAppended: true },
       );
     }
@@ -216,7 +216,7 @@ function checkOutputTopic(topic: string, method = "produce"): void {
   checkTopicName(topic);
   checkNotInternal(topic);
   if (topic === DEFAULT_TOPIC) {
-    throw rejected(`the topic "${DEFAULT_TOPIC}" cannot take outputs: use another topic`);
+    throw rejected(`the topic "${DEFAULT_TOPIC}" cannot receive outputs: use another topic`);
   }
 }
 

@@ -354,7 +354,7 @@ export class WorkExchange {
     if (failingMs >= limits.workOutageWarningMs && !this.#isOutageReported) {
       this.#isOutageReported = true;
       const seconds = Math.round(failingMs / 1000);
-      const message = `calls have failed for ${seconds} s, and the consumer keeps trying: ${error.message}`;
+      const message = `calls have failed for ${seconds} s, and the consumer is still retrying: ${error.message}`;
       this.#problems.ofWorker(reworded(error, message));
     }
     return true;
@@ -365,14 +365,14 @@ export class WorkExchange {
     this.#isTopicMissing = true;
     // All records of the topic will be newer than this consumer, even those appended before its next call.
     if (this.#settings.from === "end") this.#settings = { ...this.#settings, from: "start" };
-    const message = `the consumer waits until its topic is created: ${error.message}`;
+    const message = `the consumer is waiting for its topic to be created: ${error.message}`;
     this.#problems.ofWorker(reworded(error, message));
   }
 
   #explained(error: ProglogError): ProglogError {
     const { topic, group } = this.#identity;
     if (error.code === "UNKNOWN_METHOD") {
-      const message = `the server has no consumers, which need a version of proglog after 0.2.0: upgrade all servers`;
+      const message = `the server does not support consumers, which need a version of proglog after 0.2.0: upgrade all servers`;
       return reworded(error, message);
     }
     if (error.code === "INVALID_ARGUMENT" && OLD_SERVER.test(error.message)) {
@@ -382,7 +382,7 @@ export class WorkExchange {
     if (error.code !== "UNKNOWN_LOG" || !this.#hasAnswer) return error;
     return reworded(
       error,
-      `the topic "${topic}" was deleted, so its consumer "${group}" has ended`,
+      `the topic "${topic}" was deleted, so its consumer "${group}" has stopped`,
     );
   }
 }

@@ -95,7 +95,7 @@ export class Problems {
     if (this.#count <= limits.workerWarningsMax) this.#warn(text());
     else if (this.#count === limits.workerWarningsMax + 1) {
       const seconds = Math.ceil((this.#intervalEndMs - nowMs) / 1000);
-      this.#warn(`further warnings are omitted for ${seconds} s. Pass onError to get all errors`);
+      this.#warn(`further warnings are suppressed for ${seconds} s. Pass onError to get all errors`);
     }
   }
 

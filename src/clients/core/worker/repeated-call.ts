@@ -40,7 +40,7 @@ export class RepeatedCall {
     this.#attempt = attempt;
     this.#cancelTimer = this.#ports.clock.after(request.waitMs + timeoutMs, () => {
       this.cancel();
-      const message = `no server has answered within ${timeoutMs / 1000} s`;
+      const message = `no server responded within ${timeoutMs / 1000} s`;
       this.#failed(new ProglogError("DEADLINE_EXCEEDED", message));
     });
     const answer = (async () => this.#ports.work(request, attempt.signal))();

@@ -238,7 +238,7 @@ export class Worker {
     const offset = record?.offset ?? sent[0]?.offset;
     const message =
       error.code === "LEASE_LOST"
-        ? `the lease of offset ${offset} was lost, so the record may be handled again, unless an operator has skipped it. If handlers block the event loop for long, raise leaseMs`
+        ? `the lease of offset ${offset} was lost, so the record may be handled again, unless an operator has skipped it. If handlers block the event loop for a long time, raise leaseMs`
         : `the record at offset ${offset} has failed: ${error.message}`;
     const reason = new ProglogError(error.code, message, { cause: error, details: error.details });
     const isNews = held === undefined ? !isRepeated : !held.isLost;
@@ -455,8 +455,8 @@ export class Worker {
     const next =
       attempts === Infinity
         ? "is retried until it succeeds"
-        : `${this.#goesToDeadLetters} at failure ${attempts}`;
-    return `${describeRecord(record)} failed in attempt ${record.attempt} (it ${next}): ${error}`;
+        : `${this.#goesToDeadLetters} after failure ${attempts}`;
+    return `${describeRecord(record)} failed on attempt ${record.attempt} (it ${next}): ${error}`;
   }
 
   get #goesToDeadLetters(): string {
@@ -607,7 +607,7 @@ export class Worker {
     const slowMs = limits.slowHandlerLeases * this.#options.settings.leaseMs;
     if (handling.isReportedAsSlow || nowMs - startedMs < slowMs) return;
     handling.isReportedAsSlow = true;
-    const message = `the handler of ${describeRecord(record)} has been running for ${Math.round((nowMs - startedMs) / 1000)} s, and keeps its record until it returns. If it hangs, set timeoutMs of run()`;
+    const message = `the handler of ${describeRecord(record)} has been running for ${Math.round((nowMs - startedMs) / 1000)} s, and keeps its record until it returns. If it hangs, set timeoutMs in run()`;
     this.#problems.ofRecord(new ProglogError("DEADLINE_EXCEEDED", message), record, () => message);
   }
 
@@ -626,7 +626,7 @@ export class Worker {
       running.length > 0
         ? `${running.length} ${running.length === 1 ? "handler" : "handlers"} still running`
         : "results that no server has confirmed";
-    const message = `close() gave up after ${timeoutMs} ms, with ${left}. Their records are delivered again`;
+    const message = `close() gave up after ${timeoutMs} ms, with ${left}. Their records will be delivered again`;
     const error = (this.#interruption = new ProglogError("DEADLINE_EXCEEDED", message));
     const hasLeft = running.length > 0 || this.#exchange.hasResults;
     if (running.length === 0 || this.#failure !== undefined) this.#end();
