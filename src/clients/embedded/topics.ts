@@ -67,7 +67,7 @@ export class EmbeddedTopics {
     return Array.from(this.#writer.log.committedTopics.table.all, ({ name }) => name);
   }
 
-  /** A topic that does not exist has an empty partition 0. Throws `UNKNOWN_LOG` for others. */
+  /** A topic that does not exist has an empty partition 0. Throws `UNKNOWN_LOG` for any other missing partition. */
   durable(of: TopicPartition): DurableRecords {
     const { table } = this.#writer.log.committedTopics;
     const isMissing = of.partition === 0 && table.named(of.topic) === undefined;
@@ -94,7 +94,7 @@ export class EmbeddedTopics {
     if (count === 1) return;
     warnings.once(
       `the topic "${topic}" has ${count} partitions, and this program uses only partition 0. ` +
-        `Name each partition by log.topic("${topic}", { partition }); with { partition: 0 } there is no warning.`,
+        `Select each partition with log.topic("${topic}", { partition }), or pass { partition: 0 } to silence this warning.`,
       `partitions of ${topic}`,
     );
   }
@@ -125,7 +125,7 @@ export class EmbeddedTopics {
       if (log.topics.erasures.count >= erasedRangesMax) await this.#forgetErasures();
       checkErasure(records, erasure, log.topics.erasures);
       await tryErasure(records, erasure).catch((error: unknown) => {
-        // Parts of damaged records may still be on the disk.
+        // Erase damaged records too, because parts of them may still be on disk.
         if (ProglogError.from(error).code !== "DATA_LOSS") throw error;
       });
       this.#writer.raiseLevel(TOPICS_LEVEL);
@@ -141,12 +141,12 @@ export class EmbeddedTopics {
     this.#writer.putForgotten(await goneErasures(table, (id) => this.#partitions.recordsOf(id)));
   }
 
-  /** The partition for an append, which creates a missing topic. */
+  /** Returns the partition to append to. An append to partition 0 creates the topic if it is missing. */
   partitionFor({ topic: name, partition }: TopicPartition): Partition {
     if (partition === 0 && this.#table.named(name) === undefined) this.#putTopic(name);
     if (validatedParts(this.#table.named(name)?.settings) !== undefined) {
       throw rejected(
-        `the topic "${name}" has schema.validation, and only a server can check its records`,
+        `the topic "${name}" has schema.validation set, and only a server can validate records: append through a server`,
       );
     }
     return rowOf(this.#table, { topic: name, partition });
@@ -254,7 +254,7 @@ export function durableRecords(log: ReleasedLog, of: TopicPartition): DurableRec
   return new Partitions(realLogOf(log)).find(of);
 }
 
-/** Throws `UNKNOWN_LOG`. */
+/** Returns the partition's row in the topic table. Throws `UNKNOWN_LOG` if the partition does not exist. */
 function rowOf(table: TopicTable, of: TopicPartition): Partition {
   const row = table.partition(findPartition(table, of));
   assert(row !== undefined, "only the partition of default has no row");

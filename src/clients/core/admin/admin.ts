@@ -84,7 +84,7 @@ const OF_PAGE = {
 const OF_CHANGE = { partitions: true, retention: true, settings: true, ...OF_CALL } as const;
 const OF_GROUP = { topic: true, ...OF_CALL } as const;
 
-/** The calls for topics, groups and the state of the cluster. Both clients have them as their own methods. */
+/** Administration methods for topics, groups and cluster status. The Node and browser clients both expose them. */
 export class Admin {
   readonly #ports: AdminPorts;
 
@@ -396,7 +396,7 @@ export class Admin {
     } catch (cause) {
       if (ProglogError.from(cause).code !== "UNKNOWN_METHOD") throw cause;
       const message =
-        "to pause a group, retry its records or choose dead letters, the servers need a version of proglog after 0.3.0: upgrade all servers first";
+        "to pause a group, retry its records or select dead letters, the servers need a version of proglog after 0.3.0: upgrade all servers first";
       throw new ProglogError("UNKNOWN_METHOD", message, { cause });
     }
   }
@@ -482,8 +482,11 @@ function topicLists(topics: readonly string[]): string[][] {
   return lists;
 }
 
-/** A leader of release 0.3 ignores the fields that it does not know, and would return the wrong rows. */
+/**
+ * Throws if the server did not apply the search or sort. A 0.3 leader ignores unknown fields, and would return the
+ * wrong rows.
+ */
 function checkedPage<Page extends GroupPage | TopicTotalsPage>(query: ListQuery, page: Page): Page {
   if (!isListSearch(query) || page.matches !== undefined) return page;
-  throw invalid("the server's release cannot search or sort this list: upgrade all servers first");
+  throw invalid("this server version cannot search or sort this list: upgrade all servers first");
 }

@@ -35,12 +35,12 @@ export interface DeleteTopicOptions extends SignalOptions {
 }
 
 export interface ListOptions extends SignalOptions {
-  /** Only names that begin with this. */
+  /** Only names that begin with this prefix. */
   readonly prefix?: string | undefined;
 }
 
 export interface PageOptions extends ListOptions {
-  /** Only names that come after this one: the last of the previous page. */
+  /** Only names that come after this one. Pass the last name of the previous page. */
   readonly after?: string | undefined;
   /**
    * The page size.
@@ -75,7 +75,7 @@ export interface TopicRetention {
 
 /** Omitted options stay unchanged. */
 export interface ChangeTopicOptions extends SignalOptions {
-  /** From 1 to 1,024. The number cannot decrease. */
+  /** The number of partitions, from 1 to 1,024. It cannot decrease. */
   readonly partitions?: number | undefined;
   readonly retention?: TopicRetention | undefined;
   /** Kafka topic configs, such as `max.message.bytes`. In `changeTopic`, an empty value removes a setting. */
@@ -116,7 +116,7 @@ export interface ResetGroupOptions extends GroupTopicOptions {
 
 /** Identifies a record by the fields of its `GroupLane`. */
 export interface SkipRecordOptions extends GroupTopicOptions {
-  /** Optional if the topic has only one. */
+  /** Optional if the topic has only one partition. */
   readonly partition?: number | undefined;
   readonly offset: number;
   readonly redriven?: boolean | undefined;
@@ -132,7 +132,7 @@ export interface PendingPageOptions extends SignalOptions {
    * @defaultValue 100
    */
   readonly limit?: number | undefined;
-  /** Only the schedules. */
+  /** Lists only schedules. */
   readonly schedules?: boolean | undefined;
 }
 
@@ -157,7 +157,9 @@ const OF_RETENTION: Readonly<Record<keyof TopicRetention, true>> = {
   keepUnfinished: true,
 };
 
-/** Changes reject unknown options, because a topic with an unintended retention loses records. */
+/**
+ * Rejects unknown options instead of warning, because a typo could give a topic the wrong retention and lose records.
+ */
 export function checkOptions(
   call: string,
   options: unknown,
@@ -173,11 +175,11 @@ export function checkOptions(
 /** Also rejects a missing name, which the server could interpret as the topic `default`. */
 export function checkName(topic: string): void {
   if (typeof topic !== "string")
-    throw rejected(`the name of a topic must be a string, not ${describeValue(topic)}`);
+    throw rejected(`the topic name must be a string, not ${describeValue(topic)}`);
   checkTopicName(topic);
 }
 
-/** The request of `CreateTopic` and `SetTopic`. */
+/** Builds the request for `CreateTopic` and `SetTopic`. */
 export function topicChangeOf(
   name: string,
   options: CreateTopicOptions,
@@ -195,7 +197,7 @@ function withCompaction(settings: TopicSettings, compact: unknown): TopicSetting
   const policy = settings["cleanup.policy"];
   if (policy !== undefined && hasCompactPolicy(settings) !== compact) {
     throw rejected(
-      `compact: ${compact} contradicts cleanup.policy=${policy}: leave one of them out`,
+      `compact: ${compact} contradicts cleanup.policy=${policy}: remove one of them`,
     );
   }
   if (!compact) return settings;
@@ -208,7 +210,7 @@ function withCompaction(settings: TopicSettings, compact: unknown): TopicSetting
   };
 }
 
-/** `retention` is a shorter way to write three settings. */
+/** Merges `settings` with the `retention` option, which is shorthand for three settings. */
 function settingsOf(options: ChangeTopicOptions): TopicSettings {
   const retention = options.retention ?? {};
   checkOptions('"retention"', retention, OF_RETENTION);
@@ -226,7 +228,7 @@ function settingsOf(options: ChangeTopicOptions): TopicSettings {
     const limit = digitsAsNumber(retention[unit]);
     if (limit === undefined) continue;
     const name = `retention.${unit}`;
-    if (name in all) throw rejected(`${name} is given twice, in "retention" and in "settings"`);
+    if (name in all) throw rejected(`${name} is given twice, in "retention" and in "settings": remove one`);
     if (!isUnlimited(limit) && !(Number.isSafeInteger(limit) && Number(limit) >= -1)) {
       throw rejected(
         `${name} must be a whole number from 0 on, or "unlimited", not ${describeValue(limit)}`,
@@ -238,12 +240,14 @@ function settingsOf(options: ChangeTopicOptions): TopicSettings {
   if (keepUnfinished === undefined) return withNumericRetention(all);
   if (typeof keepUnfinished !== "boolean") throw rejected('"keepUnfinished" must be true or false');
   if (RETENTION_UNFINISHED in all) {
-    throw rejected(`${RETENTION_UNFINISHED} is given twice, in "retention" and in "settings"`);
+    throw rejected(`${RETENTION_UNFINISHED} is given twice, in "retention" and in "settings": remove one`);
   }
   return withNumericRetention({ ...all, ...unfinishedSetting(keepUnfinished) });
 }
 
-/** Accepts numeric strings: pages pass the values of input fields, and the HTTP API has always allowed that. */
+/**
+ * Accepts numeric strings, because web pages pass the values of input fields, and the HTTP API has always allowed that.
+ */
 function digitsAsNumber<Value>(value: Value): Value | number {
   return typeof value === "string" && /^\d+$/.test(value) ? Number(value) : value;
 }

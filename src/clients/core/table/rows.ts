@@ -1,4 +1,4 @@
-/** The rows of a table, and how far they cover each partition. */
+/** The rows of a table, and the offset that they have reached in each partition. */
 import {
   describeValue,
   getUtf8,
@@ -71,7 +71,7 @@ export class Rows<Value> {
     if (this.#bytes > this.#bytesMax) {
       throw new ProglogError(
         "RESOURCE_EXHAUSTED",
-        `the table of "${this.#topic}" needs more than ${this.#bytesMax} bytes, at ${this.byKey.size} keys: raise bytesMax of table(), or delete keys`,
+        `the table of "${this.#topic}" needs more than ${this.#bytesMax} bytes after ${this.byKey.size} keys: raise bytesMax in table(), or delete keys`,
         { details: { topic: this.#topic, retryable: "false" } },
       );
     }
@@ -96,7 +96,7 @@ export class Rows<Value> {
 }
 
 function bytesOf({ key, value, headers }: SourceRecord): number {
-  // The key is also kept as a text.
+  // The key counts twice, because it is also stored as a string.
   let bytes = limits.tableRowBytes + 2 * (key?.length ?? 0) + (value?.length ?? 0);
   for (const each of headers) {
     bytes += limits.tableRowBytes / 2 + each.key.length + (each.value?.length ?? 0);
@@ -107,7 +107,7 @@ function bytesOf({ key, value, headers }: SourceRecord): number {
 const NO_HEADERS: readonly RecordHeader[] = Object.freeze([]);
 
 /**
- * A record stored in a table. It copies the bytes, because a view would keep the whole message of the server in memory.
+ * A record stored in a table. It copies the bytes, because a view would keep the server's whole response in memory.
  */
 export class KeptRecord implements TableRecord {
   readonly partition: number;
