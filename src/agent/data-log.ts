@@ -79,7 +79,7 @@ export async function openDataLog(
   const { observer, onFailure, disk, hasOthers = false, hadOthers, sortedChunkBytes } = options;
   const { mustExist = false, readOnly = false, waitsIfNew = false, offline, ports } = options;
   const { clock, random, jobs } = ports ?? {};
-  if (mustExist) await refuseEmpty(settings.dataDir);
+  if (mustExist) await rejectIfEmpty(settings.dataDir);
   const directory = await openDataDirectory(settings.dataDir, {
     name: settings.nodeName || undefined,
     clusterName: settings.clusterName || undefined,
@@ -151,7 +151,7 @@ function warnOfNoLock(directory: string, observer: Observer | undefined): void {
   observer?.log("warn", "log.read-without-lock", { directory, reason });
 }
 
-async function refuseEmpty(directory: string): Promise<void> {
+async function rejectIfEmpty(directory: string): Promise<void> {
   // Other errors, such as missing permissions, are reported when the directory is opened.
   const isThere = (name: string): Promise<boolean> =>
     access(path.join(directory, name)).then(

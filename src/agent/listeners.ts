@@ -118,10 +118,10 @@ export class Listeners {
     this.#shares = new ConnectionShares(connectionsMax, options.observer);
     const { tails, control, status, registry, work, gate, observer, calls } = options;
     const { name, backups, readiness, metrics, registryListener } = options;
-    const ofAllPorts = { tails, control, status, registry, work, gate, observer, calls };
+    const sharedOptions = { tails, control, status, registry, work, gate, observer, calls };
     const external = this.#external("externalPort", this.#addresses("externalAddress", options));
     this.#gateway = new HttpGateway({
-      ...ofAllPorts,
+      ...sharedOptions,
       readiness,
       metrics,
       external,
@@ -134,12 +134,12 @@ export class Listeners {
     });
     if (registryListener !== undefined) {
       const allowedHosts = registryHosts(registryListener.advertisedHost);
-      const gateway = new HttpGateway({ ...ofAllPorts, allowedHosts, isRegistryOnly: true });
+      const gateway = new HttpGateway({ ...sharedOptions, allowedHosts, isRegistryOnly: true });
       this.#registry = { ...registryListener, gateway };
     }
     const http = this.#gateway.receiveStream;
     const { isConnected } = options.availability;
-    this.#grpc = new GrpcServer({ ...ofAllPorts, name, backups, external, http, isConnected });
+    this.#grpc = new GrpcServer({ ...sharedOptions, name, backups, external, http, isConnected });
     this.#grpc.setServing(false);
     this.#kafka = config.kafkaPort === 0 ? undefined : this.#startKafka(options);
   }

@@ -245,14 +245,14 @@ export class Security implements Disposable {
 
   #readRules(): IdentityRules {
     const { server, peer } = this.#files;
-    const ofClients = server?.value.authorities ?? [];
-    const ofPeers = peer?.value.authorities ?? [];
+    const clientCas = server?.value.authorities ?? [];
+    const peerCas = peer?.value.authorities ?? [];
     return {
       clusterName: this.#clusterName,
       // If both settings name the same file, it is still read twice. A new CA must not count as a peer-only CA between
       // the two reads.
-      clientAuthorities: this.#hasOneCaFile ? [...ofClients, ...ofPeers] : ofClients,
-      peerAuthorities: ofPeers,
+      clientAuthorities: this.#hasOneCaFile ? [...clientCas, ...peerCas] : clientCas,
+      peerAuthorities: peerCas,
       allowsSharedPeers: this.#allowsSharedPeers,
     };
   }

@@ -51,31 +51,31 @@ export class Arena {
   }
 
   /**
-   * Copies all chunks to `at`, and returns the end position. `pieces` must list every live chunk, in creation order
+   * Copies all chunks to `at`, and returns the end position. `chunks` must list every live chunk, in creation order
    * unless some were removed.
    */
-  copyTo(into: Uint8Array, at: number, pieces: Iterable<Piece>): number {
-    if (this.removedBytes > 0) this.pack(pieces);
+  copyTo(into: Uint8Array, at: number, chunks: Iterable<Piece>): number {
+    if (this.removedBytes > 0) this.pack(chunks);
     into.set(this.bytes.subarray(0, this.#end), at);
     return at + this.#end;
   }
 
   /** Reclaims removed chunks, and lays out the live chunks in the given order. */
-  pack(pieces: Iterable<Piece>): void {
+  pack(chunks: Iterable<Piece>): void {
     const packed = new Uint8Array(this.#usedBytes);
     let end = 0;
     // Adjacent chunks are copied in one operation.
     let from = 0;
     let to = 0;
     const copy = (): void => packed.set(this.bytes.subarray(from, to), end - (to - from));
-    for (const piece of pieces) {
-      if (piece.at !== to) {
+    for (const chunk of chunks) {
+      if (chunk.at !== to) {
         copy();
-        from = to = piece.at;
+        from = to = chunk.at;
       }
-      to += piece.length;
-      piece.at = end;
-      end += piece.length;
+      to += chunk.length;
+      chunk.at = end;
+      end += chunk.length;
     }
     copy();
     this.bytes = packed;

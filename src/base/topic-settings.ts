@@ -403,8 +403,8 @@ export function compactionLagsOf(settings: TopicSettings): [minMs: number, maxMs
 
 function checkNewCompactionSetting(settings: TopicSettings, name: CompactionSettingName): void {
   // Without compaction, `segment.*` only limits how late retention may run, and out-of-range numbers are ignored.
-  const isOfRetention = name.startsWith("segment.") && !hasCompactPolicy(settings);
-  if (isOfRetention && !Number.isNaN(Number(settings[name]))) return;
+  const affectsOnlyRetention = name.startsWith("segment.") && !hasCompactPolicy(settings);
+  if (affectsOnlyRetention && !Number.isNaN(Number(settings[name]))) return;
   if (name.endsWith(".lag.ms")) compactionLagsOf(settings);
   else compactionSettingOf(settings, name);
 }

@@ -126,14 +126,14 @@ export function withDefaultPartition<Options extends PartitionsChoice>(
 }
 
 /** Legacy format names, which are still accepted but hidden from the help. */
-const FORMER_FORMATS: ReadonlyMap<string, string> = new Map([
+const LEGACY_FORMATS: ReadonlyMap<string, string> = new Map([
   ["lines", "value"],
   ["ndjson", "json"],
 ]);
 
 export function formatOption(text: string, formats: readonly string[]): Option {
   return new Option("--format <format>", text).choices(formats).argParser((value) => {
-    const format = FORMER_FORMATS.get(value) ?? value;
+    const format = LEGACY_FORMATS.get(value) ?? value;
     if (formats.includes(format)) return format;
     throw new InvalidArgumentError(`Allowed choices are ${formats.join(", ")}.`);
   });

@@ -64,15 +64,15 @@ export async function produceScheduled(
 ): Promise<void> {
   const { signal, out } = context;
   const isSingle = (schedule.id ?? schedule.dedupeId) !== undefined;
-  const refused: number[] = [];
+  const failedNumbers: number[] = [];
   const send = async (record: RecordInput, number: number): Promise<void> => {
     try {
-      const answer = await topic.produce(record, { ...schedule, signal });
-      for (const each of refused.splice(0)) notice(context, `record ${each} has failed`);
-      const due = answer.id && `${printable(answer.id)} is due at ${answer.at.toISOString()}`;
-      context.print(answer, answer.duplicate ? DROPPED : due || "the record was appended");
+      const result = await topic.produce(record, { ...schedule, signal });
+      for (const each of failedNumbers.splice(0)) notice(context, `record ${each} has failed`);
+      const due = result.id && `${printable(result.id)} is due at ${result.at.toISOString()}`;
+      context.print(result, result.duplicate ? DROPPED : due || "the record was appended");
     } catch (caught) {
-      refused.push(number);
+      failedNumbers.push(number);
       failed.abort(caught);
     }
   };

@@ -181,16 +181,16 @@ async function cancel(
   await using client = connectTo(context, options);
   const topic = client.topic(name);
   const wasPending = await topic.tryCancel(id, { signal }).catch(async (caught: unknown) => {
-    if (!isOfOlderServer(caught)) throw caught;
+    if (!isUnknownMethod(caught)) throw caught;
     await topic.cancel(id, { signal });
     return undefined;
   });
-  const answer = wasPending
+  const outcome = wasPending
     ? ": it was removed"
     : ", and had none: it was appended or cancelled before, or the id is wrong";
   context.print(
     { topic: name, cancelled: id, wasPending },
-    `${name} now has no pending record ${printable(id)}${wasPending === undefined ? "" : answer}`,
+    `${name} now has no pending record ${printable(id)}${wasPending === undefined ? "" : outcome}`,
   );
 }
 
@@ -200,7 +200,7 @@ function notPending(name: string, id: string): ProglogError {
   );
 }
 
-function isOfOlderServer(caught: unknown): boolean {
+function isUnknownMethod(caught: unknown): boolean {
   return ProglogError.from(caught).code === "UNKNOWN_METHOD";
 }
 
@@ -219,7 +219,7 @@ export async function pendingIn(
   try {
     const signal = AbortSignal.any([context.signal, timeout]);
     const pending = await client.pendingPage(name, { signal }).catch((caught: unknown) => {
-      if (!isOfOlderServer(caught)) throw caught;
+      if (!isUnknownMethod(caught)) throw caught;
       return client.delayed(name, { signal });
     });
     return pending.count === 0 ? undefined : pending;
@@ -242,12 +242,12 @@ export function pendingInWords({ count, approximate, scheduleCount = 0 }: Pendin
 export function pendingText(name: string, pending: Pending): string {
   const { count, records, scheduleCount = 0 } = pending;
   if (count <= records.length) return `${pendingInWords(pending)}:\n${tableOf(records)}`;
-  const ofSchedules =
+  const schedulesHint =
     scheduleCount > 0 ? `, and proglog topic schedules ${name} lists the schedules` : "";
   return [
     `${pendingInWords(pending)}; the next ${records.length}:`,
     tableOf(records),
-    `proglog topic pending ${name} lists all${ofSchedules}`,
+    `proglog topic pending ${name} lists all${schedulesHint}`,
   ].join("\n");
 }
 

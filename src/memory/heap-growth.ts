@@ -48,11 +48,11 @@ function followPlan(): void {
     if (space.space_name === "new_space") youngBytes = space.space_size;
     else oldBytes += space.space_used_size;
   }
-  const roomBytes = Math.min(
+  const headroomBytes = Math.min(
     oldSpaceBytes - oldBytes,
     usedMemoryBytes() > pressureBytes ? garbageBytes : Infinity,
   );
-  const percent = 10 * Math.round((10 * roomBytes) / oldBytes);
+  const percent = 10 * Math.round((10 * headroomBytes) / oldBytes);
   setFlag(
     "heap-growing-percent",
     Math.max(HEAP_GROWING_PERCENT_MIN, Math.min(HEAP_GROWING_PERCENT, percent)),

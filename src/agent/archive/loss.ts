@@ -60,7 +60,7 @@ export class LossGuard {
   async admit(writer: ArchiveWriter, signal?: AbortSignal): Promise<void> {
     const { directory, location, clock, observer } = this.#options;
     const stored = new TextDecoder().decode(await directory.readSmallFile(LOSS_FILE));
-    const [lostLocation, former = ""] = stored.split("\n");
+    const [lostLocation, previousLoss = ""] = stored.split("\n");
     // After a recorded loss, require the archive to exist: if an operator has emptied it, the server that took it over
     // will recreate it.
     const mustExist = lostLocation === location;
@@ -70,17 +70,17 @@ export class LossGuard {
     });
     signal?.throwIfAborted();
     if (loss !== undefined) throw await this.#remember(loss);
-    if (failure === undefined) return former === "" ? undefined : this.#store("");
+    if (failure === undefined) return previousLoss === "" ? undefined : this.#store("");
     const why =
       failure.code === "CANCELLED"
         ? `no response within ${limits.archiveAdmissionMsMax} ms`
         : failure.message;
-    if (former === "") {
+    if (previousLoss === "") {
       const reason = `the server is starting without knowing whether another server has taken over ${location}: ${why}`;
       observer.log("warn", "archive.failed", { task: "claim", code: failure.code, reason });
       return;
     }
-    const text = `${location} cannot be read (${why}), and this server previously exited because ${former}`;
+    const text = `${location} cannot be read (${why}), and this server previously exited because ${previousLoss}`;
     throw new ProglogError("CONFIGURATION", text, { cause: failure });
   }
 

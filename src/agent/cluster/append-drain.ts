@@ -10,7 +10,7 @@ import * as limits from "../limits.ts";
 export class AppendDrain implements AppendGate {
   readonly #clock: Clock;
   #inFlight = 0;
-  #refusal: ProglogError | undefined;
+  #rejection: ProglogError | undefined;
   #idle: Deferred<void> | undefined;
   #cancelReturn: () => void = () => undefined;
 
@@ -23,14 +23,14 @@ export class AppendDrain implements AppendGate {
    * `limits.appendDrainMsMax`, it accepts appends again.
    */
   begin(): Promise<void> {
-    this.#refusal ??= new ProglogError(
+    this.#rejection ??= new ProglogError(
       "UNAVAILABLE",
       "the server is being removed from its cluster: use another server",
       { notAppended: true },
     );
     this.#cancelReturn();
     this.#cancelReturn = this.#clock.after(limits.appendDrainMsMax, () => {
-      this.#refusal = undefined;
+      this.#rejection = undefined;
     });
     if (this.#inFlight === 0) return Promise.resolve();
     this.#idle ??= new Deferred();
@@ -49,8 +49,8 @@ export class AppendDrain implements AppendGate {
   }
 
   enter(count = 1): ProglogError | undefined {
-    if (this.#refusal === undefined) this.#inFlight += count;
-    return this.#refusal;
+    if (this.#rejection === undefined) this.#inFlight += count;
+    return this.#rejection;
   }
 
   leave(count = 1): void {

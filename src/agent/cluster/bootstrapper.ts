@@ -81,7 +81,7 @@ export class Bootstrapper {
     const isOwn = state.kind === "idle" || isNamed(deps.own, state.proposal);
     if (state.kind === "proposed" || !isOwn) await bootstrapper.#save(IDLE);
     else if (state.kind === "committed") await bootstrapper.#adopt(state.proposal);
-    bootstrapper.#answer();
+    bootstrapper.#registerHandlers();
     return bootstrapper;
   }
 
@@ -135,12 +135,12 @@ export class Bootstrapper {
   async #tryToPropose(): Promise<void> {
     const { own, expect, seen } = this.#deps;
     const asked = seen();
-    const answers = await Promise.all(asked.map((member) => this.#ask(member)));
-    const known = answers.filter((answer) => answer !== undefined);
-    const answered = new Set(known.map(({ member }) => member.replicaId));
+    const responses = await Promise.all(asked.map((member) => this.#ask(member)));
+    const known = responses.filter((response) => response !== undefined);
+    const responded = new Set(known.map(({ member }) => member.replicaId));
     // Wait for every known server, because a server that has not responded may already belong to a cluster.
     const open = new Set([...asked, ...seen()].map(({ replicaId }) => replicaId));
-    const silent = [...open].filter((replicaId) => !answered.has(replicaId)).length;
+    const silent = [...open].filter((replicaId) => !responded.has(replicaId)).length;
     const plan = planBootstrap({ member: own, expect, hasState: false }, known);
     if (plan.kind === "wait") this.#logWaiting(plan.reason);
     else if (silent > 0)
@@ -159,8 +159,8 @@ export class Bootstrapper {
     );
     if (bound.kind !== "proposed") return;
     const asked = members.filter(({ replicaId }) => replicaId !== own.replicaId);
-    const answers = await Promise.all(asked.map((member) => this.#askGrant(member, proposal)));
-    const isAgreed = answers.every(Boolean);
+    const responses = await Promise.all(asked.map((member) => this.#askGrant(member, proposal)));
+    const isAgreed = responses.every(Boolean);
     const decided: BootstrapState = isAgreed ? { kind: "committed", proposal } : IDLE;
     await this.#change(() => decided);
     const names = members.map(({ name }) => name).join(",");
@@ -173,8 +173,8 @@ export class Bootstrapper {
   }
 
   async #askGrant(member: ConfigurationMember, proposal: Proposal): Promise<boolean> {
-    const answer = await this.#call(member, "bootstrapGrant", encodeBootstrap(proposal));
-    return answer?.[0] === 1;
+    const response = await this.#call(member, "bootstrapGrant", encodeBootstrap(proposal));
+    return response?.[0] === 1;
   }
 
   /**
@@ -186,8 +186,8 @@ export class Bootstrapper {
     const others = members.filter(({ replicaId }) => replicaId !== this.#deps.own.replicaId);
     const outcomes = await Promise.all(
       others.map(async (member) => {
-        const answer = await this.#call(member, "bootstrapOutcome", id);
-        const outcome = OUTCOMES[answer?.[0] ?? 0] ?? "open";
+        const response = await this.#call(member, "bootstrapOutcome", id);
+        const outcome = OUTCOMES[response?.[0] ?? 0] ?? "open";
         const isBinding = outcome === "committed" || member.replicaId === proposer.replicaId;
         return isBinding ? outcome : "open";
       }),
@@ -199,9 +199,9 @@ export class Bootstrapper {
   }
 
   async #ask(member: ConfigurationMember): Promise<Waiting | undefined> {
-    const answer = await this.#call(member, "bootstrapAsk", new Uint8Array(0));
-    if (answer?.length !== 2) return undefined;
-    const [hasState = 0, expect = 0] = answer;
+    const response = await this.#call(member, "bootstrapAsk", new Uint8Array(0));
+    if (response?.length !== 2) return undefined;
+    const [hasState = 0, expect = 0] = response;
     return { member, expect, hasState: hasState === 1 };
   }
 
@@ -222,7 +222,7 @@ export class Bootstrapper {
     }
   }
 
-  #answer(): void {
+  #registerHandlers(): void {
     const { calls, own, expect, hasState } = this.#deps;
     calls.handle("bootstrapAsk", () => Uint8Array.of(hasState() ? 1 : 0, expect));
     calls.handle("bootstrapGrant", async (payload, caller) => {

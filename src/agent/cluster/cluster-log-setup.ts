@@ -21,7 +21,7 @@ export function openClusterLog(
     schedule,
     trace,
     resumeTrace,
-    readRefusal,
+    readRefusal: readRejection,
   }: AgentPorts & Pick<ClusterLogOptions, "trace" | "resumeTrace" | "readRefusal"> = {},
 ): ClusterLog {
   const log = new ClusterLog(replica, {
@@ -30,7 +30,7 @@ export function openClusterLog(
     schedule,
     trace,
     resumeTrace,
-    readRefusal,
+    readRefusal: readRejection,
     gate: appendDrain,
     ask: (leader, payload, timeoutMs) =>
       calls.call(leader, "forwardAppends", payload, { timeoutMs }),

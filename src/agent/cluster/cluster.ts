@@ -132,7 +132,7 @@ export class Cluster {
         onRemoved(error);
       },
     });
-    links.onAnswer((member, answer) => removals.answered(member, answer));
+    links.onAnswer((member, response) => removals.answered(member, response));
     links.deliverTo(replica);
     try {
       const bootstrapper = await openBootstrapper(data.directory, started, options);

@@ -103,10 +103,10 @@ export class KnownServers {
     this.#tagsOf(name)?.[TAG[kind]];
 
   #note({ name, address, tags }: Member): void {
-    const former = this.#seen.get(name);
+    const previous = this.#seen.get(name);
     const [ip, rpcAddress] = [formatIp(address.ip), tags[TAG.rpcAddress] ?? ""];
-    if (former?.ip === ip && former.rpcAddress === rpcAddress) return;
-    const hasMoved = former !== undefined && (former.hasMoved || former.ip !== ip);
+    if (previous?.ip === ip && previous.rpcAddress === rpcAddress) return;
+    const hasMoved = previous !== undefined && (previous.hasMoved || previous.ip !== ip);
     this.#seen.set(name, { ip, rpcAddress, hasMoved });
     for (const listener of this.#addressListeners) listener(name);
   }

@@ -36,7 +36,7 @@ interface LinksOptions {
 }
 
 /** Called when another server has accepted our hello, or rejected it with a reason. */
-type AnswerListener = (member: ConfigurationMember, answer: HelloAnswer) => void;
+type ResponseListener = (member: ConfigurationMember, response: HelloAnswer) => void;
 
 /** Decides whether to admit the servers that connect to this one. */
 interface PeerAdmission {
@@ -68,7 +68,7 @@ export class Links {
   readonly #listener: PeerListener;
   #replica: Replica | undefined;
   #admission: PeerAdmission | undefined;
-  readonly #answerListeners: AnswerListener[] = [];
+  readonly #responseListeners: ResponseListener[] = [];
   #joining: Promise<void> | undefined;
   /** The release that each server last announced, by replica id. */
   readonly #releases = new Map<number, ServerRelease>();
@@ -89,12 +89,12 @@ export class Links {
       random,
       onUnreachable: ({ replicaId }) => this.#replica?.consensus.unreachable(replicaId),
       onHung: ({ replicaId }) => this.#replica?.consensus.hung(replicaId),
-      onAnswer: (member, answer) => {
-        if (answer.kind === "welcome") {
-          this.#noteRelease(answer.from);
+      onAnswer: (member, response) => {
+        if (response.kind === "welcome") {
+          this.#noteRelease(response.from);
           this.calls.connected(member.replicaId);
         }
-        for (const listener of this.#answerListeners) listener(member, answer);
+        for (const listener of this.#responseListeners) listener(member, response);
       },
     });
     this.calls = new PeerCalls({ links: this.links, identity, log, clock, random, observer });
@@ -188,8 +188,8 @@ export class Links {
     this.#admission = admission;
   }
 
-  onAnswer(listener: AnswerListener): void {
-    this.#answerListeners.push(listener);
+  onAnswer(listener: ResponseListener): void {
+    this.#responseListeners.push(listener);
   }
 
   /** Stores the cluster id. Must resolve before a message of that cluster is processed. */

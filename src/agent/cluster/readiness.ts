@@ -42,7 +42,7 @@ export class ClusterReadiness {
   readonly #unsubscribe: () => void;
   readonly #onChange: (reason: string | undefined) => void;
   readonly #dismissalListeners: ((error: ProglogError) => void)[] = [];
-  #refusal: string | undefined;
+  #rejection: string | undefined;
   /** Whether a read barrier has completed in time since this server was last without a leader. */
   #isCaughtUp = false;
   /** Whether the last read barrier that the leader confirmed was too slow to complete, or none has completed yet. */
@@ -76,9 +76,9 @@ export class ClusterReadiness {
    * them.
    */
   get readRefusal(): ProglogError | undefined {
-    if (this.#refusal === undefined) return undefined;
+    if (this.#rejection === undefined) return undefined;
     // With `notAppended`, the clients of all releases avoid this server for a while.
-    return new ProglogError("UNAVAILABLE", `${this.#refusal}: read from another server`, {
+    return new ProglogError("UNAVAILABLE", `${this.#rejection}: read from another server`, {
       notAppended: true,
     });
   }
@@ -141,12 +141,12 @@ export class ClusterReadiness {
     else if (this.#replica.peerEntries.isIncomplete) reason = INCOMPLETE;
     // Without a majority, an operator needs the records that the remaining voters have.
     const isLastResort = this.isCutOff && !configuration.learners.some(isOwn);
-    const refuses = !isMember || (this.#isBehind && !isLastResort);
+    const rejects = !isMember || (this.#isBehind && !isLastResort);
     // A leader does not reject reads for being behind. It has all committed entries, although it learns the commit
     // index only after committing an entry of its own term.
     const isUnusable = lacksTopics || divergedIndex > 0;
-    this.#refusal = isUnusable || (refuses && !isLeading) ? reason : undefined;
-    if (this.#refusal === undefined && !this.isCutOff) {
+    this.#rejection = isUnusable || (rejects && !isLeading) ? reason : undefined;
+    if (this.#rejection === undefined && !this.isCutOff) {
       this.#unservedMs = 0;
       this.#hasServed = true;
     }
@@ -171,8 +171,8 @@ export class ClusterReadiness {
     const follows = (reason === undefined || reason === INCOMPLETE) && !isLeader;
     if (reason === CATCHING_UP || follows) void this.#passBarrier();
     // Dismiss reads at every tick, because streams that were reading old records reach the end of the log later.
-    const refusal = this.readRefusal;
-    if (refusal !== undefined) this.#dismissReads(refusal);
+    const rejection = this.readRefusal;
+    if (rejection !== undefined) this.#dismissReads(rejection);
     else if (leader === 0 && this.#leaderlessMs % limits.leaderlessWaitMsMax === 0) {
       const message =
         "this server knows no leader: read from another server, which may have newer records";

@@ -44,8 +44,8 @@ export class Reconciler {
   }
 
   /** Called when a server has accepted or rejected our hello. */
-  answered({ replicaId }: ConfigurationMember, answer: HelloAnswer): void {
-    const isNew = answer.kind === "welcome" && answer.from.clusterId === "";
+  answered({ replicaId }: ConfigurationMember, response: HelloAnswer): void {
+    const isNew = response.kind === "welcome" && response.from.clusterId === "";
     if (!isNew) this.#new.delete(replicaId);
     else if (!this.#new.has(replicaId)) {
       this.#new.add(replicaId);
@@ -86,7 +86,7 @@ export class Reconciler {
   }
 
   async #reconcile(): Promise<void> {
-    const refused = new Set<number>();
+    const rejected = new Set<number>();
     for (;;) {
       const { replica, links } = this.#deps;
       if (this.#loop.signal.aborted || !replica.isLeading) return;
@@ -98,15 +98,15 @@ export class Reconciler {
         configuration,
         seen,
         isNew: ({ replicaId }) =>
-          !refused.has(replicaId) && this.#new.has(replicaId) && links.links.isOpen(replicaId),
+          !rejected.has(replicaId) && this.#new.has(replicaId) && links.links.isOpen(replicaId),
         isCaughtUp: ({ replicaId }) =>
-          !refused.has(replicaId) &&
+          !rejected.has(replicaId) &&
           replica.members.keepsPace(replicaId) &&
           replica.members.silentMs(replicaId) < limits.promotedSilentMs,
       });
       if (step === undefined) return;
       // A server that cannot be added must not block the others. It is tried again in the next round.
-      if (!(await this.#do(step))) refused.add(step.member.replicaId);
+      if (!(await this.#do(step))) rejected.add(step.member.replicaId);
     }
   }
 

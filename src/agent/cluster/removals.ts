@@ -59,8 +59,8 @@ export class Removals {
   }
 
   /** Called when another server has responded to our hello. */
-  answered({ replicaId }: ConfigurationMember, answer: HelloAnswer): void {
-    const isTold = answer.kind === "refused" && answer.refusal === "removed";
+  answered({ replicaId }: ConfigurationMember, response: HelloAnswer): void {
+    const isTold = response.kind === "refused" && response.refusal === "removed";
     if (isTold && !this.#isMemberDespite(replicaId)) this.#reportOwnRemoval(REMOVED);
   }
 
@@ -156,10 +156,10 @@ export class OwnRemoval {
   }
 
   /** Resolves to the leader's response, or to `done` when this server learns of its removal. */
-  async asked<Answer>(answer: Promise<Answer>, done: Answer): Promise<Answer> {
+  async asked<Result>(response: Promise<Result>, done: Result): Promise<Result> {
     const told = this.#told.promise.then(() => done);
     try {
-      return await Promise.race([answer, told]);
+      return await Promise.race([response, told]);
     } catch (error) {
       const { code, notAppended } = ProglogError.from(error);
       if (code !== "UNAVAILABLE" || notAppended) throw error;

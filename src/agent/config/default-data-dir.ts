@@ -18,10 +18,10 @@ const WRITABLE_BY_OTHERS = 0o022;
  */
 export function defaultDataDir(): string {
   const durable = durableDataDir();
-  const former = formerDataDir();
+  const legacy = legacyDataDir();
   const hasMoved = durable !== undefined && hasData(durable);
-  if (!hasMoved && pathExists(former) && whyNotOurs(former) === undefined && hasData(former))
-    return former;
+  if (!hasMoved && pathExists(legacy) && whyNotOurs(legacy) === undefined && hasData(legacy))
+    return legacy;
   if (durable !== undefined && canBeMade(durable)) return durable;
   const reason = durable === undefined ? "has no home directory" : `may not write to ${durable}`;
   throw misconfigured(
@@ -40,9 +40,9 @@ export function warnOfFormerDataDir(dataDir: string, observer: Observer): void {
     observer.log("warn", "data.odd-name", { directory: dataDir, reason });
   }
   const durable = durableDataDir();
-  const former = formerDataDir();
+  const legacy = legacyDataDir();
   const directory = path.resolve(dataDir);
-  if (directory === former) {
+  if (directory === legacy) {
     const better = durable === undefined ? "" : `${durable}, or to `;
     const reason =
       "the data is in the temporary directory, which a reboot may empty. Stop the server and move it to " +
@@ -50,11 +50,11 @@ export function warnOfFormerDataDir(dataDir: string, observer: Observer): void {
     observer.log("warn", "data.temporary", { directory, reason });
   } else if (
     directory === durable &&
-    DATA_FILES.some((name) => fs.existsSync(path.join(former, name)))
+    DATA_FILES.some((name) => fs.existsSync(path.join(legacy, name)))
   ) {
-    const why = whyNotOurs(former) ?? `${durable} has data of its own`;
+    const why = whyNotOurs(legacy) ?? `${durable} has data of its own`;
     const reason = `the log in the previous default directory is not used, because ${why}. To use it, set --data-dir`;
-    observer.log("warn", "data.other-ignored", { directory: former, reason });
+    observer.log("warn", "data.other-ignored", { directory: legacy, reason });
   }
 }
 
@@ -68,7 +68,7 @@ function durableDataDir(): string | undefined {
   }
 }
 
-function formerDataDir(): string {
+function legacyDataDir(): string {
   return path.resolve(tmpdir(), "proglog");
 }
 

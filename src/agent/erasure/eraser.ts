@@ -271,7 +271,7 @@ export class Eraser {
       await search.searchReadable();
       await search.searchRemoved(topicId);
       // Check capacity before appending the tombstones, so that a rejected erasure does not delete the key from tables.
-      await this.#makeRoom(topicId, search.found.count, administers);
+      await this.#ensureCapacity(topicId, search.found.count, administers);
       const tombstones = await this.#appendKeyTombstones(topicId, key, search.readable.all);
       // Search again to find the tombstones, which contain the key too. They are not counted as records.
       await search.searchReadable();
@@ -333,7 +333,7 @@ export class Eraser {
       const { all } = search.found;
       const total = all.reduce((sum, { from, to }) => sum + to - from, 0);
       if (total === count) return count;
-      await this.#makeRoom(topicId, all.length, administers);
+      await this.#ensureCapacity(topicId, all.length, administers);
       await replica.eraser.eraseAll(all);
       // Waits for releases that were decided before the erasure. If this fails, the leader has dropped
       // them, so the error does not matter.
@@ -356,7 +356,7 @@ export class Eraser {
   }
 
   /** Rejects with `RESOURCE_EXHAUSTED` unless the log and the share of a topic can take more ranges. */
-  #makeRoom(topicId: number, more: number, administers?: Administers): Promise<void> {
+  #ensureCapacity(topicId: number, more: number, administers?: Administers): Promise<void> {
     const { eraser, forgetter } = this.#deps.replica;
     return forgetter.makeRoom(() => {
       eraser.checkRoom(more);
@@ -490,7 +490,7 @@ export class Eraser {
     await search.searchRemoved(archiveFromIndex);
     // The ranges are caused by the topic, but will count against the consumer state topic, so both shares must have
     // capacity.
-    for (const id of [topicId, stateId]) await this.#makeRoom(id, search.found.count);
+    for (const id of [topicId, stateId]) await this.#ensureCapacity(id, search.found.count);
     const end = search.found.all.at(-1)?.to ?? 0;
     const state = replica.topicTable.partition({ topicId: stateId, partition: 0 });
     // A 0.3.0 leader cannot read consumer state that contains an erased record, so a rewrite of the state deletes these

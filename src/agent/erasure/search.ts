@@ -47,7 +47,7 @@ export interface SearchDeps {
 }
 
 /** Another server's response to `findRemoved`: the matches on its disk. */
-interface PeerAnswer {
+interface PeerResponse {
   readonly found: readonly (readonly [id: number, partition: number, from: number, to: number])[];
   readonly problems: readonly string[];
 }
@@ -92,11 +92,11 @@ export class Search {
     await deps.replica.readBarrier(deps.signal);
     const search = new Search(deps, sought as Sought);
     await search.#searchDisk();
-    const answer: PeerAnswer = {
+    const response: PeerResponse = {
       found: search.found.all.map((each) => [each.topicId, each.partition, each.from, each.to]),
       problems: [...search.problems],
     };
-    return Buffer.from(JSON.stringify(answer));
+    return Buffer.from(JSON.stringify(response));
   }
 
   /**
@@ -203,11 +203,11 @@ export class Search {
     const { calls, signal } = this.#deps;
     const { name } = member;
     const payload = Buffer.from(JSON.stringify(this.#sought));
-    let answer: PeerAnswer;
+    let response: PeerResponse;
     try {
       const options = { signal, timeoutMs: apiLimits.erasureTimeoutMs };
       const bytes = await calls.call(member, "findRemoved", payload, options);
-      answer = JSON.parse(Buffer.from(bytes).toString()) as PeerAnswer;
+      response = JSON.parse(Buffer.from(bytes).toString()) as PeerResponse;
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       if (this.#isDiskComplete) return;
@@ -218,9 +218,9 @@ export class Search {
       );
       return;
     }
-    for (const [topicId, partition, from, to] of answer.found)
+    for (const [topicId, partition, from, to] of response.found)
       this.#add({ topicId, partition }, { from, to });
-    for (const problem of answer.problems) this.#note(problem);
+    for (const problem of response.problems) this.#note(problem);
   }
 
   async #searchArchive(

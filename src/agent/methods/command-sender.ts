@@ -12,11 +12,11 @@ export class CommandSender {
   readonly #calls: Pick<PeerCalls, "call">;
   readonly #clock: Clock;
   readonly #observer: Observer;
-  readonly #ofOperators = new Semaphore(limits.forwardedCommandsMax);
+  readonly #operatorSlots = new Semaphore(limits.forwardedCommandsMax);
   /**
    * Calls from programs have separate slots: they can be numerous and slow, and must not starve operators' commands.
    */
-  readonly #ofPrograms = new Semaphore(limits.forwardedProgramCallsMax);
+  readonly #applicationSlots = new Semaphore(limits.forwardedProgramCallsMax);
 
   constructor(calls: Pick<PeerCalls, "call">, clock: Clock, observer: Observer) {
     this.#calls = calls;
@@ -30,26 +30,26 @@ export class CommandSender {
     payload: Uint8Array,
     subject: string,
     timeoutMs: number,
-    ofPrograms?: "small" | "large",
+    applicationCall?: "small" | "large",
   ): Promise<Uint8Array> {
-    const slots = ofPrograms === undefined ? this.#ofOperators : this.#ofPrograms;
+    const slots = applicationCall === undefined ? this.#operatorSlots : this.#applicationSlots;
     return new Promise((resolve, reject) => {
-      let isRefused = false;
-      const refuse = (): void => {
-        isRefused = true;
+      let isRejected = false;
+      const rejectAsBusy = (): void => {
+        isRejected = true;
         reject(reported(this.#observer, busy(), subject));
       };
       if (!slots.mayWait(subject, limits.forwardedCommandsWaitingMax)) {
-        refuse();
+        rejectAsBusy();
         return;
       }
-      const cancelRefusal = this.#clock.after(baseLimits.controlTimeoutMs, refuse);
+      const cancelRejection = this.#clock.after(baseLimits.controlTimeoutMs, rejectAsBusy);
       const exchange = async (): Promise<void> => {
-        cancelRefusal();
-        if (!isRefused) resolve(await this.#calls.call(leader, "control", payload, { timeoutMs }));
+        cancelRejection();
+        if (!isRejected) resolve(await this.#calls.call(leader, "control", payload, { timeoutMs }));
       };
       slots
-        .run(exchange, subject, ofPrograms === "large" ? limits.largeAnswerSlots : 1)
+        .run(exchange, subject, applicationCall === "large" ? limits.largeAnswerSlots : 1)
         .catch(reject);
     });
   }

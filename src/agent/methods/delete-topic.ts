@@ -59,7 +59,7 @@ async function isIntact(
     if (!isDamage(error)) throw error;
     // The damage may be in another topic: `ListDelayed` also reads the consumer state, and `ListGroups` also reads the
     // state of Kafka groups.
-    const isOfConsumers = error.details["topic"] === CONSUMERS_TOPIC;
-    return name === CONSUMERS_TOPIC ? !isOfConsumers : isOfConsumers;
+    const isConsumerStateDamaged = error.details["topic"] === CONSUMERS_TOPIC;
+    return name === CONSUMERS_TOPIC ? !isConsumerStateDamaged : isConsumerStateDamaged;
   }
 }

@@ -74,8 +74,8 @@ export class LeaderMethods implements ClusterControl {
   constructor(deps: LeaderMethodsDeps) {
     this.#deps = deps;
     this.#sender = new CommandSender(deps.calls, deps.clock, deps.observer);
-    deps.calls.handle("control", (payload) => this.#answer(decodeForwardedCall(payload)));
-    deps.calls.handle("longPoll", (payload) => this.#answer(decodeForwardedCall(payload)));
+    deps.calls.handle("control", (payload) => this.#respond(decodeForwardedCall(payload)));
+    deps.calls.handle("longPoll", (payload) => this.#respond(decodeForwardedCall(payload)));
   }
 
   /** Rejects current and future long polls, because they would delay a graceful shutdown. */
@@ -136,9 +136,9 @@ export class LeaderMethods implements ClusterControl {
       try {
         if (replica.decides || leader === undefined)
           return await this.#decide(name, request, access, signal);
-        const answer = this.#forward(leader, name, request, access);
-        if (!this.#isOwnRemoval(name, request)) return await answer;
-        return await this.#deps.ownRemoval.asked(answer, {});
+        const response = this.#forward(leader, name, request, access);
+        if (!this.#isOwnRemoval(name, request)) return await response;
+        return await this.#deps.ownRemoval.asked(response, {});
       } catch (error) {
         const { code, notAppended } = ProglogError.from(error);
         // Without a leader, the status of this server is still useful.
@@ -174,12 +174,12 @@ export class LeaderMethods implements ClusterControl {
   ): Promise<ControlResponse<Name>> {
     // Throws for any partition of `default` other than 0, because a 0.2.0 leader would silently use partition 0.
     partitionOf(request);
-    const { topicsRefusal } = this.#deps.replica.levels;
-    const { scope, slow = false, ofPrograms, longPoll = false } = METHODS[name];
+    const { topicsRefusal: topicsRejection } = this.#deps.replica.levels;
+    const { scope, slow = false, ofPrograms: applicationCall, longPoll = false } = METHODS[name];
     const { encodeRequest, decodeResponse } = CONTROL_METHODS[name];
-    const isOfTopics = scope === "topic" || topicOf(request) !== undefined;
+    const targetsTopic = scope === "topic" || topicOf(request) !== undefined;
     // A leader of an earlier version would ignore the topic, and for example delete records of `default`.
-    if (isOfTopics && topicsRefusal !== undefined) throw topicsRefusal;
+    if (targetsTopic && topicsRejection !== undefined) throw topicsRejection;
     const log = topicOf(request) ?? "";
     const { creator = "", settings, waitMs = 0 }: CommonFields = request;
     // An older leader would store the setting but keep deleting unfinished records.
@@ -192,7 +192,7 @@ export class LeaderMethods implements ClusterControl {
     // The leader charges calls from programs to their subjects' shares.
     const needsCaller =
       findsTopics ||
-      ofPrograms !== undefined ||
+      applicationCall !== undefined ||
       (scope === "groups" && access?.allowsAllGroups === false);
     const timeoutMs = slow ? erasureTimeoutMs : baseLimits.controlTimeoutMs;
     const sendAs = (caller: ForwardedCall["caller"]): Promise<Uint8Array> => {
@@ -203,11 +203,11 @@ export class LeaderMethods implements ClusterControl {
       });
       const subject = access?.caller.subject ?? creator;
       if (longPoll) return this.#poll(leader, payload, subject, waitMs);
-      return this.#sender.send(leader, payload, subject, timeoutMs, ofPrograms);
+      return this.#sender.send(leader, payload, subject, timeoutMs, applicationCall);
     };
     // The leader shows keys only to a caller that it has checked. An operator still gets the rest of the description if
     // the leader has a different ACL, or runs release 0.2.0.
-    const answer =
+    const response =
       name === "DescribeGroup" && access?.allowsAllGroups === true
         ? sendAs(access.caller).catch((caught: unknown) => {
             if (!CALLER_REJECTED.has(ProglogError.from(caught).code)) throw caught;
@@ -215,7 +215,7 @@ export class LeaderMethods implements ClusterControl {
           })
         : sendAs(needsCaller ? access?.caller : named);
     return decodeResponse(
-      await answer.catch((caught: unknown) => {
+      await response.catch((caught: unknown) => {
         const error = ProglogError.from(caught);
         if (error.code !== "UNKNOWN_METHOD") throw error;
         // No upgrade hint is needed here, because the client adds one.
@@ -250,14 +250,14 @@ export class LeaderMethods implements ClusterControl {
     }
   }
 
-  async #answer({ name, request, caller }: ForwardedCall): Promise<Uint8Array> {
-    if (name !== DEPART) return this.#answerCommand(name, request, caller);
+  async #respond({ name, request, caller }: ForwardedCall): Promise<Uint8Array> {
+    if (name !== DEPART) return this.#respondToCommand(name, request, caller);
     await this.#deps.appendDrain.begin();
     return new Uint8Array();
   }
 
   // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- it ties the codec to the handler
-  async #answerCommand<Name extends LeaderMethodName>(
+  async #respondToCommand<Name extends LeaderMethodName>(
     name: Name,
     request: Buffer,
     caller: ForwardedCall["caller"],

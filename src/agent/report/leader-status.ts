@@ -5,7 +5,7 @@ import * as limits from "../limits.ts";
 /** The leader and the term that a server knows. */
 type Leadership = Pick<ClusterStatus, "leader" | "term">;
 
-interface Question extends Leadership {
+interface PendingRequest extends Leadership {
   /** Resolves when the leader responds, or after `limits.leaderStatusWaitMs`. */
   readonly patience: Promise<void>;
 }
@@ -17,7 +17,7 @@ interface Question extends Leadership {
 export class LeaderStatus {
   readonly #ask: () => Promise<ClusterStatus>;
   readonly #clock: Clock;
-  #open: Question | undefined;
+  #open: PendingRequest | undefined;
   #last: { readonly status: ClusterStatus; readonly atMs: number } | undefined;
 
   constructor(ask: () => Promise<ClusterStatus>, clock: Clock) {
@@ -39,7 +39,7 @@ export class LeaderStatus {
       : undefined;
   }
 
-  #begin({ leader, term }: Leadership): Question {
+  #begin({ leader, term }: Leadership): PendingRequest {
     const patience = new Promise<void>((resolve, reject) => {
       const cancel = this.#clock.after(limits.leaderStatusWaitMs, resolve);
       const end = (status: ClusterStatus | undefined): void => {
@@ -49,8 +49,8 @@ export class LeaderStatus {
         this.#open = undefined;
         // If the leader is unreachable, `GetStatus` returns this server's own status, which must not be cached as the
         // leader's.
-        const isOfLeader = status?.answeredBy === leader;
-        this.#last = isOfLeader ? { status, atMs: this.#clock.monotonic() } : undefined;
+        const isFromLeader = status?.answeredBy === leader;
+        this.#last = isFromLeader ? { status, atMs: this.#clock.monotonic() } : undefined;
       };
       this.#ask().then(end, (error: unknown) => {
         if (isError(error) && !(error instanceof ProglogError)) reject(error);

@@ -115,11 +115,11 @@ export class ServerReport {
     // Read the status after the wait, because the leader may have changed.
     const own = await this.ownStatus();
     const isLeader = own.leader === own.answeredBy;
-    const ofLeader = isLeader ? own : this.#leader.of(own);
+    const leaderStatus = isLeader ? own : this.#leader.of(own);
     const warnings = [...(own.warnings ?? [])];
-    if (!isLeader && ofLeader !== undefined) {
-      warnings.push(...differencesOf(own, ofLeader));
-      warnings.push(...furtherOf(withFields(own, { warnings }), ofLeader));
+    if (!isLeader && leaderStatus !== undefined) {
+      warnings.push(...differencesOf(own, leaderStatus));
+      warnings.push(...furtherOf(withFields(own, { warnings }), leaderStatus));
     }
     const tiering = own.storage?.tiering;
     return {
@@ -132,7 +132,7 @@ export class ServerReport {
       term: own.term,
       commitIndex: own.commitIndex,
       featureLevel: replica.levels.current,
-      members: membersOf(own, ofLeader),
+      members: membersOf(own, leaderStatus),
       topics: own.storage?.topics ?? 0,
       partitions: own.storage?.partitions ?? 0,
       disk: {
@@ -148,7 +148,7 @@ export class ServerReport {
         appendLatency: readings.durations("append_duration_seconds"),
         fsyncTime: readings.durations("log_fsync_duration_seconds"),
       },
-      archive: ofLeader?.archive ?? own.archive ?? null,
+      archive: leaderStatus?.archive ?? own.archive ?? null,
       warnings: warnings.sort((a, b) => rankOf(a) - rankOf(b)),
     };
   }
@@ -188,13 +188,13 @@ export class ServerReport {
   }
 }
 
-function membersOf(own: ClusterStatus, ofLeader: ClusterStatus | undefined): MemberStatus[] {
-  const { members, commitIndex } = ofLeader ?? own;
+function membersOf(own: ClusterStatus, leaderStatus: ClusterStatus | undefined): MemberStatus[] {
+  const { members, commitIndex } = leaderStatus ?? own;
   return members.map(({ name, role, isLeader, rpcAddress, matchedIndex, silentMs, ...told }) => {
     // A leader of an older release does not report the members' releases.
     const release =
       told.release ?? own.members.find(({ replicaId }) => replicaId === told.replicaId)?.release;
-    const isKnown = ofLeader !== undefined && silentMs !== undefined;
+    const isKnown = leaderStatus !== undefined && silentMs !== undefined;
     return {
       name,
       role,

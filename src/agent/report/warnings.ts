@@ -71,18 +71,18 @@ export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWar
   const leads = status.leader === name;
   const views = { own: status, leader: leads ? status : facts.ofLeader };
   return [
-    ...ofMembers(status, facts),
-    ...ofDisk(status, facts, views),
-    ...ofSystem(name, facts),
-    ...ofLevel(status, facts),
-    ...ofTiering(status, views),
-    ...ofProgress(status, facts),
-    ...ofSpeed(name, leads, facts),
-    ...ofLimits(name, facts),
-    ...ofFiles(name, facts),
-    ...ofOrigins(name, facts),
+    ...memberWarnings(status, facts),
+    ...diskWarnings(status, facts, views),
+    ...systemWarnings(name, facts),
+    ...levelWarnings(status, facts),
+    ...tieringWarnings(status, views),
+    ...progressWarnings(status, facts),
+    ...speedWarnings(name, leads, facts),
+    ...limitWarnings(name, facts),
+    ...fileWarnings(name, facts),
+    ...originWarnings(name, facts),
     ...(leads
-      ? [...ofListeners(facts), ...ofArchive(status, facts, views), ...ofClients(facts, views)]
+      ? [...listenerWarnings(facts), ...archiveWarnings(status, facts, views), ...clientWarnings(facts, views)]
       : []),
   ];
 }
@@ -151,7 +151,7 @@ export function* differencesOf(own: ClusterStatus, leader: ClusterStatus): Warni
   }
 }
 
-function* ofMembers(status: ClusterStatus, { readiness, divergedIndex }: ServerFacts): Warnings {
+function* memberWarnings(status: ClusterStatus, { readiness, divergedIndex }: ServerFacts): Warnings {
   const { answeredBy, leader, members, commitIndex } = status;
   if (divergedIndex !== undefined) {
     yield critical(
@@ -191,26 +191,26 @@ function* ofMembers(status: ClusterStatus, { readiness, divergedIndex }: ServerF
   }
 }
 
-function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warnings {
+function* diskWarnings(status: ClusterStatus, facts: ServerFacts, views: Views): Warnings {
   const { answeredBy: name, damaged } = status;
   const { freeBytes, reserveBytes } = facts.space;
   const free = `The disk of ${name} has ${size(freeBytes)} free.`;
   const { reclaim } = facts;
-  const makeRoom = roomAdvice(views, { mayReclaim: mayReclaim(reclaim) });
+  const spaceAdvice = roomAdvice(views, { mayReclaim: mayReclaim(reclaim) });
   const held = heldText(facts.readings);
   if (freeBytes < reserveBytes) {
     const missing = size(reserveBytes - freeBytes, Math.ceil);
     yield critical(
       "disk-full",
       `${free} Appends are rejected until it has ${size(reserveBytes)}. It needs ${missing} more. ${reclaimText(reclaim)}${held}`,
-      makeRoom,
+      spaceAdvice,
     );
   } else if (freeBytes < Math.max(limits.diskLowBytes, 2 * reserveBytes)) {
     const deleted = (reclaim?.bytes ?? 0) > 0 ? ` ${reclaimText(reclaim)}` : "";
     yield warning(
       "disk-low",
       `${free} Below ${size(reserveBytes)}, appends are rejected.${deleted}${held}`,
-      makeRoom,
+      spaceAdvice,
     );
   }
   if (damaged) {
@@ -259,7 +259,7 @@ function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warni
   }
 }
 
-function* ofSystem(name: string, { system = {} }: ServerFacts): Warnings {
+function* systemWarnings(name: string, { system = {} }: ServerFacts): Warnings {
   const { inodes, descriptors } = system;
   // Cap the threshold at 10 %, because a small file system has few inodes even when it is empty.
   if (inodes !== undefined && inodes.free < Math.min(limits.inodesLow, inodes.total / 10)) {
@@ -278,7 +278,7 @@ function* ofSystem(name: string, { system = {} }: ServerFacts): Warnings {
   }
 }
 
-function* ofListeners({ withoutListener }: ServerFacts): Warnings {
+function* listenerWarnings({ withoutListener }: ServerFacts): Warnings {
   for (const flag of LISTENER_FLAGS) {
     const missing = withoutListener?.(flag) ?? [];
     if (missing.length === 0) continue;
@@ -313,7 +313,7 @@ function reclaimText(outlook: ReclaimOutlook | undefined): string {
   return `The server cannot reclaim ${deleted}, because ${reasons[obstacle]}.`;
 }
 
-function* ofLevel(status: ClusterStatus, { config, levelRefusal }: ServerFacts): Warnings {
+function* levelWarnings(status: ClusterStatus, { config, levelRefusal: levelRejection }: ServerFacts): Warnings {
   const { answeredBy: name, leader, featureLevel = 0 } = status;
   if (featureLevel > config.featureLevelMax) {
     yield warning(
@@ -322,7 +322,7 @@ function* ofLevel(status: ClusterStatus, { config, levelRefusal }: ServerFacts):
       "The setting only prevents the level from being raised. Remove it, or restore a backup from before the level was raised.",
     );
   }
-  if (levelRefusal === undefined || leader !== name) return;
+  if (levelRejection === undefined || leader !== name) return;
   const cost =
     featureLevel < SPARSE_LEVEL
       ? "removed records, idle producers or unsorted small batches keep costing files, space and time"
@@ -330,11 +330,11 @@ function* ofLevel(status: ClusterStatus, { config, levelRefusal }: ServerFacts):
   yield warning(
     "level-too-low",
     `The log stays at feature level ${featureLevel}, so ${cost}.`,
-    `${levelRefusal.replace(/^./, (first) => first.toUpperCase())}.`,
+    `${levelRejection.replace(/^./, (first) => first.toUpperCase())}.`,
   );
 }
 
-function* ofTiering({ answeredBy: name, storage }: ClusterStatus, views: Views): Warnings {
+function* tieringWarnings({ answeredBy: name, storage }: ClusterStatus, views: Views): Warnings {
   const { limitBytes = 0, localBytes = 0, lostSegments = 0 } = storage?.tiering ?? {};
   if (lostSegments > 0) {
     yield critical(
@@ -352,7 +352,7 @@ function* ofTiering({ answeredBy: name, storage }: ClusterStatus, views: Views):
   }
 }
 
-function* ofProgress(status: ClusterStatus, { readings, ofLeader }: ServerFacts): Warnings {
+function* progressWarnings(status: ClusterStatus, { readings, ofLeader: leaderStatus }: ServerFacts): Warnings {
   const { answeredBy: name, leader, commitIndex, lastIndex, members } = status;
   const stalledMs = readings.sum("commit_stalled_seconds") * 1_000;
   if (leader === name && stalledMs >= limits.commitStalledMs && lastIndex > commitIndex) {
@@ -367,7 +367,7 @@ function* ofProgress(status: ClusterStatus, { readings, ofLeader }: ServerFacts)
   }
   const { elections } = readings.recent();
   // If the leader has the same warning, a follower relays it instead of adding its own.
-  const isTold = ofLeader?.warnings?.some(({ code }) => code === "elections-frequent") === true;
+  const isTold = leaderStatus?.warnings?.some(({ code }) => code === "elections-frequent") === true;
   if (elections >= limits.frequentElections && !isTold) {
     yield warning(
       "elections-frequent",
@@ -377,12 +377,12 @@ function* ofProgress(status: ClusterStatus, { readings, ofLeader }: ServerFacts)
   }
 }
 
-function* ofSpeed(name: string, leads: boolean, { readings, followers }: ServerFacts): Warnings {
-  const { appends, slowAppends, refusedAppends } = readings.recent();
-  if (refusedAppends > 0) {
+function* speedWarnings(name: string, leads: boolean, { readings, followers }: ServerFacts): Warnings {
+  const { appends, slowAppends, refusedAppends: rejectedAppends } = readings.recent();
+  if (rejectedAppends > 0) {
     yield warning(
       "appends-refused",
-      `${name} has rejected ${counted(refusedAppends, "append")} in the last few minutes, because a disk or a table is full, or too many appends are queued.`,
+      `${name} has rejected ${counted(rejectedAppends, "append")} in the last few minutes, because a disk or a table is full, or too many appends are queued.`,
       "Check the free space of all servers, or append more slowly. No acknowledged record is lost.",
     );
   }
@@ -423,7 +423,7 @@ export function* ofSlowness(name: string, speed: Speed, prefix: string): Warning
   for (const code of slownessOf(speed)) yield warning(prefix + code, ...texts[code]);
 }
 
-function* ofLimits(name: string, { reached }: ServerFacts): Warnings {
+function* limitWarnings(name: string, { reached }: ServerFacts): Warnings {
   for (const { limit, count, isDrop, subject } of reached) {
     const what = isDrop
       ? `dropped ${counted(count, "item")} in recent hours`
@@ -436,7 +436,7 @@ function* ofLimits(name: string, { reached }: ServerFacts): Warnings {
   }
 }
 
-function* ofFiles(name: string, { readings, nowMs }: ServerFacts): Warnings {
+function* fileWarnings(name: string, { readings, nowMs }: ServerFacts): Warnings {
   for (const { labels, value } of readings.series("tls_certificate_not_after_timestamp_seconds")) {
     const leftMs = value * 1_000 - nowMs;
     if (leftMs >= limits.certificateWarningMs) continue;
@@ -475,7 +475,7 @@ function* ofFiles(name: string, { readings, nowMs }: ServerFacts): Warnings {
  * Allowing every origin is unsafe with client certificates, because a browser presents its certificate on requests from
  * any page.
  */
-function* ofOrigins(name: string, { config }: ServerFacts): Warnings {
+function* originWarnings(name: string, { config }: ServerFacts): Warnings {
   if (config.serverTlsCaFile === "" || !config.httpAllowOrigin.includes("*")) return;
   yield warning(
     "any-origin",
@@ -484,7 +484,7 @@ function* ofOrigins(name: string, { config }: ServerFacts): Warnings {
   );
 }
 
-function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts, views: Views): Warnings {
+function* archiveWarnings({ archive }: ClusterStatus, { config }: ServerFacts, views: Views): Warnings {
   if (archive === undefined) return;
   const { state, lagMs, problem } = archive;
   const reason = problem === null ? "." : `: ${problem.replace(/\.?$/, ".")}`;
@@ -526,7 +526,7 @@ function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts, views: 
 }
 
 /**
- * These tables shrink only by eviction, so a warning about their size would never clear. `ofLimits` reports evictions.
+ * These tables shrink only by eviction, so a warning about their size would never clear. `limitWarnings` reports evictions.
  */
 const EVICTING_TABLES: ReadonlySet<string> = new Set<SharedTable>([
   "producers",
@@ -534,7 +534,7 @@ const EVICTING_TABLES: ReadonlySet<string> = new Set<SharedTable>([
 ]);
 
 /** Only the leader has these gauges. */
-function* ofClients({ readings }: ServerFacts, views: Views): Warnings {
+function* clientWarnings({ readings }: ServerFacts, views: Views): Warnings {
   for (const { labels, value } of readings.series("table_used_ratio")) {
     const table = labels["table"] ?? "";
     if (value < baseLimits.tableNearlyFullRatio || EVICTING_TABLES.has(table)) continue;
@@ -578,10 +578,10 @@ function* ofClients({ readings }: ServerFacts, views: Views): Warnings {
       "The leader's log names each topic in compaction.deferred. Raise that setting, or --compaction-extra-bytes-per-hour.",
     );
   }
-  yield* ofGroups(readings);
+  yield* groupWarnings(readings);
 }
 
-function* ofGroups(readings: ServerFacts["readings"]): Warnings {
+function* groupWarnings(readings: ServerFacts["readings"]): Warnings {
   const ages = readings.series("consumer_group_oldest_age_seconds");
   const stuck = worstGroup(ages, limits.consumerStuckMs / 1_000);
   if (stuck !== undefined) {

@@ -101,7 +101,7 @@ class Thread implements JobRunner {
   readonly #onEnd: (error: unknown) => void;
   /** Undefined if the thread could not start. */
   readonly #worker: Promise<Worker | undefined>;
-  readonly #callers = new Map<number, (answer: Answer | undefined) => void>();
+  readonly #callers = new Map<number, (response: Answer | undefined) => void>();
   /** The ids of the sessions that have sent a job, and have not ended. */
   readonly #sessions = new Map<JobSession, number>();
   #lastId = 0;
@@ -136,7 +136,7 @@ class Thread implements JobRunner {
       void this.end(new Error(`the thread has exited with code ${code}`));
     });
     await once(worker, "message", { signal: exit.signal });
-    return worker.on("message", (answer: Answer) => this.#callers.get(answer.id)?.(answer));
+    return worker.on("message", (response: Answer) => this.#callers.get(response.id)?.(response));
   }
 
   async run<Input, Output>(
@@ -187,12 +187,12 @@ class Thread implements JobRunner {
     worker.postMessage({ id, sessionId, name, input } satisfies Request, transfer);
     worker.ref();
     const release = onAbort(signal, () => worker.postMessage({ id } satisfies Request));
-    const answer = await new Promise<Answer | undefined>((done) => this.#callers.set(id, done));
+    const response = await new Promise<Answer | undefined>((done) => this.#callers.set(id, done));
     release();
     this.#callers.delete(id);
-    if (answer === undefined) throw threadEnded(name);
-    if (answer.failure === undefined) return answer.output;
-    const error = errorOf(answer.failure);
+    if (response === undefined) throw threadEnded(name);
+    if (response.failure === undefined) return response.output;
+    const error = errorOf(response.failure);
     // The job does not know the abort reason, so take it from the caller's signal.
     const isAbort = error.name === "AbortError" || hasCode(error, "CANCELLED");
     throw isAbort && signal?.aborted === true ? abortError(signal) : error;

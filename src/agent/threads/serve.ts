@@ -20,7 +20,7 @@ export function serve(jobs: readonly Job<never, unknown>[]): void {
     return session;
   };
 
-  const answer = async ({ id, sessionId, input }: Request, name: string): Promise<void> => {
+  const respond = async ({ id, sessionId, input }: Request, name: string): Promise<void> => {
     const abort = new AbortController();
     running.set(id, abort);
     try {
@@ -37,7 +37,7 @@ export function serve(jobs: readonly Job<never, unknown>[]): void {
   };
   port.on("message", (request: Request) => {
     const { id, name } = request;
-    if (name !== undefined) return void answer(request, name);
+    if (name !== undefined) return void respond(request, name);
     running.get(id)?.abort();
     sessions.get(id)?.end();
     sessions.delete(id);

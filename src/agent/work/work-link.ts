@@ -36,7 +36,7 @@ import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 
 const WHOLE = 0;
-const IN_PIECES = 1;
+const CHUNKED = 1;
 
 function busy(): ProglogError {
   const message = "too many worker calls are waiting for the leader: retry later, or call the leader";
@@ -54,7 +54,7 @@ export class WorkSender {
   readonly #calls: Pick<PeerCalls, "call">;
   readonly #observer: Observer;
   readonly #requests = new Semaphore(limits.forwardedWorkCallsMax);
-  readonly #pieces = new Semaphore(limits.forwardedWorkPiecesMax);
+  readonly #chunkSlots = new Semaphore(limits.forwardedWorkPiecesMax);
 
   constructor(calls: Pick<PeerCalls, "call">, observer: Observer) {
     this.#observer = observer;
@@ -117,21 +117,21 @@ export class WorkSender {
   }
 
   #fetch(leader: WorkLeader, reply: Buffer, subject: string): Promise<Buffer> {
-    return this.#pieces.run(async () => {
+    return this.#chunkSlots.run(async () => {
       const ticket = reply.readUInt32LE(1);
       const length = reply.readUInt32LE(5);
-      const pieces: Buffer[] = [];
+      const chunks: Buffer[] = [];
       for (let at = 0; at < length; at += limits.forwardedWorkPieceBytes) {
         const asked = Buffer.alloc(8);
         asked.writeUInt32LE(ticket, 0);
         asked.writeUInt32LE(at, 4);
         // The call itself was carried out, so an error must not have `notAppended`.
-        const piece = await this.#call(leader, "workPiece", asked).catch((caught: unknown) => {
+        const chunk = await this.#call(leader, "workPiece", asked).catch((caught: unknown) => {
           throw new ProglogError("UNAVAILABLE", ProglogError.from(caught).message);
         });
-        pieces.push(piece);
+        chunks.push(chunk);
       }
-      return Buffer.concat(pieces);
+      return Buffer.concat(chunks);
     }, subject);
   }
 
@@ -150,7 +150,7 @@ export class WorkSender {
   }
 }
 
-interface KeptAnswer {
+interface KeptResponse {
   readonly bytes: Buffer;
   readonly cancelExpiry: () => void;
 }
@@ -162,13 +162,13 @@ export class WorkReceiver {
   readonly #local: WorkControl;
   readonly #clock: Clock;
   /** Responses that wait to be fetched, by follower and then by ticket, oldest first. */
-  readonly #kept = new Map<number, Map<number, KeptAnswer>>();
+  readonly #kept = new Map<number, Map<number, KeptResponse>>();
   #ticket = 0;
 
   constructor(calls: Pick<PeerCalls, "handle">, local: WorkControl, clock: Clock) {
     this.#local = local;
     this.#clock = clock;
-    calls.handle("work", (payload, { replicaId }) => this.#answer(asBuffer(payload), replicaId));
+    calls.handle("work", (payload, { replicaId }) => this.#respond(asBuffer(payload), replicaId));
     calls.handle("schedule", async (payload) => {
       const { subject, message } = partsOf(asBuffer(payload));
       return encodeScheduleResponse(
@@ -176,17 +176,17 @@ export class WorkReceiver {
       );
     });
     calls.handle("workPiece", (payload, { replicaId }) =>
-      this.#piece(asBuffer(payload), replicaId),
+      this.#chunk(asBuffer(payload), replicaId),
     );
   }
 
   close(): void {
-    for (const [from, answers] of this.#kept) {
-      for (const ticket of answers.keys()) this.#drop(from, ticket);
+    for (const [from, responses] of this.#kept) {
+      for (const ticket of responses.keys()) this.#drop(from, ticket);
     }
   }
 
-  async #answer(payload: Buffer, from: number): Promise<Uint8Array> {
+  async #respond(payload: Buffer, from: number): Promise<Uint8Array> {
     const { subject, message } = partsOf(payload);
     const request = decodeWorkRequest(message, workBudget());
     const caller = { subject, heldMs: isPoll(request) ? request.waitMs : undefined };
@@ -195,7 +195,7 @@ export class WorkReceiver {
     if (bytes.length <= limits.forwardedWorkCallBytes) {
       return Buffer.concat([Buffer.of(WHOLE), bytes]);
     }
-    const reply = Buffer.alloc(9, IN_PIECES);
+    const reply = Buffer.alloc(9, CHUNKED);
     reply.writeUInt32LE(this.#keep(from, bytes), 1);
     reply.writeUInt32LE(bytes.length, 5);
     return reply;
@@ -203,9 +203,9 @@ export class WorkReceiver {
 
   #keep(from: number, bytes: Buffer): number {
     const ticket = (this.#ticket = (this.#ticket + 1) >>> 0);
-    const answers = this.#kept.get(from) ?? new Map<number, KeptAnswer>();
+    const responses = this.#kept.get(from) ?? new Map<number, KeptResponse>();
     let keptBytes = bytes.length;
-    for (const answer of answers.values()) keptBytes += answer.bytes.length;
+    for (const response of responses.values()) keptBytes += response.bytes.length;
     if (keptBytes > limits.forwardedWorkKeptBytesMax) {
       throw limitError(
         "read_memory",
@@ -215,15 +215,15 @@ export class WorkReceiver {
     const cancelExpiry = this.#clock.after(baseLimits.forwardTimeoutMs, () =>
       this.#drop(from, ticket),
     );
-    this.#kept.set(from, answers.set(ticket, { bytes, cancelExpiry }));
+    this.#kept.set(from, responses.set(ticket, { bytes, cancelExpiry }));
     // A follower has at most `forwardedWorkCallsMax` calls in flight, so if more responses are kept, it must have
     // abandoned the oldest.
-    const [oldest = ticket] = answers.keys();
-    if (answers.size > limits.forwardedWorkCallsMax) this.#drop(from, oldest);
+    const [oldest = ticket] = responses.keys();
+    if (responses.size > limits.forwardedWorkCallsMax) this.#drop(from, oldest);
     return ticket;
   }
 
-  #piece(asked: Buffer, from: number): Uint8Array {
+  #chunk(asked: Buffer, from: number): Uint8Array {
     const ticket = asked.readUInt32LE(0);
     const start = asked.readUInt32LE(4);
     const bytes = this.#kept.get(from)?.get(ticket)?.bytes;
@@ -236,10 +236,10 @@ export class WorkReceiver {
   }
 
   #drop(from: number, ticket: number): void {
-    const answers = this.#kept.get(from);
-    answers?.get(ticket)?.cancelExpiry();
-    answers?.delete(ticket);
-    if (answers?.size === 0) this.#kept.delete(from);
+    const responses = this.#kept.get(from);
+    responses?.get(ticket)?.cancelExpiry();
+    responses?.delete(ticket);
+    if (responses?.size === 0) this.#kept.delete(from);
   }
 }
 

@@ -87,8 +87,8 @@ export class WorkRouter implements WorkControl {
           poll?.leave(false);
           poll = undefined;
         } else if (isPoll(request)) poll ??= this.#polls.enter(request, subject);
-        const refusal = decides ? undefined : appendDrain.enter();
-        if (refusal !== undefined) throw refusal;
+        const rejection = decides ? undefined : appendDrain.enter();
+        if (rejection !== undefined) throw rejection;
         try {
           if (decides) return await this.#local().work(asked, caller);
           const response = await this.#forward(
@@ -125,8 +125,8 @@ export class WorkRouter implements WorkControl {
     const { subject, signal } = caller;
     let failsAtMs: number | undefined;
     for (;;) {
-      const refusal = appendDrain.enter();
-      if (refusal !== undefined) throw refusal;
+      const rejection = appendDrain.enter();
+      if (rejection !== undefined) throw rejection;
       try {
         if (replica.decides) return await this.#local(DELAYS_LEVEL).schedule(request, caller);
         return await this.#forward(DELAYS_LEVEL, signal, (leaderNow) =>
@@ -158,8 +158,8 @@ export class WorkRouter implements WorkControl {
   #local(level: number = CONSUMERS_LEVEL): WorkControl {
     const { replica, topics, consumers } = this.#deps;
     if (!replica.decides) throw replica.appends.notLeader();
-    const refusal = replica.levels.refusal(level);
-    if (refusal !== undefined) throw refusal;
+    const rejection = replica.levels.refusal(level);
+    if (rejection !== undefined) throw rejection;
     if (!isInternalName(CONSUMERS_TOPIC, topics)) throw nameTaken();
     return consumers;
   }
@@ -193,11 +193,11 @@ export class WorkRouter implements WorkControl {
     const { decides } = replica;
     const member = decides ? undefined : replica.leader;
     if (member === undefined && !decides) return;
-    const former = this.#leader;
-    if (member?.replicaId === former?.member.replicaId) return;
+    const previous = this.#leader;
+    if (member?.replicaId === previous?.member.replicaId) return;
     // Abort calls to the previous leader after a grace period. After a transfer it still responds, but if it is
     // partitioned, the calls would hang for seconds.
-    if (former !== undefined) clock.after(replicaLimits.leaderWaitMs, former.replace);
+    if (previous !== undefined) clock.after(replicaLimits.leaderWaitMs, previous.replace);
     const controller = new AbortController();
     setMaxListeners(0, controller.signal);
     this.#leader = member && {

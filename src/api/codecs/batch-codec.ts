@@ -135,16 +135,16 @@ export interface BatchAnswers {
 }
 
 export function decodeBatchAnswers(bytes: Uint8Array): BatchAnswers {
-  const answers: CountedAnswer[] = [];
+  const responses: CountedAnswer[] = [];
   let acceptsSeveral = false;
   const reader = new ProtoReader(bytes);
   while (reader.next()) {
-    if (reader.field === SEVERAL_FIELD) answers.push(decodeProduceBatchResponse(reader.bytes()));
+    if (reader.field === SEVERAL_FIELD) responses.push(decodeProduceBatchResponse(reader.bytes()));
     else if (reader.field === ACCEPTS_SEVERAL_FIELD) acceptsSeveral = reader.bool();
     else reader.skip();
   }
-  if (answers.length === 0) answers.push(decodeProduceBatchResponse(bytes));
-  return { answers, acceptsSeveral };
+  if (responses.length === 0) responses.push(decodeProduceBatchResponse(bytes));
+  return { answers: responses, acceptsSeveral };
 }
 
 /** The requests in a ProduceAllRequest; batches are views. Throws `INVALID_ARGUMENT`. */
@@ -156,8 +156,8 @@ export function encodeProduceAllRequest(requests: readonly ProduceBatchRequest[]
   return repeated(requests.map(encodeProduceBatchRequest));
 }
 
-export function encodeProduceAllResponse(answers: readonly BatchAnswer[]): Buffer {
-  return repeated(answers.map((answer) => encodeProduceBatchResponse(answer)));
+export function encodeProduceAllResponse(responses: readonly BatchAnswer[]): Buffer {
+  return repeated(responses.map((response) => encodeProduceBatchResponse(response)));
 }
 
 export function decodeProduceAllResponse(bytes: Uint8Array): BatchAnswer[] {
@@ -194,10 +194,10 @@ export interface CountedAnswer extends BatchAnswer {
 }
 
 export function encodeProduceBatchResponse(
-  answer: BatchAnswer,
+  response: BatchAnswer,
   partitionCount: number = 0,
 ): Buffer {
-  const { baseOffset, recordCount, term, duplicate, topicEpoch = 0 } = answer;
+  const { baseOffset, recordCount, term, duplicate, topicEpoch = 0 } = response;
   const writer = new ProtoWriter(
     varintFieldSize(1, baseOffset) +
       varintFieldSize(2, recordCount) +

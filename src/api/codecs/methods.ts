@@ -32,7 +32,7 @@ export type LogMethodName =
  */
 export type LogMethod = MethodDefinition<Buffer, Buffer>;
 
-const asItIs = (bytes: Buffer): Buffer => bytes;
+const identity = (bytes: Buffer): Buffer => bytes;
 
 function method(
   name: string,
@@ -45,10 +45,10 @@ function method(
     originalName: name,
     requestStream,
     responseStream,
-    requestSerialize: asItIs,
-    requestDeserialize: asItIs,
-    responseSerialize: asItIs,
-    responseDeserialize: asItIs,
+    requestSerialize: identity,
+    requestDeserialize: identity,
+    responseSerialize: identity,
+    responseDeserialize: identity,
   };
 }
 

@@ -170,31 +170,31 @@ function measureStamp(stamp: ProducerStamp): number {
   );
 }
 
-export function encodeProduceResponse(answer: AppendAnswer): Buffer {
-  const writer = new ProtoWriter(produceResponseSize(answer));
-  writeProduceResponse(writer, answer);
+export function encodeProduceResponse(response: AppendAnswer): Buffer {
+  const writer = new ProtoWriter(produceResponseSize(response));
+  writeProduceResponse(writer, response);
   return writer.finish();
 }
 
-export function produceResponseSize(answer: AppendAnswer): number {
-  const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0 } = answer;
+export function produceResponseSize(response: AppendAnswer): number {
+  const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0 } = response;
   return (
     varintFieldSize(1, baseOffset) +
     varintFieldSize(10, term) +
     varintFieldSize(11, timestampMs) +
     varintFieldSize(12, Number(duplicate)) +
-    varintFieldSize(13, Number(answer.replacedTimestamps === true)) +
+    varintFieldSize(13, Number(response.replacedTimestamps === true)) +
     varintFieldSize(TOPIC_EPOCH_FIELD, topicEpoch)
   );
 }
 
-export function writeProduceResponse(writer: ProtoWriter, answer: AppendAnswer): void {
-  const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0 } = answer;
+export function writeProduceResponse(writer: ProtoWriter, response: AppendAnswer): void {
+  const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0 } = response;
   writer.varintField(1, baseOffset);
   writer.varintField(10, term);
   writer.varintField(11, timestampMs);
   writer.varintField(12, Number(duplicate));
-  writer.varintField(13, Number(answer.replacedTimestamps === true));
+  writer.varintField(13, Number(response.replacedTimestamps === true));
   writer.varintField(TOPIC_EPOCH_FIELD, topicEpoch);
 }
 

@@ -4,10 +4,10 @@ import type { RecordCursor, TopicPartition } from "#base";
 import * as limits from "./limits.ts";
 import { startOfJson } from "./record-json.ts";
 
-type Pieces = Generator<string, void, undefined>;
+type Chunks = Generator<string, void, undefined>;
 
 /** Base64 encodes three bytes at a time, so the chunk size must be a multiple of three. */
-const BASE64_PIECE_BYTES = limits.jsonPieceBytes - (limits.jsonPieceBytes % 3);
+const BASE64_CHUNK_BYTES = limits.jsonPieceBytes - (limits.jsonPieceBytes % 3);
 /** The maximum number of continuation bytes in a UTF-8 character. */
 const CONTINUATIONS_MAX = 3;
 
@@ -22,11 +22,11 @@ export function recordToJsonPieces(
   cursor: RecordCursor,
   bytes: () => Uint8Array,
   source?: TopicPartition,
-): Pieces {
+): Chunks {
   const { offset, timestampMs, keyStart, keyEnd, valueStart, valueEnd } = cursor;
   const { headersStart, headerCount } = cursor;
   const fields = new RecordBytes(bytes);
-  function* parts(): Pieces {
+  function* parts(): Chunks {
     yield startOfJson(offset, timestampMs, source);
     if (keyStart >= 0) yield* fields.named("key", keyStart, keyEnd);
     yield* fields.named("value", valueStart, valueEnd);
@@ -44,15 +44,15 @@ export function recordToJsonPieces(
   return joined(parts());
 }
 
-function* joined(parts: Pieces): Pieces {
-  let piece = "";
+function* joined(parts: Chunks): Chunks {
+  let chunk = "";
   for (const part of parts) {
-    piece += part;
-    if (piece.length < limits.jsonPieceBytes) continue;
-    yield piece;
-    piece = "";
+    chunk += part;
+    if (chunk.length < limits.jsonPieceBytes) continue;
+    yield chunk;
+    chunk = "";
   }
-  if (piece !== "") yield piece;
+  if (chunk !== "") yield chunk;
 }
 
 /** The generators access the bytes only through ordinary methods, so that they hold no view across a `yield`. */
@@ -72,7 +72,7 @@ class RecordBytes {
   }
 
   /** Yields a JSON member with a leading comma. Its value is written as text or as base64. */
-  *named(name: string, start: number, end: number): Pieces {
+  *named(name: string, start: number, end: number): Chunks {
     if (start < 0) {
       yield `,"${name}":null`;
     } else if (this.#isText(start, end)) {
@@ -80,17 +80,17 @@ class RecordBytes {
       yield* this.text(start, end);
     } else {
       yield `,"${name}_base64":"`;
-      for (let at = start; at < end; at += BASE64_PIECE_BYTES) {
-        yield this.#decode(at, Math.min(at + BASE64_PIECE_BYTES, end), "base64");
+      for (let at = start; at < end; at += BASE64_CHUNK_BYTES) {
+        yield this.#decode(at, Math.min(at + BASE64_CHUNK_BYTES, end), "base64");
       }
       yield '"';
     }
   }
 
-  *text(start: number, end: number): Pieces {
+  *text(start: number, end: number): Chunks {
     yield '"';
     for (let at = start; at < end;) {
-      const next = this.#pieceEnd(at, end);
+      const next = this.#chunkEnd(at, end);
       yield JSON.stringify(this.#decode(at, next, "utf8")).slice(1, -1);
       at = next;
     }
@@ -98,7 +98,7 @@ class RecordBytes {
   }
 
   /** Returns the end of the next chunk, which never splits a UTF-8 character. */
-  #pieceEnd(start: number, end: number): number {
+  #chunkEnd(start: number, end: number): number {
     const bytes = this.#bytes();
     let at = Math.min(start + limits.jsonPieceBytes, end);
     const last = Math.min(at + CONTINUATIONS_MAX, end);

@@ -45,7 +45,7 @@ const HEADER_FIELDS: ReadonlySet<string> = new Set(["key", "value", "value_base6
 /** UTF-8 cannot encode an unpaired surrogate: it would be stored as U+FFFD. */
 const LONE_SURROGATE = /\p{Surrogate}/u;
 const OPEN_LIST = 0x5b;
-const MARK = Buffer.from("\ufeff");
+const BYTE_ORDER_MARK = Buffer.from("\ufeff");
 
 /**
  * Reads a record from one line; undefined if the line is blank. `path` is the start of the error
@@ -87,8 +87,8 @@ export function erasedRecordToJson({
 export function startOfRecord(bytes: Buffer, at: number): number {
   for (;;) {
     while (at < bytes.length && isJsonSpace(bytes[at] as number)) at += 1;
-    if (!bytes.subarray(at, at + MARK.length).equals(MARK)) return at;
-    at += MARK.length;
+    if (!bytes.subarray(at, at + BYTE_ORDER_MARK.length).equals(BYTE_ORDER_MARK)) return at;
+    at += BYTE_ORDER_MARK.length;
   }
 }
 
@@ -107,7 +107,7 @@ export function readRecordFields(
 ): RecordInput {
   const value = readBytes(object, "value", path);
   if (value === undefined) throw invalid(`${path} has neither "value" nor "value_base64"`);
-  if (fieldOf(object, "offset") === undefined) refuseDestination(object, path);
+  if (fieldOf(object, "offset") === undefined) rejectDestination(object, path);
   return {
     value,
     key: readBytes(object, "key", path),
@@ -117,7 +117,7 @@ export function readRecordFields(
 }
 
 /** Rejects `topic` and `partition` in a new record, because they would seem to select its destination but do not. */
-function refuseDestination(object: JsonObject, path: string): void {
+function rejectDestination(object: JsonObject, path: string): void {
   for (const name of ["topic", "partition"]) {
     if (fieldOf(object, name) === undefined) continue;
     throw invalid(
@@ -158,7 +158,7 @@ function readText(text: unknown, field: string): Uint8Array {
     const remedy = typeof text === "object" ? "; write JSON as a string" : "";
     throw invalid(`${field} must be a string or null, not ${describe(text)}${remedy}`);
   }
-  refuseLoneSurrogates(text, field);
+  rejectLoneSurrogates(text, field);
   return Buffer.from(text);
 }
 
@@ -175,7 +175,7 @@ function readHeaders(value: unknown, path: string, headersMax: number): RecordHe
   if (!isList(value)) {
     return Object.entries(value as JsonObject).map(([key, text]) => {
       const field = `${path}: the header ${quote(key)}`;
-      refuseLoneSurrogates(key, field);
+      rejectLoneSurrogates(key, field);
       return { key, value: text === null ? null : readText(text, field) };
     });
   }
@@ -196,11 +196,11 @@ export function readHeaderKey(header: JsonObject, path: string): string {
   const key = fieldOf(header, "key");
   const field = `${path}: "key"`;
   if (typeof key !== "string") throw invalid(`${field} must be a string, not ${describe(key)}`);
-  refuseLoneSurrogates(key, field);
+  rejectLoneSurrogates(key, field);
   return key;
 }
 
-function refuseLoneSurrogates(text: string, field: string): void {
+function rejectLoneSurrogates(text: string, field: string): void {
   if (!LONE_SURROGATE.test(text)) return;
   throw invalid(`${field} has an unpaired surrogate: the text was cut within a character`);
 }

@@ -18,22 +18,22 @@ const ORDER_BEFORE_LIMITS = 100;
 /** A `WorkRequest` with only that order: `settings` (8) with two bytes, which are `order` (4) and its value. */
 const BEFORE_LIMITS = Uint8Array.of((8 << 3) | 2, 2, 4 << 3, ORDER_BEFORE_LIMITS);
 
-function inCall(max: number, what: string): ListLimit {
+function requestLimit(max: number, what: string): ListLimit {
   return { max, error: () => invalid(`the call has too many ${what}: at most ${max} are allowed`) };
 }
 
-function inAnswer(max: number, what: string): ListLimit {
+function responseLimit(max: number, what: string): ListLimit {
   return { max, error: () => invalid(`the response has more than ${max} ${what}`) };
 }
 
 /** The list limits of `Work`, which apply to both protobuf and JSON. */
 export const WORK_LIST_LIMITS: ListLimits & { readonly "Offsets.offsets": ListLimit } = {
-  "WorkRequest.results": inCall(baseLimits.workResultsMax, "results"),
-  "WorkResult.outputs": { ...inCall(baseLimits.workOutputsMax, "outputs"), isTotal: true },
-  "Offsets.offsets": inCall(baseLimits.topicPartitionsMax, "start offsets"),
-  "WorkResponse.leases": inAnswer(baseLimits.workLeasesMax, "leases"),
-  "WorkResponse.refused": inAnswer(baseLimits.workResultsMax, "rejected results"),
-  "Lease.records": inAnswer(baseLimits.runRecordsMax, "records in a lease"),
+  "WorkRequest.results": requestLimit(baseLimits.workResultsMax, "results"),
+  "WorkResult.outputs": { ...requestLimit(baseLimits.workOutputsMax, "outputs"), isTotal: true },
+  "Offsets.offsets": requestLimit(baseLimits.topicPartitionsMax, "start offsets"),
+  "WorkResponse.leases": responseLimit(baseLimits.workLeasesMax, "leases"),
+  "WorkResponse.refused": responseLimit(baseLimits.workResultsMax, "rejected results"),
+  "Lease.records": responseLimit(baseLimits.runRecordsMax, "records in a lease"),
 };
 
 const START: ConversionOf<"WorkSettings.from"> = {
@@ -109,7 +109,7 @@ export function delayedOutput(topic: string, change: ScheduleChange): WorkOutput
   return { topic, partition, record, delay: change };
 }
 
-const REFUSAL: ConversionOf<"WorkResponse.refused"> = {
+const REJECTION: ConversionOf<"WorkResponse.refused"> = {
   fromWire: ({ lease, code, message, details }) => ({
     lease,
     // A newer server may send an error code that this version does not know.
@@ -136,7 +136,7 @@ const REQUEST = codecOf("WorkRequest", {
 const RESPONSE = codecOf("WorkResponse", {
   isLenient: true,
   limits: WORK_LIST_LIMITS,
-  conversions: { "WorkResponse.refused": REFUSAL },
+  conversions: { "WorkResponse.refused": REJECTION },
 });
 
 export function encodeWorkRequest(request: WorkRequest): Buffer {

@@ -76,20 +76,20 @@ export interface Method<Name extends ControlMethodName> {
   readonly anyOrigin?: true;
 }
 
-const OF_CLUSTER = { scope: "cluster", permission: "administerCluster", changes: true } as const;
-const OF_TOPIC = { scope: "topic", permission: "administerTopic", changes: true } as const;
-const OF_RECORDS = { scope: "records", permission: "administerTopic", changes: true } as const;
+const CLUSTER_METHOD = { scope: "cluster", permission: "administerCluster", changes: true } as const;
+const TOPIC_METHOD = { scope: "topic", permission: "administerTopic", changes: true } as const;
+const RECORDS_METHOD = { scope: "records", permission: "administerTopic", changes: true } as const;
 const READS_GROUPS = { scope: "groups", permission: "describeGroup", changes: false } as const;
-const OF_GROUP = { scope: "groups", permission: "changeGroup", changes: true } as const;
-const OF_PENDING = { scope: "records", slow: true, errors: [404, 429] } as const;
+const GROUP_METHOD = { scope: "groups", permission: "changeGroup", changes: true } as const;
+const PENDING_METHOD = { scope: "records", slow: true, errors: [404, 429] } as const;
 const READS_PENDING = {
-  ...OF_PENDING,
+  ...PENDING_METHOD,
   permission: "consume",
   changes: false,
   ofPrograms: "large",
 } as const;
 const CHANGES_PENDING = {
-  ...OF_PENDING,
+  ...PENDING_METHOD,
   permission: "produce",
   changes: true,
   ofPrograms: "small",
@@ -103,50 +103,50 @@ const READS_JOBS = {
   ofPrograms: "small",
   errors: [404, 429],
 } as const;
-const OF_SERVER = { scope: "server", changes: false } as const;
+const SERVER_METHOD = { scope: "server", changes: false } as const;
 
 export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
-  GetServerStatus: { ...OF_SERVER, permission: "monitor", http: "GET /v1/status" },
+  GetServerStatus: { ...SERVER_METHOD, permission: "monitor", http: "GET /v1/status" },
   GetPermissions: {
-    ...OF_SERVER,
+    ...SERVER_METHOD,
     permission: "connect",
     checked: withTopicNames,
     http: "GET /v1/permissions",
   },
-  GetTopicTotals: { ...OF_SERVER, permission: "list", http: "GET /v1/topics/totals" },
+  GetTopicTotals: { ...SERVER_METHOD, permission: "list", http: "GET /v1/topics/totals" },
   // The registry checks the permission for each subject, and has routes of its own.
-  CallSchemaRegistry: { ...OF_SERVER, permission: "list", changes: true },
+  CallSchemaRegistry: { ...SERVER_METHOD, permission: "list", changes: true },
 
-  GetStatus: { ...OF_CLUSTER, changes: false },
-  TransferLeadership: OF_CLUSTER,
-  AddMember: OF_CLUSTER,
-  RemoveMember: OF_CLUSTER,
-  GiveUpRecords: { ...OF_CLUSTER, slow: true },
+  GetStatus: { ...CLUSTER_METHOD, changes: false },
+  TransferLeadership: CLUSTER_METHOD,
+  AddMember: CLUSTER_METHOD,
+  RemoveMember: CLUSTER_METHOD,
+  GiveUpRecords: { ...CLUSTER_METHOD, slow: true },
 
   // These two routes accept more than their protobuf messages do, so they have their own handlers in
   // `http/topic-routes.ts`.
-  CreateTopic: { ...OF_TOPIC, http: "POST /v1/topics" },
-  SetTopic: { ...OF_TOPIC, http: "POST /v1/topics/change" },
+  CreateTopic: { ...TOPIC_METHOD, http: "POST /v1/topics" },
+  SetTopic: { ...TOPIC_METHOD, http: "POST /v1/topics/change" },
   DeleteTopic: {
-    ...OF_TOPIC,
+    ...TOPIC_METHOD,
     // Deletion is the only remedy for a damaged internal topic.
     allowsInternal: true,
     http: "POST /v1/topics/delete",
     echo: "deleted",
     errors: [404],
   },
-  TruncateTopic: { ...OF_TOPIC, http: "POST /v1/topics/truncate", echo: "topic", errors: [404] },
+  TruncateTopic: { ...TOPIC_METHOD, http: "POST /v1/topics/truncate", echo: "topic", errors: [404] },
 
-  SetRetention: OF_RECORDS,
-  DeleteBefore: OF_RECORDS,
+  SetRetention: RECORDS_METHOD,
+  DeleteBefore: RECORDS_METHOD,
   EraseRecords: {
-    ...OF_RECORDS,
+    ...RECORDS_METHOD,
     slow: true,
     checked: (request) => ({ ...request, to: request.to || request.from + 1 }),
   },
   // A separate method, because an older server would ignore a key in `EraseRecords`, and erase offset 0.
   EraseKey: {
-    ...OF_RECORDS,
+    ...RECORDS_METHOD,
     slow: true,
     http: "POST /v1/topics/erase",
     echo: "topic",
@@ -184,28 +184,28 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
   ListReaders: { ...READS_GROUPS, checked: withTopicNames, http: "GET /v1/topics/readers" },
   DescribeGroup: { ...READS_GROUPS, http: "GET /v1/groups/describe", errors: [404] },
   ResetGroup: {
-    ...OF_GROUP,
+    ...GROUP_METHOD,
     checked: withPositionOrOrder,
     http: "POST /v1/groups/reset",
     errors: [404, 409, 429],
     anyOrigin: true,
   },
   DeleteGroup: {
-    ...OF_GROUP,
+    ...GROUP_METHOD,
     http: "POST /v1/groups/delete",
     echo: "deleted",
     errors: [404, 409, 429],
     anyOrigin: true,
   },
   RedriveGroup: {
-    ...OF_GROUP,
+    ...GROUP_METHOD,
     http: "POST /v1/groups/redrive",
     errors: [404, 429],
     anyOrigin: true,
   },
-  SkipRecord: { ...OF_GROUP, http: "POST /v1/groups/skip", errors: [404, 429], anyOrigin: true },
+  SkipRecord: { ...GROUP_METHOD, http: "POST /v1/groups/skip", errors: [404, 429], anyOrigin: true },
   ChangeGroup: {
-    ...OF_GROUP,
+    ...GROUP_METHOD,
     checked: withValidChanges,
     http: "POST /v1/groups/change",
     errors: [404, 409, 429],
@@ -233,7 +233,7 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     http: "GET /v1/transactions",
     errors: [404],
   },
-  AbortTransaction: { ...OF_CLUSTER, http: "POST /v1/transactions/abort" },
+  AbortTransaction: { ...CLUSTER_METHOD, http: "POST /v1/transactions/abort" },
 };
 
 export const METHOD_NAMES = Object.keys(METHODS) as readonly ControlMethodName[];

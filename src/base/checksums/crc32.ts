@@ -56,10 +56,10 @@ export function withFolding(crc32: Crc32): Crc32 {
     while (bytes.length - at >= CRC32_FOLD_BYTES_MIN) {
       const folder = Folder.shared;
       if (folder === undefined) break;
-      const piece = bytes.subarray(at, at + FOLD_BYTES_MAX);
-      folder.fold(FOR_CRC32, ~crc, piece);
+      const chunk = bytes.subarray(at, at + FOLD_BYTES_MAX);
+      folder.fold(FOR_CRC32, ~crc, chunk);
       crc = crc32(folder.result, ZERO_REGISTER);
-      at += piece.length;
+      at += chunk.length;
     }
     // Node 20 can return 0 for an empty array, regardless of the previous checksum.
     return at === bytes.length ? crc : crc32(at === 0 ? bytes : bytes.subarray(at), crc);

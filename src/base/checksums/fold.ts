@@ -93,20 +93,20 @@ export class Folder {
   }
 
   /**
-   * Reduces `piece` to a shorter byte sequence whose CRC, starting from a zero register, equals the CRC of `piece`
+   * Reduces `chunk` to a shorter byte sequence whose CRC, starting from a zero register, equals the CRC of `chunk`
    * starting from `crc`. The input must be `FOLD_BYTES_MIN` to `FOLD_BYTES_MAX` bytes long.
    */
-  fold(divisor: number, crc: number, piece: Uint8Array): void {
+  fold(divisor: number, crc: number, chunk: Uint8Array): void {
     const { view } = this;
-    this.#bytes.set(piece, LARGE_AREA);
+    this.#bytes.set(chunk, LARGE_AREA);
     // The value of the register has the same effect as an XOR into the next four bytes.
     view.setInt32(LARGE_AREA, view.getInt32(LARGE_AREA, true) ^ crc, true);
-    if (piece.length < LONG_BYTES_MIN) {
+    if (chunk.length < LONG_BYTES_MIN) {
       this.start = SMALL_AREA;
-      this.end = SMALL_AREA + this.#divide(divisor, LARGE_AREA, piece.length, SMALL_AREA, 1);
+      this.end = SMALL_AREA + this.#divide(divisor, LARGE_AREA, chunk.length, SMALL_AREA, 1);
       return;
     }
-    const length = this.#divide(divisor, LARGE_AREA, piece.length, SMALL_AREA, LONG_STEP_BYTES);
+    const length = this.#divide(divisor, LARGE_AREA, chunk.length, SMALL_AREA, LONG_STEP_BYTES);
     this.start = LARGE_AREA;
     this.end = LARGE_AREA + this.#divide(divisor, SMALL_AREA, length, LARGE_AREA, 1);
   }

@@ -65,13 +65,13 @@ export class TextBytes {
     const isLittle = a === 0xff && b === 0xfe;
     const isBig = a === 0xfe && b === 0xff;
     if ((isLittle && c === 0 && d === 0) || (a === 0 && b === 0 && c === 0xfe && d === 0xff)) {
-      throw this.#refused("is UTF-32");
+      throw this.#encodingError("is UTF-32");
     }
     if (isLittle || isBig) {
       const encoding = isLittle ? "utf-16le" : "utf-16be";
       this.#utf16 = new TextDecoder(encoding, { fatal: true });
     } else if (isUnmarkedUtf16(start)) {
-      throw this.#refused("is UTF-16 without a byte-order mark");
+      throw this.#encodingError("is UTF-16 without a byte-order mark");
     }
     return this.#utf8(start, true);
   }
@@ -81,14 +81,14 @@ export class TextBytes {
     try {
       return new TextEncoder().encode(this.#utf16.decode(chunk, { stream }));
     } catch (cause) {
-      throw this.#refused(
+      throw this.#encodingError(
         "starts with the byte-order mark of UTF-16, but is not valid UTF-16",
         cause,
       );
     }
   }
 
-  #refused(what: string, cause?: unknown): ProglogError {
+  #encodingError(what: string, cause?: unknown): ProglogError {
     return new ProglogError(this.#code, `${this.#name} ${what}: save it as UTF-8`, { cause });
   }
 }

@@ -65,11 +65,11 @@ export class Warnings {
     for (const name in record) {
       if (name === "value" || name === "key" || name === "headers" || name === "timestampMs")
         continue;
-      this.#ofField(record as Record<string, unknown>, name, topicCall);
+      this.#checkField(record as Record<string, unknown>, name, topicCall);
     }
   }
 
-  #ofField(record: Record<string, unknown>, name: string, topicCall: string): void {
+  #checkField(record: Record<string, unknown>, name: string, topicCall: string): void {
     refuseDelayField(name, record[name]);
     const isRead = "offset" in record && "timestampMs" in record && FIELDS_OF_READ.includes(name);
     if (isRead || record[name] === undefined || !this.#isNew(`field ${name}`)) return;

@@ -201,11 +201,11 @@ export class PiecewiseCheck {
   }
 
   /** Validates all records that end in this chunk. Throws the same errors as `validateBatch`. */
-  add(piece: Uint8Array): void {
-    this.#bytes += piece.length;
+  add(chunk: Uint8Array): void {
+    this.#bytes += chunk.length;
     // An oversized record's bytes are counted but not kept. It is not rejected yet, because it may turn out to be
     // truncated, which is a different error.
-    if (!this.#isTooLarge) this.#parts.push(piece);
+    if (!this.#isTooLarge) this.#parts.push(chunk);
     if (this.#bytes < this.#neededBytes) return;
     if (this.#isTooLarge) throw recordTooLarge(this.#neededBytes, this.#recordLimit);
     this.#readOn();

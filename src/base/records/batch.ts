@@ -85,7 +85,7 @@ export interface InflateInPiecesOptions {
   /** Rejects with `BATCH_TOO_LARGE` if the result is larger. */
   readonly bytesMax: number;
   /** Called with each chunk in order, in separate event loop turns. Throwing stops the decompression. */
-  readonly take: (piece: Uint8Array) => void;
+  readonly take: (chunk: Uint8Array) => void;
   /** Subjects are served round robin if blocks have to wait. */
   readonly subject?: string | undefined;
 }
@@ -133,8 +133,8 @@ export function batchLimitOf(recordBytesMax: number): number {
 /** The advice at the end of a size error. Empty if no setting allows this many bytes. */
 export function sizeAdvice(bytes: number, clientSetting?: string): string {
   if (bytes > largeRecordBytesMax) return "";
-  const ofClient = clientSetting === undefined ? "" : `, and ${clientSetting}`;
-  return `; for more, raise max.message.bytes of a topic other than "default"${ofClient}`;
+  const clientAdvice = clientSetting === undefined ? "" : `, and ${clientSetting}`;
+  return `; for more, raise max.message.bytes of a topic other than "default"${clientAdvice}`;
 }
 
 export function batchTooLarge(bytes: number, bytesMax: number): ProglogError {
@@ -242,17 +242,17 @@ export function isIncompleteBatch(batch: Uint8Array): boolean {
 
 /**
  * Strips a batch down to its header. The offsets, record count, producer stamp and transaction bits are kept, because
- * the log's state depends on them. The checksum field is reused for the batch's original size, `formerBytes`.
+ * the log's state depends on them. The checksum field is reused for the batch's original size, `originalBytes`.
  */
 export function emptyBatch(
   batch: Uint8Array,
-  formerBytes: number = batch.length,
+  originalBytes: number = batch.length,
   isCompacted = false,
 ): Uint8Array {
   if (isEmptiedBatch(batch)) return batch;
   const emptied = new Uint8Array(batch.subarray(0, BATCH_OVERHEAD_BYTES));
   putInt32(emptied, 8, BATCH_OVERHEAD_BYTES - BATCH_PREFIX_BYTES);
-  putInt32(emptied, CRC_AT, formerBytes);
+  putInt32(emptied, CRC_AT, originalBytes);
   const { transactional, control } = BATCH_ATTRIBUTES;
   emptied[BATCH_CRC_START] = isCompacted ? BATCH_ATTRIBUTES.compacted >>> 8 : 0;
   emptied[ATTRIBUTES_LOW_BYTE] = (batch[ATTRIBUTES_LOW_BYTE] as number) & (transactional | control);

@@ -2,13 +2,13 @@ import { shareOfFree } from "../limits.ts";
 import { UsageBySubject } from "./usage-by-subject.ts";
 
 /**
- * The fraction of its fair share that a subject uses; above 1, it is over quota. `room` is the capacity not used by
+ * The fraction of its fair share that a subject uses; above 1, it is over quota. `capacity` is the capacity not used by
  * other subjects. The share is exhausted when `used = part × (room − used)`, so the heaviest user is rejected first,
  * and some capacity always remains for the next. Network switches share buffers by this rule: Choudhury and Hahne,
  * "Dynamic queue length thresholds", 1998.
  */
-export function shareRatio(used: number, room: number, part: number): number {
-  return room <= 0 ? Infinity : (used * (1 + part)) / (room * part);
+export function shareRatio(used: number, capacity: number, part: number): number {
+  return capacity <= 0 ? Infinity : (used * (1 + part)) / (capacity * part);
 }
 
 /** `shareRatio` for a subject that uses `used`, while all subjects together use `total` of `max`. */

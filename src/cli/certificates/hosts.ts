@@ -19,12 +19,12 @@ function hostsOf(text: string): string[] {
     .split(",")
     .map(asMeant)
     .filter((part) => part !== "");
-  if (parts.length === 0) throw refused(text, "is empty");
+  if (parts.length === 0) throw invalidHost(text, "is empty");
   return parts.map((part) => {
     const host = hostOf(part);
-    if (host === undefined) throw refused(part, "is not a host name or an IP address");
+    if (host === undefined) throw invalidHost(part, "is not a host name or an IP address");
     if (!hasPort(part)) return host;
-    throw refused(part, `has a port, but a certificate is valid for all ports: use ${host}`);
+    throw invalidHost(part, `has a port, but a certificate is valid for all ports: use ${host}`);
   });
 }
 
@@ -45,6 +45,6 @@ function hostOf(part: string): string | undefined {
   return isIP(host) !== 0 || DNS_NAME.test(host) ? host : undefined;
 }
 
-function refused(part: string, why: string): ProglogError {
+function invalidHost(part: string, why: string): ProglogError {
   return misconfigured(`--host ${JSON.stringify(part)} ${why}`);
 }

@@ -147,18 +147,18 @@ async function reachSource(client: ClusterClient, first: AbortSignal): Promise<B
   await reader.barrier(first).catch((error: unknown) => {
     if (ProglogError.from(error).code !== "NOT_LEADER") throw withAdvice(error);
   });
-  const passing = (caught: unknown): never => {
+  const rethrowAsRetryable = (caught: unknown): never => {
     const { code, message } = ProglogError.from(caught);
     // `RESOURCE_EXHAUSTED` is retried too, because the server may not have noticed yet that this backup's previous call
     // has ended.
-    const passes = ["NOT_LEADER", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED"].includes(code);
-    throw passes ? new ProglogError("UNAVAILABLE", message, { cause: caught }) : caught;
+    const isRetryable = ["NOT_LEADER", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED"].includes(code);
+    throw isRetryable ? new ProglogError("UNAVAILABLE", message, { cause: caught }) : caught;
   };
   return {
-    barrier: (signal) => reader.barrier(signal).catch(passing),
-    cursorAt: (index, signal) => reader.cursorAt(index, signal).catch(passing),
+    barrier: (signal) => reader.barrier(signal).catch(rethrowAsRetryable),
+    cursorAt: (index, signal) => reader.cursorAt(index, signal).catch(rethrowAsRetryable),
     pack: (from, last, options) =>
-      receivePack(reader.stream(from, last, options?.signal), from, options).catch(passing),
+      receivePack(reader.stream(from, last, options?.signal), from, options).catch(rethrowAsRetryable),
     newState: () => new ProducerTable(),
   };
 }

@@ -105,13 +105,13 @@ export function define(command: Command, run: Run): void {
     "delete the records of one partition below an offset, on all servers",
     async (context, options, word) => {
       const offset = Number(word);
-      const { topic, partition, lowest: former } = await findPartition(context, options);
+      const { topic, partition, lowest: previousLowest } = await findPartition(context, options);
       const { lowest } = await context.ask("DeleteBefore", {
         log: options.topic,
         offset,
         partition,
       });
-      const from = former === undefined ? undefined : Math.min(former, offset);
+      const from = previousLowest === undefined ? undefined : Math.min(previousLowest, offset);
       // Scripts read this line, so the details go to standard error.
       const line = `records below ${word} are deleted; the lowest offset is ${lowest}`;
       context.print({ topic, partition, from, to: offset, lowest }, line);

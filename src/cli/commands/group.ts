@@ -224,9 +224,9 @@ async function reset(
 ): Promise<void> {
   const { to, order } = options;
   const request = { group, topic: options.topic, partition: numberOf(options), to, order };
-  const answer = await whileSearching(context, () => context.ask("ResetGroup", request));
-  const { partitions } = answer;
-  const topic = options.topic ?? answer.topic;
+  const response = await whileSearching(context, () => context.ask("ResetGroup", request));
+  const { partitions } = response;
+  const topic = options.topic ?? response.topic;
   const rows = partitions.map(({ partition, oldOffset, newOffset }) => [
     ...[topic, String(partition), shown(oldOffset), String(newOffset)],
   ]);
@@ -269,12 +269,12 @@ async function redrive(
   group: string,
 ): Promise<void> {
   const request = { group, topic: options.topic };
-  const answer =
+  const response =
     options.offset === undefined
       ? await context.ask("RedriveGroup", request)
       : await context.ask("ChangeGroup", { ...request, redrive: options.offset });
-  const { topic } = answer;
-  const records = "records" in answer ? answer.records : answer.redriven;
+  const { topic } = response;
+  const records = "records" in response ? response.records : response.redriven;
   const outcome =
     records === 0
       ? noLetters(topic, options)

@@ -309,12 +309,12 @@ class Acks {
   expect(ack: Promise<Ack & { readonly partition?: number }>): void {
     this.#sent += 1;
     ack.then(
-      (answer) => {
+      (result) => {
         this.#acknowledged += 1;
-        this.#first ??= answer.offset;
-        this.#last = answer.offset;
-        if (answer.partition !== undefined) this.#partitions.add(answer.partition);
-        if (this.#context.json) this.#context.out.json(answer);
+        this.#first ??= result.offset;
+        this.#last = result.offset;
+        if (result.partition !== undefined) this.#partitions.add(result.partition);
+        if (this.#context.json) this.#context.out.json(result);
       },
       () => this.#onFailure(),
     );

@@ -238,11 +238,11 @@ async function importAll(
   else for await (const line of exportOf(sourceOf(context, options))) lines.push(line);
   if (lines.length === 0) throw invalid("the input is empty");
   if (options.allContexts !== true) lines = inDefaultContext(context, lines);
-  const { versions, refused } = await importLines(context, lines);
+  const { versions, refused: rejected } = await importLines(context, lines);
   context.print({ versions }, `imported ${counted(versions, "version")}`);
-  if (refused === 0) return;
+  if (rejected === 0) return;
   throw invalid(
-    `the import has skipped ${counted(refused, "item")}. Records with the id of a skipped version cannot be decoded, or get the schema that has this id here: correct the causes, and repeat the import`,
+    `the import has skipped ${counted(rejected, "item")}. Records with the id of a skipped version cannot be decoded, or get the schema that has this id here: correct the causes, and repeat the import`,
   );
 }
 

@@ -91,45 +91,45 @@ export class PartitionMirror {
   async #send(producer: Producer, options: RecordsOptions, stop: AbortController): Promise<void> {
     const { source, target, shift } = this.pair;
     const recordLimit = this.pair.recordLimit?.bind(undefined, stop.signal);
-    const pieces = new Pieces(target, stop.signal);
+    const rawBatches = new Pieces(target, stop.signal);
     const isErased = erasureCheckIn(source, stop.signal);
     const placeholders = new Placeholders(this.pair, () => producer.flush());
     await placeholders.recover(this.next, isErased, stop.signal);
     const allowsGaps = target.name !== DEFAULT_TOPIC;
-    // The offset after everything that was handed to the producer or to `pieces`.
+    // The offset after everything that was handed to the producer or to `rawBatches`.
     let taken = this.next;
-    const flushPieces = async (): Promise<void> => {
-      if (pieces.isEmpty) return;
+    const flushRawBatches = async (): Promise<void> => {
+      if (rawBatches.isEmpty) return;
       await producer.flush();
-      this.#gapOffsets += await pieces.append(taken - shift);
+      this.#gapOffsets += await rawBatches.append(taken - shift);
       this.next = taken;
       producer.expectOffset(taken - shift);
     };
-    const addPiece = async (batch: Uint8Array): Promise<void> => {
-      if (!pieces.fits(batch)) await flushPieces();
-      taken += pieces.add(batch);
+    const addRawBatch = async (batch: Uint8Array): Promise<void> => {
+      if (!rawBatches.fits(batch)) await flushRawBatches();
+      taken += rawBatches.add(batch);
     };
     const addGapTo = async (end: number): Promise<void> => {
       while (taken < end)
-        await addPiece(gapBatch(0, Math.min(end - taken, baseLimits.batchRecordsMax)));
+        await addRawBatch(gapBatch(0, Math.min(end - taken, baseLimits.batchRecordsMax)));
     };
     // An incomplete read is harmless: `isComplete` waits for open transactions, and other copies run again.
     const range = { ...options, from: taken, signal: stop.signal, ...MAY_BE_INCOMPLETE };
     for await (const batches of source.batches(range)) {
       // If there are gaps, send the complete batches between them in the same append. Otherwise, each transaction or
       // erasure would cost two round trips.
-      const sendsPieces = batches.some(allowsGaps ? isIncompleteBatch : batchHasGaps);
+      const sendsRawBatches = batches.some(allowsGaps ? isIncompleteBatch : batchHasGaps);
       for (const batch of batches) {
         checkBatchChecksum(batch, readBatchHeader(batch));
         const erased = await erasedOffsets(batch, taken, isErased);
-        if (sendsPieces && erased.size === 0 && isPiece(batch, taken)) {
-          await addPiece(portableBatch(batch));
+        if (sendsRawBatches && erased.size === 0 && canCopyRaw(batch, taken)) {
+          await addRawBatch(portableBatch(batch));
           continue;
         }
         if (batchHasGaps(batch) || (allowsGaps && erased.size > 0)) {
           for (const run of await splitAtGaps(batch, taken, erased, recordLimit)) {
             await addGapTo(batchBaseOffset(run));
-            await addPiece(run);
+            await addRawBatch(run);
           }
           await addGapTo(batchEndOffset(batch));
           continue;
@@ -141,12 +141,12 @@ export class PartitionMirror {
           const record = toAppend(cursor.record());
           // The producer would reject an oversized record, so it is sent as a raw batch.
           if (isOversized(record)) {
-            await addPiece(
+            await addRawBatch(
               oversizedBatch(record, `the record at offset ${offset}`, await recordLimit?.()),
             );
             continue;
           }
-          if (!pieces.isEmpty) await flushPieces();
+          if (!rawBatches.isEmpty) await flushRawBatches();
           if (placeholders.isPending && !erased.has(offset)) await placeholders.erase();
           const sent = producer.trySend(record) ?? (await producer.send(record));
           taken = offset + 1;
@@ -156,7 +156,7 @@ export class PartitionMirror {
           if (erased.has(offset)) await placeholders.add(offset);
         }
       }
-      await flushPieces();
+      await flushRawBatches();
       await placeholders.erase();
     }
   }
@@ -178,7 +178,7 @@ export class PartitionMirror {
 }
 
 /** Whether a batch can be copied as a whole. */
-function isPiece(batch: Uint8Array, from: number): boolean {
+function canCopyRaw(batch: Uint8Array, from: number): boolean {
   const isSmall = batch.length <= limits.mirrorPiecesBytesMax;
   if (!isSmall || batchHasGaps(batch) || batchBaseOffset(batch) !== from) return false;
   if (isCompressed(batch)) return true;

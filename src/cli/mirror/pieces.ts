@@ -24,8 +24,8 @@ export class Pieces {
   }
 
   fits({ length }: Uint8Array): boolean {
-    const hasRoom = this.#bytes + length <= limits.mirrorPiecesBytesMax;
-    return hasRoom && this.#batches.length < limits.mirrorPiecesMax;
+    const hasCapacity = this.#bytes + length <= limits.mirrorPiecesBytesMax;
+    return hasCapacity && this.#batches.length < limits.mirrorPiecesMax;
   }
 
   /** Returns the number of offsets that the batch covers. */

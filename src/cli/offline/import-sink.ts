@@ -161,7 +161,7 @@ export class DirectorySink implements ImportSink, AsyncDisposable {
   appended = 0;
 
   static async open(data: OfflineLog, dataDir: string): Promise<DirectorySink> {
-    refuseShared(data, dataDir);
+    rejectShared(data, dataDir);
     const { clusterId, name: id } = data.directory.meta;
     const released = { ...data, log: releasedLogOf(data.log) };
     const replica = await startReplica(released, {
@@ -241,7 +241,7 @@ export class DirectorySink implements ImportSink, AsyncDisposable {
 }
 
 /** Rejects the directory of a server whose cluster has other members, because they would not get the records. */
-function refuseShared({ directory, log }: OfflineLog, dataDir: string): void {
+function rejectShared({ directory, log }: OfflineLog, dataDir: string): void {
   const { clusterId, replicaId } = directory.meta;
   const others = membersOf(log.hardState.configuration).filter(
     (member) => member.replicaId !== replicaId,

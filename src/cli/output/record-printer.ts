@@ -57,14 +57,14 @@ export function writeRecord(
   cursor: RecordCursor,
   suffix: string,
 ): Promise<void> | undefined {
-  if (cursor.isOversized) return writePieces(out, cursor, suffix);
+  if (cursor.isOversized) return writeChunks(out, cursor, suffix);
   out.text(recordToJson(cursor.record()) + suffix);
   return out.isFull ? out.flush() : undefined;
 }
 
-async function writePieces(out: Output, cursor: RecordCursor, suffix: string): Promise<void> {
-  for (const piece of recordToJsonPieces(cursor, () => cursor.bytes)) {
-    out.text(piece);
+async function writeChunks(out: Output, cursor: RecordCursor, suffix: string): Promise<void> {
+  for (const chunk of recordToJsonPieces(cursor, () => cursor.bytes)) {
+    out.text(chunk);
     if (out.isFull) await out.flush();
   }
   out.text(suffix);

@@ -5,7 +5,7 @@ import type { OperatorContext } from "../operator.ts";
 import type { Context } from "../run.ts";
 
 /** Resolves with the JSON of the response. Default method: GET. */
-export type Registry = <Answer>(path: string, method?: string, body?: object) => Promise<Answer>;
+export type Registry = <Result>(path: string, method?: string, body?: object) => Promise<Result>;
 
 export const USER_VARIABLE = "PROGLOG_REGISTRY_USER_INFO";
 

@@ -96,20 +96,20 @@ export async function importLines(
   checkIds(versions);
   const maxId = versions.reduce((max, { id }) => Math.max(max, id), 0);
   const modesBefore = new Map<string, { readonly mode: string } | undefined>();
-  const refused = new Set<string>();
+  const rejected = new Set<string>();
   const attempt = async (what: string, work: () => Promise<unknown>): Promise<void> => {
     try {
       await work();
     } catch (caught) {
       const error = about(what, caught);
       if (error.code !== "INVALID_ARGUMENT") throw error;
-      refused.add(what);
+      rejected.add(what);
       notice(context, `skipped ${error.message}`);
     }
   };
   const add = async (line: VersionLine): Promise<void> => {
     // Do not resolve a reference to a skipped version: this registry may have a different schema under that version.
-    const missing = line.references?.map(nameOf).find((name) => refused.has(name));
+    const missing = line.references?.map(nameOf).find((name) => rejected.has(name));
     if (missing !== undefined) throw invalid(`it refers to ${missing}, which was skipped`);
     const mode = pathOf("mode", line.subject);
     if (!modesBefore.has(mode)) {
@@ -122,7 +122,7 @@ export async function importLines(
   };
   try {
     for (const line of versions) await attempt(nameOf(line), () => add(line));
-    const imported = versions.filter((line) => !refused.has(nameOf(line)));
+    const imported = versions.filter((line) => !rejected.has(nameOf(line)));
     for (const line of imported.filter(({ deleted }) => deleted === true).reverse()) {
       const path = `${versionsPath(line.subject)}/${line.version}`;
       await attempt(`the deletion of ${nameOf(line)}`, () =>
@@ -138,7 +138,7 @@ export async function importLines(
         registry(pathOf("config", subject), "PUT", config),
       );
     }
-    return { versions: imported.length, refused: refused.size };
+    return { versions: imported.length, refused: rejected.size };
   } finally {
     // Restore the modes even after Ctrl-C, because producers cannot register schemas in the mode `IMPORT`.
     const lasting = ownRegistry({ ...context, signal: new AbortController().signal });

@@ -68,12 +68,12 @@ async function work(
 }
 
 function writersOf(endpoint: Endpoint): JsonWriters {
-  const ofChange = changeWriters(endpoint);
+  const scheduleWriters = changeWriters(endpoint);
   return {
     "WorkSettings.attempt_limit": (count) => (count === Infinity ? '"unlimited"' : String(count)),
     "WorkResult.outputs": (output) => {
       const change = changeOfOutput(output, output.delay ?? {});
-      const members = membersToJson("ScheduleChange", change, ofChange);
+      const members = membersToJson("ScheduleChange", change, scheduleWriters);
       return `{"topic":${JSON.stringify(output.topic)},${members}}`;
     },
   };
@@ -82,8 +82,8 @@ function writersOf(endpoint: Endpoint): JsonWriters {
 const READERS: JsonReaders = {
   "WorkResponse.leases": leaseFromJson,
   "WorkResponse.refused": (json) => {
-    const refusal = asObject(json);
-    return { lease: String(refusal["lease"]), error: errorOfBody(refusal) };
+    const rejection = asObject(json);
+    return { lease: String(rejection["lease"]), error: errorOfBody(rejection) };
   },
 };
 

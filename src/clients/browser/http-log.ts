@@ -262,8 +262,8 @@ export class HttpLog extends Admin {
     const { expectedOffset, signal } = options;
     const condition = expectedOffset === undefined ? {} : { expected_offset: expectedOffset };
     const body = JSON.stringify({ ...recordToJson(record, this.#endpoint.warnings), ...condition });
-    const answer = this.#append(body, signal).then(([offset]) => ({ offset: offset as number }));
-    return withScheduleFields(options, answer);
+    const appended = this.#append(body, signal).then(([offset]) => ({ offset: offset as number }));
+    return withScheduleFields(options, appended);
   }
 
   /** Cancels the delayed record or schedule with this id, unless it is already released. */

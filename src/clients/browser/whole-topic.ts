@@ -85,7 +85,7 @@ export interface TopicStream extends ClosableStream<ReadRecord> {
 }
 
 /** The event id that the server sends at the end of a complete stream. */
-const LAST_OF_ALL = "end";
+const END_EVENT_ID = "end";
 
 /** All partitions of a topic. Records are ordered only within a partition. */
 export class HttpWholeTopic {
@@ -117,8 +117,8 @@ export class HttpWholeTopic {
       const target = { topic: this.#name, create: this.#create };
       return produceScheduled(this.#endpoint, target, record, options);
     }
-    const answer = this.produceAll([record], options).then(([first]) => first as PartitionAnswer);
-    return withScheduleFields(options, answer);
+    const appended = this.produceAll([record], options).then(([first]) => first as PartitionAnswer);
+    return withScheduleFields(options, appended);
   }
 
   /** Cancels the delayed record or schedule with this id, unless it is already released. */
@@ -279,7 +279,7 @@ export class HttpWholeTopic {
           yield record;
         }
         if (left <= 0) return;
-        if (lastId === LAST_OF_ALL) break;
+        if (lastId === END_EVENT_ID) break;
         throw new ProglogError("UNAVAILABLE", "the server ended the stream");
       } catch (caught) {
         await reconnects.failed(caught, path());
@@ -336,8 +336,8 @@ export class HttpWholeTopic {
     const fresh =
       isLinearizable || this.#endpoint.hasAppendedTo(this.#name) ? "&linearizable=true" : "";
     const path = `/v1/offsets?${this.#query}${epochParameter(askedEpoch)}${time}${fresh}`;
-    return this.#endpoint.get(path, signal, async (answer) => {
-      const { partitions, topic_epoch: topicEpoch = 0 } = await bodyOf(answer);
+    return this.#endpoint.get(path, signal, async (response) => {
+      const { partitions, topic_epoch: topicEpoch = 0 } = await bodyOf(response);
       return { partitions: asObjects(partitions), topicEpoch: Number(topicEpoch) };
     });
   }

@@ -72,10 +72,10 @@ const OPTIONS: Readonly<Record<keyof AnyScheduleOptions, true>> = {
  */
 export function isScheduled(options: object, topic: string): options is ScheduleOptions {
   const { id }: AnyScheduleOptions = options;
-  return (typeof id === "string" && id !== "" && topic !== DEFAULT_TOPIC) || hasTerms(options);
+  return (typeof id === "string" && id !== "" && topic !== DEFAULT_TOPIC) || hasSchedulingOptions(options);
 }
 
-function hasTerms({ delayMs, at, cron, dedupeId }: AnyScheduleOptions): boolean {
+function hasSchedulingOptions({ delayMs, at, cron, dedupeId }: AnyScheduleOptions): boolean {
   return delayMs !== undefined || at !== undefined || cron !== undefined || dedupeId !== undefined;
 }
 
@@ -83,12 +83,12 @@ function hasTerms({ delayMs, at, cron, dedupeId }: AnyScheduleOptions): boolean 
  * Adds the `ScheduleAnswer` fields to the result. With `delayMs` or `at` explicitly undefined, the append is an
  * ordinary one, but the caller's overload still promises those fields.
  */
-export function withScheduleFields<Answer extends object>(
+export function withScheduleFields<Result extends object>(
   options: object,
-  appended: Promise<Answer>,
-): Promise<Answer> {
+  appended: Promise<Result>,
+): Promise<Result> {
   if (!("delayMs" in options || "at" in options)) return appended;
-  return appended.then((answer) => ({ id: "", at: new Date(), duplicate: false, ...answer }));
+  return appended.then((result) => ({ id: "", at: new Date(), duplicate: false, ...result }));
 }
 
 /**
@@ -132,7 +132,7 @@ export function changeOf(
 ): ScheduleChange {
   // With only an `id`, unknown options cause just a warning, because existing programs may pass them. But
   // `expectedOffset` must never be ignored.
-  if (hasTerms(options) || "expectedOffset" in options)
+  if (hasSchedulingOptions(options) || "expectedOffset" in options)
     checkNames("produce() with a delay, an id or a dedupeId", options, OPTIONS);
   else warnings.ofAppendOptions("produce()", options, OPTIONS);
   const { id, delayMs, atMs } = delayOf(options);

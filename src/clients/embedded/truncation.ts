@@ -72,15 +72,15 @@ export class EmbeddedTruncation {
 
   #repeatDeletions(before: PrefixMarker): void {
     const { log } = this.#writer;
-    const former = new TopicTable();
-    former.restore(topicsIn(before.state));
+    const previous = new TopicTable();
+    previous.restore(topicsIn(before.state));
     for (const { id } of [...this.#table.all]) {
       // Up to 0.6.0, a rejected truncation left `deletions.side` behind, so the log can have topics that are newer than
       // that file.
-      if (id >= before.firstIndex || former.withId(id) !== undefined) continue;
+      if (id >= before.firstIndex || previous.withId(id) !== undefined) continue;
       this.#writer.put(ENTRY_TYPE.topic, encodeTopicChange({ kind: "delete", topicId: id }));
     }
-    this.#putRemovals(former);
+    this.#putRemovals(previous);
     if (before.logStart.offset > log.control.logStart.offset) {
       this.#writer.put(ENTRY_TYPE.logStart, encodeLogStart(before.logStart));
     }
@@ -94,7 +94,7 @@ export class EmbeddedTruncation {
   }
 
   /** Restores the lowest offsets and the erasures from before the truncation. */
-  #putRemovals(former: TopicTable): void {
+  #putRemovals(previous: TopicTable): void {
     let removals: Removal[] = [];
     const put = (): void => {
       this.#writer.put(ENTRY_TYPE.removal, encodeRemovals(removals));
@@ -102,7 +102,7 @@ export class EmbeddedTruncation {
     };
     for (const { partitions } of this.#table.all) {
       for (const partition of partitions) {
-        const before = former.partition(partition);
+        const before = previous.partition(partition);
         const { lowestOffset = 0, removedBytes = 0 } = before?.copy ?? before ?? {};
         const offset = Math.min(lowestOffset, partition.nextOffset);
         if (offset <= partition.lowestOffset) continue;
@@ -120,14 +120,14 @@ export class EmbeddedTruncation {
       const end = nextOffset ?? erasure.to;
       return erasure.from < end ? [{ ...erasure, to: Math.min(erasure.to, end) }] : [];
     };
-    const erasures = former.erasures.all.flatMap(stored);
+    const erasures = previous.erasures.all.flatMap(stored);
     // The truncation may have removed the entry that raised the feature level.
     if (erasures.length > 0) this.#writer.raiseLevel(TOPICS_LEVEL);
     for (let at = 0; at < erasures.length; at += REMOVALS_MAX) {
       const payload = encodeRemovals([], erasures.slice(at, at + REMOVALS_MAX));
       this.#writer.put(ENTRY_TYPE.removal, payload);
     }
-    this.#writer.putForgotten(former.erasures.forgotten.all.flatMap(stored));
+    this.#writer.putForgotten(previous.erasures.forgotten.all.flatMap(stored));
   }
 }
 

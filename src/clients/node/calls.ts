@@ -136,9 +136,9 @@ export class Calls {
 
   acknowledged(
     target: RequestedTopic,
-    answer: Pick<BatchAnswer, "baseOffset" | "recordCount" | "topicEpoch">,
+    response: Pick<BatchAnswer, "baseOffset" | "recordCount" | "topicEpoch">,
   ): void {
-    const { baseOffset, recordCount, topicEpoch } = answer;
+    const { baseOffset, recordCount, topicEpoch } = response;
     this.#followReset();
     this.counts.sawEpoch(target.log, topicEpoch);
     const key = this.#use(target);

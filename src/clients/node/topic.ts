@@ -141,7 +141,7 @@ export class Topic {
     input: ProducerRecord,
     options: ProduceOptions = {},
   ): Promise<ProduceAnswer | ScheduleAnswer> {
-    const answer = new Promise<ProduceAnswer | ScheduleAnswer>((resolve) => {
+    const result = new Promise<ProduceAnswer | ScheduleAnswer>((resolve) => {
       if (isScheduled(options, this.name)) {
         this.#calls.unnamed.used(this.#target);
         resolve(
@@ -182,7 +182,7 @@ export class Topic {
         reject: (error) => resolve(rejectionForCaller(error)),
       });
     });
-    return withScheduleFields(options, answer);
+    return withScheduleFields(options, result);
   }
 
   /**

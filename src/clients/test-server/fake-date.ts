@@ -21,8 +21,8 @@ export function unfakedNow(): number {
 
 /** Makes the global `Date` follow a clock. Returns a function that restores the original. */
 export function installFakeDate(serverNow: () => number): () => void {
-  const Former = globalThis.Date;
-  if (Reflect.get(Former, IS_FOLLOWING) === true) {
+  const OriginalDate = globalThis.Date;
+  if (Reflect.get(OriginalDate, IS_FOLLOWING) === true) {
     throw misconfigured(
       'Date already follows another test server: close that one first, or remove "fakeDate"',
     );
@@ -30,30 +30,30 @@ export function installFakeDate(serverNow: () => number): () => void {
   // Modules and fake timers may keep the fake class after it is uninstalled, so it must then fall back to the original
   // time.
   let isFollowing = true;
-  const currentMs = (): number => (isFollowing ? serverNow() : Former.now());
-  const now = (): number => (CLIENT_TIMEOUTS.test(callerOf(now)) ? Former.now() : currentMs());
+  const currentMs = (): number => (isFollowing ? serverNow() : OriginalDate.now());
+  const now = (): number => (CLIENT_TIMEOUTS.test(callerOf(now)) ? OriginalDate.now() : currentMs());
   // Not a subclass, because existing dates must pass `instanceof`, and `Date()` must work without `new`.
   function FakeDate(...args: unknown[]): unknown {
     const target = new.target as typeof FakeDate | undefined;
-    if (target === undefined) return new Former(currentMs()).toString();
-    return Reflect.construct(Former, args.length === 0 ? [currentMs()] : args, target);
+    if (target === undefined) return new OriginalDate(currentMs()).toString();
+    return Reflect.construct(OriginalDate, args.length === 0 ? [currentMs()] : args, target);
   }
   Object.defineProperties(FakeDate, {
     name: { value: "Date" },
-    prototype: { value: Former.prototype },
+    prototype: { value: OriginalDate.prototype },
     [IS_FOLLOWING]: { get: () => isFollowing },
   });
   const Fake = Object.assign(FakeDate, {
     now,
-    parse: Former.parse,
-    UTC: Former.UTC,
+    parse: OriginalDate.parse,
+    UTC: OriginalDate.UTC,
   }) as unknown as DateConstructor;
   globalThis.Date = Fake;
   isInstalled = true;
   return () => {
     if (isFollowing) isInstalled = false;
     isFollowing = false;
-    if (globalThis.Date === Fake) globalThis.Date = Former;
+    if (globalThis.Date === Fake) globalThis.Date = OriginalDate;
   };
 }
 

@@ -67,7 +67,7 @@ export class Replicas {
   #directory = "";
   #starts = 0;
   /** The last term before the latest reset. */
-  #formerTerm = 0;
+  #previousTerm = 0;
   #removing: Promise<unknown> = Promise.resolve();
 
   constructor(options: ReplicasOptions) {
@@ -113,27 +113,27 @@ export class Replicas {
 
   /** Replaces all agents by new ones, with new data and the start time. */
   async reset(): Promise<void> {
-    this.#formerTerm = Math.max(0, ...this.up.map(({ replica }) => replica.consensus.term));
+    this.#previousTerm = Math.max(0, ...this.up.map(({ replica }) => replica.consensus.term));
     await Promise.all(this.#replicas.map((replica) => this.#crash(replica, "wait")));
-    const former = this.#directory;
+    const previous = this.#directory;
     this.clock = new TestClock(this.#options.startMs);
     this.kafka = new KafkaTraffic(() => this.wake());
-    await this.start().finally(() => this.#remove(former));
+    await this.start().finally(() => this.#remove(previous));
   }
 
   async failover(): Promise<void> {
     const leader = await this.#whenComplete();
-    const former = this.#replicas.find(({ running }) => running === leader) as Replica;
+    const previous = this.#replicas.find(({ running }) => running === leader) as Replica;
     const haveRecovered = watchRecovery(leader, this.kafka);
     // Hold new Kafka connections instead of resetting them: kafkajs knows only this replica, and doubles its backoff
     // with each failed connection.
-    const resume = this.kafka.hiddenFollowers.isUsed ? former.ports.pause("kafkaPort") : undefined;
+    const resume = this.kafka.hiddenFollowers.isUsed ? previous.ports.pause("kafkaPort") : undefined;
     try {
-      await this.#crash(former, "are reset");
+      await this.#crash(previous, "are reset");
       await this.#until("no other replica has become the leader", () => this.leader);
       // Reuse the gossip address. At another address, gossip would mistake the restarted replica for a second server
       // with the same name.
-      await this.#startAgent(former, { bindAddr: leader.agent.gossipAddress });
+      await this.#startAgent(previous, { bindAddr: leader.agent.gossipAddress });
       await this.#whenComplete();
       await this.caughtUp();
     } finally {
@@ -182,7 +182,7 @@ export class Replicas {
           portOpener: (name) => (options, open) => replica.ports.open(name, options, open),
           producerIdOffset: (this.#starts - 1) * limits.producerIdsPerReset,
           // The other replicas get the term from the first one.
-          formerTerm: this.up.length === 0 ? this.#formerTerm : 0,
+          formerTerm: this.up.length === 0 ? this.#previousTerm : 0,
           interceptKafka: this.#options.interceptsKafka ? this.kafka.intercept : undefined,
           onScheduledAt: (topic, atMs) => this.onScheduledAt?.(topic, atMs),
           onRest: () => this.wake(),

@@ -58,7 +58,7 @@ export class Gossip {
     const times = options.clocks ?? { time: 1, eventTime: 1, queryTime: 1 };
     this.#serf = new Serf(context, this.#sender, times, {
       tags: () => this.#tags,
-      call: (to, name, ms, answered) => this.#prober.call(to, name, ms, answered),
+      call: (to, name, ms, onAck) => this.#prober.call(to, name, ms, onAck),
     });
     const meta = this.#encodeTags(options.tags);
     this.#states = new MemberStates(context, this.#sender, this.#serf, meta);
@@ -75,7 +75,7 @@ export class Gossip {
         for (const message of input.messages) this.#packet(message, input.from);
         return;
       case "stream":
-        this.#context.outbox.reply({ stream: input.stream, message: this.#answer(input.message) });
+        this.#context.outbox.reply({ stream: input.stream, message: this.#replyTo(input.message) });
         return;
       case "stream-reply":
         this.#streams.take(input.stream)?.replied(input.message);
@@ -246,7 +246,7 @@ export class Gossip {
   }
 
   /** The reply on a stream that a peer opened. */
-  #answer(message: StreamMessage): StreamMessage | undefined {
+  #replyTo(message: StreamMessage): StreamMessage | undefined {
     switch (message.kind) {
       case "push-pull":
         return this.#pushPuller.answer(message);

@@ -8,8 +8,8 @@ import type { Roster } from "./roster.ts";
 
 export const CONFLICT_QUERY: string = `${INTERNAL_PREFIX}conflict`;
 
-/** Pings the address for up to `ms` milliseconds, and calls `answered` if a member with this name responds. */
-export type Call = (to: Address, name: string, ms: number, answered: () => void) => void;
+/** Pings the address for up to `ms` milliseconds, and calls `onAck` if a member with this name responds. */
+export type Call = (to: Address, name: string, ms: number, onAck: () => void) => void;
 
 /**
  * Resolves a name conflict. Gossip cannot distinguish two members with the same name, so if another
@@ -46,10 +46,10 @@ export class NameVote {
       { name: CONFLICT_QUERY, payload },
       {
         responded: (_from, bytes) => {
-          const answer = codec.decodeSerf(bytes);
-          if (answer?.kind !== "conflict-response") return;
+          const response = codec.decodeSerf(bytes);
+          if (response?.kind !== "conflict-response") return;
           asked += 1;
-          if (answer.member !== null && sameAddress(answer.member.address, address)) forUs += 1;
+          if (response.member !== null && sameAddress(response.member.address, address)) forUs += 1;
         },
         done: () => {
           // Without responses, nothing proves that the name belongs to another member. (Serf would

@@ -84,21 +84,21 @@ export class Prober {
       return;
     }
     const { source, target, name } = request;
-    const answer = (message: Ack | Nack): void =>
+    const respond = (message: Ack | Nack): void =>
       this.#sender.send(source ?? from, source?.name ?? "", message);
     const sequence = this.#nextSequence();
     this.#relaysCount += 1;
     const timeout = this.#context.after(profile.probeTimeoutMs, () => {
       if (!this.#waiting.delete(sequence)) return;
       this.#relaysCount -= 1;
-      if (request.nack) answer({ kind: "nack", sequence: request.sequence });
+      if (request.nack) respond({ kind: "nack", sequence: request.sequence });
     });
-    const answered = (): void => {
+    const onAck = (): void => {
       timeout.cancel();
       this.#relaysCount -= 1;
-      answer(ackOf(request.sequence));
+      respond(ackOf(request.sequence));
     };
-    this.#waiting.set(sequence, { kind: "call", answered });
+    this.#waiting.set(sequence, { kind: "call", answered: onAck });
     this.#sender.send(target, name, this.#ping(sequence, name));
   }
 
@@ -119,12 +119,12 @@ export class Prober {
    * Pings an address repeatedly for up to `ms` milliseconds, to learn whether a member with this name responds there.
    * The member need not be in the member list.
    */
-  call(to: Address, name: string, ms: number, answered: () => void): void {
+  call(to: Address, name: string, ms: number, onAck: () => void): void {
     const { schedule, profile, now } = this.#context;
     const sequence = this.#nextSequence();
     const endTick = now + this.#context.ticks(ms);
     const pause = this.#context.ticks(profile.probeTimeoutMs);
-    this.#waiting.set(sequence, { kind: "call", answered });
+    this.#waiting.set(sequence, { kind: "call", answered: onAck });
     const ask = (): void => {
       if (!this.#waiting.has(sequence)) return;
       if (this.#context.now >= endTick) {

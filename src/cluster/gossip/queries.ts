@@ -39,7 +39,7 @@ export class Queries {
   readonly #asked: (query: IncomingQuery) => void;
   readonly #seen: SeenTimes<number>;
   readonly #open = new Map<number, OpenQuery>();
-  readonly #answered = new WeakSet<IncomingQuery>();
+  readonly #respondedTo = new WeakSet<IncomingQuery>();
 
   constructor(
     context: GossipContext,
@@ -142,12 +142,12 @@ export class Queries {
     if (this.#context.now > query.deadlineTick) {
       throw new ProglogError("DEADLINE_EXCEEDED", "the query has ended");
     }
-    if (this.#answered.has(query)) {
+    if (this.#respondedTo.has(query)) {
       throw invalid("a response to this query was already sent");
     }
     const response = this.#response(query, false, payload);
     this.#checkSize("response", response);
-    this.#answered.add(query);
+    this.#respondedTo.add(query);
     this.#reply(query, response);
   }
 

@@ -67,7 +67,7 @@ export class MemberStates {
     const known = members.get(claim.name);
     if (!this.#acceptsIncarnation(claim.incarnation, known)) return;
     if (this.tombstones.remember(claim)) return;
-    if (known === undefined && !this.#hasRoomFor(claim.name)) {
+    if (known === undefined && !this.#hasCapacityFor(claim.name)) {
       outbox.count("member_limit");
       return;
     }
@@ -251,7 +251,7 @@ export class MemberStates {
     member.stateTick = this.#context.now;
   }
 
-  #hasRoomFor(name: string): boolean {
+  #hasCapacityFor(name: string): boolean {
     const { members } = this.#context;
     return members.size < limits.gossipMembersMax && this.#listener.roster.hasRoomFor(name);
   }

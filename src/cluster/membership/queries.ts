@@ -15,11 +15,11 @@ import { Inbox } from "./inbox.ts";
 type QueryEvent = Extract<GossipEvent, { kind: "query-ack" | "query-response" | "query-done" }>;
 
 /** Unread responses. The queue is bounded, because each member sends at most an ack and a response per query. */
-type Answers = Inbox<QueryAnswer>;
+type Replies = Inbox<QueryAnswer>;
 
 /** The running queries of this member, by their numbers in the core. */
 export class RunningQueries {
-  readonly #running = new Map<number, Answers>();
+  readonly #running = new Map<number, Replies>();
   /** Responses that arrived during `begin`, before the number of the query was known. */
   #early: QueryEvent[] | undefined;
 
@@ -28,42 +28,42 @@ export class RunningQueries {
     const early: QueryEvent[] = (this.#early = []);
     try {
       const query = begin();
-      const answers = new Inbox<QueryAnswer>();
-      this.#running.set(query, answers);
+      const replies = new Inbox<QueryAnswer>();
+      this.#running.set(query, replies);
       for (const event of early) this.take(event);
-      return this.#read(query, answers, signal);
+      return this.#read(query, replies, signal);
     } finally {
       this.#early = undefined;
     }
   }
 
   take(event: QueryEvent): void {
-    const answers = this.#running.get(event.query);
-    if (answers === undefined) {
+    const replies = this.#running.get(event.query);
+    if (replies === undefined) {
       this.#early?.push(event);
       return;
     }
-    if (event.kind === "query-ack") answers.push({ kind: "ack", from: event.from });
+    if (event.kind === "query-ack") replies.push({ kind: "ack", from: event.from });
     else if (event.kind === "query-response") {
-      answers.push({ kind: "response", from: event.from, payload: event.payload });
+      replies.push({ kind: "response", from: event.from, payload: event.payload });
     } else {
-      answers.end();
+      replies.end();
       this.#running.delete(event.query);
     }
   }
 
   close(): void {
-    for (const answers of this.#running.values()) answers.end();
+    for (const replies of this.#running.values()) replies.end();
     this.#running.clear();
   }
 
   async *#read(
     query: number,
-    answers: Answers,
+    replies: Replies,
     signal: AbortSignal | undefined,
   ): AsyncGenerator<QueryAnswer, void, undefined> {
     try {
-      for await (const some of answers.read(signal)) yield* some;
+      for await (const some of replies.read(signal)) yield* some;
     } finally {
       this.#running.delete(query);
     }
@@ -96,17 +96,17 @@ export class KeyQueries {
     const primaryKeys = new Map<string, number>();
     let answered = 0;
     let failed = 0;
-    for await (const answer of this.#query({ name: keyQueryName(operation), payload }, signal)) {
-      if (answer.kind === "ack") continue;
-      const said = this.#codec.decodeSerf(answer.payload);
+    for await (const reply of this.#query({ name: keyQueryName(operation), payload }, signal)) {
+      if (reply.kind === "ack") continue;
+      const said = this.#codec.decodeSerf(reply.payload);
       answered += 1;
       if (said?.kind !== "key-response") {
         failed += 1;
-        messages.set(answer.from, "the member's response has an unknown format");
+        messages.set(reply.from, "the member's response has an unknown format");
         continue;
       }
       if (!said.ok) failed += 1;
-      if (said.text !== "") messages.set(answer.from, said.text);
+      if (said.text !== "") messages.set(reply.from, said.text);
       for (const held of said.keys) keys.set(held, (keys.get(held) ?? 0) + 1);
       const { primaryKey } = said;
       if (primaryKey !== "") primaryKeys.set(primaryKey, (primaryKeys.get(primaryKey) ?? 0) + 1);

@@ -133,13 +133,13 @@ function restore(core: Core, { snapshot }: InstallSnapshot): boolean {
   // configuration therefore covers no membership change, and this replica keeps its own configuration.
   const isKnown = configuration.voters.length > 0;
   // A sparse snapshot can end before the applied configuration, if this replica has lost the end of its log to damage.
-  const isPiece = snapshot.pieceAfter !== undefined;
-  const switches = isKnown && !(isPiece && index < core.configurationIndex);
+  const isSparse = snapshot.pieceAfter !== undefined;
+  const switches = isKnown && !(isSparse && index < core.configurationIndex);
   // A member ignores a snapshot whose configuration omits it. A replica that waits to be added
   // accepts such snapshots: the leader may send several that are older than the addition if it
   // compacts faster than it copies. A sparse snapshot is never ignored, because the leader has no other way to send its
   // entries.
-  const mayIgnore = isKnown && !isPiece && core.membership.has(core.id);
+  const mayIgnore = isKnown && !isSparse && core.membership.has(core.id);
   if (mayIgnore && !new SortedConfiguration(configuration).has(core.id)) return false;
   if (log.matches(index, term)) {
     // The log already holds these entries; only the commit index is new.

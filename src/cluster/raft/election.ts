@@ -61,7 +61,7 @@ export function campaign(core: Core, kind: CampaignKind): void {
       if (to !== from) {
         core.send({ kind: "requestPreVote", from, to, term: next, lastIndex, lastTerm });
       } else {
-        core.sendAfterAppend(answer("requestPreVoteResponse", from, to, next, false));
+        core.sendAfterAppend(voteResponse("requestPreVoteResponse", from, to, next, false));
       }
     } else if (to !== from) {
       const transfer = kind === "transfer";
@@ -69,12 +69,12 @@ export function campaign(core: Core, kind: CampaignKind): void {
       core.sendAfterAppend({ kind: "requestVote", from, to, term, ...last, transfer });
     } else {
       // The candidate's own vote counts only when it is durable.
-      core.sendAfterAppend(answer("requestVoteResponse", from, to, term, false));
+      core.sendAfterAppend(voteResponse("requestVoteResponse", from, to, term, false));
     }
   }
 }
 
-function answer<K extends "requestVoteResponse" | "requestPreVoteResponse">(
+function voteResponse<K extends "requestVoteResponse" | "requestPreVoteResponse">(
   kind: K,
   from: ReplicaId,
   to: ReplicaId,
@@ -87,7 +87,7 @@ function answer<K extends "requestVoteResponse" | "requestPreVoteResponse">(
 /** The response carries the current term, so that an outdated candidate can adopt it. */
 export function rejectVote(core: Core, message: RequestVote | RequestPreVote): void {
   const kind = `${message.kind}Response` as const;
-  core.sendAfterAppend(answer(kind, core.id, message.from, core.term, true));
+  core.sendAfterAppend(voteResponse(kind, core.id, message.from, core.term, true));
 }
 
 /**
@@ -97,7 +97,7 @@ export function rejectVote(core: Core, message: RequestVote | RequestPreVote): v
 export function answerVote(core: Core, message: RequestVote): StepResult {
   const free = core.vote === message.from || (core.vote === 0 && core.leader === 0);
   if (free && isElectable(core, message)) {
-    core.sendAfterAppend(answer("requestVoteResponse", core.id, message.from, message.term, false));
+    core.sendAfterAppend(voteResponse("requestVoteResponse", core.id, message.from, message.term, false));
     core.electionElapsedTicks = 0;
     core.vote = message.from;
   } else {
@@ -116,7 +116,7 @@ export function answerPreVote(core: Core, message: RequestPreVote): StepResult {
     core.vote === message.from ||
     (core.vote === 0 && core.leader === 0);
   if (free && isElectable(core, message)) {
-    const grant = answer("requestPreVoteResponse", core.id, message.from, message.term, false);
+    const grant = voteResponse("requestPreVoteResponse", core.id, message.from, message.term, false);
     core.sendAfterAppend(grant);
   } else {
     rejectVote(core, message);

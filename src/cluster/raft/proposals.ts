@@ -35,12 +35,12 @@ export function proposeAsLeader(
     return { kind: "refused", reason: "uncommittedLimit" };
   }
   const next = core.log.lastIndex + 1;
-  let refusal: RefusalReason | undefined;
+  let rejection: RefusalReason | undefined;
   const allowed = proposals.map((proposal, at) => {
     if (proposal.type !== ENTRY_TYPE.configuration) return proposal;
     const checked = checkChange(core, role, decodeConfigurationEntry(proposal.payload));
     if (typeof checked === "string") {
-      refusal = checked;
+      rejection = checked;
       return withFields(proposal, { type: ENTRY_TYPE.noop, payload: NOTHING });
     }
     role.pendingConfigurationIndex = next + at;
@@ -49,7 +49,7 @@ export function proposeAsLeader(
   role.uncommittedBytes += bytesOf(allowed);
   const index = core.appendOwn(allowed);
   broadcastAppend(core, role);
-  if (refusal !== undefined) return { kind: "refused", reason: refusal };
+  if (rejection !== undefined) return { kind: "refused", reason: rejection };
   return { kind: "appended", index, term: core.term };
 }
 

@@ -21,7 +21,7 @@ export function requestRead(core: Core, role: LeaderState, request: ReadRequest)
 
 function startRead(core: Core, role: LeaderState, request: ReadRequest): void {
   if (core.settings.reads === "lease") {
-    answerRead(core, request, core.log.committed);
+    respondToRead(core, request, core.log.committed);
     return;
   }
   role.reads.add(request, core.log.committed);
@@ -42,12 +42,12 @@ export function startEarlyReads(core: Core, role: LeaderState): void {
 /** Responds to the reads that a quorum has confirmed. Reads that arrived later get a new round. */
 export function answerConfirmed(core: Core, role: LeaderState): void {
   for (const read of role.reads.takeConfirmed(core.membership, core.id)) {
-    answerRead(core, read, read.index);
+    respondToRead(core, read, read.index);
   }
   if (role.reads.wantsRound) broadcastHeartbeat(core, role);
 }
 
-function answerRead(core: Core, { readId, from }: ReadRequest, index: number): void {
+function respondToRead(core: Core, { readId, from }: ReadRequest, index: number): void {
   if (from === core.id) {
     core.readStates.push({ readId, index });
   } else {

@@ -35,9 +35,9 @@ export function sendAppend(
   if (entries === "unavailable") return false;
   if (entries === "compacted") return sendSnapshot(core, progress, to);
   if (entries === "sparse") {
-    const piece = core.log.piece({ index: previousIndex, term: previousTerm });
+    const sparseSnapshot = core.log.piece({ index: previousIndex, term: previousTerm });
     // A sparse snapshot extends the follower's log, so probe with an empty append until that log is known to match.
-    if (progress.match === previousIndex) return sendSnapshot(core, progress, to, piece);
+    if (progress.match === previousIndex) return sendSnapshot(core, progress, to, sparseSnapshot);
     entries = [];
   }
   // A probe is resent after each heartbeat until the follower responds, which it does only once the entries are
@@ -66,9 +66,9 @@ export function sendAppend(
  * Returns false if the follower is inactive or no snapshot is available; its next heartbeat
  * response triggers another attempt.
  */
-function sendSnapshot(core: Core, progress: Progress, to: ReplicaId, piece?: Snapshot): boolean {
+function sendSnapshot(core: Core, progress: Progress, to: ReplicaId, sparseSnapshot?: Snapshot): boolean {
   if (!progress.recentActive) return false;
-  const snapshot = piece ?? core.log.snapshot();
+  const snapshot = sparseSnapshot ?? core.log.snapshot();
   if (snapshot === undefined) return false;
   assert(snapshot.index >= core.log.firstIndex - 1, "the log continues after the snapshot");
   progress.becomeSnapshot(snapshot.index);

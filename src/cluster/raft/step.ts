@@ -27,7 +27,7 @@ export function stepMessage(core: Core, message: Message): StepResult {
   if (message.term > core.term) {
     if (!acceptNewerTerm(core, message)) return ACCEPTED;
   } else if (message.term > 0 && message.term < core.term) {
-    answerOlderTerm(core, message);
+    handleOlderTerm(core, message);
     return ACCEPTED;
   }
   const handle = ROLES[core.role.name][message.kind] as Handler;
@@ -57,7 +57,7 @@ function acceptNewerTerm(core: Core, message: Message): boolean {
  * an older term, which would not learn the newer term from a vote request when pre-vote or check-quorum is
  * on; and a pre-candidate with an older term.
  */
-function answerOlderTerm(core: Core, message: Message): void {
+function handleOlderTerm(core: Core, message: Message): void {
   const { checkQuorum, preVote } = core.settings;
   core.emit({ kind: "staleTerm", from: message.from, term: message.term });
   if (message.kind === "requestPreVote") {

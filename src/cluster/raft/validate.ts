@@ -68,7 +68,7 @@ const CHECKS: { readonly [K in MessageKind]: Check<K> } = {
 /** Messages that may have term 0. */
 const TERMLESS: ReadonlySet<MessageKind> = new Set(["propose", "readIndex"]);
 /** Responses are accepted only from members. */
-const ANSWERS: ReadonlySet<MessageKind> = new Set([
+const RESPONSES: ReadonlySet<MessageKind> = new Set([
   "requestVoteResponse",
   "requestPreVoteResponse",
   "appendEntriesResponse",
@@ -84,7 +84,7 @@ export function reasonToRefuse(core: Core, message: Message): RefusalReason | un
   if (!isIndex(term) || (term === 0) !== TERMLESS.has(message.kind)) return "malformed";
   const reason = (CHECKS[message.kind] as (message: Message) => RefusalReason | undefined)(message);
   if (reason !== undefined) return reason;
-  if (ANSWERS.has(message.kind) && !core.membership.has(from)) return "unknownPeer";
+  if (RESPONSES.has(message.kind) && !core.membership.has(from)) return "unknownPeer";
   // Terms grow in small steps. A large jump could exhaust the range of safe integers.
   return term > core.term + limits.raftTermJumpMax ? "termTooFar" : undefined;
 }
@@ -151,8 +151,8 @@ function checkProposed(entries: readonly Entry[]): RefusalReason | undefined {
 function checkSnapshot(snapshot: Snapshot, term: number): RefusalReason | undefined {
   if (!isIndex(snapshot.index) || !isIndex(snapshot.term)) return "malformed";
   if (snapshot.index === 0 || snapshot.term === 0 || snapshot.term > term) return "brokenChain";
-  const { configuration, pieceAfter } = snapshot;
-  if (pieceAfter !== undefined && !(pieceAfter.index < snapshot.index)) return "brokenChain";
+  const { configuration, pieceAfter: snapshotAfter } = snapshot;
+  if (snapshotAfter !== undefined && !(snapshotAfter.index < snapshot.index)) return "brokenChain";
   return isUnknown(configuration) || isConfiguration(configuration)
     ? undefined
     : "badConfiguration";

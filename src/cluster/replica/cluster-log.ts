@@ -115,8 +115,8 @@ export class ClusterLog {
       resumeTrace: options.resumeTrace,
     });
     this.transactions = replica.transactions.through((propose) => (asked, call) => {
-      const refusal = gate.enter();
-      if (refusal !== undefined) return Promise.reject(refuseEarly(refusal, {}));
+      const rejection = gate.enter();
+      if (rejection !== undefined) return Promise.reject(refuseEarly(rejection, {}));
       return propose(asked, call).finally(() => gate.leave());
     });
     this.#wait = new LeaderWait(replica, clock);
@@ -142,8 +142,8 @@ export class ClusterLog {
     records: readonly RecordInput[],
     options: Pick<AppendOptions, "to" | "origin">,
   ): Promise<readonly AppendOutcome[]> {
-    const refusal = this.#enter(options, records.length);
-    if (refusal !== undefined) return records.map(() => refusal);
+    const rejection = this.#enter(options, records.length);
+    if (rejection !== undefined) return records.map(() => rejection);
     const startedAt = this.#clock.monotonic();
     const forward = (record: RecordInput): Promise<AppendOutcome> =>
       this.#withLeader(options, () => this.#attempt(record, options)).catch(problemOf);
@@ -181,10 +181,10 @@ export class ClusterLog {
     batches: readonly TargetedBatch[],
     options: AppendAllOptions = {},
   ): Promise<readonly AppendedBatch[]> {
-    const refusal = this.#replica.levels.topicsRefusal ?? this.#gate.enter();
-    if (refusal !== undefined) {
-      this.#countFailure(refusal);
-      return Promise.reject(refuseEarly(refusal, {}));
+    const rejection = this.#replica.levels.topicsRefusal ?? this.#gate.enter();
+    if (rejection !== undefined) {
+      this.#countFailure(rejection);
+      return Promise.reject(refuseEarly(rejection, {}));
     }
     const startedAt = this.#clock.monotonic();
     // The server's own state is never forwarded, because this leader decided it. On the next leader, it would displace
@@ -276,8 +276,8 @@ export class ClusterLog {
     origin?: AppendOrigin,
   ): Promise<ProducerIdentity> {
     const options = { signal, origin };
-    const refusal = this.#gate.enter();
-    if (refusal !== undefined) return Promise.reject(refusal);
+    const rejection = this.#gate.enter();
+    if (rejection !== undefined) return Promise.reject(rejection);
     const created = this.#withLeader(options, () =>
       this.#forwarder.isNeeded(options)
         ? this.#forwarder.createProducer(name, signal, origin)
@@ -292,11 +292,11 @@ export class ClusterLog {
     const timestampMs = this.#clock.now();
     // Copy the batch, because this server may lead by the next attempt and then needs the original.
     const timed = withDefaultTime(new Uint8Array(batch), timestampMs);
-    return this.#forwarder.appendBatch(timed, options).then((answer) => {
+    return this.#forwarder.appendBatch(timed, options).then((response) => {
       const settings = options.to && this.named(options.to.topic)?.settings;
       const isLeadersTime =
-        answer.duplicate || (settings !== undefined && hasAppendTimes(settings));
-      return isLeadersTime ? answer : withFields(answer, { timestampMs });
+        response.duplicate || (settings !== undefined && hasAppendTimes(settings));
+      return isLeadersTime ? response : withFields(response, { timestampMs });
     });
   }
 
@@ -310,10 +310,10 @@ export class ClusterLog {
   #enter(options: AppendOptions, count: number): ProglogError | undefined {
     // A leader of an older version could not read the forwarded append.
     const tooEarly = leaderTarget(options.to) && this.#replica.levels.topicsRefusal;
-    const refusal = tooEarly ?? this.#gate.enter(count);
-    if (refusal === undefined) return undefined;
-    this.#countFailure(refusal, count);
-    return refuseEarly(refusal, options);
+    const rejection = tooEarly ?? this.#gate.enter(count);
+    if (rejection === undefined) return undefined;
+    this.#countFailure(rejection, count);
+    return refuseEarly(rejection, options);
   }
 
   #append(
@@ -321,13 +321,13 @@ export class ClusterLog {
     options: AppendOptions,
     attempt: (options: AppendOptions) => Promise<AppendAnswer>,
   ): Promise<AppendAnswer> {
-    const refusal = this.#enter(options, 1);
-    if (refusal !== undefined) return Promise.reject(refusal);
+    const rejection = this.#enter(options, 1);
+    if (rejection !== undefined) return Promise.reject(rejection);
     const startedAt = this.#clock.monotonic();
     const span = options.span && this.#trace(options.span);
     const traced = span === undefined ? options : withFields(options, { span });
-    const answer = this.#withLeader(traced, () => attempt(traced));
-    answer.then(
+    const response = this.#withLeader(traced, () => attempt(traced));
+    response.then(
       ({ recordCount, duplicate }) => {
         this.#gate.leave();
         span?.end();
@@ -341,7 +341,7 @@ export class ClusterLog {
         this.#countFailure(error);
       },
     );
-    return answer;
+    return response;
   }
 
   #countAppended(records: number, bytes: number): void {

@@ -78,10 +78,10 @@ export class Forgetter {
     const { clock } = this.#deps;
     const untilMs = clock.monotonic() + logLimits.forgettingWaitMsMax;
     let last: Outcome | undefined;
-    for (let refusal = refusalOf(check); refusal !== undefined; refusal = refusalOf(check)) {
+    for (let rejection = rejectionOf(check); rejection !== undefined; rejection = rejectionOf(check)) {
       const isLate = clock.monotonic() >= untilMs || this.#loop.signal.aborted;
       if (last !== undefined && (isLate || (last.forgotten === 0 && last.waitsFor !== "archive")))
-        throw withReason(refusal, last, this.#deps.levels.refusal(SPARSE_LEVEL));
+        throw withReason(rejection, last, this.#deps.levels.refusal(SPARSE_LEVEL));
       if (last?.forgotten === 0) await this.#loop.pause(logLimits.forgettingBusyPauseMs);
       last = await this.#loop.run(() => this.#pass(1));
     }
@@ -128,7 +128,7 @@ export class Forgetter {
   }
 }
 
-function refusalOf(check: () => void): ProglogError | undefined {
+function rejectionOf(check: () => void): ProglogError | undefined {
   try {
     check();
     return undefined;
@@ -139,16 +139,16 @@ function refusalOf(check: () => void): ProglogError | undefined {
 }
 
 function withReason(
-  refusal: ProglogError,
+  rejection: ProglogError,
   { waiting, waitsFor }: Outcome,
-  levelRefusal: ProglogError | undefined,
+  levelRejection: ProglogError | undefined,
 ): ProglogError {
-  if (waitsFor === undefined) return refusal;
+  if (waitsFor === undefined) return rejection;
   const until =
     waitsFor === "archive"
       ? "the archive has erased them; check the archive status"
-      : `the log has feature level ${SPARSE_LEVEL} (${levelRefusal?.message ?? "this server no longer leads"})`;
-  const { code, details, notAppended } = refusal;
-  const message = `${refusal.message}. The records of ${waiting} ranges have been removed, but those ranges count toward the limit until ${until}`;
+      : `the log has feature level ${SPARSE_LEVEL} (${levelRejection?.message ?? "this server no longer leads"})`;
+  const { code, details, notAppended } = rejection;
+  const message = `${rejection.message}. The records of ${waiting} ranges have been removed, but those ranges count toward the limit until ${until}`;
   return new ProglogError(code, message, { details, notAppended });
 }

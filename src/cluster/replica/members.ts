@@ -45,8 +45,8 @@ export class Members {
    */
   async addLearner(member: ConfigurationMember): Promise<void> {
     if (this.#all().some(({ replicaId }) => replicaId === member.replicaId)) return;
-    for (const old of this.#namesakes(member)) this.#refuseAlive(old);
-    this.#refuseTooMany(member);
+    for (const old of this.#namesakes(member)) this.#rejectAlive(old);
+    this.#rejectTooMany(member);
     await this.#change([{ kind: "addLearner", member }]);
   }
 
@@ -58,7 +58,7 @@ export class Members {
     const isComplete = !this.#learners.mayBeIncomplete || (await this.#learners.ping(replicaId));
     const { learners } = this.#consensus.configuration;
     const member = learners.find((learner) => learner.replicaId === replicaId);
-    if (member === undefined) throw refused(`replica ${replicaId} is not a learner`);
+    if (member === undefined) throw configurationError(`replica ${replicaId} is not a learner`);
     if (!this.keepsPace(replicaId)) {
       throw new ProglogError(
         "UNAVAILABLE",
@@ -72,7 +72,7 @@ export class Members {
       );
     }
     const old = this.#namesakes(member);
-    for (const namesake of old) this.#refuseAlive(namesake);
+    for (const namesake of old) this.#rejectAlive(namesake);
     await this.#change([
       { kind: "addVoter", member },
       ...old.map((namesake) => ({ kind: "remove", member: namesake }) as const),
@@ -170,30 +170,30 @@ export class Members {
   /**
    * A joint configuration may list every member twice, and every replica must be able to store it.
    */
-  #refuseTooMany(added: ConfigurationMember): void {
+  #rejectTooMany(added: ConfigurationMember): void {
     const voters = [...this.#all(), added];
     const joint = { voters, votersOutgoing: voters, learners: [], learnersNext: [] };
     const { length } = encodeConfiguration(withFields(joint, { autoLeave: false }));
     if (voters.length > raftLimits.raftMembersMax) {
-      throw refused(`${voters.length} members are more than a cluster can have; the limit is ${raftLimits.raftMembersMax}`);
+      throw configurationError(`${voters.length} members are more than a cluster can have; the limit is ${raftLimits.raftMembersMax}`);
     }
     if (length <= logLimits.configurationBytesMax) return;
-    throw refused(
+    throw configurationError(
       `the list of ${voters.length} members takes more than ${logLimits.configurationBytesMax / 2} bytes: use shorter names`,
     );
   }
 
-  #refuseAlive({ replicaId, name }: ConfigurationMember): void {
+  #rejectAlive({ replicaId, name }: ConfigurationMember): void {
     const missedMs = this.missedMs(replicaId);
     if (missedMs >= limits.replacedSilentMs) return;
     // The message omits the elapsed time, so that repeated rejections have the same text.
-    throw refused(
+    throw configurationError(
       `another replica with the name ${name} may still be running; it is replaced after the leader has ` +
         `received no message from it for ${limits.replacedSilentMs / 1_000} s`,
     );
   }
 }
 
-function refused(message: string): ProglogError {
+function configurationError(message: string): ProglogError {
   return new ProglogError("CONFIGURATION", message);
 }

@@ -46,7 +46,7 @@ export interface PeerEntriesDeps {
 }
 
 /** The fetched entries; undefined after a timeout, if they are not consecutive, or on `close`. */
-type Answer = readonly Entry[] | undefined;
+type FetchResult = readonly Entry[] | undefined;
 
 /** The response of a replica whose log starts after the first requested entry. Compare it by object identity. */
 export const DELETED: readonly Entry[] = [];
@@ -57,11 +57,11 @@ const PING_INDEX = 0;
 export class PeerEntries {
   readonly #deps: PeerEntriesDeps;
   /** Keyed by request number. Each caller has at most one pending request per replica. */
-  readonly #openRequests = new Map<number, (answer: Answer) => void>();
+  readonly #openRequests = new Map<number, (response: FetchResult) => void>();
   #requests = 0;
   #isClosed = false;
   /** The voters that have responded to a ping, and whether the others have been silent for long enough. */
-  #answering = { voters: [] as ConfigurationMember[], hasWaitedForSilent: false, atMs: -Infinity };
+  #responsive = { voters: [] as ConfigurationMember[], hasWaitedForSilent: false, atMs: -Infinity };
   /** The time at which each unresponsive voter first missed a ping. */
   #silentSinceMs = new Map<ReplicaId, number>();
   /** Sets the timeout for lost entries. Their size is unknown, so this doubles with each timeout. */
@@ -91,7 +91,7 @@ export class PeerEntries {
   }
 
   take(message: PeerMessage): void {
-    if (message.kind === "fetchEntries") void this.#answer(message);
+    if (message.kind === "fetchEntries") void this.#respond(message);
     else if (message.kind === "fetchedEntries") this.#received(message);
   }
 
@@ -101,17 +101,17 @@ export class PeerEntries {
   }
 
   /** Sends one request. The timeout grows with the expected `bytes`, so that they can cross a slow link. */
-  ask(to: ReplicaId, fromIndex: number, toIndex: number, bytes: number): Promise<Answer> {
+  ask(to: ReplicaId, fromIndex: number, toIndex: number, bytes: number): Promise<FetchResult> {
     const { peers, name: log, replicaId: from, clock } = this.#deps;
     if (this.#isClosed) return Promise.resolve(undefined);
     const seconds = Math.min(bytes, baseLimits.largeEntryBytesMax) / limits.repairBytesPerSecondMin;
     const timeoutMs = limits.repairTimeoutMs + 1_000 * Math.max(0, Math.floor(seconds));
     const request = ++this.#requests;
     return new Promise((resolve) => {
-      const end = (answer: Answer): void => {
+      const end = (response: FetchResult): void => {
         cancel();
         this.#openRequests.delete(request);
-        resolve(answer);
+        resolve(response);
       };
       const cancel = clock.after(timeoutMs, () => end(undefined));
       this.#openRequests.set(request, end);
@@ -140,30 +140,30 @@ export class PeerEntries {
       )
         return this.#fromAnyWithoutBarrier({ from, to });
     }
-    const { voters, hasWaitedForSilent } = await this.#findAnswering();
+    const { voters, hasWaitedForSilent } = await this.#findResponsive();
     let found: ReplicaEntries | undefined;
     let end = to;
-    let hasAllAnswers = true;
+    let hasAllResponses = true;
     // The leader is asked first, because the loop can end early, and the request makes the archive's writer on the
     // leader check the pack (`doubt`).
     const rankOf = ({ replicaId }: ConfigurationMember): number =>
       Number(replicaId !== consensus.leader);
     for (const { replicaId, name: server } of voters.toSorted((a, b) => rankOf(a) - rankOf(b))) {
-      const answer = await this.ask(replicaId, end, from, this.#expectedBytes);
-      hasAllAnswers &&= answer !== undefined;
-      const [first, ...rest] = answer ?? [];
+      const response = await this.ask(replicaId, end, from, this.#expectedBytes);
+      hasAllResponses &&= response !== undefined;
+      const [first, ...rest] = response ?? [];
       if (first === undefined) continue;
       found = { server, entries: [first, ...rest] };
       end = Math.max(first.index, from);
       if (end === from) break;
     }
-    if (end === from || (hasAllAnswers && hasWaitedForSilent)) {
+    if (end === from || (hasAllResponses && hasWaitedForSilent)) {
       // The other replica may have rewritten its segment without removed records. This one must have
       // applied those removals first, or it would serve the emptied batches as records.
       if (found !== undefined) await this.#readBarrier();
       return found;
     }
-    throw this.#unanswered(!hasAllAnswers);
+    throw this.#noResponseError(!hasAllResponses);
   }
 
   /**
@@ -175,16 +175,16 @@ export class PeerEntries {
    * that the entries are lost, and they may be sent to followers but not read as records (`needs: Infinity`).
    */
   async #fromAnyWithoutBarrier({ from, to }: IndexRange): Promise<ReplicaEntries> {
-    let hasAllAnswers = true;
-    const answers = this.#otherVoters().map(async ({ replicaId, name: server }) => {
-      const answer = await this.ask(replicaId, to, from, this.#expectedBytes);
-      hasAllAnswers &&= answer !== undefined;
-      const [first, ...rest] = answer ?? [];
-      if (first === undefined || first.index > from) throw this.#unanswered(false);
+    let hasAllResponses = true;
+    const responses = this.#otherVoters().map(async ({ replicaId, name: server }) => {
+      const response = await this.ask(replicaId, to, from, this.#expectedBytes);
+      hasAllResponses &&= response !== undefined;
+      const [first, ...rest] = response ?? [];
+      if (first === undefined || first.index > from) throw this.#noResponseError(false);
       return { server, entries: [first, ...rest] as const, needs: Infinity };
     });
-    const found = await Promise.any(answers).catch(() => undefined);
-    if (found === undefined) throw this.#unanswered(!hasAllAnswers);
+    const found = await Promise.any(responses).catch(() => undefined);
+    if (found === undefined) throw this.#noResponseError(!hasAllResponses);
     return found;
   }
 
@@ -197,7 +197,7 @@ export class PeerEntries {
     }
   }
 
-  #unanswered(needsMoreTime: boolean): ProglogError {
+  #noResponseError(needsMoreTime: boolean): ProglogError {
     if (needsMoreTime) {
       const grownBytes = 2 * this.#expectedBytes + limits.repairBytesPerSecondMin;
       this.#expectedBytes = Math.min(grownBytes, baseLimits.largeEntryBytesMax);
@@ -220,27 +220,27 @@ export class PeerEntries {
   /**
    * Pings the other voters. The result is cached, so that a server that is down does not cost a timeout per request.
    */
-  async #findAnswering(): Promise<{
+  async #findResponsive(): Promise<{
     voters: readonly ConfigurationMember[];
     hasWaitedForSilent: boolean;
   }> {
     const { clock } = this.#deps;
-    const ageMs = clock.monotonic() - this.#answering.atMs;
-    if (ageMs < limits.pingKeptMs) return this.#answering;
+    const ageMs = clock.monotonic() - this.#responsive.atMs;
+    if (ageMs < limits.pingKeptMs) return this.#responsive;
     // Catch up first, because a lagging replica may not know the current voters.
     await this.#readBarrier();
     const others = this.#otherVoters();
-    const answers = await Promise.all(others.map((voter) => this.ping(voter.replicaId)));
+    const responses = await Promise.all(others.map((voter) => this.ping(voter.replicaId)));
     const atMs = clock.monotonic();
     // A voter may have been up while no pings were sent, so restart the silence timers after a long pause.
     if (ageMs > limits.silentVoterWaitMs) this.#silentSinceMs.clear();
-    const silent = others.filter((_, at) => !answers[at]).map((voter) => voter.replicaId);
+    const silent = others.filter((_, at) => !responses[at]).map((voter) => voter.replicaId);
     this.#silentSinceMs = new Map(silent.map((id) => [id, this.#silentSinceMs.get(id) ?? atMs]));
     // True without silent voters, because the maximum of nothing is -Infinity.
     const hasWaitedForSilent =
       atMs - Math.max(...this.#silentSinceMs.values()) >= limits.silentVoterWaitMs;
-    this.#answering = { voters: others.filter((_, at) => answers[at]), hasWaitedForSilent, atMs };
-    return this.#answering;
+    this.#responsive = { voters: others.filter((_, at) => responses[at]), hasWaitedForSilent, atMs };
+    return this.#responsive;
   }
 
   #received({ request, entries, isDeleted }: FetchedEntries): void {
@@ -256,7 +256,7 @@ export class PeerEntries {
   }
 
   /** Returns only committed entries, read from disk with verified checksums. */
-  async #answer({ from: to, to: from, request, fromIndex, toIndex }: FetchEntries): Promise<void> {
+  async #respond({ from: to, to: from, request, fromIndex, toIndex }: FetchEntries): Promise<void> {
     const { name, peers } = this.#deps;
     if (fromIndex === PING_INDEX && this.isIncomplete) return;
     const isForLost = toIndex < fromIndex;

@@ -331,13 +331,13 @@ export class Repair {
     let bytes = 0;
     for (const range of [...log.repairs.damage, ...log.repairs.hiddenDamage])
       bytes += range.endPosition - range.position;
-    const answer =
+    const response =
       typeof source === "function"
         ? source(fromIndex, toIndex)
         : peerEntries.ask(source, fromIndex, toIndex, bytes);
     return new Promise((resolve, reject) => {
       this.#endFetch = resolve;
-      answer.then((entries = []) => {
+      response.then((entries = []) => {
         if (entries === DELETED || entries.some(isSkip)) this.#lacking = source;
         resolve(entries);
       }, reject);

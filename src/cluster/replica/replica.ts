@@ -139,9 +139,9 @@ export class Replica implements AsyncDisposable {
       producers,
       propose: (asked, call) => appends.changeTransaction(asked, call),
     });
-    const levelRefusal = (): ProglogError | undefined => levels.refusal(COMPACTION_LEVEL);
+    const levelRejection = (): ProglogError | undefined => levels.refusal(COMPACTION_LEVEL);
     const compaction = (this.compaction = new Compaction(
-      { log, consensus, appends, levelRefusal, clock, random, observer, schedule, jobs },
+      { log, consensus, appends, levelRefusal: levelRejection, clock, random, observer, schedule, jobs },
       options.compaction,
     ));
     this.retention = new Retention({

@@ -77,10 +77,10 @@ async function loadLetters(
 export function DeadLetters(props: ListProps): VNode {
   const { topic, may, suffix, confirm } = props;
   const { deadTopic, deadRecords } = topic;
-  const ofLetters = may.get(deadTopic);
-  const mayRead = ofLetters?.consume === true;
+  const deadTopicPermissions = may.get(deadTopic);
+  const mayRead = deadTopicPermissions?.consume === true;
   const mayRedrive =
-    may.get(topic.topic)?.changeGroups === true && ofLetters?.changeGroups === true;
+    may.get(topic.topic)?.changeGroups === true && deadTopicPermissions?.changeGroups === true;
   const source = (
     <>
       {" "}
@@ -109,7 +109,7 @@ export function DeadLetters(props: ListProps): VNode {
   };
   const actions = (
     <>
-      {ofLetters?.administer && (
+      {deadTopicPermissions?.administer && (
         <Button kind="quiet" icon="trash" onClick={() => setDeleting(true)}>
           Delete all
         </Button>

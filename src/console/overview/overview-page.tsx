@@ -86,7 +86,7 @@ function Health({ status: { warnings } }: { readonly status: ServerStatus }): VN
   );
 }
 
-const OF_GROUPS: ReadonlySet<string> = new Set([
+const GROUP_WARNING_CODES: ReadonlySet<string> = new Set([
   "consumer-stuck",
   "keys-stuck",
   "handler-slow",
@@ -115,7 +115,7 @@ function Warnings({ status }: { readonly status: ServerStatus }): VNode {
             </strong>
             <p class="muted">{withCommands(withControls(printable(advice)))}</p>
           </div>
-          {OF_GROUPS.has(code) && (
+          {GROUP_WARNING_CODES.has(code) && (
             <a class="button small not-on-phone" href={hrefOf("/groups")}>
               Show groups
             </a>

@@ -64,7 +64,7 @@ export class RecordFeed {
   onChange: (state: FeedState) => void = () => undefined;
   readonly #options: FeedOptions;
   #running: AbortController | undefined;
-  #hasAnswer = false;
+  #hasResponse = false;
   #hasDropped = false;
   #gaps = 0;
 
@@ -145,9 +145,9 @@ export class RecordFeed {
       item !== gap ? [item] : newestFirst ? added : added.toReversed(),
     );
     let head = gap.kind === "newer" && size === 0 ? end : state.head;
-    if (!this.#hasAnswer && this.#options.anchor === undefined) head = end;
-    else if (!this.#hasAnswer) items.unshift(newerGap(end));
-    this.#hasAnswer = true;
+    if (!this.#hasResponse && this.#options.anchor === undefined) head = end;
+    else if (!this.#hasResponse) items.unshift(newerGap(end));
+    this.#hasResponse = true;
     if (items.length > limits.recordRowsMax && gap.kind === "older") {
       items = this.#withoutNewest(items, head);
       head = undefined;

@@ -38,7 +38,7 @@ function poll<T>(load: Load<T>, everyMs: number, report: (polled: Polled<T>) => 
     const signal = AbortSignal.any([own.signal, AbortSignal.timeout(limits.pollTimeoutMs)]);
     const beganMs = performance.now();
     const polled = await load(signal, data).then(
-      (answer): Polled<T> => ({ data: answer, error: undefined }),
+      (response): Polled<T> => ({ data: response, error: undefined }),
       (caught: unknown): Polled<T> => ({ data, error: ProglogError.from(caught, "INTERNAL") }),
     );
     if (own.signal.aborted) return;

@@ -15,7 +15,7 @@ export const isVisible: StateStore<boolean> = new StateStore(!document.hidden);
 document.addEventListener("visibilitychange", () => isVisible.set(!document.hidden));
 
 /** Whether this is a proxy's response for a server that is down. The server's own errors are JSON. */
-function isOfProxy({ status, headers }: Response): boolean {
+function isProxyError({ status, headers }: Response): boolean {
   return status >= 502 && status <= 504 && headers.get("content-type")?.includes("json") !== true;
 }
 
@@ -63,10 +63,10 @@ export function signOut(): void {
   needsPassword.set(true);
 }
 
-let answers = 0;
+let responseCount = 0;
 
 async function watchedFetch(input: RequestInfo | URL, init?: RequestInit): Promise<Response> {
-  const answersBefore = answers;
+  const responseCountBefore = responseCount;
   try {
     const sent = authorization;
     const headers = new Headers(init?.headers);
@@ -74,14 +74,14 @@ async function watchedFetch(input: RequestInfo | URL, init?: RequestInit): Promi
     const response = await fetch(input, { ...init, headers });
     const isAsked = response.headers.get("www-authenticate")?.startsWith("Password") === true;
     if (isAsked && sent === authorization) signOut();
-    answers += 1;
-    isReachable.set(!isOfProxy(response));
+    responseCount += 1;
+    isReachable.set(!isProxyError(response));
     return response;
   } catch (error) {
     const name = error instanceof DOMException ? error.name : "";
     // A timeout is not an outage if the server responded to other requests: this one may have been waiting for a
     // leader.
-    const isOnlySlow = name === "TimeoutError" && answers > answersBefore;
+    const isOnlySlow = name === "TimeoutError" && responseCount > responseCountBefore;
     if (name !== "AbortError" && !isOnlySlow) isReachable.set(false);
     throw error;
   }
@@ -91,10 +91,10 @@ async function watchedFetch(input: RequestInfo | URL, init?: RequestInit): Promi
 export const log: HttpLog = connect(location.origin, { fetch: watchedFetch, attemptsMax: 1 });
 
 /** Reads a route of the schema registry. */
-export async function askRegistry<Answer>(path: string, signal: AbortSignal): Promise<Answer> {
+export async function askRegistry<Result>(path: string, signal: AbortSignal): Promise<Result> {
   try {
     const response = await watchedFetch(path, { signal, cache: "no-store" });
-    return registryJson({ status: response.status, body: await response.text() }) as Answer;
+    return registryJson({ status: response.status, body: await response.text() }) as Result;
   } catch (caught) {
     throw ProglogError.from(caught, "UNAVAILABLE");
   }

@@ -83,8 +83,8 @@ export function usePermissions(
 ): Polled<ReadonlyMap<string, TopicPermissions>> {
   const topics = names.filter(isTopicName);
   const load = async (signal: AbortSignal): Promise<ReadonlyMap<string, TopicPermissions>> => {
-    const answer = await log.permissions({ topics, signal });
-    return new Map(answer.topics.map((each) => [each.topic, each]));
+    const response = await log.permissions({ topics, signal });
+    return new Map(response.topics.map((each) => [each.topic, each]));
   };
   return usePoll(topics.length === 0 ? undefined : topics.join(), load, limits.permissionsPollMs);
 }

@@ -70,7 +70,7 @@ export function Schemas({ topic }: { readonly topic: TopicInfo }): VNode {
   return (
     <>
       <Problem error={error} />
-      <Refusals topic={topic.name} />
+      <Rejections topic={topic.name} />
       {data?.map((each) => (
         <Versions key={each.name} {...each} isValidated={validated.includes(each.part)} />
       ))}
@@ -89,7 +89,7 @@ export function Schemas({ topic }: { readonly topic: TopicInfo }): VNode {
   );
 }
 
-const REFUSAL_COLUMNS: readonly Column<Refusal>[] = [
+const REJECTION_COLUMNS: readonly Column<Refusal>[] = [
   { title: "Reason", cell: ({ reason }) => <span class="refusal">{sentence(reason)}</span> },
   countColumn("Count", ({ count }) => count, { width: "xs" }),
   {
@@ -100,7 +100,7 @@ const REFUSAL_COLUMNS: readonly Column<Refusal>[] = [
   },
 ];
 
-function Refusals({ topic }: { readonly topic: string }): VNode | null {
+function Rejections({ topic }: { readonly topic: string }): VNode | null {
   const { data, error } = usePoll(topic, (signal) => log.refusals(topic, { signal }));
   // A leader running an older release does not support this call, so `UNKNOWN_METHOD` is not shown as an error.
   if (!data?.refusals.length)
@@ -109,7 +109,7 @@ function Refusals({ topic }: { readonly topic: string }): VNode | null {
     <Card title="Rejected records" note="Recent validation errors on the current leader">
       <Table
         label="Rejected records"
-        columns={REFUSAL_COLUMNS}
+        columns={REJECTION_COLUMNS}
         rows={data.refusals}
         keyOf={({ reason }) => reason}
       />

@@ -108,7 +108,7 @@ export class GroupAdmin {
   ): Promise<Answered<"readers">> {
     return this.#withSources(access, async ({ all, damage, areCurrent }) => {
       const topics = [...new Set(names)].flatMap((name) => this.#options.topics.named(name) ?? []);
-      const answer = await listReaders(all, topics);
+      const response = await listReaders(all, topics);
       if (!areCurrent()) throw notCoordinating();
       const isVisible = ({ topic, group }: RetentionHold): boolean =>
         access?.allowsToSee({ topics: [[topic]], owner: "", isTaken: true }) !== false &&
@@ -117,7 +117,7 @@ export class GroupAdmin {
         .flatMap(({ name }) => this.#options.holds().get(name) ?? [])
         .filter(isVisible);
       return {
-        ...answer,
+        ...response,
         ...(holds.length > 0 && { holds }),
         ...(damage && { problem: damage.message }),
       };
@@ -138,15 +138,15 @@ export class GroupAdmin {
       if (source !== undefined) return source[command](request);
       const isListed = (name: string): boolean =>
         all.some((each) => each.has(name) && each.isListed(name));
-      const refusal = access?.groupRefusal(group, undefined);
-      throw refusal ?? damage ?? unknownGroup(group, namesIn(all), isListed);
+      const rejection = access?.groupRefusal(group, undefined);
+      throw rejection ?? damage ?? unknownGroup(group, namesIn(all), isListed);
     });
   }
 
-  async #withSources<Answer>(
+  async #withSources<Result>(
     access: CallAccess | undefined,
-    work: (sources: Sources) => Promise<Answer>,
-  ): Promise<Answer> {
+    work: (sources: Sources) => Promise<Result>,
+  ): Promise<Result> {
     const { topics, kafka, consumers, fence, decodeAssignment, hasGate } = this.#options;
     // Searches must end before a forwarding server times out, so that offsets do not change after it reports a timeout.
     const searchEndMs = performance.now() + baseLimits.controlTimeoutMs * SEARCH_TIME_FRACTION;

@@ -250,8 +250,8 @@ export class ConsumerSource implements GroupSource {
   #permittedTopics(name: string): readonly string[] {
     const visible = this.#visibleTopics(name);
     const decisive = visible.length > 0 ? visible : [...this.#table.topicsOf(name)];
-    const refusal = this.#command.access?.groupRefusal(name, claimsOf(decisive));
-    if (refusal !== undefined) throw refusal;
+    const rejection = this.#command.access?.groupRefusal(name, claimsOf(decisive));
+    if (rejection !== undefined) throw rejection;
     if (visible.length === 0) throw unknownGroup(name);
     return visible;
   }

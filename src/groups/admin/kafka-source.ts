@@ -201,8 +201,8 @@ export class KafkaSource implements GroupSource {
 
   /** Rejects unless the group exists and the client may use it. */
   async #permitted(name: string): Promise<GroupDescription> {
-    const refusal = await this.#coordinator.refusalToRead(name, this.#command.access);
-    if (refusal !== undefined) throw refusal;
+    const rejection = await this.#coordinator.refusalToRead(name, this.#command.access);
+    if (rejection !== undefined) throw rejection;
     if (this.#coordinator.table !== this.#table) throw notCoordinating();
     const group = this.has(name) ? this.#coordinator.describe(name) : undefined;
     if (group === undefined) throw unknownGroup(name);

@@ -17,8 +17,8 @@ export function authorizing(gate: Gate, connections: GrpcConnections): Intercept
     const permission = permissionOfMethod(path);
     const access = gate.accessOf(beginning?.caller, permission, path);
     // Topics and groups are not in the headers, so the handlers check the permissions for them.
-    const refusal = access.refusalAtStart();
-    if (refusal !== undefined) return new RefusedCall(call, refusal);
+    const rejection = access.refusalAtStart();
+    if (rejection !== undefined) return new RejectedCall(call, rejection);
     if (beginning !== undefined) beginning.access = access;
     if (beginning === undefined || permission === undefined || permission.scope === "none") {
       return call;
@@ -40,17 +40,17 @@ function statusOf(error: ProglogError): Status {
 }
 
 /** Rejects the call immediately, without calling its handler. */
-class RefusedCall extends InterceptedCall {
-  readonly #refusal: ProglogError;
+class RejectedCall extends InterceptedCall {
+  readonly #rejection: ProglogError;
 
-  constructor(next: Next, refusal: ProglogError) {
+  constructor(next: Next, rejection: ProglogError) {
     super(next);
-    this.#refusal = refusal;
+    this.#rejection = rejection;
   }
 
   override start(): void {
     super.start(undefined);
-    super.sendStatus(statusOf(this.#refusal));
+    super.sendStatus(statusOf(this.#rejection));
   }
 }
 
@@ -62,7 +62,7 @@ class RecheckedCall extends InterceptedCall {
   readonly #access: CallAccess;
   /** True for methods that append no records, including operators' changes. */
   readonly #appendsNothing: boolean;
-  #isRefused = false;
+  #isRejected = false;
 
   constructor(next: Next, access: CallAccess, appendsNothing: boolean) {
     super(next);
@@ -71,30 +71,30 @@ class RecheckedCall extends InterceptedCall {
   }
 
   override onReceiveMessage(message: unknown): void {
-    if (!this.#refuses("asked")) super.onReceiveMessage(message);
+    if (!this.#rejectIfRevoked("asked")) super.onReceiveMessage(message);
   }
 
   override onReceiveHalfClose(): void {
-    if (!this.#isRefused) super.onReceiveHalfClose();
+    if (!this.#isRejected) super.onReceiveHalfClose();
   }
 
   override sendMessage(message: Buffer, callback: () => void): void {
-    if (this.#appendsNothing && this.#refuses("answered")) return;
+    if (this.#appendsNothing && this.#rejectIfRevoked("answered")) return;
     super.sendMessage(message, callback);
   }
 
   override sendStatus(sent: Status): void {
-    if (!this.#isRefused) super.sendStatus(sent);
+    if (!this.#isRejected) super.sendStatus(sent);
   }
 
-  #refuses(stage: Stage): boolean {
-    const refusal = this.#access.refusalAfterWait();
-    if (refusal === undefined) return false;
-    this.#isRefused = true;
+  #rejectIfRevoked(stage: Stage): boolean {
+    const rejection = this.#access.refusalAfterWait();
+    if (rejection === undefined) return false;
+    this.#isRejected = true;
     // When the response is ready, the request has been carried out. An operator's request may have changed something,
     // so `notAppended` must not be set.
-    const { code, message } = refusal;
-    const reported = stage === "asked" ? refusal : new ProglogError(code, message);
+    const { code, message } = rejection;
+    const reported = stage === "asked" ? rejection : new ProglogError(code, message);
     super.sendStatus(statusOf(reported));
     return true;
   }

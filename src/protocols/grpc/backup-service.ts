@@ -50,9 +50,9 @@ export class BackupService {
 
   async #serve(call: Call): Promise<void> {
     const subject = subjectOf(call);
-    const refusal = this.#stopped ?? this.#refusalOf(subject);
-    if (refusal !== undefined) {
-      call.emit("error", this.#statusOf(refusal, call));
+    const rejection = this.#stopped ?? this.#rejectionOf(subject);
+    if (rejection !== undefined) {
+      call.emit("error", this.#statusOf(rejection, call));
       return;
     }
     const ended = new AbortController();
@@ -72,7 +72,7 @@ export class BackupService {
     try {
       for await (const bytes of requestsOf(call, ended.signal)) {
         const request = decodeBackupRequest(bytes);
-        for await (const response of this.#answer(request, ended.signal)) {
+        for await (const response of this.#responsesTo(request, ended.signal)) {
           await send(call, response, ended.signal);
         }
       }
@@ -82,7 +82,7 @@ export class BackupService {
     }
   }
 
-  #refusalOf(subject: string): ProglogError | undefined {
+  #rejectionOf(subject: string): ProglogError | undefined {
     const { backupsMax, backupsPerSubjectMax } = limits;
     const isOwn = this.#running.of(subject) >= backupsPerSubjectMax;
     if (!isOwn && this.#running.total < backupsMax) return undefined;
@@ -91,7 +91,7 @@ export class BackupService {
     return reported(this.#observer, limitError("backups", message), subject);
   }
 
-  async *#answer(request: BackupRequest, signal: AbortSignal): AsyncGenerator<BackupResponse> {
+  async *#responsesTo(request: BackupRequest, signal: AbortSignal): AsyncGenerator<BackupResponse> {
     const control = this.#control;
     if (request.kind === "barrier") {
       const state = await control.barrier(signal);

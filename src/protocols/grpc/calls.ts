@@ -30,12 +30,12 @@ export function statusWith(observer: Observer): StatusOf {
   };
 }
 
-type Answer = (request: Buffer, call: UnaryCall) => Promise<Buffer> | Buffer;
+type UnaryHandler = (request: Buffer, call: UnaryCall) => Promise<Buffer> | Buffer;
 
 /** Creates the handler of a unary method. A thrown error becomes the status of the call. */
-export function unary(statusOf: StatusOf, answer: Answer): handleUnaryCall<Buffer, Buffer> {
+export function unary(statusOf: StatusOf, handle: UnaryHandler): handleUnaryCall<Buffer, Buffer> {
   return unaryCounted(statusOf, async (request, call) =>
-    counted(call, await answer(request, call)),
+    counted(call, await handle(request, call)),
   );
 }
 
@@ -46,21 +46,21 @@ export function counted(call: UnaryCall, bytes: Buffer): Buffer {
 }
 
 /** Like `unary`, for a method that calls `counted` itself. */
-export function unaryCounted(statusOf: StatusOf, answer: Answer): handleUnaryCall<Buffer, Buffer> {
+export function unaryCounted(statusOf: StatusOf, handle: UnaryHandler): handleUnaryCall<Buffer, Buffer> {
   return (call, callback) => {
-    void reply(statusOf, answer, call, callback);
+    void reply(statusOf, handle, call, callback);
   };
 }
 
 async function reply(
   statusOf: StatusOf,
-  answer: Answer,
+  handle: UnaryHandler,
   call: UnaryCall,
   callback: sendUnaryData<Buffer>,
 ): Promise<void> {
   let bytes: Buffer;
   try {
-    bytes = await answer(call.request, call);
+    bytes = await handle(call.request, call);
   } catch (caught) {
     callback(statusOf(caught, call));
     return;
@@ -76,7 +76,7 @@ async function reply(
 export function unaryInSteps<T>(
   statusOf: StatusOf,
   ask: (request: Buffer, call: UnaryCall) => Promise<T>,
-  encode: (answer: T) => Buffer,
+  encode: (result: T) => Buffer,
 ): handleUnaryCall<Buffer, Buffer> {
   return (call, callback) => {
     const fail = (caught: unknown): void => callback(statusOf(caught, call));
@@ -87,10 +87,10 @@ export function unaryInSteps<T>(
       fail(caught);
       return;
     }
-    const reply = (answer: T): void => {
+    const reply = (handle: T): void => {
       let bytes: Buffer;
       try {
-        bytes = encode(answer);
+        bytes = encode(handle);
       } catch (caught) {
         fail(caught);
         return;

@@ -24,7 +24,7 @@ export class ClusterService {
 
   /** The implementation of `CLUSTER_METHODS` for `server.addService`. */
   handlers(): Handlers {
-    return mapMethods((name) => this.#answering(name));
+    return mapMethods((name) => this.#handlerFor(name));
   }
 
   /** Rejects further changes. `GetStatus` is still served. */
@@ -32,7 +32,7 @@ export class ClusterService {
     this.#stopped = error;
   }
 
-  #answering<Name extends ControlMethodName>(name: Name): Handlers[Name] {
+  #handlerFor<Name extends ControlMethodName>(name: Name): Handlers[Name] {
     const { decodeRequest, encodeResponse } = CONTROL_METHODS[name];
     return unary(this.#statusOf, async (bytes, call) => {
       if (this.#stopped !== undefined && name !== "GetStatus") throw this.#stopped;

@@ -218,12 +218,12 @@ export class GrpcConnection {
     if (session === undefined || session.destroyed) return;
     const asked = { atMs: nowMs };
     this.#pinged = asked;
-    const answered = (): void => {
+    const onAcknowledged = (): void => {
       if (this.#pinged === asked) this.#pinged = undefined;
       // The ping acknowledgement must not count as activity, or another ping would follow.
       this.#last = this.#traffic();
     };
-    if (!session.ping(answered)) this.#pinged = undefined;
+    if (!session.ping(onAcknowledged)) this.#pinged = undefined;
   }
 }
 

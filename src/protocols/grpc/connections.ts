@@ -55,7 +55,7 @@ export class GrpcConnections {
   #accepting: GrpcConnection | undefined;
   #beginning: OpenCall | undefined;
   /** The time of the last log line about a rejected call. */
-  #refusedAtMs = -Infinity;
+  #rejectedAtMs = -Infinity;
   #injector: ConnectionInjector | undefined;
   #cancelTimer: (() => void) | undefined;
   #closed = false;
@@ -99,7 +99,7 @@ export class GrpcConnections {
     const caller = this.#gate?.callerOf(socket);
     const account = this.#meter.open((reason) => {
       reportLimit(this.#observer, "call_memory", connection.subject);
-      this.#refuse(connection, reason);
+      this.#reject(connection, reason);
     }, caller?.subject);
     const connection: GrpcConnection = new GrpcConnection(socket, caller, account);
     this.#connections.add(connection);
@@ -156,7 +156,7 @@ export class GrpcConnections {
       flags: number,
       rawHeaders: readonly string[],
     ): void => {
-      refuseCompression(stream, headers);
+      rejectCompression(stream, headers);
       limitDeadline(headers);
       try {
         for (const listener of library) listener.call(http2, stream, headers, flags, rawHeaders);
@@ -238,7 +238,7 @@ export class GrpcConnections {
     // `close` is emitted once, and `once` would create two more functions for each call.
     stream.on("close", () => this.#end(call));
     if (!call.isRefused) return true;
-    this.#logRefused(connection);
+    this.#logRejected(connection);
     // REFUSED_STREAM guarantees that nothing was processed, so the client may retry (RFC 9113,
     // section 8.7).
     stream.close(constants.NGHTTP2_REFUSED_STREAM);
@@ -246,26 +246,26 @@ export class GrpcConnections {
   }
 
   #end(call: OpenCall): void {
-    const { connection, stream, isAwaited, isRefused } = call;
+    const { connection, stream, isAwaited, isRefused: isRejected } = call;
     call.end();
-    this.#ended(connection, isAwaited, stream.rstCode !== 0 && !isRefused);
+    this.#ended(connection, isAwaited, stream.rstCode !== 0 && !isRejected);
   }
 
   #ended(connection: GrpcConnection, isAwaited: boolean, isReset: boolean): void {
     if (!connection.end(isAwaited, isReset) || connection.account.isClosed) return;
     connection.account.close();
-    this.#refuse(connection, "the client reset too many calls");
+    this.#reject(connection, "the client reset too many calls");
   }
 
   /**
    * Logs a call that was rejected for lack of memory. Such calls never reach an interceptor, so they are missing from
    * the call metrics and the access log.
    */
-  #logRefused({ account, subject }: GrpcConnection): void {
+  #logRejected({ account, subject }: GrpcConnection): void {
     if (!account.isClosed) reportLimit(this.#observer, "calls", subject);
     const nowMs = this.#clock.monotonic();
-    if (account.isClosed || nowMs - this.#refusedAtMs < limits.callsRefusedLogIntervalMs) return;
-    this.#refusedAtMs = nowMs;
+    if (account.isClosed || nowMs - this.#rejectedAtMs < limits.callsRefusedLogIntervalMs) return;
+    this.#rejectedAtMs = nowMs;
     const reason = "not enough memory for further calls on this connection";
     this.#observer.log("warn", "calls.refused", { reason, subject });
   }
@@ -276,13 +276,13 @@ export class GrpcConnections {
       const reason = connection.check();
       if (reason !== undefined && !connection.account.isClosed) {
         connection.account.close();
-        this.#refuse(connection, reason);
+        this.#reject(connection, reason);
       } else if (connection.isGone(nowMs)) connection.destroy();
     }
   }
 
   /** Closes the connection. Its account must be closed already. */
-  #refuse(connection: GrpcConnection, reason: string): void {
+  #reject(connection: GrpcConnection, reason: string): void {
     if (connection.socket.destroyed) return;
     this.#observer.count("connections_cut_total");
     this.#observer.log("warn", "connection.cut", { reason, subject: connection.subject });
@@ -306,7 +306,7 @@ type StreamListener = (this: Http2Server, ...event: StreamEvent) => void;
  * become two megabytes that no limit counts. grpc-js responds to an unknown encoding with `UNIMPLEMENTED`, so the
  * header is replaced with an unknown encoding. Compressed record batches are still accepted.
  */
-function refuseCompression(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+function rejectCompression(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
   stream.respond = respondWithEncodings;
   const { "grpc-encoding": encoding = "identity" } = headers;
   if (encoding !== "identity")

@@ -88,9 +88,9 @@ export class CallSink implements TailSink {
   }
 
   write(chunk: Buffer): boolean {
-    const hasRoom = this.send(chunk);
+    const hasCapacity = this.send(chunk);
     this.releaseRoom();
-    return hasRoom;
+    return hasCapacity;
   }
 
   /** Like `write`, but the stream keeps the response slot that it has reserved. */
@@ -100,13 +100,13 @@ export class CallSink implements TailSink {
     this.#bytes += chunk.length;
     const isFull = this.#bytes >= serviceLimits.streamBufferBytesMax;
     const isShort = this.#bytes <= SHORT_BYTES_MAX;
-    const hasRoom = isShort ? this.#call.write(chunk) : this.#writeCounted(chunk, isFull);
+    const hasCapacity = isShort ? this.#call.write(chunk) : this.#writeCounted(chunk, isFull);
     if (isFull) return false;
-    if (!hasRoom && !this.#listens) {
+    if (!hasCapacity && !this.#listens) {
       this.#listens = true;
       this.#call.on("drain", () => this.#stream?.resume());
     }
-    return hasRoom;
+    return hasCapacity;
   }
 
   end(): void {

@@ -88,7 +88,7 @@ export class HealthServer {
         const isRead = request.method === "GET" || request.method === "HEAD";
         const path = request.url?.split("?")[0] ?? "";
         connections.take(request, response, (open) => {
-          void this.#answer(isRead ? path : "", request, response, open);
+          void this.#respond(isRead ? path : "", request, response, open);
         });
       },
     );
@@ -116,7 +116,7 @@ export class HealthServer {
     this.http.closeAllConnections();
   }
 
-  async #answer(
+  async #respond(
     path: string,
     request: IncomingMessage,
     response: ServerResponse,
@@ -140,9 +140,9 @@ export class HealthServer {
     try {
       if (path === "/healthz") end(200, '{"status":"ok"}');
       else if (path === "/readyz") {
-        const answer = readiness();
-        const body = answer.ready ? { status: "ready" } : { status: answer.reason };
-        end(answer.ready ? 200 : 503, JSON.stringify(body));
+        const result = readiness();
+        const body = result.ready ? { status: "ready" } : { status: result.reason };
+        end(result.ready ? 200 : 503, JSON.stringify(body));
       } else if (path === "/metrics" && metrics !== undefined) {
         const text = await metrics();
         response.setHeader("content-type", PROMETHEUS_TYPE);

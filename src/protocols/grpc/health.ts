@@ -45,18 +45,18 @@ export class Health {
   addToServer(server: Pick<Server, "addService">): void {
     // The definitions lack the codecs that only a client needs.
     server.addService(HEALTH_METHODS as unknown as ServiceDefinition, {
-      Check: (call: CheckCall, answer: sendUnaryData<HealthStatus>) => this.#check(call, answer),
+      Check: (call: CheckCall, respond: sendUnaryData<HealthStatus>) => this.#check(call, respond),
       Watch: (call: WatchCall) => this.#watch(call),
-      List: (_call: unknown, answer: sendUnaryData<ReadonlyMap<string, HealthStatus>>) =>
-        answer(null, this.#statuses),
+      List: (_call: unknown, respond: sendUnaryData<ReadonlyMap<string, HealthStatus>>) =>
+        respond(null, this.#statuses),
     });
   }
 
-  #check({ request: { service } }: CheckCall, answer: sendUnaryData<HealthStatus>): void {
+  #check({ request: { service } }: CheckCall, respond: sendUnaryData<HealthStatus>): void {
     const known = this.#statuses.get(service);
-    if (known !== undefined) answer(null, known);
+    if (known !== undefined) respond(null, known);
     else
-      answer({ code: status.NOT_FOUND, details: `Health status unknown for service ${service}` });
+      respond({ code: status.NOT_FOUND, details: `Health status unknown for service ${service}` });
   }
 
   #watch(call: WatchCall): void {

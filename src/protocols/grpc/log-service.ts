@@ -113,7 +113,7 @@ export class LogService {
             access: openCallOf(call)?.access,
           });
         },
-        (answer) => records.encode(answer),
+        (response) => records.encode(response),
       ),
       ProduceStream: producing(records),
       ProduceBatches: producing(batches),
@@ -124,8 +124,8 @@ export class LogService {
         const signal = lazySignalOf(call);
         const inSlot = (make: () => Promise<Buffer | undefined>): Promise<Buffer | undefined> =>
           inAnswerSlot(call, signal, async () => {
-            const answer = await make();
-            return answer && counted(call, answer);
+            const response = await make();
+            return response && counted(call, response);
           });
         const access = openCallOf(call)?.access;
         const reader = { subject: subjectOf(call), span: spanOf(call), inSlot };
@@ -183,11 +183,11 @@ export class LogService {
     const signal = signalOf(call);
     const appended = await topics.appendAll(batches, { signal, span: spanOf(call), origin });
     const { term } = topics.servers();
-    const answers = appended.map(({ baseOffset, topicEpoch }, at) => {
+    const responses = appended.map(({ baseOffset, topicEpoch }, at) => {
       const { recordCount } = readBatchHeader((batches[at] as TargetedBatch).batch);
       return { baseOffset, recordCount, term, duplicate: false, topicEpoch };
     });
-    return encodeProduceAllResponse(answers);
+    return encodeProduceAllResponse(responses);
   }
 
   /** Creates a producer id that is valid for all topics. */

@@ -5,7 +5,7 @@ import { InterceptedCall, type Next, type Status } from "./intercepted-call.ts";
 import * as baseLimits from "../../base/limits.ts";
 
 /** The error text of grpc-js for a message that exceeds the limit. */
-const REFUSED = /^Received message larger than max \((\d+) vs/;
+const TOO_LARGE_PATTERN = /^Received message larger than max \((\d+) vs/;
 
 const { Produce, ProduceStream, ProduceGroups, ProduceBatches } = LOG_METHODS;
 const RECORDS: ReadonlySet<string> = new Set([
@@ -17,26 +17,26 @@ const RECORDS: ReadonlySet<string> = new Set([
 /**
  * Replaces the status that grpc-js sends for an oversized message with proglog's own size error. grpc-js sends that
  * status through its own call object, which only the first interceptor gets, so later interceptors never see it.
- * `onRefused` receives the replacement status.
+ * `onRejected` receives the replacement status.
  */
 export function explainRefusals(
   call: Next,
   path: string,
-  onRefused?: (status: Status) => void,
+  onRejected?: (status: Status) => void,
 ): void {
   if (!RECORDS.has(path) && path !== ProduceBatches.path) return;
   const send = call.sendStatus.bind(call);
   call.sendStatus = (status) => {
-    const bytes = REFUSED.exec(status.details)?.[1];
+    const bytes = TOO_LARGE_PATTERN.exec(status.details)?.[1];
     if (bytes === undefined) {
       send(status);
       return;
     }
-    const refusal = withFields(toServiceError(tooLarge(path, bytes)), {
+    const rejection = withFields(toServiceError(tooLarge(path, bytes)), {
       code: grpcStatus.INVALID_ARGUMENT,
     });
-    onRefused?.(refusal);
-    send(refusal);
+    onRejected?.(rejection);
+    send(rejection);
   };
 }
 

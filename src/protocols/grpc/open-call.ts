@@ -94,7 +94,7 @@ export function localPortOf(call: Call): number | undefined {
 const PREFIX_BYTES = 5;
 
 /** Methods with a stream of requests, whose messages are processed one by one. */
-const FED: ReadonlySet<string> = new Set(
+const REQUEST_STREAM_PATHS: ReadonlySet<string> = new Set(
   Object.values(LOG_METHODS)
     .filter(({ requestStream }) => requestStream)
     .map(({ path }) => path),
@@ -114,7 +114,7 @@ const REFLECTION_WEIGHT = 128;
  */
 export class RequestMeter {
   held = 0;
-  readonly #isFed: boolean;
+  readonly #isRequestStream: boolean;
   readonly #weight: number;
   /** Received bytes of the current prefix. */
   #prefixBytes = 0;
@@ -123,14 +123,14 @@ export class RequestMeter {
   #missing = 0;
 
   constructor(path: string) {
-    this.#isFed = FED.has(path);
+    this.#isRequestStream = REQUEST_STREAM_PATHS.has(path);
     this.#weight = path.startsWith(REFLECTION) ? REFLECTION_WEIGHT : 1;
   }
 
   /** Counts a chunk. Returns the change of `held`. */
   take(chunk: Buffer): number {
     const before = this.held;
-    if (this.#isFed) this.#read(chunk);
+    if (this.#isRequestStream) this.#read(chunk);
     else this.held += this.#weight * chunk.length;
     return this.held - before;
   }

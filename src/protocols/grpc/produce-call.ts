@@ -67,8 +67,8 @@ export class ProduceCall {
   readonly #call: DuplexCall;
   readonly #options: ProduceCallOptions;
   readonly #receiver: Receiver;
-  #unanswered = 0;
-  #unansweredBytes = 0;
+  #pendingCount = 0;
+  #pendingBytes = 0;
   #isReading = true;
   #peerReads = true;
   /** `draining`: no more messages are read, and the received ones still get responses. */
@@ -109,13 +109,13 @@ export class ProduceCall {
   }
 
   get unanswered(): number {
-    return this.#unanswered;
+    return this.#pendingCount;
   }
 
   /** Counts a message against this stream's limits until `answer`, and against the server's limit until `release`. */
   count(bytes: number): void {
-    this.#unanswered += 1;
-    this.#unansweredBytes += bytes;
+    this.#pendingCount += 1;
+    this.#pendingBytes += bytes;
     this.#options.inFlight.add(this.#subject, bytes);
   }
 
@@ -130,10 +130,10 @@ export class ProduceCall {
   }
 
   /** Sends one response for `count` requests, whose total size is `bytes`. */
-  answer(bytes: number, answer: Buffer, count = 1): void {
-    this.#unanswered -= count;
-    this.#unansweredBytes -= bytes;
-    if (!this.#call.write(answer)) this.#peerReads = false;
+  answer(bytes: number, response: Buffer, count = 1): void {
+    this.#pendingCount -= count;
+    this.#pendingBytes -= bytes;
+    if (!this.#call.write(response)) this.#peerReads = false;
   }
 
   /** Reads messages while there is memory for them. */
@@ -144,11 +144,11 @@ export class ProduceCall {
     if (isHeld) inFlight.hold(this.#subject, this);
     // Reading resumes only below half of the limits, so that it does not stop and start for each message.
     const share = this.#isReading ? 1 : 0.5;
-    const hasRoom =
-      this.#unanswered < share * limits.streamInFlightMax &&
-      this.#unansweredBytes < share * limits.streamInFlightBytesMax &&
+    const hasCapacity =
+      this.#pendingCount < share * limits.streamInFlightMax &&
+      this.#pendingBytes < share * limits.streamInFlightBytesMax &&
       (this.caller.stream?.inflatedBytes ?? 0) < share * limits.streamInflatedBytesMax;
-    const isReading = hasRoom && this.#peerReads && !isHeld;
+    const isReading = hasCapacity && this.#peerReads && !isHeld;
     if (isReading === this.#isReading) return;
     this.#isReading = isReading;
     if (isReading) this.#call.resume();

@@ -32,7 +32,7 @@ export class ProduceGroupsCall {
     this.#options = options;
     this.#call = new ProduceCall(call, options, {
       onMessage: (message) => this.#receive(message),
-      onEnd: () => this.#endIfAnswered(),
+      onEnd: () => this.#endIfDrained(),
       onClose: () => options.onClose(this),
     });
   }
@@ -42,7 +42,7 @@ export class ProduceGroupsCall {
     if (!this.#call.isOpen) return;
     this.#error = error;
     this.#call.stopReading();
-    this.#endIfAnswered();
+    this.#endIfDrained();
   }
 
   #receive(message: Buffer): void {
@@ -67,20 +67,20 @@ export class ProduceGroupsCall {
       const results = outcomes.map((outcome) =>
         outcome instanceof ProglogError ? statusOf(outcome, this.#grpcCall) : outcome,
       );
-      this.#answer(message.length, { id, parts: results });
+      this.#respond(message.length, { id, parts: results });
     });
     this.#call.readOrHold();
   }
 
-  #answer(bytes: number, result: Group<ProduceResult>): void {
+  #respond(bytes: number, result: Group<ProduceResult>): void {
     this.#call.release(bytes);
     if (this.#call.isClosed) return;
     this.#call.answer(bytes, encodeProduceGroupResult(result));
     if (this.#call.isOpen) this.#call.readOrHold();
-    else this.#endIfAnswered();
+    else this.#endIfDrained();
   }
 
-  #endIfAnswered(): void {
+  #endIfDrained(): void {
     // No other groups were read, so nothing else was appended.
     if (this.#call.unanswered === 0) this.#call.end(this.#error, true);
   }

@@ -34,17 +34,17 @@ export class ProduceStream {
   #first: Slot | undefined;
   #last: Slot | undefined;
   #unsettled = 0;
-  #hasAnswered = false;
+  #hasResponded = false;
   /** The client has sent several requests in a message, so it can read several responses in one message. */
-  #joinsAnswers = false;
-  #willAnswer = false;
+  #joinsResponses = false;
+  #willRespond = false;
 
   constructor(call: DuplexCall, options: ProduceStreamOptions) {
     this.#appends = options.appends;
     this.#call = new ProduceCall(call, options, {
       stream: { inflatedBytes: 0 },
       onMessage: (message) => this.#split(message),
-      onEnd: () => this.#answer(),
+      onEnd: () => this.#respond(),
       onClose: () => {
         this.#first = undefined;
         this.#last = undefined;
@@ -55,7 +55,7 @@ export class ProduceStream {
 
   /** Stops proposing requests. Requests that were already proposed still get responses. */
   stop(error: ProglogError): void {
-    if (this.#call.isOpen) this.#refuse(error, 0);
+    if (this.#call.isOpen) this.#reject(error, 0);
   }
 
   #split(message: Buffer): void {
@@ -63,14 +63,14 @@ export class ProduceStream {
     try {
       if (this.#appends.hasSeveral === true) requests = splitProduceBatchRequest(message);
     } catch (caught) {
-      this.#refuse(refusalOf(caught), message.length);
+      this.#reject(refusalOf(caught), message.length);
       return;
     }
     if (requests === undefined) {
       this.#receive(message);
       return;
     }
-    this.#joinsAnswers = true;
+    this.#joinsResponses = true;
     for (const request of requests) {
       this.#receive(request);
       if (this.#call.isReading) continue;
@@ -86,14 +86,14 @@ export class ProduceStream {
     try {
       proposed = this.#appends.propose(request, this.#call.caller);
     } catch (caught) {
-      this.#refuse(failureOf(caught), request.length);
+      this.#reject(failureOf(caught), request.length);
       return;
     }
     const slot = this.#enter(request.length);
     this.#unsettled += 1;
     proposed.then(
-      (answer) => {
-        slot.answer = answer;
+      (result) => {
+        slot.answer = result;
         this.#settle(slot);
       },
       (caught: unknown) => {
@@ -115,47 +115,47 @@ export class ProduceStream {
   }
 
   /** Rejects a request without proposing it. Its error is queued behind the earlier requests. */
-  #refuse(error: ProglogError, bytes: number): void {
+  #reject(error: ProglogError, bytes: number): void {
     this.#enter(bytes).error = error;
     this.#call.release(bytes);
     this.#call.stopReading();
-    this.#answer();
+    this.#respond();
   }
 
   #settle(slot: Slot): void {
     this.#unsettled -= 1;
     this.#call.release(slot.bytes);
     if (slot !== this.#first && this.#unsettled > 0) return;
-    if (this.#joinsAnswers) this.#answerSoon();
-    else this.#answer();
+    if (this.#joinsResponses) this.#respondSoon();
+    else this.#respond();
   }
 
   /** Responds on the next tick, when all requests of the same commit have settled. */
-  #answerSoon(): void {
-    if (this.#willAnswer) return;
-    this.#willAnswer = true;
+  #respondSoon(): void {
+    if (this.#willRespond) return;
+    this.#willRespond = true;
     process.nextTick(() => {
-      this.#willAnswer = false;
-      this.#answer();
+      this.#willRespond = false;
+      this.#respond();
     });
   }
 
   /** Sends the responses that are next in order. Ends the stream if all requests have an outcome. */
-  #answer(): void {
+  #respond(): void {
     if (this.#call.isClosed) return;
     const joined: Buffer[] = [];
     let joinedBytes = 0;
     while (this.#first?.answer !== undefined) {
-      const { answer, bytes, next } = this.#first;
+      const { answer: result, bytes, next } = this.#first;
       // Unlink the slot: a finished slot in V8's old generation would keep all later slots alive.
       this.#first.next = undefined;
       this.#first = next;
       if (next === undefined) this.#last = undefined;
-      if (this.#joinsAnswers) {
-        joined.push(this.#appends.encode(answer));
+      if (this.#joinsResponses) {
+        joined.push(this.#appends.encode(result));
         joinedBytes += bytes;
       } else {
-        this.#send(bytes, this.#appends.encode(answer), 1);
+        this.#send(bytes, this.#appends.encode(result), 1);
       }
     }
     if (joined.length > 0) this.#send(joinedBytes, encodeSeveral(joined), joined.length);
@@ -164,8 +164,8 @@ export class ProduceStream {
   }
 
   #send(requestBytes: number, message: Buffer, count: number): void {
-    const isOffer = this.#appends.hasSeveral === true && !this.#hasAnswered;
-    this.#hasAnswered = true;
+    const isOffer = this.#appends.hasSeveral === true && !this.#hasResponded;
+    this.#hasResponded = true;
     this.#call.answer(requestBytes, isOffer ? acceptingSeveral(message) : message, count);
   }
 

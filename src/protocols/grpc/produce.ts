@@ -29,7 +29,7 @@ export interface AppendMethod {
    * proposed append continues when its caller disconnects.
    */
   propose(request: Buffer, caller: AppendCaller): Promise<AppendAnswer>;
-  encode(answer: AppendAnswer): Buffer;
+  encode(result: AppendAnswer): Buffer;
   /** Whether a message of a stream can have `several` requests or responses. */
   readonly hasSeveral?: boolean;
 }
@@ -65,20 +65,20 @@ export function recordAppendOf(
 export function batchAppends(topics: Topics): AppendMethod {
   return {
     propose: (request, { stream, span, origin, access }) => {
-      const { decoded, to } = refusing(() => {
+      const { decoded, to } = rejecting(() => {
         const decoded = decodeProduceBatchRequest(request);
         return { decoded, to: targetOf(decoded, access, topics) };
       });
       const { batch, expectedOffset } = decoded;
       // This is a view of a buffer that grpc-js made for this message only, so the log may take
       // ownership.
-      const answer = topics.appendBatch(batch, { to, expectedOffset, stream, span, origin });
-      if (stream === undefined || batchCodec(batch) !== BATCH_CODEC.gzip) return answer;
-      return countingInflated(batch, stream, answer);
+      const result = topics.appendBatch(batch, { to, expectedOffset, stream, span, origin });
+      if (stream === undefined || batchCodec(batch) !== BATCH_CODEC.gzip) return result;
+      return countingInflated(batch, stream, result);
     },
-    encode: (answer) => {
-      const topic = answer.topicEpoch === undefined ? undefined : topics.withId(answer.topicEpoch);
-      return encodeProduceBatchResponse(answer, topic?.partitionCount);
+    encode: (result) => {
+      const topic = result.topicEpoch === undefined ? undefined : topics.withId(result.topicEpoch);
+      return encodeProduceBatchResponse(result, topic?.partitionCount);
     },
     hasSeveral: true,
   };
@@ -91,18 +91,18 @@ export function batchAppends(topics: Topics): AppendMethod {
 async function countingInflated(
   batch: Uint8Array,
   stream: ReadStream,
-  answer: Promise<AppendAnswer>,
+  result: Promise<AppendAnswer>,
 ): Promise<AppendAnswer> {
   const bytes = Math.min(claimedInflatedBytes(batch), baseLimits.inflatedBatchBytesMax);
   stream.inflatedBytes += bytes;
   try {
-    return await answer;
+    return await result;
   } finally {
     stream.inflatedBytes -= bytes;
   }
 }
 
-function refusing<T>(check: () => T): T {
+function rejecting<T>(check: () => T): T {
   try {
     return check();
   } catch (caught) {

@@ -48,7 +48,7 @@ export class WorkStream {
   readonly #call: DuplexCall;
   readonly #options: WorkStreamOptions;
   readonly #signal: () => AbortSignal;
-  #isAnswering = false;
+  #isResponding = false;
   /** Set when no further request is read. Without an error, the client has ended the stream. */
   #ending: { readonly error?: ProglogError } | undefined;
   #isClosed = false;
@@ -72,42 +72,42 @@ export class WorkStream {
   async #serve(request: Buffer): Promise<void> {
     const call = this.#call;
     const open = openCallOf(call);
-    let [heldBytes, answerBytes] = [0, 0];
+    let [heldBytes, responseBytes] = [0, 0];
     const hold = (bytes: number): void => {
       heldBytes += bytes;
       open?.hold(bytes);
     };
-    this.#isAnswering = true;
+    this.#isResponding = true;
     call.pause();
     hold(request.length);
     open?.access?.beginRequest();
     try {
-      const answer = await this.#options.work.answer(decodeWorkRequest(request, workBudget()), {
+      const encoded = await this.#options.work.answer(decodeWorkRequest(request, workBudget()), {
         access: open?.access,
         signal: this.#signal,
         holding: { hold },
         answerSlots: open?.connection.answers,
         encode: (response) => {
           const bytes = encodeWorkResponse(response);
-          answerBytes = bytes.length;
-          open?.holdAnswer(answerBytes);
+          responseBytes = bytes.length;
+          open?.holdAnswer(responseBytes);
           return bytes;
         },
       });
-      if (!this.#isClosed) await new Promise((resolve) => call.write(answer, resolve));
+      if (!this.#isClosed) await new Promise((resolve) => call.write(encoded, resolve));
     } catch (caught) {
       this.#ending = { error: failureOf(caught) };
     }
     open?.hold(-heldBytes);
-    open?.holdAnswer(-answerBytes);
-    this.#isAnswering = false;
+    open?.holdAnswer(-responseBytes);
+    this.#isResponding = false;
     if (this.#ending === undefined) call.resume();
     else this.#end(this.#ending);
   }
 
   #end(ending: { readonly error?: ProglogError }): void {
     const { error } = (this.#ending ??= ending);
-    if (this.#isAnswering || this.#isClosed) return;
+    if (this.#isResponding || this.#isClosed) return;
     this.#close();
     if (error === undefined) this.#call.end();
     else this.#call.emit("error", this.#options.statusOf(error, this.#call));

@@ -29,13 +29,13 @@ export class OpenRequest extends Holding {
 
   constructor(
     account: Account,
-    answers: AnswerSlots,
+    responseSlots: AnswerSlots,
     request: IncomingMessage,
     socket: Duplex = request.socket,
   ) {
     super(account, REQUEST_BYTES + headersCost(request.rawHeaders) + (request.url ?? "").length);
     this.account = account;
-    this.answers = answers;
+    this.answers = responseSlots;
     this.socket = socket;
   }
 }
@@ -82,9 +82,9 @@ export class HttpConnections {
     // A single socket read may contain more requests after the request that caused the socket to be closed.
     if (socket.destroyed) return;
     const connection = this.#bySocket.get(socket) ?? this.#open(socket);
-    const { account, answers, last } = connection;
+    const { account, answers: responseSlots, last } = connection;
     connection.last = response;
-    const open = new OpenRequest(account, answers, request);
+    const open = new OpenRequest(account, responseSlots, request);
     // Charging the headers may have exceeded the memory limit, which closes the account.
     if (account.isClosed) return;
     response.once("close", () => open.end());

@@ -71,7 +71,7 @@ export class HttpExchange {
   #error: string | undefined;
   /** The client waits for `100 Continue` before it sends its body. */
   #awaitsContinue: boolean;
-  #bodyRefused = false;
+  #bodyRejected = false;
   /** Set if the response is a stream. */
   #stream: OpenStream | undefined;
   /** Set if the caller's permission was revoked. */
@@ -126,7 +126,7 @@ export class HttpExchange {
       this.call.received(body.length);
       return body;
     } catch (error) {
-      this.#bodyRefused = true;
+      this.#bodyRejected = true;
       throw error;
     }
   }
@@ -239,7 +239,7 @@ export class HttpExchange {
    * limit, or if the client waits for `100 Continue`.
    */
   get #receivesBody(): boolean {
-    if (this.#bodyRefused) return true;
+    if (this.#bodyRejected) return true;
     if (this.request.complete) return false;
     const length = declaredLength(this.request);
     if (length === 0) return false;

@@ -95,7 +95,7 @@ export class HttpGateway implements ExchangeHost {
   readonly #context: GatewayContext;
   readonly #streams = new Set<OpenStream>();
   /** The number of open requests. */
-  #unanswered = 0;
+  #openRequests = 0;
   readonly #connections: HttpConnections;
   #closing: Promise<void> | undefined;
   #onIdle: (() => void) | undefined;
@@ -190,10 +190,10 @@ export class HttpGateway implements ExchangeHost {
     awaitsContinue: boolean,
   ): void {
     const exchange = new HttpExchange(this, request, response, open, awaitsContinue);
-    this.#unanswered += 1;
+    this.#openRequests += 1;
     response.once("close", () => {
-      this.#unanswered -= 1;
-      if (this.#unanswered === 0) this.#onIdle?.();
+      this.#openRequests -= 1;
+      if (this.#openRequests === 0) this.#onIdle?.();
     });
     void this.#serve(exchange);
   }
@@ -204,10 +204,10 @@ export class HttpGateway implements ExchangeHost {
     const registry = isRegistryPath(path) ? this.#context.registry : undefined;
     if (registry !== undefined) exchange.errorBody = registryErrorBody;
     try {
-      const isOfConsole =
+      const isConsoleRequest =
         isConsolePath(path) || (this.#console !== undefined && isPlainVisit(exchange));
       // Other sites may link to the console. Its files have no data, and no CORS headers.
-      if (isOfConsole) this.#originCheck.checkHost(request);
+      if (isConsoleRequest) this.#originCheck.checkHost(request);
       else
         exchange.headers = this.#originCheck.admit(request, purposeOf(method, path), open.socket);
       if (this.closing) throw shutdownError({ notAppended: true });
@@ -219,7 +219,7 @@ export class HttpGateway implements ExchangeHost {
           "the server does not have enough memory for more requests: retry later",
         );
       }
-      if (isOfConsole) {
+      if (isConsoleRequest) {
         await this.#serveConsole(exchange, method);
         return;
       }
@@ -298,11 +298,11 @@ export class HttpGateway implements ExchangeHost {
       : permissionOfRoute(method, path);
     const access = gate.accessOf(caller, permission, `${method} ${path}`);
     // Permissions for groups, and for the topics in a listing, are checked by the handlers.
-    const refusal =
+    const rejection =
       permission?.scope === "topic"
         ? access.refusal(topicIn(exchange.search))
         : access.refusalAtStart();
-    if (refusal !== undefined) throw refusal;
+    if (rejection !== undefined) throw rejection;
     exchange.origin = { subject: caller.subject, deadlineMs: undefined };
     exchange.access = access;
     if (permission?.scope === "none") return;
@@ -326,7 +326,7 @@ export class HttpGateway implements ExchangeHost {
 
   /** Resolves when every request has finished, or after the time limit. */
   #idle(timeoutMs: number): Promise<void> {
-    if (this.#unanswered === 0) return Promise.resolve();
+    if (this.#openRequests === 0) return Promise.resolve();
     return new Promise((resolve) => {
       const timer = setTimeout(resolve, timeoutMs);
       this.#onIdle = () => {

@@ -93,8 +93,8 @@ export class Http2Requests {
     const connection = connections.get(stream);
     if (connection === undefined) return;
     const request = incoming as unknown as IncomingMessage;
-    const { account, answers, socket } = connection;
-    const open = new OpenRequest(account, answers, request, socket);
+    const { account, answers: responseSlots, socket } = connection;
+    const open = new OpenRequest(account, responseSlots, request, socket);
     response.once("close", () => open.end());
     // Charging the headers may have exceeded the memory limit, which closes the account.
     if (connection.account.isClosed) return;

@@ -52,8 +52,8 @@ export function getHealth(_context: GatewayContext, exchange: HttpExchange): voi
 }
 
 export function getReadiness({ readiness }: GatewayContext, exchange: HttpExchange): void {
-  const answer = readiness();
-  if (!answer.ready) throw new ProglogError("UNAVAILABLE", answer.reason);
+  const result = readiness();
+  if (!result.ready) throw new ProglogError("UNAVAILABLE", result.reason);
   exchange.json(200, { status: "ready" }, NOT_CACHED);
 }
 

@@ -76,17 +76,17 @@ export class OriginCheck {
     // The browser may have added the password by itself, if a proxy once prompted the user for it.
     const hasPassword = this.#acceptsPasswords && isBasic(request.headers.authorization);
     if (origin === undefined) {
-      if (!isOfOtherPage(request, socket, hasPassword)) return NO_HEADERS;
+      if (!isFromOtherPage(request, socket, hasPassword)) return NO_HEADERS;
       throw new ProglogError(
         "PERMISSION_DENIED",
         "requests from web pages on other sites are not allowed",
       );
     }
     if (this.#isOwn(request, origin)) return NO_HEADERS;
-    if (purpose === "search" && this.#isOfHost(request, origin)) return NO_HEADERS;
+    if (purpose === "search" && this.#matchesHost(request, origin)) return NO_HEADERS;
     const isNamed = this.#origins.has(origin.toLowerCase());
     if (!isNamed && (hasPassword || !this.#origins.has("*"))) {
-      const remedy = this.#isOfHost(request, origin)
+      const remedy = this.#matchesHost(request, origin)
         ? "if that is a name of this server, add its host with --http-allow-host"
         : "add it with --http-allow-origin";
       const message = `the origin ${quote(origin)} is not allowed: ${remedy}`;
@@ -116,12 +116,12 @@ export class OriginCheck {
    */
   #isOwn(request: IncomingMessage, origin: string): boolean {
     return (
-      this.#isOfHost(request, origin) && isAmong(this.#ownHosts, hostOf(request) ?? "", request)
+      this.#matchesHost(request, origin) && isAmong(this.#ownHosts, hostOf(request) ?? "", request)
     );
   }
 
   /** Whether the page's origin matches the host that the request is addressed to. */
-  #isOfHost(request: IncomingMessage, origin: string): boolean {
+  #matchesHost(request: IncomingMessage, origin: string): boolean {
     const host = hostOf(request)?.toLowerCase();
     const site = request.headers["sec-fetch-site"];
     if (host === undefined || (site !== undefined && site !== "same-origin")) return false;
@@ -164,7 +164,7 @@ function isAmong(
  * page, such as one on another port, may embed responses, which it cannot read. If the request has the user's
  * credentials, such a page may only link here, because it can tell whether an embedded response was an error.
  */
-function isOfOtherPage(
+function isFromOtherPage(
   { headers }: IncomingMessage,
   socket: Duplex,
   hasPassword: boolean,

@@ -116,12 +116,12 @@ export async function produceRecords(
     await appendByKey(context, exchange, request, to);
     return;
   }
-  const answer = await append(context, exchange, request, to);
+  const result = await append(context, exchange, request, to);
   tellOfOtherPartitions(context, query, exchange);
-  const count = request.count === 1 ? 1 : answer.recordCount;
-  const offsets = Array.from({ length: count }, (_, index) => answer.baseOffset + index);
-  const duplicate = answer.duplicate ? ',"duplicate":true' : "";
-  const { topicEpoch } = answer;
+  const count = request.count === 1 ? 1 : result.recordCount;
+  const offsets = Array.from({ length: count }, (_, index) => result.baseOffset + index);
+  const duplicate = result.duplicate ? ',"duplicate":true' : "";
+  const { topicEpoch } = result;
   const epoch = topicEpoch === undefined ? "" : `,"topic_epoch":${topicEpoch}`;
   exchange.answer(200, JSON_TYPE, `{"offsets":[${offsets.join(",")}]${duplicate}${epoch}}\n`);
 }
@@ -177,7 +177,7 @@ async function append(
   const nowMs = clock.now();
   const loop = new SharedLoop(clock);
   for (let index = 0; index < count; index++) {
-    if (!builder.add(request.recordAt(index), nowMs)) throw noRoomInBatch();
+    if (!builder.add(request.recordAt(index), nowMs)) throw batchFullError();
     if (loop.isOver) await loop.next();
   }
   signal.throwIfAborted();
@@ -251,7 +251,7 @@ async function placeAndAppend(
     }
     partitions.push(partition);
     deltas.push(builder.count);
-    if (!builder.add(record, nowMs)) throw noRoomInBatch();
+    if (!builder.add(record, nowMs)) throw batchFullError();
     if (loop.isOver) await loop.next();
   }
   signal.throwIfAborted();
@@ -276,7 +276,7 @@ async function placeAndAppend(
   });
 }
 
-function noRoomInBatch(): ProglogError {
+function batchFullError(): ProglogError {
   return new ProglogError("BATCH_TOO_LARGE", "the records do not fit into one batch: send fewer records per request");
 }
 

@@ -52,8 +52,8 @@ function encodeRecordJson(cursor: RecordCursor, source?: TopicPartition): string
   return recordToJson(record, source);
 }
 
-function* framed(head: string, pieces: Iterable<string>, tail: string): Generator<Buffer, void> {
+function* framed(head: string, chunks: Iterable<string>, tail: string): Generator<Buffer, void> {
   if (head !== "") yield Buffer.from(head);
-  for (const piece of pieces) yield Buffer.from(piece);
+  for (const chunk of chunks) yield Buffer.from(chunk);
   yield Buffer.from(tail);
 }

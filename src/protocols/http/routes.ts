@@ -73,8 +73,8 @@ export function handlerOf(route: Route, method: string): Handler | undefined {
 
 export function purposeOf(method: string, path: string): RequestPurpose {
   if (path === "/v1/search") return "search";
-  const isOfHealth = path === "/healthz" || path === "/readyz";
-  return isOfHealth && (method === "GET" || method === "HEAD") ? "health-check" : "other";
+  const isHealthPath = path === "/healthz" || path === "/readyz";
+  return isHealthPath && (method === "GET" || method === "HEAD") ? "health-check" : "other";
 }
 
 /** The value of the header `Allow`. */
@@ -92,8 +92,8 @@ const KINDS: ReadonlyMap<string, CallKind> = new Map(
     .flatMap((path) => HTTP_METHODS.map((method) => `${method} ${path}`))
     .map((name) => [name, kind(name)]),
 );
-const OF_CONSOLE = kind(`GET ${CONSOLE_PATH}`);
-const OF_REGISTRY = kind("schema registry");
+const CONSOLE_KIND = kind(`GET ${CONSOLE_PATH}`);
+const REGISTRY_KIND = kind("schema registry");
 const OTHER = kind("other");
 
 /**
@@ -103,8 +103,8 @@ const OTHER = kind("other");
 export function kindOf(method: string, path: string): CallKind {
   const known = KINDS.get(`${method} ${path}`);
   if (known !== undefined) return known;
-  if (isRegistryPath(path)) return OF_REGISTRY;
-  return method === "GET" && isConsolePath(path) ? OF_CONSOLE : OTHER;
+  if (isRegistryPath(path)) return REGISTRY_KIND;
+  return method === "GET" && isConsolePath(path) ? CONSOLE_KIND : OTHER;
 }
 
 function kind(method: string): CallKind {

@@ -25,8 +25,8 @@ export async function answerRegistry(
   const body = hasBody ? (await exchange.readBody("BATCH_TOO_LARGE")).toString() : "";
   exchange.proposed = true;
   const target = search === "" ? path : `${path}?${search}`;
-  const answer = await registry.call({ method, path: target, body }, access, signal);
-  exchange.answer(answer.status, CONTENT_TYPE, answer.body);
+  const response = await registry.call({ method, path: target, body }, access, signal);
+  exchange.answer(response.status, CONTENT_TYPE, response.body);
 }
 
 /** Converts a server error to the format that registry clients expect, such as error code 40301 for status 403. */

@@ -35,9 +35,9 @@ interface TopicSettingsRequest {
   readonly settings: TopicSettings;
 }
 
-const OF_CHANGE: readonly string[] = ["partitions", "retention", "settings"];
-const OF_CREATION: readonly string[] = [...OF_CHANGE, "if_missing"];
-const OF_RETENTION: ReadonlySet<string> = new Set(["ms", "bytes", "keep_unfinished"]);
+const CHANGE_FIELDS: readonly string[] = ["partitions", "retention", "settings"];
+const CREATION_FIELDS: readonly string[] = [...CHANGE_FIELDS, "if_missing"];
+const RETENTION_FIELDS: ReadonlySet<string> = new Set(["ms", "bytes", "keep_unfinished"]);
 
 /** `GET /v1/topics?prefix=&after=&limit=`: the topics that the caller may use, except `default`. */
 export async function getTopics(context: GatewayContext, exchange: HttpExchange): Promise<void> {
@@ -61,7 +61,7 @@ export async function getTopic({ topics }: GatewayContext, exchange: HttpExchang
 /** `POST /v1/topics?topic=` with `{"partitions", "retention", "settings", "if_missing"}`. */
 export async function createTopic(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const name = topicNameIn(exchange);
-  const body = await readFields(context, exchange, OF_CREATION);
+  const body = await readFields(context, exchange, CREATION_FIELDS);
   const ifMissing = flagOf(fieldOf(body, "if_missing") ?? false, "if_missing");
   const request = readRequest(name, body);
   let created = !(ifMissing && name === DEFAULT_TOPIC);
@@ -77,7 +77,7 @@ export async function createTopic(context: GatewayContext, exchange: HttpExchang
 /** `POST /v1/topics/change?topic=` with `{"partitions", "retention", "settings"}`. */
 export async function changeTopic(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const name = topicNameIn(exchange);
-  const body = await readFields(context, exchange, OF_CHANGE);
+  const body = await readFields(context, exchange, CHANGE_FIELDS);
   const request = readRequest(name, body);
   const retention = defaultRetentionOf(request);
   if (retention === undefined) await call("SetTopic", request, context, exchange);
@@ -105,7 +105,7 @@ function readSettings(body: JsonObject): TopicSettings {
     throw invalid(`the setting ${quote(name)} must be a string, not ${describe(value)}`);
   });
   const retention = asObject(fieldOf(body, "retention") ?? {}, '"retention"');
-  refuseUnknownFields(retention, OF_RETENTION, '"retention"');
+  refuseUnknownFields(retention, RETENTION_FIELDS, '"retention"');
   for (const [unit, limit] of Object.entries(retention)) {
     const isFlag = unit === "keep_unfinished";
     const name = isFlag ? RETENTION_UNFINISHED : `retention.${unit}`;

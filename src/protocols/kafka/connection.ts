@@ -119,7 +119,7 @@ export class KafkaConnection {
     const { remoteAddress = "", remotePort = 0 } = socket;
     this.#account = options.memory.meter.open((reason) => {
       reportLimit(options.services.observer, "call_memory", this.#account.subject);
-      this.#refuse(reason);
+      this.#reject(reason);
     });
     this.#clientHost = `/${remoteAddress}`;
     this.#state = {
@@ -144,7 +144,7 @@ export class KafkaConnection {
       this.#proceed();
     });
     const unwatch = options.memory.whileCrowded(() => this.#giveWay());
-    const forget = this.#login.onRevoked(() => this.#refuse("the client's user was changed or removed"));
+    const forget = this.#login.onRevoked(() => this.#reject("the client's user was changed or removed"));
     const timer = setTimeout(() => this.#checkLogin(), baseLimits.loginTimeoutMs);
     socket.on("close", () => {
       this.#state.client.isConnected = false;
@@ -188,7 +188,7 @@ export class KafkaConnection {
   }
 
   #checkLogin(): void {
-    if (!this.#login.isOpen) this.#refuse("the client did not authenticate in time");
+    if (!this.#login.isOpen) this.#reject("the client did not authenticate in time");
   }
 
   #receive(chunk: Buffer): void {
@@ -205,10 +205,10 @@ export class KafkaConnection {
   #proceed(): void {
     const socket = this.#socket;
     try {
-      do this.#sendAnswers();
+      do this.#sendResponses();
       while (this.#startLast() || this.#takeNext());
     } catch (error) {
-      this.#refuse(ProglogError.from(error).message);
+      this.#reject(ProglogError.from(error).message);
     }
     if (socket.destroyed) return;
     if (!this.#mayRead) socket.pause();
@@ -346,7 +346,7 @@ export class KafkaConnection {
     );
   }
 
-  #sendAnswers(): void {
+  #sendResponses(): void {
     for (let first = this.#exchanges.peek(); first?.state === "done";) {
       this.#exchanges.shift();
       this.#bytes -= first.bytes;
@@ -364,13 +364,13 @@ export class KafkaConnection {
     const { handler, header } = last;
     // Offsets must not be committed before the records that the client has sent ahead of them.
     if (this.#exchanges.peek()?.handler !== handler) return false;
-    const refusal = this.#refusalOf(header);
-    if (refusal !== undefined) {
+    const rejection = this.#rejectionOf(header);
+    if (rejection !== undefined) {
       // Wait until earlier appends have their responses.
       if (this.#exchanges.length > 1) return false;
       // Metadata has no error that makes all clients ask another server, and kafkajs tries its next
       // bootstrap server only after a reset.
-      this.#options.onRefused(refusal, this.#clientId);
+      this.#options.onRefused(rejection, this.#clientId);
       this.#options.reset();
       return false;
     }
@@ -393,7 +393,7 @@ export class KafkaConnection {
   }
 
   /** Returns the reason why the client should use another server, if there is one. */
-  #refusalOf(header: RequestHeader | undefined): string | undefined {
+  #rejectionOf(header: RequestHeader | undefined): string | undefined {
     const { topics, availability } = this.#options.services;
     if (availability?.isCutOff() === true) return NO_LEADER;
     const needsLeader =
@@ -409,19 +409,19 @@ export class KafkaConnection {
     const observed = this.#observe(handler);
     observed.received(exchange.bytes);
     try {
-      const answer = await (header === undefined
+      const response = await (header === undefined
         ? this.#authenticate(exchange)
-        : this.#answer(exchange, header));
-      const bytes = finish(exchange, answer);
+        : this.#respond(exchange, header));
+      const bytes = finish(exchange, response);
       if (handler.needsLogin) this.#isNew = false;
-      if (answer !== undefined) observed.sent(bytes);
+      if (response !== undefined) observed.sent(bytes);
       observed.end("OK");
     } catch (caught) {
       const error = ProglogError.from(caught);
       observed.end(error.code, error.message);
       // The server may have begun to close while the request waited for memory.
       const isDropped = error.code === "CANCELLED" && exchange.frame !== NO_BYTES;
-      if (!isDropped) this.#refuse(error.message);
+      if (!isDropped) this.#reject(error.message);
       memory.end();
       return;
     }
@@ -448,7 +448,7 @@ export class KafkaConnection {
     return writer.finish();
   }
 
-  async #answer(exchange: KafkaExchange, header: RequestHeader): Promise<Buffer[] | undefined> {
+  async #respond(exchange: KafkaExchange, header: RequestHeader): Promise<Buffer[] | undefined> {
     const { subject } = this.#account;
     // Decoding a large request is slow, so it queues behind other long steps (see `long-steps.ts`).
     const isLarge = exchange.bytes > limits.kafkaReadAheadBytes;
@@ -501,9 +501,9 @@ export class KafkaConnection {
       frameBytes: Frames.LENGTH_BYTES + exchange.bytes,
       memory,
     });
-    const answer = request.answer(call);
+    const response = request.answer(call);
     if (handler.isHandedOver) memory.end();
-    return { hasRoom: true, answer };
+    return { hasRoom: true, answer: response };
   }
 
   /**
@@ -536,7 +536,7 @@ export class KafkaConnection {
     this.#progress.stalledMs += limits.kafkaCrowdedCheckMs;
     if (this.#progress.stalledMs < (isUnread ? limits.kafkaUnreadMs : limits.kafkaUnsentMs)) return;
     const what = isUnread ? "read its responses" : "send the rest of its request";
-    this.#refuse(`the client does not ${what}, and other requests are waiting for the memory`);
+    this.#reject(`the client does not ${what}, and other requests are waiting for the memory`);
   }
 
   /** Releases the connection's memory. A running request keeps its memory until it finishes. */
@@ -560,7 +560,7 @@ export class KafkaConnection {
   }
 
   /** Closes the connection, which is the only way to reject a request that cannot be understood. */
-  #refuse(reason: string): void {
+  #reject(reason: string): void {
     if (this.#socket.destroyed) return;
     this.#options.onRefused(reason, this.#clientId);
     this.#socket.destroy();
@@ -570,16 +570,16 @@ export class KafkaConnection {
     // A fetch may wait for records without any traffic, but only if the client has read all earlier responses.
     const isBusy = this.#exchanges.length > 0 || this.#arriving?.mayArrive === false;
     if (isBusy && this.#socket.writableLength === 0) return;
-    if (this.#awaitsRest) this.#refuse("the rest of a request did not arrive in time");
+    if (this.#awaitsRest) this.#reject("the rest of a request did not arrive in time");
     else this.#socket.destroy();
   }
 }
 
 /** Marks the request as done, and returns the size of its response. */
-function finish(exchange: KafkaExchange, answer: Buffer[] | undefined): number {
-  const bytes = answer?.reduce((sum, { length }) => sum + length, 0) ?? 0;
+function finish(exchange: KafkaExchange, response: Buffer[] | undefined): number {
+  const bytes = response?.reduce((sum, { length }) => sum + length, 0) ?? 0;
   exchange.frame = NO_BYTES;
-  exchange.answer = answer;
+  exchange.answer = response;
   exchange.state = "done";
   exchange.memory.answered(bytes);
   return bytes;

@@ -71,7 +71,7 @@ export const KAFKA_ERROR = {
  * Kafka's error codes for partition errors; see also `batchErrorOf`. Clients retry the request after codes 2, 3, 5, 6,
  * 7 and 56; after `outOfOrderSequence`, a producer raises its epoch and sends the batch again.
  */
-const OF_DATA: Partial<Record<ErrorCode, number>> = {
+const DATA_ERRORS: Partial<Record<ErrorCode, number>> = {
   RECORD_TOO_LARGE: KAFKA_ERROR.messageTooLarge,
   BATCH_TOO_LARGE: KAFKA_ERROR.messageTooLarge,
   INVALID_ARGUMENT: KAFKA_ERROR.invalidRequest,
@@ -95,23 +95,23 @@ const OF_DATA: Partial<Record<ErrorCode, number>> = {
 };
 
 export function dataErrorOf({ code }: ProglogError): number {
-  return OF_DATA[code] ?? KAFKA_ERROR.unknown;
+  return DATA_ERRORS[code] ?? KAFKA_ERROR.unknown;
 }
 
-const OF_BATCHES: Partial<Record<ErrorCode, number>> = {
+const BATCH_ERRORS: Partial<Record<ErrorCode, number>> = {
   CORRUPT_BATCH: KAFKA_ERROR.invalidRecord,
   INVALID_ARGUMENT: KAFKA_ERROR.invalidRecord,
 };
 
 /** The code for a batch that is not appended. */
 export function batchErrorOf(error: ProglogError): number {
-  const refusal = transactionRefusalOf(error);
+  const rejection = transactionRefusalOf(error);
   // Not all clients retry a Produce request after `concurrentTransactions`.
-  if (refusal === "no-room") return KAFKA_ERROR.requestTimedOut;
-  return (refusal && OF_TRANSACTIONS[refusal]) ?? OF_BATCHES[error.code] ?? dataErrorOf(error);
+  if (rejection === "no-room") return KAFKA_ERROR.requestTimedOut;
+  return (rejection && TRANSACTION_ERRORS[rejection]) ?? BATCH_ERRORS[error.code] ?? dataErrorOf(error);
 }
 
-const OF_TRANSACTIONS: Partial<Record<TransactionRefusal, number>> = {
+const TRANSACTION_ERRORS: Partial<Record<TransactionRefusal, number>> = {
   "older-servers": KAFKA_ERROR.transactionalIdDenied,
   "other-owner": KAFKA_ERROR.transactionalIdDenied,
   "invalid-id": KAFKA_ERROR.invalidRequest,
@@ -125,7 +125,7 @@ const OF_TRANSACTIONS: Partial<Record<TransactionRefusal, number>> = {
   "no-room": KAFKA_ERROR.concurrentTransactions,
 };
 
-const OF_COORDINATOR: Partial<Record<ErrorCode, number>> = {
+const COORDINATOR_ERRORS: Partial<Record<ErrorCode, number>> = {
   NOT_LEADER: KAFKA_ERROR.notCoordinator,
   UNKNOWN_LOG: KAFKA_ERROR.unknownTopicOrPartition,
 };
@@ -135,15 +135,15 @@ const OF_COORDINATOR: Partial<Record<ErrorCode, number>> = {
  * retry.
  */
 export function coordinatorErrorOf(error: ProglogError): number {
-  const refusal = transactionRefusalOf(error);
+  const rejection = transactionRefusalOf(error);
   return (
-    (refusal && OF_TRANSACTIONS[refusal]) ??
-    OF_COORDINATOR[error.code] ??
+    (rejection && TRANSACTION_ERRORS[rejection]) ??
+    COORDINATOR_ERRORS[error.code] ??
     KAFKA_ERROR.coordinatorNotAvailable
   );
 }
 
-const OF_ADMINISTRATION: Partial<Record<ErrorCode, number>> = {
+const ADMIN_ERRORS: Partial<Record<ErrorCode, number>> = {
   TOPIC_EXISTS: KAFKA_ERROR.topicExists,
   INVALID_ARGUMENT: KAFKA_ERROR.invalidRequest,
   RESOURCE_EXHAUSTED: KAFKA_ERROR.policyViolation,
@@ -157,6 +157,6 @@ const OF_ADMINISTRATION: Partial<Record<ErrorCode, number>> = {
 export function adminErrorOf(error: ProglogError): number {
   const { kafka } = error.details;
   return kafka === undefined
-    ? (OF_ADMINISTRATION[error.code] ?? dataErrorOf(error))
+    ? (ADMIN_ERRORS[error.code] ?? dataErrorOf(error))
     : Number(kafka);
 }

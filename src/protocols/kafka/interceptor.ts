@@ -2,11 +2,11 @@
 import type { RequestOf, ResponseOf } from "./api.ts";
 import type { CONSUMER_GROUP_HEARTBEAT, FETCH, METADATA } from "./messages/index.ts";
 
-/** Runs in place of `answer`. `call.api` determines the types of the request and the response. */
+/** Runs in place of `respond`. `call.api` determines the types of the request and the response. */
 export type InterceptorOf<Call> = <Request, Response>(
   request: Request,
   call: Call,
-  answer: (request: Request, call: Call) => Response | Promise<Response>,
+  respond: (request: Request, call: Call) => Response | Promise<Response>,
 ) => Promise<Response>;
 
 export type FetchRequest = RequestOf<typeof FETCH>;

@@ -26,7 +26,7 @@ export interface KafkaServerOptions extends KafkaServices {
 export class KafkaServer {
   readonly #options: KafkaServerOptions;
   readonly #connections = new Map<Socket, KafkaConnection>();
-  readonly #refusals = new Set<string>();
+  readonly #rejections = new Set<string>();
   readonly #appending = appendingPool();
   readonly #knownClients = new KnownClients();
   #accepted = 0;
@@ -59,7 +59,7 @@ export class KafkaServer {
       external?.isAt(socket.localPort) === true
         ? withFields(this.#options, { addressOf: external.addressOf })
         : this.#options;
-    const onRefused = (reason: string, client: string): void => this.#refused(reason, client);
+    const onRejected = (reason: string, client: string): void => this.#rejected(reason, client);
     const connection = new KafkaConnection(socket, {
       services,
       calls,
@@ -67,7 +67,7 @@ export class KafkaServer {
       appending: this.#appending,
       knownClients: this.#knownClients,
       number: ++this.#accepted,
-      onRefused,
+      onRefused: onRejected,
       reset,
     });
     this.#connections.set(socket, connection);
@@ -91,12 +91,12 @@ export class KafkaServer {
   }
 
   /** Clients reconnect immediately, so each cause is logged only once. */
-  #refused(reason: string, client: string): void {
+  #rejected(reason: string, client: string): void {
     const { observer } = this.#options;
     observer.count("kafka_connections_refused_total");
     const key = `${client} ${reason}`;
-    if (this.#refusals.has(key) || this.#refusals.size >= limits.kafkaRefusalsLoggedMax) return;
-    this.#refusals.add(key);
+    if (this.#rejections.has(key) || this.#rejections.size >= limits.kafkaRefusalsLoggedMax) return;
+    this.#rejections.add(key);
     observer.log("warn", "kafka.connection-refused", {
       reason,
       client: client.slice(0, baseLimits.errorTextCharsMax),

@@ -136,12 +136,12 @@ export class KafkaLogin {
       return { errorCode: KAFKA_ERROR.illegalSaslState, errorMessage, authBytes: NOTHING };
     }
     try {
-      const { answer, user } = await this.#exchange.next(message);
+      const { answer: response, user } = await this.#exchange.next(message);
       if (user !== undefined) {
         this.#caller = authentication.named(this.#socket, user);
         this.#state = "open";
       }
-      return { errorCode: KAFKA_ERROR.none, errorMessage: null, authBytes: answer };
+      return { errorCode: KAFKA_ERROR.none, errorMessage: null, authBytes: response };
     } catch (caught) {
       this.#state = "failed";
       this.#report(ProglogError.from(caught), this.#exchange.claimed);

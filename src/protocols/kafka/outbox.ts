@@ -4,7 +4,7 @@ import { Deque, freeBuffer, handedOverIn } from "#base";
 import * as limits from "./limits.ts";
 import type { RequestMemory } from "./request-memory.ts";
 
-interface Answer {
+interface QueuedResponse {
   readonly chunks: Buffer[];
   /** The index of the first chunk that is not yet written to the socket. */
   next: number;
@@ -21,7 +21,7 @@ export class AnswerOutbox {
   readonly #socket: Writable;
   readonly #onEmpty: () => void;
   /** Responses that are not yet completely written to the socket. */
-  readonly #queued = new Deque<Answer>();
+  readonly #queued = new Deque<QueuedResponse>();
   /** The memory of each unsent response, in order. */
   readonly #unsent = new Deque<RequestMemory>();
   /** The bytes that the operating system has accepted. */
@@ -60,16 +60,16 @@ export class AnswerOutbox {
     let left = limits.kafkaProgressBytes - socket.writableLength;
     let bytes = 0;
     for (let first = this.#queued.peek(); first && left > 0; first = this.#queued.peek()) {
-      const piece = takePiece(first, left);
+      const chunk = takeChunk(first, left);
       const isLast = first.next === first.chunks.length;
-      left -= piece.length;
-      bytes += piece.length;
+      left -= chunk.length;
+      bytes += chunk.length;
       if (isLast) this.#queued.shift();
       if (isLast || left === 0) {
-        socket.write(piece, this.#sent.bind(this, bytes, isLast ? first : undefined));
+        socket.write(chunk, this.#sent.bind(this, bytes, isLast ? first : undefined));
         bytes = 0;
       } else {
-        socket.write(piece);
+        socket.write(chunk);
       }
     }
     socket.uncork();
@@ -82,7 +82,7 @@ export class AnswerOutbox {
     while (this.#unsent.length > 0) this.#unsent.shift()?.end();
   }
 
-  #sent(bytes: number, ended: Answer | undefined, error?: Error | null): void {
+  #sent(bytes: number, ended: QueuedResponse | undefined, error?: Error | null): void {
     this.sentBytes += bytes;
     if (ended !== undefined) this.#unsent.shift()?.end();
     // After an error, the operating system may still be using the buffers.
@@ -94,12 +94,12 @@ export class AnswerOutbox {
   }
 }
 
-function takePiece(answer: Answer, bytesMax: number): Buffer {
-  const chunk = answer.chunks[answer.next] as Buffer;
+function takeChunk(response: QueuedResponse, bytesMax: number): Buffer {
+  const chunk = response.chunks[response.next] as Buffer;
   if (chunk.length <= bytesMax) {
-    answer.next += 1;
+    response.next += 1;
     return chunk;
   }
-  answer.chunks[answer.next] = chunk.subarray(bytesMax);
+  response.chunks[response.next] = chunk.subarray(bytesMax);
   return chunk.subarray(0, bytesMax);
 }

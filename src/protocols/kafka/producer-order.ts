@@ -86,7 +86,7 @@ export function isRefusedRecord({ retryable, details }: ProglogError): boolean {
   return !retryable && details["part"] !== undefined;
 }
 
-const answeredInvalid = new WeakSet<ProglogError>();
+const reportedInvalid = new WeakSet<ProglogError>();
 
 /**
  * Reports an invalid record only for its own batch. The log fails the following batches with the same error, which
@@ -94,8 +94,8 @@ const answeredInvalid = new WeakSet<ProglogError>();
  */
 export function blamedOnce(error: ProglogError): ProglogError {
   if (!isRefusedRecord(error)) return error;
-  if (!answeredInvalid.has(error)) {
-    answeredInvalid.add(error);
+  if (!reportedInvalid.has(error)) {
+    reportedInvalid.add(error);
     return error;
   }
   const message = "an earlier batch of this producer had an invalid record";

@@ -117,8 +117,8 @@ export class KafkaMemory {
   }
 
   get #isCrowded(): boolean {
-    const { requests, work, answers, reads } = this;
-    return requests.isCrowded || work.isCrowded || answers.isCrowded || reads.isCrowded;
+    const { requests, work, answers: responses, reads } = this;
+    return requests.isCrowded || work.isCrowded || responses.isCrowded || reads.isCrowded;
   }
 
   /** Calls back every `limits.kafkaCrowdedCheckMs` while requests wait. Returns a function that unsubscribes. */
@@ -155,7 +155,7 @@ export class RequestMemory {
   readonly #account: Account;
   readonly #request = new Allocation();
   readonly #work = new Allocation();
-  readonly #answer = new Allocation();
+  readonly #response = new Allocation();
   readonly #read = new Allocation();
   #lastRead: Promise<unknown> | undefined;
   #frameBytes = 0;
@@ -177,11 +177,11 @@ export class RequestMemory {
 
   /** Whether other requests wait for a pool in which this request holds bytes. */
   get isInTheWay(): boolean {
-    const { requests, work, answers } = this.#memory;
+    const { requests, work, answers: responses } = this.#memory;
     return (
       (requests.isCrowded && this.#request.bytes > 0) ||
       (work.isCrowded && this.#work.bytes > 0) ||
-      (answers.isCrowded && this.#answer.bytes > 0)
+      (responses.isCrowded && this.#response.bytes > 0)
     );
   }
 
@@ -191,15 +191,15 @@ export class RequestMemory {
   }
 
   /**
-   * Allocates memory for a request that has not fully arrived. If the allocation must wait, calls `onRoom` once it is
+   * Allocates memory for a request that has not fully arrived. If the allocation must wait, calls `onGranted` once it is
    * granted.
    */
-  expect(bytes: number, onRoom: () => void): void {
+  expect(bytes: number, onGranted: () => void): void {
     const { requests } = this.#memory;
     if (requests.tryTake(this.#request, bytes)) return;
     void requests
       .wait(this.#request, bytes, this.#account.subject)
-      .then((isGranted) => isGranted && onRoom());
+      .then((isGranted) => isGranted && onGranted());
   }
 
   arrived(bytes: number): void {
@@ -226,25 +226,25 @@ export class RequestMemory {
    * allocation.
    */
   tryToAnswer(bytes: number): boolean {
-    if (this.#answer.bytes > 0) return true;
-    const isGranted = this.#memory.answers.tryTake(this.#answer, bytes);
+    if (this.#response.bytes > 0) return true;
+    const isGranted = this.#memory.answers.tryTake(this.#response, bytes);
     this.#charge();
     return isGranted;
   }
 
   /** Like `tryToAnswer`, but waits for the memory. Rejects if the connection closes first. */
   async waitToAnswer(bytes: number): Promise<void> {
-    if (!this.tryToAnswer(bytes)) await this.#wait(this.#memory.answers, this.#answer, bytes);
+    if (!this.tryToAnswer(bytes)) await this.#wait(this.#memory.answers, this.#response, bytes);
   }
 
   /** The size to which the response may grow without waiting. It shrinks as the pool fills. */
   get answerBytesMax(): number {
-    return this.#memory.answers.allowance(this.#answer);
+    return this.#memory.answers.allowance(this.#response);
   }
 
   growAnswerTo(bytes: number): void {
-    if (bytes <= this.#answer.bytes) return;
-    this.#memory.answers.resize(this.#answer, bytes);
+    if (bytes <= this.#response.bytes) return;
+    this.#memory.answers.resize(this.#response, bytes);
     this.#charge();
   }
 
@@ -277,11 +277,11 @@ export class RequestMemory {
 
   /** Releases everything except the encoded response, which keeps its memory until `end`. */
   answered(bytes: number): void {
-    const { requests, work, answers } = this.#memory;
+    const { requests, work, answers: responses } = this.#memory;
     this.#frameBytes = 0;
     requests.release(this.#request);
-    answers.resize(this.#answer, Math.min(this.#answer.bytes, bytes));
-    work.resize(this.#work, bytes - this.#answer.bytes);
+    responses.resize(this.#response, Math.min(this.#response.bytes, bytes));
+    work.resize(this.#work, bytes - this.#response.bytes);
     this.#account.hold(-this.#chargedBytes);
     this.#chargedBytes = 0;
     this.#account.holdAnswer(bytes - this.#unsentBytes);
@@ -295,11 +295,11 @@ export class RequestMemory {
 
   /** Ends all waits, because the connection is closed. Work that has begun keeps its memory. */
   cancel(): void {
-    const { requests, work, answers, reads } = this.#memory;
+    const { requests, work, answers: responses, reads } = this.#memory;
     this.#isCancelled = true;
     if (this.#request.linked) requests.release(this.#request);
     if (this.#work.linked) work.release(this.#work);
-    if (this.#answer.linked) answers.release(this.#answer);
+    if (this.#response.linked) responses.release(this.#response);
     if (this.#read.linked) reads.release(this.#read);
   }
 
@@ -320,10 +320,10 @@ export class RequestMemory {
   }
 
   #charge(): void {
-    const { work, answers, reads } = this.#memory;
+    const { work, answers: responses, reads } = this.#memory;
     const ownBytes = this.mayArrive || this.#work.bytes === 0 ? this.#frameBytes : 0;
     const allocatedBytes =
-      work.chargeFor(this.#work) + answers.chargeFor(this.#answer) + reads.chargeFor(this.#read);
+      work.chargeFor(this.#work) + responses.chargeFor(this.#response) + reads.chargeFor(this.#read);
     const change = ownBytes + allocatedBytes - this.#chargedBytes;
     this.#chargedBytes += change;
     this.#account.hold(change);

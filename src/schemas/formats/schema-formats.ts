@@ -275,7 +275,7 @@ async function readIn(thread: Thread, job: Job): Promise<ReadResult> {
   }
 }
 
-function invalidRecord(outcome: Outcome, first: number, ofRecord = ""): InvalidRecord {
+function invalidRecord(outcome: Outcome, first: number, recordSuffix = ""): InvalidRecord {
   const { position, part } = outcome;
   const { kind, field, maskedField, reason } = outcome.result as Problem;
   const verdict = kind === "invalid" ? "does not fit the schema" : "could not be checked";
@@ -284,7 +284,7 @@ function invalidRecord(outcome: Outcome, first: number, ofRecord = ""): InvalidR
     part,
     kind,
     field: printable(field),
-    message: `the ${part}${ofRecord} ${verdict}: ${problemText({ field, reason })}`,
+    message: `the ${part}${recordSuffix} ${verdict}: ${problemText({ field, reason })}`,
     summary: `the ${part} ${verdict}: ${problemText({ field: maskedField, reason })}`,
   };
 }

@@ -53,7 +53,7 @@ export async function candidateOf(
   const hashes = new Map(references.map(({ id }) => [id, table.schema(id).hash]));
   const sent = { ...given, references };
   const schema = table.resolved(sent);
-  const { canonical, normalized, doubt } = await call.formats
+  const { canonical, normalized, doubt: ambiguity } = await call.formats
     .parse(schema, call)
     .catch(blameSchema);
   const plain = { ...sent, text: canonical };
@@ -68,7 +68,7 @@ export async function candidateOf(
     schema,
     hash: identity(content),
     plainHash: identity(plain),
-    doubt,
+    doubt: ambiguity,
     normalizedText: normalized,
   };
 }

@@ -25,9 +25,9 @@ export function schemaAnswer({ guid, type, text, references, metadata }: SchemaR
 }
 
 async function formatted(call: Call, table: RegistryTable, row: SchemaRow): Promise<SchemaAnswer> {
-  const answer = schemaAnswer(row);
-  if (row.type !== "PROTOBUF" || call.query.get("format") !== "serialized") return answer;
-  return { ...answer, schema: await call.formats.serialize(table.resolved(row), call) };
+  const response = schemaAnswer(row);
+  if (row.type !== "PROTOBUF" || call.query.get("format") !== "serialized") return response;
+  return { ...response, schema: await call.formats.serialize(table.resolved(row), call) };
 }
 
 export async function versionAnswer(

@@ -28,9 +28,9 @@ export class RefusalLog {
     this.#clock = clock;
   }
 
-  add(refused: RefusedAppend): void {
-    this.#keep(refused);
-    this.#log(refused);
+  add(rejected: RefusedAppend): void {
+    this.#keep(rejected);
+    this.#log(rejected);
   }
 
   /** The recent rejections of a topic, newest first. */
@@ -41,16 +41,16 @@ export class RefusalLog {
   #keep({ topicId, reason }: RefusedAppend): void {
     const earlier = this.#byTopic.get(topicId) ?? [];
     const count = 1 + (earlier.find((each) => each.reason === reason)?.count ?? 0);
-    const refusals = earlier.filter((each) => each.reason !== reason);
-    refusals.push({ reason, count, lastAtMs: Math.floor(this.#clock.now()) });
+    const rejections = earlier.filter((each) => each.reason !== reason);
+    rejections.push({ reason, count, lastAtMs: Math.floor(this.#clock.now()) });
     this.#byTopic.delete(topicId);
-    this.#byTopic.set(topicId, refusals.slice(-limits.keptRefusalsMax));
+    this.#byTopic.set(topicId, rejections.slice(-limits.keptRefusalsMax));
     const [oldest = topicId] = this.#byTopic.keys();
     if (this.#byTopic.size > limits.refusalTopicsMax) this.#byTopic.delete(oldest);
   }
 
-  #log(refused: RefusedAppend): void {
-    const { topic, client, reason } = refused;
+  #log(rejected: RefusedAppend): void {
+    const { topic, client, reason } = rejected;
     const nowMs = this.#clock.monotonic();
     if (nowMs >= this.#endsAtMs) {
       this.#endsAtMs = nowMs + limits.refusalLogIntervalMs;
@@ -66,7 +66,7 @@ export class RefusalLog {
       this.#omitted += 1;
       return;
     }
-    this.#logged.push(refused);
+    this.#logged.push(rejected);
     const [subject, omitted] = [client || "anonymous", this.#omitted || undefined];
     this.#omitted = 0;
     this.#observer.log("warn", "schemas.record-refused", { topic, subject, reason, omitted });

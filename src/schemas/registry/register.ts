@@ -67,10 +67,10 @@ export async function register(call: Call, subject: string): Promise<object> {
       compared(table),
     );
     if (reasons.length > 0) throw incompatible(subject, reasons);
-    const answer = await call.store.change<object | undefined>(call, (now) =>
+    const response = await call.store.change<object | undefined>(call, (now) =>
       basisOf(now) === basis ? decide(call, now, candidate, wanted) : { answer: undefined },
     );
-    if (answer !== undefined) return answer;
+    if (response !== undefined) return response;
   }
   throw overtaken();
 }
@@ -112,7 +112,7 @@ function decide(
         id === (wanted.id ?? id) &&
         version === (wanted.version ?? version),
     );
-  if (present !== undefined) return { answer: answerOf(present, table.schema(present.id)) };
+  if (present !== undefined) return { answer: responseOf(present, table.schema(present.id)) };
   // Importing requires a cluster administrator, because all clients share the ids and one import could exhaust them.
   if (isImport) call.access.check("administer");
   call.access.checkNewVersion(subject);
@@ -124,20 +124,20 @@ function decide(
     ? importedRow(table, candidate, wanted)
     : rowFor(table, candidate, wanted, call.store.clusterId);
   const added = { version: versionFor(table, wanted, isImport), id: schema.id };
-  const former = table.subject(subject);
-  const versions = [...former.versions, added].sort((a, b) => a.version - b.version);
+  const previous = table.subject(subject);
+  const versions = [...previous.versions, added].sort((a, b) => a.version - b.version);
   // Count only live versions, because a soft-deleted subject keeps its versions but loses its policy.
   const takesPolicy =
     table.versions(subject).length === 0 &&
     table.configOf(subject).compatibilityPolicy === undefined;
   const config =
-    takesPolicy && policy ? { ...former.config, compatibilityPolicy: policy } : former.config;
-  const row = { ...former, versions, config };
+    takesPolicy && policy ? { ...previous.config, compatibilityPolicy: policy } : previous.config;
+  const row = { ...previous, versions, config };
   const isStored = table.ids.get(schema.id) === schema;
-  return { answer: answerOf(added, schema), rows: isStored ? [row] : [schema, row] };
+  return { answer: responseOf(added, schema), rows: isStored ? [row] : [schema, row] };
 }
 
-function answerOf({ id, version }: Version, schema: SchemaRow): object {
+function responseOf({ id, version }: Version, schema: SchemaRow): object {
   return { id, version, ...schemaAnswer(schema) };
 }
 
@@ -171,17 +171,17 @@ function importedRow(
     );
   }
   const { hash, content } = candidate;
-  const former = table.ids.get(id);
-  if (former !== undefined && former.hash !== "" && !isSame(candidate, former)) {
+  const previous = table.ids.get(id);
+  if (previous !== undefined && previous.hash !== "" && !isSame(candidate, previous)) {
     throw refusal(
       "notPermitted",
       `The id ${id} belongs to another schema; ids cannot be reused, even after a deletion`,
     );
   }
-  if (former?.kind !== "schema")
+  if (previous?.kind !== "schema")
     return checkGuid(table, { kind: "schema", id, hash, guid: guid ?? guidOf(hash), ...content });
-  if (former.guid === (guid ?? former.guid)) return former;
-  throw refusal("otherId", `The schema ${id} has the GUID ${former.guid}, not ${guid}`);
+  if (previous.guid === (guid ?? previous.guid)) return previous;
+  throw refusal("otherId", `The schema ${id} has the GUID ${previous.guid}, not ${guid}`);
 }
 
 function checkGuid(table: RegistryTable, row: SchemaRow): SchemaRow {

@@ -28,15 +28,15 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
   readonly #topics: Topics;
   readonly #store: RegistryStore;
   readonly #decoding: Decoding;
-  readonly #refusals: RefusalLog;
+  readonly #rejections: RefusalLog;
 
   constructor(deps: StoreDeps & ValidatorDeps) {
     this.#topics = deps.topics;
     this.#store = new RegistryStore(deps);
     this.#formats = new SchemaFormats(deps.observer);
     this.#decoding = new Decoding(this.#formats);
-    this.#refusals = new RefusalLog(deps.observer, systemClock);
-    this.validator = new Validator(deps, this.#store, this.#formats, this.#refusals);
+    this.#rejections = new RefusalLog(deps.observer, systemClock);
+    this.validator = new Validator(deps, this.#store, this.#formats, this.#rejections);
   }
 
   async call(
@@ -56,13 +56,13 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
       signal,
     };
     try {
-      const answer = await dispatch(call, method, path);
-      return { status: 200, body: typeof answer === "string" ? answer : JSON.stringify(answer) };
+      const response = await dispatch(call, method, path);
+      return { status: 200, body: typeof response === "string" ? response : JSON.stringify(response) };
     } catch (error) {
       const code = registryCodeOf(error);
       if (code === undefined) throw error;
-      const answer = { error_code: Number(code), message: ProglogError.from(error).message };
-      return { status: Number(code.slice(0, 3)), body: JSON.stringify(answer) };
+      const response = { error_code: Number(code), message: ProglogError.from(error).message };
+      return { status: Number(code.slice(0, 3)), body: JSON.stringify(response) };
     }
   }
 
@@ -70,7 +70,7 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
   refusalsOf(topic: string): Refusals {
     const found = this.#topics.named(topic);
     if (found === undefined) throw unknownTopic(topic);
-    return { refusals: this.#refusals.of(found.id) };
+    return { refusals: this.#rejections.of(found.id) };
   }
 
   /** A view that decodes records with every schema that the client may read, whatever its subject. */

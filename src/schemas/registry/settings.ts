@@ -86,17 +86,17 @@ function givenConfig(fields: Fields): Config {
 export function setConfig(call: Call, subject?: string): Promise<object> {
   const given = readBody(call, givenConfig);
   const { compatibilityLevel, ...others } = given;
-  const answer = { compatibility: compatibilityLevel, ...others };
+  const response = { compatibility: compatibilityLevel, ...others };
   return call.store.change(call, (table) => {
     const inForce = table.configOf(subject);
     // kafkajs producers set the level after their first registration, so a no-op needs only the produce permission.
     const isRepeated =
       subject !== undefined && isDeepStrictEqual({ ...inForce, ...given }, inForce);
     call.access.check(isRepeated ? "produce" : "administer", subject);
-    if (!call.access.allows("administer", subject)) return { answer };
+    if (!call.access.allows("administer", subject)) return { answer: response };
     table.checkWritable(subject);
     const config = { ...rowOf(table, subject).config, ...given };
-    return { answer, rows: rowsWith(table, subject, "config", config) };
+    return { answer: response, rows: rowsWith(table, subject, "config", config) };
   });
 }
 

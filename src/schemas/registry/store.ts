@@ -42,8 +42,8 @@ export interface Writer {
   readonly title: string;
 }
 
-export interface Decision<Answer> {
-  readonly answer: Answer;
+export interface Decision<Result> {
+  readonly answer: Result;
   readonly rows?: readonly Row[];
 }
 
@@ -89,10 +89,10 @@ export class RegistryStore {
   }
 
   /** Commits the rows of a decision. `decide` is called again if another server has written meanwhile. */
-  change<Answer>(
+  change<Result>(
     writer: Writer,
-    decide: (table: RegistryTable) => Decision<Answer>,
-  ): Promise<Answer> {
+    decide: (table: RegistryTable) => Decision<Result>,
+  ): Promise<Result> {
     const { client, signal } = writer;
     if (!this.#writeLock.mayWait(client, limits.waitingChangesMax)) {
       throw this.#full("schema_changes", "too many schema changes are queued: retry later", client);
@@ -101,8 +101,8 @@ export class RegistryStore {
       for (let attempt = 0; attempt < limits.attemptsMax; attempt++) {
         throwIfAborted(signal);
         const table = await this.current(signal);
-        const { answer, rows = [] } = decide(table);
-        if (rows.length === 0 || (await this.#append(table, rows, writer))) return answer;
+        const { answer: response, rows = [] } = decide(table);
+        if (rows.length === 0 || (await this.#append(table, rows, writer))) return response;
       }
       throw overtaken();
     }, client);
@@ -133,12 +133,12 @@ export class RegistryStore {
     rows: readonly Row[],
     { client, title }: Writer,
   ): Promise<boolean> {
-    const { topics, observer, levelRefusal } = this.#deps;
+    const { topics, observer, levelRefusal: levelRejection } = this.#deps;
     if (!isInternalName(SCHEMAS_TOPIC, topics)) {
       const message = `Your topic ${SCHEMAS_TOPIC} has the name that the schema registry reserves: copy its records to another topic, then delete it`;
       throw refusal("notPermitted", message);
     }
-    const tooEarly = levelRefusal();
+    const tooEarly = levelRejection();
     if (tooEarly !== undefined) throw tooEarly;
     const batch = encodeBatch(this.#recordsOf(table, rows, client), { nowMs: Date.now() });
     const to = { ...PARTITION, create: table.topicId === undefined };
@@ -157,17 +157,17 @@ export class RegistryStore {
     // An import or a deletion assigns no id. Keep the last cluster id, so that `newId` still skips ahead if it must.
     const cluster = table.lastGiven?.cluster ?? this.clusterId;
     const records = rows.map((row) => {
-      const former = table.rows.get(keyOf(row));
+      const previous = table.rows.get(keyOf(row));
       const named = "id" in row ? { ...row, cluster: row.cluster ?? cluster } : row;
-      const record = recordOf({ ...named, owner: former?.row.owner ?? client });
+      const record = recordOf({ ...named, owner: previous?.row.owner ?? client });
       const bytes = bytesOf(record);
       if (bytes > baseLimits.recordBytesMax) {
         const message = `Schema is too large: it needs ${bytes} bytes as JSON, and at most ${baseLimits.recordBytesMax} are allowed`;
         throw refusal("tooLarge", message);
       }
       // Changed settings and soft deletions are exempt, because they are needed to clean up a full registry.
-      if (former === undefined || addsSchema(row, table))
-        grownBytes += bytes - (former?.bytes ?? 0);
+      if (previous === undefined || addsSchema(row, table))
+        grownBytes += bytes - (previous?.bytes ?? 0);
       return record;
     });
     if (grownBytes <= 0 || table.bytes.admits(client, grownBytes)) return records;

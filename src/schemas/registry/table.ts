@@ -65,8 +65,8 @@ export class RegistryTable {
   /** Compaction changes the order of rows, so a row may come before the rows that it references. */
   apply(sized: SizedRow): void {
     const { row } = sized;
-    const former = this.rows.get(keyOf(row));
-    if (former !== undefined) this.#index(former, false);
+    const previous = this.rows.get(keyOf(row));
+    if (previous !== undefined) this.#index(previous, false);
     this.#index(sized, true);
     this.rows.set(keyOf(row), sized);
     if (row.kind === "global") this.global = row;

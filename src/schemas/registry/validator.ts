@@ -19,15 +19,15 @@ export class Validator implements RecordValidator {
   readonly #deps: ValidatorDeps;
   readonly #store: RegistryStore;
   readonly #formats: SchemaFormats;
-  readonly #refusals: RefusalLog;
+  readonly #rejections: RefusalLog;
 
   constructor(
     deps: ValidatorDeps,
     store: RegistryStore,
     formats: SchemaFormats,
-    refusals: RefusalLog,
+    rejections: RefusalLog,
   ) {
-    this.#refusals = refusals;
+    this.#rejections = rejections;
     this.#deps = deps;
     this.#store = store;
     this.#formats = formats;
@@ -41,7 +41,7 @@ export class Validator implements RecordValidator {
     if (invalid === undefined) return;
     // Not retryable, because the same batch would exceed the deadline again.
     const kind = invalid.kind === "unchecked" ? "costly" : invalid.kind;
-    throw this.#refuse(topic, client, { ...invalid, kind });
+    throw this.#reject(topic, client, { ...invalid, kind });
   }
 
   async checkRecords(
@@ -53,13 +53,13 @@ export class Validator implements RecordValidator {
       this.#formats.checkRecords(records, parts, find, { client, topic }),
     );
     return new Map(
-      invalid.map((each) => [each.position, this.#refuse(topic, client, { ...each, position: 0 })]),
+      invalid.map((each) => [each.position, this.#reject(topic, client, { ...each, position: 0 })]),
     );
   }
 
-  #refuse(topic: string, client: string, record: InvalidRecord): ProglogError {
+  #reject(topic: string, client: string, record: InvalidRecord): ProglogError {
     const topicId = this.#deps.topics.named(topic)?.id ?? -1;
-    this.#refusals.add({ topic, topicId, client, reason: record.summary });
+    this.#rejections.add({ topic, topicId, client, reason: record.summary });
     return errorOf(topic, record);
   }
 

@@ -24,7 +24,7 @@ export interface AuthorizerOptions {
 }
 
 /** Returns an error if the caller is not validly logged in. That error overrides the policy. */
-type LoginRefusal = () => ProglogError | undefined;
+type LoginRejection = () => ProglogError | undefined;
 
 /** The cached decisions for one list of actions, by topic. An undefined value means "allowed". */
 type Decisions = Map<string, ProglogError | undefined>;
@@ -37,19 +37,19 @@ export class AuthorizedCaller {
   readonly #policy: Current<Policy> | undefined;
   /** Decisions of one version of the policy, by list of actions. */
   readonly #decisions = new Map<readonly Action[], Decisions>();
-  readonly #loginRefusal: LoginRefusal | undefined;
+  readonly #loginRejection: LoginRejection | undefined;
   #version = 0;
 
   constructor(
     identity: Identity,
     peer: string,
     policy: Current<Policy> | undefined,
-    loginRefusal?: LoginRefusal,
+    loginRejection?: LoginRejection,
   ) {
     this.identity = identity;
     this.peer = peer;
     this.#policy = policy;
-    this.#loginRefusal = loginRefusal;
+    this.#loginRejection = loginRejection;
   }
 
   /**
@@ -66,8 +66,8 @@ export class AuthorizedCaller {
    * if the list is empty. Decisions are cached by array identity, so `actions` must not be modified.
    */
   refusal(actions: readonly Action[], log: string): ProglogError | undefined {
-    const ofLogin = this.#loginRefusal?.();
-    if (ofLogin !== undefined && actions.length > 0) return ofLogin;
+    const loginError = this.#loginRejection?.();
+    if (loginError !== undefined && actions.length > 0) return loginError;
     const version = this.#policy?.version ?? 0;
     if (version !== this.#version) {
       this.#version = version;
@@ -79,19 +79,19 @@ export class AuthorizedCaller {
       this.#decisions.set(actions, known);
     }
     if (known.has(log)) return known.get(log);
-    const refusal = actions.length === 0 ? undefined : this.#decide(actions, log);
-    known.set(log, refusal);
-    return refusal;
+    const rejection = actions.length === 0 ? undefined : this.#decide(actions, log);
+    known.set(log, rejection);
+    return rejection;
   }
 
   /** Like `refusal`, but returns an error only if the caller has none of these actions on any topic. */
   refusalEverywhere(actions: readonly Action[], log: string): ProglogError | undefined {
-    const refusal = this.refusal(actions, log);
-    if (refusal === undefined) return undefined;
+    const rejection = this.refusal(actions, log);
+    if (rejection === undefined) return undefined;
     const isAllowed = this.#ask(actions, (policy, subject, action) =>
       policy.allowsSomewhere(subject, action),
     );
-    if (isAllowed !== false) return isAllowed === true ? undefined : refusal;
+    if (isAllowed !== false) return isAllowed === true ? undefined : rejection;
     return this.#notPermitted(actions, "any topic");
   }
 
@@ -120,20 +120,20 @@ export class AuthorizedCaller {
 
   #decide(actions: readonly Action[], log: string): ProglogError | undefined {
     const { identity } = this;
-    if (identity.kind === "unidentified") return refused("UNAUTHENTICATED", identity.reason);
+    if (identity.kind === "unidentified") return accessError("UNAUTHENTICATED", identity.reason);
     if (identity.kind === "peer") {
       const sentence = `${identity.subject} is a server of the cluster, not a client`;
-      return refused("PERMISSION_DENIED", sentence);
+      return accessError("PERMISSION_DENIED", sentence);
     }
     if (this.#policy === undefined) return undefined;
-    if (identity.kind === "anonymous") return refused("UNAUTHENTICATED", identity.reason);
+    if (identity.kind === "anonymous") return accessError("UNAUTHENTICATED", identity.reason);
     const { subject } = identity;
-    const answer = this.#ask(actions, (policy, _, action) =>
+    const decision = this.#ask(actions, (policy, _, action) =>
       isAllowed(policy, subject, log, action),
     );
-    if (answer === true) return undefined;
-    if (answer === undefined) {
-      return refused("PERMISSION_DENIED", `the ACL could not be evaluated for ${subject}: check the server's model and policy files`);
+    if (decision === true) return undefined;
+    if (decision === undefined) {
+      return accessError("PERMISSION_DENIED", `the ACL could not be evaluated for ${subject}: check the server's model and policy files`);
     }
     return this.#notPermitted(actions, log);
   }
@@ -145,7 +145,7 @@ export class AuthorizedCaller {
   #notPermitted(actions: readonly Action[], log: string): ProglogError {
     const named = this.#policy?.value.isAllowOnly === false ? log : ANY_LOG;
     const sentence = `${this.identity.subject} not permitted to ${actions.join(" or ")} to ${named}`;
-    return refused("PERMISSION_DENIED", sentence);
+    return accessError("PERMISSION_DENIED", sentence);
   }
 
   /** Whether `question` is true for any of the actions; undefined if the policy cannot decide. */
@@ -156,7 +156,7 @@ export class AuthorizedCaller {
     const policy = this.#policy?.value;
     const { kind, subject } = this.identity;
     if (policy === undefined || kind !== "client") return undefined;
-    if (this.#loginRefusal?.() !== undefined) return undefined;
+    if (this.#loginRejection?.() !== undefined) return undefined;
     // `monitor` is granted only if the policy mentions it. Otherwise an allow-by-default policy that predates this
     // action would grant it to every client.
     const isNamed = (action: Action): boolean => action !== "monitor" || policy.namesMonitor;
@@ -207,15 +207,15 @@ export class Authorizer {
    * false.
    */
   callerNamed(socket: Duplex, subject: string, isCurrent?: () => boolean): AuthorizedCaller {
-    const refusal: LoginRefusal = () =>
+    const rejection: LoginRejection = () =>
       isCurrent?.() === false
-        ? refused("UNAUTHENTICATED", `the user ${subject} was removed, or its password has changed`)
+        ? accessError("UNAUTHENTICATED", `the user ${subject} was removed, or its password has changed`)
         : undefined;
     return new AuthorizedCaller(
       { kind: "client", subject },
       addressOf(socket),
       this.#options.policy,
-      refusal,
+      rejection,
     );
   }
 
@@ -258,13 +258,13 @@ function addressOf(socket: Duplex): string {
 }
 
 function noLogin(): ProglogError {
-  return refused("UNAUTHENTICATED", "the client has sent neither a password nor a certificate");
+  return accessError("UNAUTHENTICATED", "the client has sent neither a password nor a certificate");
 }
 
 function anonymous(reason: string): Identity {
   return { kind: "anonymous", subject: ANONYMOUS, reason };
 }
 
-function refused(code: "UNAUTHENTICATED" | "PERMISSION_DENIED", sentence: string): ProglogError {
+function accessError(code: "UNAUTHENTICATED" | "PERMISSION_DENIED", sentence: string): ProglogError {
   return new ProglogError(code, sentence, { notAppended: true });
 }

@@ -86,7 +86,7 @@ export class BasicLogins {
     const { attempts } = connection;
     const known = attempts.get(authorization);
     if (known?.isCurrent() === true) return known.caller;
-    if (known === undefined && !makeRoom(attempts)) {
+    if (known === undefined && !ensureCapacity(attempts)) {
       // Deferred, because this can run inside an HTTP/2 callback that still uses the state that `destroy` would free.
       setImmediate(() => socket.destroy());
       return authorizer.callerRefused(socket, busy());
@@ -130,7 +130,7 @@ export class BasicLogins {
 }
 
 /** Only accepted passwords are evicted, so a connection has a limited number of guesses. */
-function makeRoom(attempts: Map<string, Attempt>): boolean {
+function ensureCapacity(attempts: Map<string, Attempt>): boolean {
   if (attempts.size < limits.connectionPasswordsMax) return true;
   const [oldest] = [...attempts].find(([, { isAccepted }]) => isAccepted) ?? [];
   return oldest !== undefined && attempts.delete(oldest);

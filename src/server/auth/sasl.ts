@@ -101,12 +101,12 @@ abstract class SaslLogin implements SaslExchange {
   }
 
   /** Unknown users are not rejected until this point, so that they go through the same steps as known users. */
-  protected accept(isRight: boolean, answer: string): SaslStep {
+  protected accept(isRight: boolean, response: string): SaslStep {
     if (this.user === undefined) throw refused(`there is no user ${shown(this.claimed)}`);
     if (!isRight) throw refused(`the password of ${this.user.name} is wrong`);
     // The file may have changed since the first message.
     if (!this.isCurrent()) throw refused(`the password of ${this.user.name} has changed`);
-    return { answer: Buffer.from(answer), user: this.user.name };
+    return { answer: Buffer.from(response), user: this.user.name };
   }
 }
 
@@ -125,8 +125,8 @@ class ScramLogin extends SaslLogin {
 
   #next(text: string): SaslStep {
     if (this.#exchange !== undefined) {
-      const answer = this.#exchange.finish(text);
-      return this.accept(answer !== undefined, answer ?? "");
+      const response = this.#exchange.finish(text);
+      return this.accept(response !== undefined, response ?? "");
     }
     const opening = readOpening(text);
     this.claimed = opening.user;

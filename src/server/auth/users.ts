@@ -86,7 +86,7 @@ export class Users {
       const line = raw.trim();
       if (line === "" || line.startsWith("#")) continue;
       // Messages must not quote the line: it has secret keys, or a password that was written by hand.
-      const refuse = (why: string): never => {
+      const reject = (why: string): never => {
         throw misconfigured(`${file}: line ${index + 1} ${why}`);
       };
       const [name = "", ...verifiers] = line.split(",").map((field) => field.trim());
@@ -95,14 +95,14 @@ export class Users {
         keys.find((each) => each?.mechanism === mechanism),
       );
       if (first === undefined || second === undefined || verifiers.length !== MECHANISMS.length) {
-        return refuse("is incomplete or damaged: create it again with proglog kafka-user");
+        return reject("is incomplete or damaged: create it again with proglog kafka-user");
       }
-      if (!isClientName(name)) refuse(`begins with ${shown(name)}, which ${NAME_RULE}`);
-      if (users.has(name)) refuse(`defines the user ${name} again: remove one of the lines`);
+      if (!isClientName(name)) reject(`begins with ${shown(name)}, which ${NAME_RULE}`);
+      if (users.has(name)) reject(`defines the user ${name} again: remove one of the lines`);
       const weak = [first, second].find(({ iterations }) => !isStrength(iterations));
       if (weak !== undefined) {
         const { scramIterationsMin: min, scramIterationsMax: max } = limits;
-        refuse(`has ${weak.iterations} iterations; ${min} to ${max} are allowed`);
+        reject(`has ${weak.iterations} iterations; ${min} to ${max} are allowed`);
       }
       users.set(name, { name, line, keys: { "SCRAM-SHA-256": first, "SCRAM-SHA-512": second } });
     }

@@ -54,11 +54,11 @@ async function appendEncoded(
   const nowMs = Date.now();
   builder.add(record, nowMs);
   const givenMs = record.timestampMs;
-  return topics.appendBatch(builder.finish({ stamp: options.stamp }), options).then((answer) => {
-    if (replacesTimestamps(topics, answer)) return answer;
+  return topics.appendBatch(builder.finish({ stamp: options.stamp }), options).then((result) => {
+    if (replacesTimestamps(topics, result)) return result;
     // A duplicate's timestamp was assigned at the first attempt, so that attempt's append time approximates it.
-    const timestampMs = givenMs || (answer.duplicate ? answer.timestampMs : nowMs);
-    const { baseOffset, recordCount, term, duplicate, topicEpoch } = answer;
+    const timestampMs = givenMs || (result.duplicate ? result.timestampMs : nowMs);
+    const { baseOffset, recordCount, term, duplicate, topicEpoch } = result;
     return { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch };
   });
 }
@@ -69,10 +69,10 @@ export async function appendPacked(
   batch: Uint8Array,
   options: AppendOptions,
 ): Promise<AppendAnswer> {
-  const answer = await topics.appendBatch(batch, withFields(options, { assignsTimes: true }));
-  return replacesTimestamps(topics, answer)
-    ? withFields(answer, { replacedTimestamps: true })
-    : answer;
+  const result = await topics.appendBatch(batch, withFields(options, { assignsTimes: true }));
+  return replacesTimestamps(topics, result)
+    ? withFields(result, { replacedTimestamps: true })
+    : result;
 }
 
 function replacesTimestamps(topics: Topics, { topicEpoch }: AppendAnswer): boolean {
@@ -115,9 +115,9 @@ export async function appendRecords(
   const runs = new Map<string, Run>();
   let run: Run | undefined;
 
-  const settle = async (answer: Promise<AppendAnswer>, position: number): Promise<void> => {
+  const settle = async (result: Promise<AppendAnswer>, position: number): Promise<void> => {
     try {
-      outcomes[position] = await answer;
+      outcomes[position] = await result;
     } catch (caught) {
       outcomes[position] = failureOf(caught);
     }
@@ -126,18 +126,18 @@ export async function appendRecords(
     const { record, batch, to, expectedOffset, stamp } = append;
     const options = { to, expectedOffset, stamp, origin };
     try {
-      const answer = batch
+      const result = batch
         ? appendPacked(topics, batch, options)
         : appendRecord(topics, record, options);
-      proposed.push(settle(answer, position));
+      proposed.push(settle(result, position));
     } catch (caught) {
       outcomes[position] = failureOf(caught);
     }
   };
   const proposeRun = async ({ to, records, positions }: Run): Promise<void> => {
     try {
-      const ofRun = await topics.appendEach(records, { to, origin });
-      positions.forEach((position, at) => (outcomes[position] = ofRun[at] as AppendOutcome));
+      const runOutcomes = await topics.appendEach(records, { to, origin });
+      positions.forEach((position, at) => (outcomes[position] = runOutcomes[at] as AppendOutcome));
     } catch (caught) {
       const error = failureOf(caught);
       for (const position of positions) outcomes[position] = error;

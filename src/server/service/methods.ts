@@ -72,12 +72,12 @@ export async function callMethod<Name extends ControlMethodName>(
   if (topic !== undefined && METHODS[name].allowsInternal !== true)
     checkNotInternal(topic, host.topics);
   // The compiler cannot narrow `request` together with `name`.
-  const answer: unknown = await (isLeaderMethod(name)
+  const response: unknown = await (isLeaderMethod(name)
     ? (host.control ?? noCluster()).ask(name, request, access, signal)
     : handlersOf(host)[name as ServerMethodName](request as never, access, signal));
   // The permission may have been revoked during the wait.
   if (topic !== undefined && METHODS[name].longPoll) access?.check(topic);
-  return answer as ControlResponse<Name>;
+  return response as ControlResponse<Name>;
 }
 
 /** In methods that take no topic, the `log` field refers to the whole log, so it must be empty or `default`. */

@@ -52,8 +52,8 @@ export function targetOf(
 
 /** Throws `UNAVAILABLE` if this server must not serve reads: its log may be empty or far behind. */
 export function checkReadable(topics: Topics): void {
-  const refusal = topics.readRefusal?.();
-  if (refusal !== undefined) throw refusal;
+  const rejection = topics.readRefusal?.();
+  if (rejection !== undefined) throw rejection;
 }
 
 /**

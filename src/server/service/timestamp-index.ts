@@ -66,15 +66,15 @@ export class TimestampIndex {
     const [cut, rest] = [spans[first], spans[last]];
     // The previous span is included, so that the short reads at the end of a partition are joined.
     const start = Math.max(0, first - 1);
-    const pieces = spans.slice(start, first);
-    if (cut !== undefined && from > (pieces[0]?.to ?? this.#from))
-      pieces.push({ to: from, newestMs: cut.newestMs, bytes: cut.bytes });
-    pieces.push(read);
+    const replacements = spans.slice(start, first);
+    if (cut !== undefined && from > (replacements[0]?.to ?? this.#from))
+      replacements.push({ to: from, newestMs: cut.newestMs, bytes: cut.bytes });
+    replacements.push(read);
     if (rest !== undefined && last === first) {
       const bytes = Math.max(0, rest.bytes - read.bytes);
       spans[last] = { to: rest.to, newestMs: rest.newestMs, bytes };
     }
-    this.#spans = spans.toSpliced(start, last - start, ...joined(pieces, limits.timeSpanBytes));
+    this.#spans = spans.toSpliced(start, last - start, ...joined(replacements, limits.timeSpanBytes));
     if (this.spanCount > limits.timeSpansPerIndexMax)
       this.shrinkTo(limits.timeSpansPerIndexMax / 2);
   }

@@ -88,7 +88,7 @@ export class WorkCalls {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #polls = new Set<AbortController>();
   #stopped: ProglogError | undefined;
-  #largeAnswerAtMs = -Infinity;
+  #largeResponseAtMs = -Infinity;
   /** The memory of the decoded requests that `WorkControl` is still processing. */
   #runningBytes = 0;
 
@@ -214,21 +214,21 @@ export class WorkCalls {
   }
 
   async #deliver<T>(request: WorkRequest, response: WorkResponse, call: WorkCall<T>): Promise<T> {
-    const { access, signal, holding, answerSlots, encode } = call;
+    const { access, signal, holding, answerSlots: responseSlots, encode } = call;
     const make = (): T => {
-      const refusal = access?.refusalAfterWait(request.topic);
+      const rejection = access?.refusalAfterWait(request.topic);
       // Results may have been applied, so `notAppended` must not be set.
-      if (refusal !== undefined) throw new ProglogError(refusal.code, refusal.message);
+      if (rejection !== undefined) throw new ProglogError(rejection.code, rejection.message);
       if (response.leases.length > 0 && request.requestId === "") signal().throwIfAborted();
       this.#tails?.countRead(response.leases.reduce((sum, { records }) => sum + records.length, 0));
       return encode(response);
     };
     const bytes = recordBytesOf(response);
-    if (answerSlots === undefined || bytes <= limits.answersBytesMin) return make();
+    if (responseSlots === undefined || bytes <= limits.answersBytesMin) return make();
     this.#checkMemory(bytes, access?.caller.subject);
     // The records are in memory while the response waits for its slot.
     holding?.hold(bytes);
-    return answerSlots.run(signal, () => {
+    return responseSlots.run(signal, () => {
       holding?.hold(-bytes);
       return Promise.resolve(make());
     });
@@ -241,12 +241,12 @@ export class WorkCalls {
    */
   #checkMemory(bytes: number, subject: string | undefined): void {
     const nowMs = this.#clock.monotonic();
-    const isOverdue = nowMs - this.#largeAnswerAtMs >= limits.workAnswerPatienceMs;
+    const isOverdue = nowMs - this.#largeResponseAtMs >= limits.workAnswerPatienceMs;
     if (2 * bytes > this.#meter.free && !isOverdue) {
       const message = "the server does not have enough memory for the leased records: retry the call";
       throw reported(this.#observer, limitError("read_memory", message), subject);
     }
-    this.#largeAnswerAtMs = nowMs;
+    this.#largeResponseAtMs = nowMs;
   }
 }
 

@@ -5,7 +5,7 @@ import { damaged, tooLarge, trailingBytes } from "./failures.ts";
 import * as limits from "./limits.ts";
 
 /** Smaller output buffers are not faster. */
-const PIECE_BYTES_MIN = 1_024;
+const CHUNK_BYTES_MIN = 1_024;
 
 /** Decompresses a block synchronously, to at most `bytesMax` bytes. */
 export function gunzipNow(block: Uint8Array, bytesMax: number): Uint8Array {
@@ -35,7 +35,7 @@ export function gunzipNow(block: Uint8Array, bytesMax: number): Uint8Array {
 export function gunzipInPool(
   block: Uint8Array,
   bytesMax: number,
-  take: (piece: Uint8Array) => void,
+  take: (chunk: Uint8Array) => void,
 ): Promise<void> {
   return scheduled(COMPUTE_FLOW, () => gunzip(block, bytesMax, take));
 }
@@ -43,18 +43,18 @@ export function gunzipInPool(
 function gunzip(
   block: Uint8Array,
   bytesMax: number,
-  take: (piece: Uint8Array) => void,
+  take: (chunk: Uint8Array) => void,
 ): Promise<void> {
   return new Promise((resolve, reject) => {
     // Allocate one extra byte, because the stream allocates another chunk whenever its buffer is exactly full.
-    const claimed = Math.max(claimedInflatedBytes(block) + 1, PIECE_BYTES_MIN);
+    const claimed = Math.max(claimedInflatedBytes(block) + 1, CHUNK_BYTES_MIN);
     const stream = createGunzip({ chunkSize: Math.min(claimed, limits.inflatedPieceBytes) });
     let bytes = 0;
-    stream.on("data", (piece: Buffer) => {
+    stream.on("data", (chunk: Buffer) => {
       try {
-        bytes += piece.length;
+        bytes += chunk.length;
         if (bytes > bytesMax) throw tooLarge(bytesMax);
-        take(piece);
+        take(chunk);
       } catch (caught) {
         stream.destroy();
         reject(isError(caught) ? caught : ProglogError.from(caught));

@@ -100,7 +100,7 @@ async function decode(
   if (codec === BATCH_CODEC.gzip) {
     // The size in the trailer usually avoids copies. If it is too small, the array grows.
     output.reserve(Math.min(claimedInflatedBytes(block), bytesMax));
-    await gunzipInPool(block, bytesMax, (piece) => output.append(piece, 0, piece.length));
+    await gunzipInPool(block, bytesMax, (chunk) => output.append(chunk, 0, chunk.length));
   } else {
     const steps = lzDecoder(codec)(block, output);
     while (steps.next().done !== true) await nextTurn();

@@ -58,16 +58,16 @@ export async function inflateZstd(
 ): Promise<Uint8Array> {
   const size = measureZstdFrames(block);
   if (size.bytesMin > bytesMax) throw tooLarge(bytesMax);
-  const roomBytes = Math.min(size.bytesMax, bytesMax);
+  const capacityBytes = Math.min(size.bytesMax, bytesMax);
   const frames = concatBytes([block, LAST_FRAME]);
   let content: Uint8Array = new Uint8Array(0);
   if (size.bytesMin <= limits.zstdInlineBytesMax) {
     const { decoder } = await loadedLibrary();
     await nextTurn();
-    content = decoder.decode(frames, Math.min(roomBytes, limits.zstdInlineBytesMax) + 1);
+    content = decoder.decode(frames, Math.min(capacityBytes, limits.zstdInlineBytesMax) + 1);
   }
-  if (content.length === 0 && roomBytes > limits.zstdInlineBytesMax) {
-    content = await workerLock.run(() => decodeInWorker(frames, roomBytes + 1), subject);
+  if (content.length === 0 && capacityBytes > limits.zstdInlineBytesMax) {
+    content = await workerLock.run(() => decodeInWorker(frames, capacityBytes + 1), subject);
   }
   if (content.length > 0) return content.subarray(0, -1);
   // The decoder does not report why it failed, so frames that may exceed the limit count as too large.

@@ -243,9 +243,9 @@ export class Appender {
 
   /** `syncWritten` can be called at any time, so `#file` is replaced before the previous file is closed. */
   #switchTo(file: DiskFile): Promise<void> {
-    const former = this.#file;
+    const previous = this.#file;
     this.#file = file;
-    return former.close();
+    return previous.close();
   }
 
   #continueAtEnd(): void {
@@ -346,7 +346,7 @@ export class Appender {
         if (next === undefined) await this.#writeIdleFence();
         else if ("roll" in next) await this.#roll(next);
         else await this.#writeGroup(this.#takeGroup());
-        this.#answerWaiters();
+        this.#resolveWaiters();
       }
     } catch (error) {
       await this.#failedWrite(error);
@@ -526,14 +526,14 @@ export class Appender {
     return this.#buffer;
   }
 
-  #answerWaiters(): void {
+  #resolveWaiters(): void {
     const waiters = this.#waiters;
-    let answered = 0;
-    while (answered < waiters.length && (waiters[answered] as Waiter).index < this.#written.index) {
-      (waiters[answered] as Waiter).resolve();
-      answered++;
+    let resolvedCount = 0;
+    while (resolvedCount < waiters.length && (waiters[resolvedCount] as Waiter).index < this.#written.index) {
+      (waiters[resolvedCount] as Waiter).resolve();
+      resolvedCount++;
     }
-    if (answered > 0) this.#waiters = waiters.slice(answered);
+    if (resolvedCount > 0) this.#waiters = waiters.slice(resolvedCount);
   }
 
   #rejectWaiters(error: ProglogError): void {

@@ -91,7 +91,7 @@ export class SpaceGuard {
       // The temporary files may not be written yet, so lent bytes can offset a decrease of the free space, but never
       // increase it.
       this.#freeBytes = Math.max(foundBytes, Math.min(this.#freeBytes, foundBytes + lentBytes));
-      this.#tell();
+      this.#logFullnessChange();
     } catch (error) {
       // Accept appends; on a full disk, the write itself fails.
       this.#freeBytes = Number.POSITIVE_INFINITY;
@@ -101,7 +101,7 @@ export class SpaceGuard {
   }
 
   /** Logs when space becomes short, and when it is sufficient again. */
-  #tell(): void {
+  #logFullnessChange(): void {
     const { isFull } = this;
     if (isFull === this.#wasFull) return;
     this.#wasFull = isFull;

@@ -40,12 +40,12 @@ export class ZerosAhead {
       this.#groups += 1;
       this.#groupBytes += bytes;
     }
-    return position + bytes <= this.#end && this.#hasRoom ? this.#writer : undefined;
+    return position + bytes <= this.#end && this.#hasSpace ? this.#writer : undefined;
   }
 
   /** Writes zeros after a group that did not fit, if more groups are likely. The caller fsyncs. */
   async extend(file: DiskFile, position: number): Promise<void> {
-    if (this.#groups < limits.zerosAfterGroups || !this.#hasRoom) return;
+    if (this.#groups < limits.zerosAfterGroups || !this.#hasSpace) return;
     // Preallocate in proportion to the bytes written so far, so that a short burst wastes little.
     const wanted = Math.max(2 * this.#groupBytes, limits.zerosBytesMin);
     const bytes = Math.min(wanted, limits.zerosBytesMax, this.#deps.segmentBytesMax - position);
@@ -95,7 +95,7 @@ export class ZerosAhead {
    * Zeros never use the disk's reserve. Near the reserve, even an overwrite uses a separate write and fsync, so that a
    * full disk can be told from a failed fsync. An overwrite needs space if a clone shares the file's blocks.
    */
-  get #hasRoom(): boolean {
+  get #hasSpace(): boolean {
     const { freeBytes, reserveBytes } = this.#deps.space;
     return freeBytes >= reserveBytes + limits.zerosBytesMax;
   }

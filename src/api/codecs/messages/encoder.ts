@@ -18,7 +18,7 @@ import {
 import { measureRecord, writeRecord } from "../record-codec.ts";
 import type { RecordSizes, WrittenRecord } from "../record-codec.ts";
 
-interface Piece {
+interface Chunk {
   /** `open` begins an embedded message or a packed list. The numbers in such a list have no tags. */
   readonly kind:
     "varint" | "double" | "packedVarint" | "packedDouble" | "text" | "bytes" | "record" | "open";
@@ -32,11 +32,11 @@ const DOUBLE_BYTES = 8;
 
 /** Encodes one message, including its embedded messages. The methods that add chunks return their size. */
 export class MessageEncoder {
-  readonly #pieces: Piece[] = [];
+  readonly #chunks: Chunk[] = [];
 
   encode(plan: MessagePlan, message: object): Buffer {
     const writer = new ProtoWriter(this.#fields(plan, message as Plain));
-    for (const { kind, number, value, size } of this.#pieces) {
+    for (const { kind, number, value, size } of this.#chunks) {
       if (kind === "varint") writer.presentField(number, value as number);
       else if (kind === "text") writer.textField(number, value as string, size as number);
       else if (kind === "open") writer.open(number, size as number);
@@ -94,9 +94,9 @@ export class MessageEncoder {
       case "message": {
         // The caller passed an already encoded message.
         if (ArrayBuffer.isView(value)) return this.#bytes(number, value as Uint8Array);
-        const piece = this.#add("open", number);
-        piece.size = this.#fields(planned.plan as MessagePlan, value as Plain);
-        return lengthDelimitedSize(number, piece.size);
+        const chunk = this.#add("open", number);
+        chunk.size = this.#fields(planned.plan as MessagePlan, value as Plain);
+        return lengthDelimitedSize(number, chunk.size);
       }
       case "record":
       case "newRecord": {
@@ -124,7 +124,7 @@ export class MessageEncoder {
 
   #packed({ field, conversion }: PlannedField, items: readonly unknown[]): number {
     if (items.length === 0) return 0;
-    const piece = this.#add("open", field.number);
+    const chunk = this.#add("open", field.number);
     const isDouble = field.type === "double";
     let size = 0;
     for (const item of items) {
@@ -133,7 +133,7 @@ export class MessageEncoder {
       this.#add(isDouble ? "packedDouble" : "packedVarint", field.number, value);
       size += isDouble ? DOUBLE_BYTES : varintSize(value);
     }
-    piece.size = size;
+    chunk.size = size;
     return lengthDelimitedSize(field.number, size);
   }
 
@@ -141,9 +141,9 @@ export class MessageEncoder {
   #entries(number: number, map: Plain): number {
     let size = 0;
     for (const [key, value] of Object.entries(map)) {
-      const piece = this.#add("open", number);
-      piece.size = this.#text(1, key) + this.#text(2, value);
-      size += lengthDelimitedSize(number, piece.size);
+      const chunk = this.#add("open", number);
+      chunk.size = this.#text(1, key) + this.#text(2, value);
+      size += lengthDelimitedSize(number, chunk.size);
     }
     return size;
   }
@@ -160,10 +160,10 @@ export class MessageEncoder {
     return lengthDelimitedSize(number, value.length);
   }
 
-  #add(kind: Piece["kind"], number: number, value?: unknown, size: Piece["size"] = 0): Piece {
-    const piece = { kind, number, value, size };
-    this.#pieces.push(piece);
-    return piece;
+  #add(kind: Chunk["kind"], number: number, value?: unknown, size: Chunk["size"] = 0): Chunk {
+    const chunk = { kind, number, value, size };
+    this.#chunks.push(chunk);
+    return chunk;
   }
 }
 

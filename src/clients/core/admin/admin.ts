@@ -70,10 +70,10 @@ export interface AdminPorts {
   readonly warnings: Warnings;
 }
 
-const OF_CALL = { signal: true } as const;
-const OF_LIST = { prefix: true, ...OF_CALL } as const;
-const OF_PAGE = {
-  ...OF_LIST,
+const CALL_OPTIONS = { signal: true } as const;
+const LIST_OPTIONS = { prefix: true, ...CALL_OPTIONS } as const;
+const PAGE_OPTIONS = {
+  ...LIST_OPTIONS,
   after: true,
   limit: true,
   contains: true,
@@ -81,8 +81,8 @@ const OF_PAGE = {
   descending: true,
   afterValue: true,
 } as const;
-const OF_CHANGE = { partitions: true, retention: true, settings: true, ...OF_CALL } as const;
-const OF_GROUP = { topic: true, ...OF_CALL } as const;
+const TOPIC_CHANGE_OPTIONS = { partitions: true, retention: true, settings: true, ...CALL_OPTIONS } as const;
+const GROUP_OPTIONS = { topic: true, ...CALL_OPTIONS } as const;
 
 /** Administration methods for topics, groups and cluster status. The Node and browser clients both expose them. */
 export class Admin {
@@ -107,7 +107,7 @@ export class Admin {
     name: string,
     options: CreateTopicOptions = {},
   ): Promise<{ readonly created: boolean }> {
-    checkOptions("createTopic()", options, { ...OF_CHANGE, ifMissing: true, compact: true });
+    checkOptions("createTopic()", options, { ...TOPIC_CHANGE_OPTIONS, ifMissing: true, compact: true });
     const { ifMissing = false, signal } = options;
     const request = topicChangeOf(name, options);
     if (ifMissing && name === DEFAULT_TOPIC) return { created: false };
@@ -133,7 +133,7 @@ export class Admin {
    * ```
    */
   async changeTopic(name: string, options: ChangeTopicOptions): Promise<void> {
-    checkOptions("changeTopic()", options, OF_CHANGE);
+    checkOptions("changeTopic()", options, TOPIC_CHANGE_OPTIONS);
     const request = topicChangeOf(name, options);
     await this.#ports.call("SetTopic", request, options.signal);
     this.#warnOfSettings(name, request.settings);
@@ -149,7 +149,7 @@ export class Admin {
    * ```
    */
   async deleteTopic(name: string, options: DeleteTopicOptions = {}): Promise<void> {
-    this.#ports.warnings.ofOptions("deleteTopic()", options, { ...OF_CALL, force: true });
+    this.#ports.warnings.ofOptions("deleteTopic()", options, { ...CALL_OPTIONS, force: true });
     checkName(name);
     // Sent only for internal topics, because the routes of release 0.4.0 reject an unknown field.
     const guard = isInternalName(name) && options.force !== true && { spareInternal: true };
@@ -167,7 +167,7 @@ export class Admin {
    * ```
    */
   async truncateTopic(name: string, options: SignalOptions = {}): Promise<TruncatedTopic> {
-    checkOptions("truncateTopic()", options, OF_CALL);
+    checkOptions("truncateTopic()", options, CALL_OPTIONS);
     checkName(name);
     return this.#ports.call("TruncateTopic", { name }, options.signal);
   }
@@ -188,14 +188,14 @@ export class Admin {
     key: string | Uint8Array,
     options: SignalOptions = {},
   ): Promise<ErasedKey> {
-    checkOptions("eraseKey()", options, OF_CALL);
+    checkOptions("eraseKey()", options, CALL_OPTIONS);
     checkName(topic);
     return this.#ports.call("EraseKey", { log: topic, key }, options.signal);
   }
 
   /** Returns a topic's next 100 delayed records and the total count. Requires the `consume` permission. */
   async delayed(topic: string, options: SignalOptions = {}): Promise<DelayedRecords> {
-    checkOptions("delayed()", options, OF_CALL);
+    checkOptions("delayed()", options, CALL_OPTIONS);
     checkName(topic);
     return this.#ports.call("ListDelayed", { log: topic }, options.signal);
   }
@@ -205,7 +205,7 @@ export class Admin {
     topic: string,
     options: SignalOptions = {},
   ): AsyncGenerator<DelayedRecord, void, undefined> {
-    checkOptions("pendingRecords()", options, OF_CALL);
+    checkOptions("pendingRecords()", options, CALL_OPTIONS);
     yield* this.#allPending(topic, options);
   }
 
@@ -214,7 +214,7 @@ export class Admin {
     topic: string,
     options: SignalOptions = {},
   ): AsyncGenerator<DelayedRecord, void, undefined> {
-    checkOptions("schedules()", options, OF_CALL);
+    checkOptions("schedules()", options, CALL_OPTIONS);
     yield* this.#allPending(topic, { ...options, schedules: true });
   }
 
@@ -224,7 +224,7 @@ export class Admin {
       after: true,
       limit: true,
       schedules: true,
-      ...OF_CALL,
+      ...CALL_OPTIONS,
     });
     checkName(topic);
     const { signal, ...query } = options;
@@ -233,7 +233,7 @@ export class Admin {
 
   /** Returns the latest reasons why the leader rejected records for a topic with `schema.validation`. */
   async refusals(topic: string, options: SignalOptions = {}): Promise<Refusals> {
-    checkOptions("refusals()", options, OF_CALL);
+    checkOptions("refusals()", options, CALL_OPTIONS);
     checkName(topic);
     return this.#ports.call("ListRefusals", { log: topic }, options.signal);
   }
@@ -247,7 +247,7 @@ export class Admin {
    * ```
    */
   async *topics(options: ListOptions = {}): AsyncGenerator<TopicInfo, void, undefined> {
-    this.#ports.warnings.ofOptions("topics()", options, OF_LIST);
+    this.#ports.warnings.ofOptions("topics()", options, LIST_OPTIONS);
     const { prefix = "", signal } = options;
     yield* allPages(async (after = "") => {
       const { topics, more } = await this.#ports.listTopics(prefix, after, signal);
@@ -260,7 +260,7 @@ export class Admin {
    * per-partition details.
    */
   async topicPage(options: SortedPageOptions<TopicSort> = {}): Promise<TopicTotalsPage> {
-    this.#ports.warnings.ofOptions("topicPage()", options, OF_PAGE);
+    this.#ports.warnings.ofOptions("topicPage()", options, PAGE_OPTIONS);
     const { signal, ...query } = options;
     return checkedPage(query, await this.#ports.call("GetTopicTotals", query, signal));
   }
@@ -270,7 +270,7 @@ export class Admin {
     topics: readonly string[],
     options: SignalOptions = {},
   ): Promise<TopicReaders> {
-    this.#ports.warnings.ofOptions("topicReaders()", options, OF_CALL);
+    this.#ports.warnings.ofOptions("topicReaders()", options, CALL_OPTIONS);
     const parts: TopicReaders[] = [];
     for (const list of topicLists(topics)) {
       parts.push(await this.#ports.call("ListReaders", { topics: list }, options.signal));
@@ -287,7 +287,7 @@ export class Admin {
 
   /** Lists the consumer groups that this client may see, ordered by name. */
   async *groups(options: ListOptions = {}): AsyncGenerator<GroupSummary, void, undefined> {
-    this.#ports.warnings.ofOptions("groups()", options, OF_LIST);
+    this.#ports.warnings.ofOptions("groups()", options, LIST_OPTIONS);
     const { prefix, signal } = options;
     yield* allPages(async (after) => {
       const { groups, more, problem } = await this.groupPage({ prefix, after, signal });
@@ -298,7 +298,7 @@ export class Admin {
 
   /** One page of `groups()`. */
   async groupPage(options: SortedPageOptions<GroupSort> = {}): Promise<GroupPage> {
-    this.#ports.warnings.ofOptions("groupPage()", options, OF_PAGE);
+    this.#ports.warnings.ofOptions("groupPage()", options, PAGE_OPTIONS);
     const { signal, ...query } = options;
     return checkedPage(query, await this.#ports.call("ListGroups", query, signal));
   }
@@ -314,7 +314,7 @@ export class Admin {
    */
   async describeGroup(name: string, options: SignalOptions = {}): Promise<GroupDetails> {
     checkScalar("the name of a group", "a string", name);
-    this.#ports.warnings.ofOptions("describeGroup()", options, OF_CALL);
+    this.#ports.warnings.ofOptions("describeGroup()", options, CALL_OPTIONS);
     return this.#ports.call("DescribeGroup", { group: name }, options.signal);
   }
 
@@ -329,7 +329,7 @@ export class Admin {
    */
   async resetGroup(name: string, options: ResetGroupOptions): Promise<ResetGroupResponse> {
     checkScalar("the name of a group", "a string", name);
-    checkOptions("resetGroup()", options, { ...OF_GROUP, partition: true, to: true, order: true });
+    checkOptions("resetGroup()", options, { ...GROUP_OPTIONS, partition: true, to: true, order: true });
     const { topic, partition, to, order, signal } = options;
     return this.#ports.call("ResetGroup", { group: name, topic, partition, to, order }, signal);
   }
@@ -346,7 +346,7 @@ export class Admin {
    */
   async deleteGroup(name: string, options: GroupTopicOptions = {}): Promise<void> {
     checkScalar("the name of a group", "a string", name);
-    checkOptions("deleteGroup()", options, OF_GROUP);
+    checkOptions("deleteGroup()", options, GROUP_OPTIONS);
     const { topic, signal } = options;
     if (topic === undefined) await this.#ports.call("DeleteGroup", { group: name }, signal);
     else await this.#ports.call("ResetGroup", { group: name, topic, to: "none" }, signal);
@@ -363,7 +363,7 @@ export class Admin {
    */
   async redriveGroup(name: string, options: GroupTopicOptions = {}): Promise<RedriveGroupResponse> {
     checkScalar("the name of a group", "a string", name);
-    checkOptions("redriveGroup()", options, OF_GROUP);
+    checkOptions("redriveGroup()", options, GROUP_OPTIONS);
     return this.#ports.call("RedriveGroup", { group: name, topic: options.topic }, options.signal);
   }
 
@@ -381,7 +381,7 @@ export class Admin {
   async changeGroup(group: string, options: ChangeGroupOptions): Promise<ChangeGroupResponse> {
     checkScalar("the name of a group", "a string", group);
     const known = {
-      ...OF_GROUP,
+      ...GROUP_OPTIONS,
       paused: true,
       retry: true,
       retryAll: true,
@@ -407,7 +407,7 @@ export class Admin {
    */
   async skipRecord(group: string, options: SkipRecordOptions): Promise<SkipRecordResponse> {
     checkScalar("the name of a group", "a string", group);
-    const known = { ...OF_GROUP, partition: true, offset: true, redriven: true } as const;
+    const known = { ...GROUP_OPTIONS, partition: true, offset: true, redriven: true } as const;
     checkOptions("skipRecord()", options, known);
     const { topic, partition, offset, redriven, signal } = options;
     return this.#ports.call("SkipRecord", { group, topic, partition, offset, redriven }, signal);
@@ -418,13 +418,13 @@ export class Admin {
    * permission.
    */
   async status(options: SignalOptions = {}): Promise<ServerStatus> {
-    this.#ports.warnings.ofOptions("status()", options, OF_CALL);
+    this.#ports.warnings.ofOptions("status()", options, CALL_OPTIONS);
     return this.#ports.call("GetServerStatus", {}, options.signal);
   }
 
   /** Lists the open transactions of Kafka producers, oldest first. Requires the `monitor` permission. */
   async openTransactions(options: TransactionsOptions = {}): Promise<OpenTransactions> {
-    const known = { topic: true, limit: true, ...OF_CALL } as const;
+    const known = { topic: true, limit: true, ...CALL_OPTIONS } as const;
     this.#ports.warnings.ofOptions("openTransactions()", options, known);
     const { topic, limit, signal } = options;
     return this.#ports.call("ListTransactions", { inTopic: topic, limit }, signal);
@@ -432,7 +432,7 @@ export class Admin {
 
   /** Returns what the ACL allows this client to do. */
   async permissions(options: PermissionsOptions = {}): Promise<ClientPermissions> {
-    this.#ports.warnings.ofOptions("permissions()", options, { topics: true, ...OF_CALL });
+    this.#ports.warnings.ofOptions("permissions()", options, { topics: true, ...CALL_OPTIONS });
     const ask = (topics: readonly string[]): Promise<ClientPermissions> =>
       this.#ports.call("GetPermissions", { topics }, options.signal);
     const [list = [], ...others] = topicLists(options.topics ?? []);

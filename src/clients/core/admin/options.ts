@@ -151,7 +151,7 @@ export interface TransactionsOptions extends SignalOptions {
   readonly limit?: number | undefined;
 }
 
-const OF_RETENTION: Readonly<Record<keyof TopicRetention, true>> = {
+const RETENTION_OPTIONS: Readonly<Record<keyof TopicRetention, true>> = {
   ms: true,
   bytes: true,
   keepUnfinished: true,
@@ -213,7 +213,7 @@ function withCompaction(settings: TopicSettings, compact: unknown): TopicSetting
 /** Merges `settings` with the `retention` option, which is shorthand for three settings. */
 function settingsOf(options: ChangeTopicOptions): TopicSettings {
   const retention = options.retention ?? {};
-  checkOptions('"retention"', retention, OF_RETENTION);
+  checkOptions('"retention"', retention, RETENTION_OPTIONS);
   if (Array.isArray(options.settings) && typeof options.settings[0] === "object") {
     throw rejected('"settings" must be an object such as { "retention.ms": "1000" }, not an array');
   }

@@ -62,11 +62,11 @@ export class Rows<Value> {
    */
   put(key: string, record: SourceRecord, value: Value | undefined): boolean {
     const { partition, offset, timestampMs } = record;
-    const former = this.byKey.get(key);
+    const previous = this.byKey.get(key);
     // A key can move when partitions are added. Across partitions, only timestamps order its records.
-    if (former && former.partition !== partition && former.timestampMs > timestampMs) return false;
+    if (previous && previous.partition !== partition && previous.timestampMs > timestampMs) return false;
     const bytes = value === undefined ? 0 : bytesOf(record);
-    this.#bytes += bytes - (former?.bytes ?? 0);
+    this.#bytes += bytes - (previous?.bytes ?? 0);
     if (value === undefined) return this.byKey.delete(key);
     if (this.#bytes > this.#bytesMax) {
       throw new ProglogError(

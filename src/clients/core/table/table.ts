@@ -219,7 +219,7 @@ class LiveTable<Value> implements Table<Value> {
       } catch (caught) {
         const error = readError(caught);
         const wasOpen = !this.#hasEnded;
-        this.#troubled(error);
+        this.#handleError(error);
         if (wasOpen) throw error;
         throw this.#failure ?? readError(new ProglogError("CLOSED", "the table is closed"));
       }
@@ -324,14 +324,14 @@ class LiveTable<Value> implements Table<Value> {
   }
 
   #replaceRows(rows: Rows<Value>): void {
-    const former = this.#rows.byKey;
+    const previous = this.#rows.byKey;
     this.#rows = rows;
     if (this.#listeners.size === 0) return;
-    for (const [key, { value }] of former) {
+    for (const [key, { value }] of previous) {
       if (!rows.byKey.has(key)) this.#changed(key, undefined, value);
     }
     for (const [key, { value, partition, offset }] of rows.byKey) {
-      const row = former.get(key);
+      const row = previous.get(key);
       if (row?.partition !== partition || row.offset !== offset)
         this.#changed(key, value, row?.value);
     }
@@ -341,7 +341,7 @@ class LiveTable<Value> implements Table<Value> {
     const stop = new AbortController();
     const ended = (caught: unknown = new ProglogError("UNAVAILABLE", "the stream ended")): void => {
       this.#follower = undefined;
-      if (!stop.signal.aborted) this.#troubled(readError(caught));
+      if (!stop.signal.aborted) this.#handleError(readError(caught));
     };
     return { stop, done: this.#read(this.#rows, true, stop.signal).then(ended, ended) };
   }
@@ -425,7 +425,7 @@ class LiveTable<Value> implements Table<Value> {
     }
   }
 
-  #troubled(error: ProglogError): void {
+  #handleError(error: ProglogError): void {
     // Before the first check has succeeded, `openTable` rejects with the error.
     if (this.#hasEnded || this.#checked === undefined) return;
     if (error.code === "CLOSED") {

@@ -36,7 +36,7 @@ export interface WorkExchangeListener {
   /** The number of handler slots that hold no lease. */
   freeSlots(): number;
   runRecords(): number;
-  answered(answer: Answer): void;
+  answered(completed: Answer): void;
   /** The final poll of a draining worker has failed, and is not retried. */
   pollEnded(): void;
   /** Reports a permanent error, after which no call can succeed. */
@@ -81,7 +81,7 @@ export class WorkExchange {
   #afterReport: (() => void)[] = [];
   #afterQueue: (() => void)[] = [];
   #state: "leasing" | "draining" | "stopped" = "leasing";
-  #hasAnswer = false;
+  #hasResponse = false;
   /** The server may list this worker as a group member. A call with no results that requests no leases removes it. */
   #isListed = false;
   #topicEpoch: number | undefined;
@@ -201,7 +201,7 @@ export class WorkExchange {
 
   /** Restarts like a new worker, which waits for its topic and accepts any topic epoch. */
   resume(): void {
-    this.#isSuspended = this.#hasAnswer = this.#isListed = this.#isTopicMissing = false;
+    this.#isSuspended = this.#hasResponse = this.#isListed = this.#isTopicMissing = false;
     this.#topicEpoch = undefined;
     const { settings } = this.#identity;
     // The server is empty, so all records are newer than this worker, even those appended before its next call.
@@ -263,7 +263,7 @@ export class WorkExchange {
   }
 
   #pollWaitMs(): number {
-    if (!this.#identity.follow) return this.#hasAnswer ? limits.workPollIntervalMsMin : 0;
+    if (!this.#identity.follow) return this.#hasResponse ? limits.workPollIntervalMsMin : 0;
     // The poll's wait counts against the lease, because the worker cannot know at which point in the wait the lease
     // began.
     const extensionMs = this.#settings.leaseMs / limits.extensionsPerLease;
@@ -307,20 +307,20 @@ export class WorkExchange {
       answered: (response) => {
         this.#reserved -= slots;
         ended(response);
-        this.#answered({ results, response, sentMs: call.sentMs, isRepeated: call.failures > 0 });
+        this.#responded({ results, response, sentMs: call.sentMs, isRepeated: call.failures > 0 });
       },
       failed: (error) => this.#failed(call, error),
     });
     return call;
   }
 
-  #answered(answer: Answer): void {
-    this.#hasAnswer = true;
-    this.#isListed ||= this.#state === "leasing" || answer.results.length > 0;
-    this.#topicEpoch ??= answer.response.topicEpoch;
+  #responded(completed: Answer): void {
+    this.#hasResponse = true;
+    this.#isListed ||= this.#state === "leasing" || completed.results.length > 0;
+    this.#topicEpoch ??= completed.response.topicEpoch;
     this.#failingSinceMs = undefined;
     this.#isOutageReported = false;
-    this.#listener.answered(answer);
+    this.#listener.answered(completed);
     if (this.#report === undefined) this.#resultsCommitted();
     this.schedule();
   }
@@ -339,13 +339,13 @@ export class WorkExchange {
       this.#listener.pollEnded();
       return false;
     }
-    if (error.code === "UNKNOWN_LOG" && !this.#hasAnswer && this.#identity.follow) {
+    if (error.code === "UNKNOWN_LOG" && !this.#hasResponse && this.#identity.follow) {
       this.#awaitTopic(error);
       return true;
     }
     // A rejected TLS handshake is a configuration error before the first response, and temporary after it.
-    const isOutage = error.code === "UNAVAILABLE" && this.#hasAnswer;
-    if (!isOutage && !canPass(error, call.failures)) {
+    const isOutage = error.code === "UNAVAILABLE" && this.#hasResponse;
+    if (!isOutage && !isRetryable(error, call.failures)) {
       this.#listener.failed(this.#explained(error));
       return false;
     }
@@ -379,7 +379,7 @@ export class WorkExchange {
       const message = `delayed outputs, runBatch, perKey, ratePerSecond and groupConcurrency need a version of proglog after 0.3.0: upgrade all servers`;
       return reworded(error, message);
     }
-    if (error.code !== "UNKNOWN_LOG" || !this.#hasAnswer) return error;
+    if (error.code !== "UNKNOWN_LOG" || !this.#hasResponse) return error;
     return reworded(
       error,
       `the topic "${topic}" was deleted, so its consumer "${group}" has stopped`,
@@ -388,7 +388,7 @@ export class WorkExchange {
 }
 
 /** Whether a retry can succeed without a change to the program. */
-function canPass(error: ProglogError, failures: number): boolean {
+function isRetryable(error: ProglogError, failures: number): boolean {
   // These errors are temporary: an operator can free disk space, and another server takes over from a failed or removed
   // one.
   if (error.retryable || error.code === "STORAGE_FAILED" || error.code === "REMOVED") return true;

@@ -43,8 +43,8 @@ export class RepeatedCall {
       const message = `no server responded within ${timeoutMs / 1000} s`;
       this.#failed(new ProglogError("DEADLINE_EXCEEDED", message));
     });
-    const answer = (async () => this.#ports.work(request, attempt.signal))();
-    answer.then(
+    const pending = (async () => this.#ports.work(request, attempt.signal))();
+    pending.then(
       (response) => {
         if (this.#settles(attempt)) this.#listener.answered(response);
       },

@@ -122,7 +122,7 @@ export class Worker {
     this.#exchange = new WorkExchange(ports, options, problems, {
       freeSlots: () => options.concurrency - slots.size,
       runRecords: () => this.#runRecords,
-      answered: (answer) => this.#answered(answer),
+      answered: (completed) => this.#responded(completed),
       pollEnded: () => this.#advance(),
       failed: (error) => this.#fail(error),
     });
@@ -192,8 +192,8 @@ export class Worker {
     return () => running.every(({ hasReturned }) => hasReturned);
   }
 
-  #answered(answer: Answer): void {
-    const { results, response, sentMs } = answer;
+  #responded(completed: Answer): void {
+    const { results, response, sentMs } = completed;
     const { leaseMs } = this.#options.settings;
     const nowMs = this.#ports.clock.monotonic();
     this.#turnMs = nowMs;
@@ -209,7 +209,7 @@ export class Worker {
       this.#held.set(held.lease.lease, held);
       this.#continue(held);
     }
-    for (const refusal of response.refused) this.#refused(refusal, answer);
+    for (const rejection of response.refused) this.#rejected(rejection, completed);
     for (const { outcome, lease } of results) {
       const held = outcome === "extend" ? this.#held.get(lease) : undefined;
       if (held === undefined || held.isLost) continue;
@@ -229,7 +229,7 @@ export class Worker {
     this.#advance();
   }
 
-  #refused({ lease, error }: WorkRefusal, { results, isRepeated }: Answer): void {
+  #rejected({ lease, error }: WorkRefusal, { results, isRepeated }: Answer): void {
     const held = this.#held.get(lease);
     const sent = results.filter((result) => result.lease === lease);
     const isVoid = error.code !== "LEASE_LOST" || sent.some(({ outputs }) => outputs !== undefined);

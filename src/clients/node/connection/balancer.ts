@@ -20,7 +20,7 @@ export const TLS_NAMES_OPTION = "proglog.tls_names";
 /** A channel option: the interval of `GetServers` requests. Default: `limits.serversIntervalMs`. */
 export const SERVERS_INTERVAL_OPTION = "proglog.servers_interval_ms";
 /** grpc-js passes these options to load balancers. They do not affect connections. */
-const NOT_OF_CONNECTIONS = ["grpc.internal.config_selector", "grpc.service_config"];
+const BALANCER_ONLY_OPTIONS = ["grpc.internal.config_selector", "grpc.service_config"];
 
 /**
  * Connects to all servers of a cluster, and gives the channel a picker that chooses among them.
@@ -71,7 +71,7 @@ export class ClusterBalancer implements LoadBalancer {
   ): boolean {
     if (!endpoints.ok) return false;
     this.#options = Object.fromEntries(
-      Object.entries(options).filter(([name]) => !NOT_OF_CONNECTIONS.includes(name)),
+      Object.entries(options).filter(([name]) => !BALANCER_ONLY_OPTIONS.includes(name)),
     );
     const addresses = endpoints.value.flatMap((endpoint) => endpoint.addresses);
     const seeds = addresses.filter((address): address is HostPort => "port" in address);
@@ -134,7 +134,7 @@ export class ClusterBalancer implements LoadBalancer {
     const options = withFields(this.#options, { [TLS_NAME]: name });
     const connection = new ServerConnection(this.#helper, where, options, {
       changed: (server) => this.#changed(server),
-      lost: (server) => this.#doubt(server, "silent"),
+      lost: (server) => this.#suspect(server, "silent"),
     });
     this.#connections.set(address, connection);
   }
@@ -164,14 +164,14 @@ export class ClusterBalancer implements LoadBalancer {
     if (server.isReady) this.#discovery.connected();
   }
 
-  readonly #doubt: OnDoubt = (server, doubt) => {
+  readonly #suspect: OnDoubt = (server, suspicion) => {
     if (this.#isClosed) return;
-    if (doubt === "leaving") {
+    if (suspicion === "leaving") {
       server.markLeaving();
       this.#health.forget(server);
     }
     const wasLeader =
-      doubt === "silent"
+      suspicion === "silent"
         ? server.address === this.#directory.leader
         : this.#directory.refute(server.address);
     this.#discovery.doubt();
@@ -199,7 +199,7 @@ export class ClusterBalancer implements LoadBalancer {
     const picker = new ClusterPicker(
       { isAsking, leader, followers, all, health: this.#health, watch: this.#watch },
       this.#rotation,
-      this.#doubt,
+      this.#suspect,
     );
     const { READY, CONNECTING, TRANSIENT_FAILURE } = connectivityState;
     let state = TRANSIENT_FAILURE;

@@ -278,7 +278,7 @@ export class Connection {
       const message = `no server was reached in time: ${error.message}`;
       return new ProglogError(error.code, message, { cause: caught, notAppended: true });
     }
-    const [, seconds, address] = NOT_ANSWERED.exec(error.message) ?? [];
+    const [, seconds, address] = NO_RESPONSE.exec(error.message) ?? [];
     if (error.code === "DEADLINE_EXCEEDED" && address !== undefined) {
       const message = `${address} did not respond within ${seconds} s`;
       return new ProglogError(error.code, message, { cause: caught });
@@ -361,7 +361,7 @@ const NEVER_BEGAN =
 const NEVER_SENT = /^Deadline exceeded.*,(waiting for [a-z ]+|Waiting for LB pick)$/;
 
 /** grpc-js's message for calls that timed out after they were sent. */
-const NOT_ANSWERED = /^Deadline exceeded after ([\d.]+)s,.*remote_addr=([^,]+)/;
+const NO_RESPONSE = /^Deadline exceeded after ([\d.]+)s,.*remote_addr=([^,]+)/;
 
 function openChannel(
   address: string,

@@ -36,7 +36,7 @@ export class Discovery {
   #timer: NodeJS.Timeout | undefined;
   #dueMs = 0;
   #isAsking = false;
-  #isDoubted = false;
+  #isSuspect = false;
   #isClosed = false;
   /** At least one round of requests has ended. */
   #isInformed = false;
@@ -57,7 +57,7 @@ export class Discovery {
 
   /** Schedules an early refresh, because the server list may be wrong. */
   doubt(): void {
-    if (this.#isAsking) this.#isDoubted = true;
+    if (this.#isAsking) this.#isSuspect = true;
     else this.#schedule(limits.serversRetryMsMin);
   }
 
@@ -80,7 +80,7 @@ export class Discovery {
     // No timer is needed, because `connected` starts the next request as soon as a server connects.
     if (candidates.length === 0) return;
     this.#isAsking = true;
-    this.#isDoubted = false;
+    this.#isSuspect = false;
     await this.#askOneOf(candidates);
     this.#awaited = undefined;
     this.#isAsking = false;
@@ -110,7 +110,7 @@ export class Discovery {
   }
 
   #pauseMs(): number {
-    const isSettled = this.#host.hasLeader() && !this.#isDoubted;
+    const isSettled = this.#host.hasLeader() && !this.#isSuspect;
     this.#failedRounds = isSettled ? 0 : this.#failedRounds + 1;
     if (isSettled) return this.#host.intervalMs();
     return backoffMs(this.#failedRounds, limits.serversRetryMsMin, limits.serversRetryMsMax);

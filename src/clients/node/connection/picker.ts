@@ -34,7 +34,7 @@ export interface Rotation {
 
 /** A reason to suspect a server, derived from the outcome of a call. */
 export type Doubt = "not-leader" | "silent" | "leaving";
-export type OnDoubt = (server: ServerConnection, doubt: Doubt) => void;
+export type OnDoubt = (server: ServerConnection, suspicion: Doubt) => void;
 
 /**
  * Chooses a server for each call:
@@ -51,12 +51,12 @@ export type OnDoubt = (server: ServerConnection, doubt: Doubt) => void;
 export class ClusterPicker implements experimental.Picker {
   readonly #servers: Servers;
   readonly #rotation: Rotation;
-  readonly #onDoubt: OnDoubt;
+  readonly #onSuspicion: OnDoubt;
 
-  constructor(servers: Servers, rotation: Rotation, onDoubt: OnDoubt) {
+  constructor(servers: Servers, rotation: Rotation, onSuspicion: OnDoubt) {
     this.#servers = servers;
     this.#rotation = rotation;
-    this.#onDoubt = onDoubt;
+    this.#onSuspicion = onSuspicion;
   }
 
   pick({ metadata, extraPickInfo }: experimental.PickArgs): PickResult {
@@ -65,7 +65,7 @@ export class ClusterPicker implements experimental.Picker {
     const choice = this.#choose(route);
     if (choice === "wait") return QUEUED;
     if (choice === "none") return unavailable(this.#servers.all);
-    if (routing !== undefined) routing.avoidServer = () => this.#onDoubt(choice, "leaving");
+    if (routing !== undefined) routing.avoidServer = () => this.#onSuspicion(choice, "leaving");
     let untrack: (() => void) | undefined;
     let watched: WatchedCall | undefined;
     const onCallStarted = (): void => {
@@ -80,8 +80,8 @@ export class ClusterPicker implements experimental.Picker {
       untrack?.();
       if (code === status.OK) watched?.heard();
       watched?.ended();
-      const doubt = doubtOf(code, trailers, route, choice === this.#servers.leader);
-      if (doubt !== undefined) this.#onDoubt(choice, doubt);
+      const suspicion = suspicionOf(code, trailers, route, choice === this.#servers.leader);
+      if (suspicion !== undefined) this.#onSuspicion(choice, suspicion);
     };
     const { subchannel } = choice;
     return { pickResultType: COMPLETE, subchannel, status: null, onCallStarted, onCallEnded };
@@ -135,7 +135,7 @@ function isReadyOrPending({ isReady, isPending }: ServerConnection): boolean {
 }
 
 /** Returns the suspicion, if any, that a call's status raises about its server. */
-function doubtOf(
+function suspicionOf(
   code: number,
   metadata: Metadata,
   route: Route,

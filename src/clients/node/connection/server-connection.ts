@@ -260,11 +260,11 @@ function requiresTls({ host, port }: HostPort, signal: AbortSignal): Promise<boo
   if (signal.aborted) return Promise.resolve(false);
   return new Promise((resolve) => {
     const socket = connect({ host, port, rejectUnauthorized: false, ALPNProtocols: ["h2"] });
-    const end = (answer: boolean): void => {
+    const end = (result: boolean): void => {
       clearTimeout(timer);
       release();
       socket.destroy();
-      resolve(answer);
+      resolve(result);
     };
     const stop = (): void => end(false);
     const timer = setTimeout(stop, limits.tlsProbeTimeoutMs);

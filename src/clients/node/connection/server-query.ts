@@ -20,8 +20,8 @@ const FRAME_HEAD_BYTES = 5;
 
 export async function queryServers(server: ServerConnection): Promise<ServerListings> {
   const { path } = LOG_METHODS.GetServers;
-  const answer = await query(server, path, encodeGetServersRequest(), limits.serversTimeoutMs);
-  return decodeGetServersResponse(answer);
+  const response = await query(server, path, encodeGetServersRequest(), limits.serversTimeoutMs);
+  return decodeGetServersResponse(response);
 }
 
 /** `silent` means that the check timed out. */
@@ -31,8 +31,8 @@ export type CheckResult = "serving" | "not-serving" | "silent";
 export async function checkHealth(server: ServerConnection): Promise<CheckResult> {
   try {
     const { path } = HEALTH_METHODS.Check;
-    const answer = await query(server, path, Buffer.alloc(0), limits.healthTimeoutMs);
-    return decodeIsServing(answer) ? "serving" : "not-serving";
+    const response = await query(server, path, Buffer.alloc(0), limits.healthTimeoutMs);
+    return decodeIsServing(response) ? "serving" : "not-serving";
   } catch (caught) {
     const { code, retryable } = ProglogError.from(caught);
     if (code === "DEADLINE_EXCEEDED") return "silent";

@@ -54,11 +54,11 @@ class ThreadKeeper implements LeaseKeeper {
   takeKept(): KeptLeases | undefined {
     if (this.#plan === undefined || hasThreadFailed) return undefined;
     try {
-      const answer = this.#plan.takeLastAnswer();
-      if (answer === undefined) return undefined;
+      const result = this.#plan.takeLastAnswer();
+      if (result === undefined) return undefined;
       const leases = new Set(this.#request?.results.map(({ lease }) => lease));
-      for (const { lease } of decodeWorkResponse(answer.response).refused) leases.delete(lease);
-      return { leases, sentMs: this.#postedMs + answer.afterMs };
+      for (const { lease } of decodeWorkResponse(result.response).refused) leases.delete(lease);
+      return { leases, sentMs: this.#postedMs + result.afterMs };
     } catch (error) {
       threadFailed(error);
       return undefined;

@@ -19,7 +19,7 @@ import * as limits from "../limits.ts";
  */
 const WORDS = { serial: 0, requestBytes: 1, delayMs: 2 } as const;
 
-interface PlanAnswer {
+interface PlanResult {
   readonly serial: number;
   /** The time between the thread first seeing the plan and sending the call. */
   readonly afterMs: number;
@@ -150,12 +150,12 @@ export class Plan {
    * Polls for the latest response. An event would come too late: after the event loop was blocked, the worker's timer
    * runs first, and would abort the handlers.
    */
-  takeLastAnswer(): PlanAnswer | undefined {
+  takeLastAnswer(): PlanResult | undefined {
     const port = this.#port;
-    let last: PlanAnswer | undefined;
+    let last: PlanResult | undefined;
     for (let next = receiveMessageOnPort(port); next; next = receiveMessageOnPort(port)) {
-      const answer = next.message as PlanAnswer;
-      if (answer.serial === this.#words[WORDS.serial]) last = answer;
+      const result = next.message as PlanResult;
+      if (result.serial === this.#words[WORDS.serial]) last = result;
     }
     return last;
   }

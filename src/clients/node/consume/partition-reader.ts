@@ -129,13 +129,13 @@ export class PartitionReader implements TopicPartition {
     const timestampMs = from instanceof Date ? from.getTime() : undefined;
     const offsets = await this.offsetsOfOneServer(withFields(options, { timestampMs }));
     const needed = neededEnd(this.#ownEnd, offsets.topicEpoch, options.minOffset);
-    const ofOneServer = { partition: this.partition, offsets, needed };
+    const serverView = { partition: this.partition, offsets, needed };
     // The linearizable end, which covers other clients' appends, is needed only if `from` is beyond this server's end
     // or the caller asked for it.
-    const isShort = typeof from === "number" && isBeyondEnd(from, ofOneServer);
+    const isShort = typeof from === "number" && isBeyondEnd(from, serverView);
     const isLinearizable = options.consistency === "linearizable";
     const latest = isShort || isLinearizable ? await this.#linearizableEnd(options) : offsets;
-    const known = withFields(ofOneServer, { latest });
+    const known = withFields(serverView, { latest });
     const { start, end, heldBack } = planRead(known, from, options);
     checkStart(start, known);
     const range = this.#range(options, start, end, offsets.topicEpoch);

@@ -96,9 +96,9 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
       }
     }
     this.#queued += 1;
-    const answer = this.#tail.then(() => this.#receive());
-    this.#tail = answer.then(ignore, ignore);
-    return answer.catch(throwToCaller);
+    const result = this.#tail.then(() => this.#receive());
+    this.#tail = result.then(ignore, ignore);
+    return result.catch(throwToCaller);
   }
 
   async return(): Promise<IteratorReturnResult<undefined>> {
@@ -123,7 +123,7 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
   async #receive(): Promise<IteratorResult<ReadRecord, undefined>> {
     try {
       for (;;) {
-        this.#assertGoesOn();
+        this.#throwIfStopped();
         const record = this.#take();
         if (record !== undefined) return { done: false, value: record };
         if (await this.#inflateNext()) continue;
@@ -153,7 +153,7 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
       forget();
       forgetClose();
     };
-    this.#assertGoesOn();
+    this.#throwIfStopped();
     return this.#open(this.#stop.signal);
   }
 
@@ -162,7 +162,7 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
     throw readError(error);
   }
 
-  #assertGoesOn(): void {
+  #throwIfStopped(): void {
     if (this.#stop.signal.aborted) throw abortError(this.#stop.signal);
   }
 

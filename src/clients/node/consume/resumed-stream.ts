@@ -102,10 +102,10 @@ export async function* resumedStream<T>(
 const SERVER_NOT_READY = new Error("the server is not ready");
 
 /** The error codes that a proxy's timeout causes, through HTTP 502 to 504, a reset stream or a closed connection. */
-const OF_PROXIES: readonly ErrorCode[] = ["UNAVAILABLE", "DEADLINE_EXCEEDED", "INTERNAL"];
+const PROXY_ERRORS: readonly ErrorCode[] = ["UNAVAILABLE", "DEADLINE_EXCEEDED", "INTERNAL"];
 
 /** Whether a stream that had begun ended with a status that did not come from a proglog server. */
 function isEndedByProxy(caught: unknown, { code, notAppended }: ProglogError): boolean {
   if (caught instanceof ProglogError || notAppended) return false;
-  return OF_PROXIES.includes(code) && !hasErrorInfo(caught);
+  return PROXY_ERRORS.includes(code) && !hasErrorInfo(caught);
 }

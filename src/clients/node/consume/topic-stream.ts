@@ -101,7 +101,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
     if (first.topic === DEFAULT_TOPIC) yield* this.#readOne(first, first.end);
     while (this.#partitions.some(isUnfinished)) {
       if (this.#hasGrown) await this.#addPartitions("start", this.#count);
-      yield* this.#isRefused ? this.#readSeparately() : resumedStream(this.#calls, this);
+      yield* this.#isInFallback ? this.#readSeparately() : resumedStream(this.#calls, this);
     }
     reportIncomplete(first.topic, this.#heldBack, this.#options, warn);
   }
@@ -110,7 +110,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
     return this.#count > this.#partitions.length;
   }
 
-  get #isRefused(): boolean {
+  get #isInFallback(): boolean {
     return performance.now() < this.#fallbackUntilMs;
   }
 
@@ -160,7 +160,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
   // The methods of `ResumableRead`.
 
   isDone(): boolean {
-    return this.#hasGrown || this.#isRefused || !this.#partitions.some(isUnfinished);
+    return this.#hasGrown || this.#isInFallback || !this.#partitions.some(isUnfinished);
   }
 
   request(): Buffer {

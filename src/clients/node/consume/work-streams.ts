@@ -3,7 +3,7 @@ import type { Connection, DuplexCall } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 
 interface Waiter {
-  readonly resolve: (answer: Buffer) => void;
+  readonly resolve: (response: Buffer) => void;
   readonly reject: (caught: unknown) => void;
 }
 
@@ -52,7 +52,7 @@ class ClientWorkStream {
     this.#idle = idle;
     this.cancel = release;
     this.#timer = setTimeout(() => this.end(), limits.workStreamIdleMs).unref();
-    call.on("data", (answer: Buffer) => this.#answered(answer));
+    call.on("data", (response: Buffer) => this.#onResponse(response));
     call.on("error", (error) => this.#ended(error));
     call.on("end", () => {
       this.#ended(new ProglogError("UNAVAILABLE", "the server ended the worker's stream"));
@@ -72,13 +72,13 @@ class ClientWorkStream {
     if (this.#idle.delete(this)) this.#call.end();
   }
 
-  #answered(answer: Buffer): void {
+  #onResponse(response: Buffer): void {
     const waiter = this.#waiter;
     if (waiter === undefined) return;
     this.#waiter = undefined;
     this.#idle.add(this);
     this.#timer.refresh();
-    waiter.resolve(answer);
+    waiter.resolve(response);
   }
 
   #ended(caught: unknown): void {

@@ -16,7 +16,7 @@ export interface LaneCalls {
   readonly budget: RetryBudget;
   acknowledged(
     target: RequestedTopic,
-    answer: Pick<BatchAnswer, "baseOffset" | "recordCount" | "topicEpoch">,
+    response: Pick<BatchAnswer, "baseOffset" | "recordCount" | "topicEpoch">,
   ): void;
 }
 
@@ -31,7 +31,7 @@ export interface LaneHost {
 /** A producer is retired long before its sequence wraps to 0, which the servers would accept as a first batch. */
 const SEQUENCE_MAX = 2 ** 30;
 
-const OF_STAMP: ReadonlySet<ErrorCode> = new Set([
+const PRODUCER_ERRORS: ReadonlySet<ErrorCode> = new Set([
   "UNKNOWN_PRODUCER",
   "PRODUCER_FENCED",
   "SEQUENCE_GAP",
@@ -154,8 +154,8 @@ export class Lane {
   /** Returns false if the next batch must wait for earlier ones, or for a producer. */
   #sendNext(first: PlainCall, nowMs: number): boolean {
     const { registration } = this.#host;
-    const room = baseLimits.producerBatchesMax - this.#batches.length;
-    if (room === 0) return false;
+    const capacity = baseLimits.producerBatchesMax - this.#batches.length;
+    if (capacity === 0) return false;
     const producer = registration.use(this.#key);
     if ((this.#batches[0]?.producer ?? producer) !== producer) return false;
     if (producer === undefined) {
@@ -164,7 +164,7 @@ export class Lane {
       return false;
     }
     // A request carries only one trace, so a traced call gets its own batch unless that would make calls wait.
-    if (first.given.trace !== undefined && this.#queue.length <= room) first.batchRecordsMax = 1;
+    if (first.given.trace !== undefined && this.#queue.length <= capacity) first.batchRecordsMax = 1;
     const { sequences } = producer;
     const batch = new StampedBatch(this.#queue, producer, sequences.get(this.#key) ?? 0, nowMs);
     const next = batch.stamp.sequence + batch.calls.length;
@@ -270,11 +270,11 @@ export class Lane {
     if (unstoredFrom >= 0) this.#dissolveFrom(unstoredFrom);
     for (const batch of this.#batches) if (batch.state === "failed") batch.state = "due";
 
-    if (wasAborted || (wasPipelined && OF_STAMP.has(error.code))) return;
+    if (wasAborted || (wasPipelined && PRODUCER_ERRORS.has(error.code))) return;
     if (unstoredFrom === 0) this.#recoverUnstored(oldest, rejection ?? error, nowMs);
     else if (maySucceedLater(error)) this.#retryLater(error, nowMs);
     // The leader validates records before it looks for a duplicate, so a probe must show whether the batch is stored.
-    else if (rejection === undefined && mayBeOfOne(error)) oldest.rejection = error;
+    else if (rejection === undefined && mayBeCausedByOneRecord(error)) oldest.rejection = error;
     else this.#giveUp(rejection ?? error);
   }
 
@@ -292,10 +292,10 @@ export class Lane {
     const { registration } = this.#host;
     if (error.message === NO_RECORD_MESSAGE || error.details["limit"] === "producer_batches") {
       registration.suspend();
-    } else if (OF_STAMP.has(error.code)) {
+    } else if (PRODUCER_ERRORS.has(error.code)) {
       registration.retire(producer);
       if (++this.#renewals > limits.produceRenewalsMax) this.#sendQueuedUnstamped();
-    } else if (calls.length > 1 && mayBeOfOne(error)) {
+    } else if (calls.length > 1 && mayBeCausedByOneRecord(error)) {
       for (const call of calls) call.batchRecordsMax = Math.ceil(calls.length / 2);
     } else if (maySucceedLater(error)) this.#retryLater(error, nowMs);
     else for (const call of calls) call.fail(error);
@@ -321,9 +321,9 @@ export class Lane {
 
   /** Retires the producer, and fails the calls of all batches with an unknown outcome. */
   #giveUp(error: ProglogError): void {
-    const isOfRetry = OF_STAMP.has(error.code) || error.message === NO_RECORD_MESSAGE;
+    const isCausedByRetry = PRODUCER_ERRORS.has(error.code) || error.message === NO_RECORD_MESSAGE;
     const message = `the response to the append was lost, and the server cannot tell whether it is stored: ${error.message}`;
-    const reported = isOfRetry ? new ProglogError("UNAVAILABLE", message, { cause: error }) : error;
+    const reported = isCausedByRetry ? new ProglogError("UNAVAILABLE", message, { cause: error }) : error;
     for (const { calls, producer } of this.#batches.splice(0)) {
       this.#host.registration.retire(producer);
       for (const call of calls) call.fail(reported);
@@ -381,7 +381,7 @@ function lastDeadlineOf(calls: readonly PlainCall[]): number {
 }
 
 /** Whether a single record may have failed the batch, by being invalid, too large, or too costly to validate. */
-function mayBeOfOne({ code, message, retryable }: ProglogError): boolean {
+function mayBeCausedByOneRecord({ code, message, retryable }: ProglogError): boolean {
   if (retryable || message === NO_RECORD_MESSAGE) return false;
   return (
     code === "INVALID_ARGUMENT" || code === "RESOURCE_EXHAUSTED" || code.endsWith("_TOO_LARGE")

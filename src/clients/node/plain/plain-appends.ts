@@ -26,7 +26,7 @@ export class PlainAppends implements LaneHost {
   readonly groups: ProduceGroups;
   readonly registration: Registration;
   /** The partition queues that have calls or in-flight batches, plus the queue of the latest call. */
-  readonly #lanes = new Map<string, Lane>();
+  readonly #queues = new Map<string, Lane>();
   /** Caches the partition key for consecutive calls with the same target. */
   #last: { readonly target: RequestedTopic; readonly key: string } | undefined;
   /** One deadline timer for all calls. It fails calls that are queued, or that share a request with later calls. */
@@ -49,11 +49,11 @@ export class PlainAppends implements LaneHost {
   close(): void {
     clearTimeout(this.#timer);
     this.registration.close();
-    for (const lane of this.#lanes.values()) lane.resume();
+    for (const queue of this.#queues.values()) queue.resume();
   }
 
   onIdle(key: string): void {
-    if (key !== this.#last?.key && this.#lanes.get(key)?.isIdle) this.#lanes.delete(key);
+    if (key !== this.#last?.key && this.#queues.get(key)?.isIdle) this.#queues.delete(key);
   }
 
   /** Sends a call without a producer stamp. It is retried only if it certainly appended nothing. */
@@ -70,9 +70,9 @@ export class PlainAppends implements LaneHost {
     this.groups.send({ request, isUnary, trace, deadlineMs, signal, settle });
   }
 
-  #succeed({ target, resolve }: ProduceCall, answer: AppendAnswer): void {
-    this.calls.acknowledged(target, answer);
-    const { baseOffset, term, timestampMs, duplicate } = answer;
+  #succeed({ target, resolve }: ProduceCall, response: AppendAnswer): void {
+    this.calls.acknowledged(target, response);
+    const { baseOffset, term, timestampMs, duplicate } = response;
     resolve({ offset: baseOffset, term, timestampMs, duplicate });
   }
 
@@ -90,11 +90,11 @@ export class PlainAppends implements LaneHost {
       if (previous !== undefined) this.onIdle(previous);
     }
     const { key } = this.#last;
-    let lane = this.#lanes.get(key);
-    if (lane === undefined) this.#lanes.set(key, (lane = new Lane(this, key)));
+    let queue = this.#queues.get(key);
+    if (queue === undefined) this.#queues.set(key, (queue = new Lane(this, key)));
     const call = new PlainCall(given, this.calls.appends);
     call.backoff = backoff;
-    lane.add(call);
+    queue.add(call);
     this.#checkAt(given.deadlineMs);
   }
 
@@ -115,6 +115,6 @@ export class PlainAppends implements LaneHost {
   #failLate(): void {
     const nowMs = performance.now() - limits.produceDeadlineGraceMs;
     this.#dueAtMs = Infinity;
-    for (const lane of this.#lanes.values()) this.#checkAt(lane.failLate(nowMs));
+    for (const queue of this.#queues.values()) this.#checkAt(queue.failLate(nowMs));
   }
 }

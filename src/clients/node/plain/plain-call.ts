@@ -19,7 +19,7 @@ export interface ProduceCall {
   /** The deadline for all attempts together, on the `performance.now()` clock. */
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
-  readonly resolve: (answer: ProduceAnswer) => void;
+  readonly resolve: (response: ProduceAnswer) => void;
   readonly reject: (error: unknown) => void;
 }
 

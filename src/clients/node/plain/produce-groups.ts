@@ -68,8 +68,8 @@ export class ProduceGroups {
   #stream: OpenStream | undefined;
   #lastId = 0;
   /** For calls that may share a stream: how many await a response, and when the last response arrived. */
-  #unanswered = 0;
-  #answeredAtMs = -Infinity;
+  #pendingCount = 0;
+  #respondedAtMs = -Infinity;
   /** False for servers before 0.2.0, which do not have `ProduceGroups`. */
   #isKnown = true;
   #idle: NodeJS.Timeout | undefined;
@@ -80,7 +80,7 @@ export class ProduceGroups {
 
   send(call: ProduceAttempt): void {
     const attempt: Attempt = { call, state: "queued", forget: undefined };
-    if (!call.isUnary) this.#unanswered += 1;
+    if (!call.isUnary) this.#pendingCount += 1;
     // Flushes after the other calls that are made in this turn of the event loop.
     if (this.#queue.push(attempt) === 1) process.nextTick(this.#flush);
   }
@@ -110,8 +110,8 @@ export class ProduceGroups {
   #sendShared(queue: readonly Attempt[], nowMs: number): void {
     const isAlone =
       queue.length === 1 &&
-      this.#unanswered === 1 &&
-      nowMs - this.#answeredAtMs > limits.produceGroupsIdleMs;
+      this.#pendingCount === 1 &&
+      nowMs - this.#respondedAtMs > limits.produceGroupsIdleMs;
     if (isAlone || !this.#isKnown) {
       for (const attempt of queue) this.#sendAlone(attempt);
       return;
@@ -135,7 +135,7 @@ export class ProduceGroups {
     const timeoutMs = deadlineMs - performance.now();
     attempt.state = "sent";
     const settle = (outcome: AppendOutcome): void => {
-      if (!attempt.call.isUnary) this.#answeredAtMs = performance.now();
+      if (!attempt.call.isUnary) this.#respondedAtMs = performance.now();
       this.#settle(attempt, outcome);
     };
     const { connection } = this.#calls;
@@ -162,7 +162,7 @@ export class ProduceGroups {
     if (attempt.state === "over") return;
     attempt.state = "over";
     attempt.forget?.();
-    if (!attempt.call.isUnary) this.#unanswered -= 1;
+    if (!attempt.call.isUnary) this.#pendingCount -= 1;
     attempt.call.settle(outcome);
   }
 
@@ -194,7 +194,7 @@ export class ProduceGroups {
       clearTimeout(stream.timer);
       release();
       const error = connection.errorOf(caught);
-      const attempts = unansweredOf(stream);
+      const attempts = pendingAttemptsOf(stream);
       groups.takeAll();
       if (error.code === "UNKNOWN_METHOD") {
         this.#isKnown = false;
@@ -205,7 +205,7 @@ export class ProduceGroups {
     };
     call.on("data", (message: Buffer) => {
       try {
-        this.#answered(stream, message);
+        this.#onResponse(stream, message);
       } catch (error) {
         over(error);
       }
@@ -215,10 +215,10 @@ export class ProduceGroups {
     return stream;
   }
 
-  #answered(stream: OpenStream, message: Buffer): void {
+  #onResponse(stream: OpenStream, message: Buffer): void {
     const { id, parts } = decodeAnswer(decodeProduceGroupResult, message);
     const group = stream.groups.take(id) ?? [];
-    this.#answeredAtMs = performance.now();
+    this.#respondedAtMs = performance.now();
     group.forEach((attempt, at) => {
       const outcome =
         parts[at] ?? new ProglogError("INTERNAL", "the server's response has too few results");
@@ -247,7 +247,7 @@ export class ProduceGroups {
   #failLate(stream: OpenStream): void {
     const nowMs = performance.now();
     let dueAtMs = Infinity;
-    for (const attempt of unansweredOf(stream)) {
+    for (const attempt of pendingAttemptsOf(stream)) {
       const { deadlineMs } = attempt.call;
       if (deadlineMs > nowMs) {
         dueAtMs = Math.min(dueAtMs, deadlineMs);
@@ -285,7 +285,7 @@ export class ProduceGroups {
   }
 }
 
-function unansweredOf({ groups }: OpenStream): Attempt[] {
+function pendingAttemptsOf({ groups }: OpenStream): Attempt[] {
   return [...groups].flatMap(([, group]) => group).filter(({ state }) => state !== "over");
 }
 

@@ -67,12 +67,12 @@ export class StampedBatch {
     for (const call of this.calls) call.isSent = this.mayBeStored;
   }
 
-  succeed(answer: AppendAnswer): void {
+  succeed(response: AppendAnswer): void {
     this.state = "stored";
-    const keepsOwn = this.calls.length > 1 && answer.replacedTimestamps !== true;
-    let offset = answer.baseOffset;
+    const keepsOwn = this.calls.length > 1 && response.replacedTimestamps !== true;
+    let offset = response.baseOffset;
     for (const call of this.calls) {
-      call.succeed(offset++, (keepsOwn && call.given.timestampMs) || answer.timestampMs, answer);
+      call.succeed(offset++, (keepsOwn && call.given.timestampMs) || response.timestampMs, response);
     }
   }
 }

@@ -219,16 +219,16 @@ export class BatchQueue {
   placeAgain(topic: string, count: number): boolean {
     assert(this.#sentCount === 0, "no batch is in flight");
     const { target } = this.#wholeTopics.get(topic) as WholeTopic;
-    const isOfTopic = (batch: PendingBatch): boolean => batch.destination.topic === topic;
-    const refused = this.#sealed.peek()?.placed?.count;
+    const belongsToTopic = (batch: PendingBatch): boolean => batch.destination.topic === topic;
+    const rejectedCount = this.#sealed.peek()?.placed?.count;
     const mayBeAppended = (batch: PendingBatch): boolean =>
-      isOfTopic(batch) && batch.placed?.count !== refused && batch.openAttempts > 0;
+      belongsToTopic(batch) && batch.placed?.count !== rejectedCount && batch.openAttempts > 0;
     if (this.#sealed.slice(0, this.#sealed.length).some(mayBeAppended)) return false;
     if (this.#othersCount + count > baseLimits.partitionsMax) return false;
     this.#sealTopic(topic);
     const all = this.#forget(this.#sealed.length);
-    for (const batch of all) if (!isOfTopic(batch)) this.#enqueue(batch);
-    const batches = all.filter(isOfTopic);
+    for (const batch of all) if (!belongsToTopic(batch)) this.#enqueue(batch);
+    const batches = all.filter(belongsToTopic);
     for (const { destination, sequence } of batches.toReversed()) destination.sequence = sequence;
     this.setPartitionsCount(target, count);
     const moving = batches.flatMap((from) => {
@@ -251,16 +251,16 @@ export class BatchQueue {
 
   /** Moves all records of some batches to new batches. Their acknowledgements then come from the new batches. */
   #move(records: readonly Moving[]): void {
-    const answers = new Map<PendingBatch, Sent[]>();
+    const results = new Map<PendingBatch, Sent[]>();
     for (const { from, at, record, target } of records) {
       const sent = this.#place(record, target, 0);
       assert(sent !== undefined, "batches can be sealed when the partitions are known");
-      const answer = answers.get(from) ?? [];
-      answer[at] = sent;
-      answers.set(from, answer);
+      const result = results.get(from) ?? [];
+      result[at] = sent;
+      results.set(from, result);
     }
     this.moves += 1;
-    for (const [batch, answer] of answers) batch.settle({ answer });
+    for (const [batch, result] of results) batch.settle({ answer: result });
   }
 
   /**
@@ -439,18 +439,18 @@ export class BatchQueue {
   }
 
   /** Settles the oldest batch that was sent, and returns where it went. */
-  answer(answer: CountedAnswer): RequestedTarget {
+  answer(result: CountedAnswer): RequestedTarget {
     const batch = this.#sentCount > 0 ? this.#sealed.peek() : undefined;
-    if (batch?.recordCount !== answer.recordCount) {
+    if (batch?.recordCount !== result.recordCount) {
       throw new ProglogError(
         "INTERNAL",
         "the number of records that the server acknowledged does not match the oldest batch in flight",
       );
     }
     this.#forget(1);
-    batch.settle({ answer });
+    batch.settle({ answer: result });
     this.#reuse(batch);
-    if (batch.hasUnnamed) this.#options.unnamed(batch.destination.topic, answer.partitionCount);
+    if (batch.hasUnnamed) this.#options.unnamed(batch.destination.topic, result.partitionCount);
     return batch.destination.target;
   }
 

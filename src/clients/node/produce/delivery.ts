@@ -37,7 +37,7 @@ export interface DeliveryOptions {
 /** Events of a delivery, for its producer. */
 export interface DeliveryEvents {
   /** The oldest batch is durable. */
-  answered(answer: BatchAnswer, target: RequestedTarget): void;
+  answered(response: BatchAnswer, target: RequestedTarget): void;
   /** The buffer has more free space. */
   onRoom(): void;
   /** The server has reported a different partition count for a whole topic. */
@@ -140,7 +140,7 @@ export class Delivery {
     const together: Buffer[] = [];
     let bytes = 0;
     while (this.#queue.sentCount < limits.producerBatchesSentMax) {
-      if (this.#queue.sentCount === 0) this.#restartAnswerTimer();
+      if (this.#queue.sentCount === 0) this.#restartResponseTimer();
       const batch = this.#queue.take(this.#isDue);
       if (batch === undefined) break;
       if (this.#queue.openCount === 0) this.#isDue = false;
@@ -282,7 +282,7 @@ export class Delivery {
       call.on("data", (message: Buffer) => {
         if (call !== this.#call) return;
         try {
-          this.#answered(message);
+          this.#onResponse(message);
         } catch (error) {
           reject(ProglogError.from(error));
         }
@@ -298,17 +298,17 @@ export class Delivery {
       if (!this.#isOver())
         throw new ProglogError("UNAVAILABLE", `${serverOf(call)} ended the stream`);
     } finally {
-      if (this.#queue.sentCount === 0) this.#restartAnswerTimer();
+      if (this.#queue.sentCount === 0) this.#restartResponseTimer();
       this.#call = undefined;
       watch.stop();
       release();
     }
   }
 
-  #answered(message: Buffer): void {
-    const { answers, acceptsSeveral } = decodeAnswer(decodeBatchAnswers, message);
+  #onResponse(message: Buffer): void {
+    const { answers: responses, acceptsSeveral } = decodeAnswer(decodeBatchAnswers, message);
     this.#acceptsSeveral ||= acceptsSeveral;
-    for (const answer of answers) this.#events.answered(answer, this.#queue.answer(answer));
+    for (const response of responses) this.#events.answered(response, this.#queue.answer(response));
     this.#progressed();
     this.#events.onRoom();
     this.pump();
@@ -322,7 +322,7 @@ export class Delivery {
   }
 
   /** Restarts the response timeout, because no batch is in flight. */
-  #restartAnswerTimer(): void {
+  #restartResponseTimer(): void {
     this.#waitingSinceMs = performance.now();
     if (this.#backoff.failures === 0) this.#silentSinceMs = this.#waitingSinceMs;
   }

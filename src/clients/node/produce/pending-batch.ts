@@ -43,8 +43,8 @@ export class Destination {
 }
 
 /** The server's response or, if the records have moved to other batches, their new positions. */
-type Answer = BatchAnswer | Sent[];
-type Outcome = { readonly answer: Answer } | { readonly error: ProglogError };
+type BatchResult = BatchAnswer | Sent[];
+type Outcome = { readonly answer: BatchResult } | { readonly error: ProglogError };
 
 /**
  * A batch of a producer: first open, then sealed into a message, then settled once. The promise is
@@ -76,7 +76,7 @@ export class PendingBatch {
   /** The number of streams on which the batch was sent and that did not report its outcome. */
   openAttempts = 0;
   #outcome: Outcome | undefined;
-  #answer: Deferred<Answer> | undefined;
+  #result: Deferred<BatchResult> | undefined;
 
   constructor(destination: Destination, openedAt: number) {
     this.openedAt = openedAt;
@@ -92,16 +92,16 @@ export class PendingBatch {
     // Free this memory, because the caller may keep a `Sent`, which references this batch.
     this.placed = undefined;
     this.serials = undefined;
-    if ("answer" in outcome) this.#answer?.resolve(outcome.answer);
-    else this.#answer?.reject(outcome.error);
+    if ("answer" in outcome) this.#result?.resolve(outcome.answer);
+    else this.#result?.reject(outcome.error);
   }
 
-  answered(): Promise<Answer> {
-    if (this.#answer === undefined) {
-      this.#answer = new Deferred();
+  answered(): Promise<BatchResult> {
+    if (this.#result === undefined) {
+      this.#result = new Deferred();
       if (this.#outcome !== undefined) this.settle(this.#outcome);
     }
-    return this.#answer.promise;
+    return this.#result.promise;
   }
 }
 
@@ -136,7 +136,7 @@ export class Sent<A extends Ack = Ack> {
    */
   get ack(): Promise<A> {
     this.#ack ??= this.#batch.answered().then(
-      (answer) => this.#ackIn(answer),
+      (result) => this.#ackIn(result),
       (error: unknown) => this.#fail(error),
     ) as Promise<A>;
     return this.#ack;
@@ -151,10 +151,10 @@ export class Sent<A extends Ack = Ack> {
     }
   }
 
-  #ackIn(answer: Answer): Ack | TopicAck | Promise<Ack> {
-    if (Array.isArray(answer))
-      return (answer[this.#index] as Sent).ack.catch((error: unknown) => this.#fail(error));
-    const { baseOffset, term, duplicate } = answer;
+  #ackIn(result: BatchResult): Ack | TopicAck | Promise<Ack> {
+    if (Array.isArray(result))
+      return (result[this.#index] as Sent).ack.catch((error: unknown) => this.#fail(error));
+    const { baseOffset, term, duplicate } = result;
     const offset = baseOffset + this.#index;
     const { hasTopicAcks, target } = this.#batch.destination;
     if (!hasTopicAcks) return { offset, term, duplicate };

@@ -82,14 +82,14 @@ export async function produceAll(
     ({ partition = calls.defaultPartition }) => partition === ALL_PARTITIONS,
   );
   const headers = calls.traceHeaders();
-  const given = headers === undefined ? plain : tracedIfRoom(plain, isWhole, headers);
+  const given = headers === undefined ? plain : tracedIfFits(plain, isWhole, headers);
   const append = async (parts: readonly (readonly Part[])[]): Promise<AppendResult[]> => {
-    const answers = await sendParts(calls, parts.flat(), signal);
+    const responses = await sendParts(calls, parts.flat(), signal);
     let next = 0;
-    return parts.map((ofTopic, at) => {
-      const partitions = ofTopic.map(({ partition = 0 }) => ({
+    return parts.map((topicParts, at) => {
+      const partitions = topicParts.map(({ partition = 0 }) => ({
         partition,
-        offset: (answers[next++] as BatchAnswer).baseOffset,
+        offset: (responses[next++] as BatchAnswer).baseOffset,
       }));
       const offset = partitions[0]?.offset as number;
       return isWhole[at] === true ? { offset, partitions } : { offset };
@@ -113,13 +113,13 @@ export async function sendParts(
 ): Promise<readonly BatchAnswer[]> {
   const request = encodeProduceAllRequest(parts);
   const { connection, appends: slots } = calls;
-  const answers = await calls.attempts(
+  const responses = await calls.attempts(
     { signal, isRepeatable: isNotAppended, slots },
     (timeoutMs) =>
       connection.unary("ProduceAll", request, decodeProduceAllResponse, { signal, timeoutMs }),
   );
-  for (const [at, answer] of answers.entries()) calls.acknowledged(parts[at] as Part, answer);
-  return answers;
+  for (const [at, response] of responses.entries()) calls.acknowledged(parts[at] as Part, response);
+  return responses;
 }
 
 /** Validates and encodes one append. For a whole topic, the part holds the records of all partitions until `split`. */
@@ -147,7 +147,7 @@ function partOf(calls: Calls, append: TopicAppend): Part {
 }
 
 /** Adds the trace headers to all parts, or to none if they could make the append too large. */
-function tracedIfRoom(
+function tracedIfFits(
   parts: Part[],
   isWhole: readonly boolean[],
   headers: readonly RecordHeader[],

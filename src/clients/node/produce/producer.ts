@@ -169,7 +169,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
       unnamed: (topic, count) => calls.unnamed.appended(topic, count),
     });
     this.#delivery = new Delivery(calls.connection, this.#queue, delivery, {
-      answered: (answer, to) => calls.acknowledged(to, answer),
+      answered: (response, to) => calls.acknowledged(to, response),
       onRoom: () => {
         this.#admit();
         if (this.#queue.isEmpty) calls.buffering.delete(this);
@@ -205,7 +205,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
       if (options.signal?.aborted) throw abortError(options.signal);
       sent = this.trySend(record, options);
       if (sent === undefined)
-        return this.#waitForRoom(this.#recordOf(record), options).catch(throwToCaller);
+        return this.#waitForCapacity(this.#recordOf(record), options).catch(throwToCaller);
     } catch (error) {
       return Promise.reject(notSent(error)).catch(throwToCaller);
     }
@@ -373,7 +373,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     });
   }
 
-  #waitForRoom(record: RecordInput, options: SendOptions): Promise<Sent<A>> {
+  #waitForCapacity(record: RecordInput, options: SendOptions): Promise<Sent<A>> {
     const { signal } = options;
     const target = this.#targetOf(options);
     checkRecord(record, this.#calls.recordBytesMax);

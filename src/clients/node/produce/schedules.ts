@@ -149,7 +149,7 @@ export class Schedules {
         );
         drop(error, ({ change }) => change.dedupeId === undefined && ids.has(change.id));
       }
-      return error.retryable && open.length > 0 && !mayBeOfOne(error);
+      return error.retryable && open.length > 0 && !mayBeCausedByOneChange(error);
     };
     const attempt = async (timeoutMs: number): Promise<ScheduleResult[]> => {
       open = open.filter(({ signal }) => signal?.aborted !== true);
@@ -168,7 +168,7 @@ export class Schedules {
       open.forEach(({ result }, at) => result.resolve(results[at] as ScheduleResult));
     } catch (caught) {
       const error = explainOverlap(ProglogError.from(caught));
-      if (open.length > 1 && mayBeOfOne(error)) {
+      if (open.length > 1 && mayBeCausedByOneChange(error)) {
         await this.#send(target, open.slice(0, open.length >> 1));
         await this.#send(target, open.slice(open.length >> 1));
       } else for (const each of open) fail(each, error);
@@ -194,7 +194,7 @@ function takeGroup(queue: Deque<Waiting>): Waiting[] {
  * Whether a single change may have caused the error. The server then rejects the whole call, and the other changes must
  * not fail with it.
  */
-function mayBeOfOne({ code, details, notAppended }: ProglogError): boolean {
+function mayBeCausedByOneChange({ code, details, notAppended }: ProglogError): boolean {
   const isInvalid = code === "INVALID_ARGUMENT" || code.endsWith("_TOO_LARGE");
   return notAppended && (isInvalid || "partition" in details || details["limit"] === "dedupe_ids");
 }

@@ -26,14 +26,14 @@ export class FakeCluster implements AsyncDisposable {
         term: cluster.term,
         servers: cluster.servers.map((one) => cluster.listing(one)),
       });
-      const refuse = (): void => {
+      const rejectUnlessLeader = (): void => {
         if (server === cluster.leader) return;
         throw new ProglogError("NOT_LEADER", "this server is not the leader", {
           notAppended: true,
         });
       };
       server.onCall = (name) => {
-        if (name === "Produce" || name === "CreateProducer") refuse();
+        if (name === "Produce" || name === "CreateProducer") rejectUnlessLeader();
       };
     }
     cluster.leader = cluster.servers[0];

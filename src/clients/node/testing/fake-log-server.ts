@@ -128,9 +128,9 @@ export class FakeLogServer implements AsyncDisposable {
     this.#server = new Server();
     this.#server.addService(api.LOG_METHODS, this.#handlers());
     this.#server.addService({ Check: api.HEALTH_METHODS.Check } as unknown as ServiceDefinition, {
-      Check: (_call: unknown, answer: sendUnaryData<api.HealthStatus>) => {
+      Check: (_call: unknown, respond: sendUnaryData<api.HealthStatus>) => {
         this.calls.set("Check", (this.calls.get("Check") ?? 0) + 1);
-        if (this.health !== undefined) answer(null, this.health);
+        if (this.health !== undefined) respond(null, this.health);
       },
     });
     this.#port = await new Promise<number>((resolve, reject) => {
@@ -148,12 +148,12 @@ export class FakeLogServer implements AsyncDisposable {
 
   #handlers(): UntypedServiceImplementation {
     const unary =
-      (name: api.LogMethodName, answer: (request: Buffer) => Buffer) =>
+      (name: api.LogMethodName, respond: (request: Buffer) => Buffer) =>
       (call: ServerUnaryCall<Buffer, Buffer>, callback: sendUnaryData<Buffer>): void => {
         try {
           this.#count(name, name === "GetServers" ? undefined : call.request);
           if (name === "Produce" ? this.holds : this.health === undefined) return;
-          callback(null, answer(call.request));
+          callback(null, respond(call.request));
         } catch (error) {
           callback(api.toServiceError(ProglogError.from(error)));
         }
@@ -184,8 +184,8 @@ export class FakeLogServer implements AsyncDisposable {
     const baseOffset = this.next;
     this.addBatch(encodeBatch([record], { nowMs: 1000 + this.next }));
     const timestampMs = record.timestampMs || 1000 + baseOffset;
-    const answer = { baseOffset, recordCount: 1, term: 7, timestampMs, duplicate: false };
-    return api.encodeProduceResponse(answer);
+    const response = { baseOffset, recordCount: 1, term: 7, timestampMs, duplicate: false };
+    return api.encodeProduceResponse(response);
   }
 
   #consume(request: Buffer): Buffer {
@@ -254,8 +254,8 @@ export class FakeLogServer implements AsyncDisposable {
       },
       answer: () => {
         if (appended === undefined) throw new Error("answered before it was appended");
-        const answer = api.encodeProduceBatchResponse(appended);
-        call.write(this.acceptsSeveral ? api.acceptingSeveral(answer) : answer);
+        const response = api.encodeProduceBatchResponse(appended);
+        call.write(this.acceptsSeveral ? api.acceptingSeveral(response) : response);
       },
       fail: (error) => call.emit("error", api.toServiceError(error)),
     };

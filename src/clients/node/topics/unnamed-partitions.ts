@@ -85,8 +85,8 @@ export class UnnamedPartitions {
         this.#failuresCount = 0;
       } catch (error) {
         this.#failuresCount += 1;
-        const mayPass = ProglogError.from(error).retryable && !this.#isClosed;
-        if (!mayPass || this.#failuresCount >= limits.unnamedLookupAttemptsMax)
+        const isRetryable = ProglogError.from(error).retryable && !this.#isClosed;
+        if (!isRetryable || this.#failuresCount >= limits.unnamedLookupAttemptsMax)
           this.#waiting.clear();
         break;
       }

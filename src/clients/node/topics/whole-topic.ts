@@ -100,14 +100,14 @@ export class WholeTopic {
     const record = unshared(checkAppend(input, undefined, this.#calls.recordBytesMax), input);
     const { signal } = options;
     const { log, create } = this.#target;
-    const answer = this.#calls.counts.appendWith([this.#target], signal, async ([count = 1]) => {
+    const result = this.#calls.counts.appendWith([this.#target], signal, async ([count = 1]) => {
       const { key } = record;
       const partition = key ? partitionOfKey(key, count) : this.#keylessCount++ % count;
       const topic = new Topic(this.#calls, { log, partition, create, partitionCount: count });
       const { offset, term, timestampMs, duplicate } = await topic.produce(record, { signal });
       return { partition, offset, term, timestampMs, duplicate };
     });
-    return withScheduleFields(options, answer).catch(throwToCaller);
+    return withScheduleFields(options, result).catch(throwToCaller);
   }
 
   /** Cancels the delayed record or schedule with this id, unless it is already released. */

@@ -7,7 +7,7 @@ import type { Calls } from "../calls.ts";
 type Version = Required<SchemaVersion>;
 
 /** The registry's error codes for: not found, incompatible, invalid, and a mode that allows no new versions. */
-const REFUSED = /^(4040[13]|409|4220[15])$/;
+const REJECTION_CODES = /^(4040[13]|409|4220[15])$/;
 
 /**
  * `given[0]` is the program's JSON Schema. The others are what other versions of its libraries generate from the same
@@ -28,19 +28,19 @@ export async function versionFor(
     const fields = { schemaType: "JSON", schema, compatibilityPolicy: "LENIENT" };
     const request = encodeRequest({ method, path, body: schema ? JSON.stringify(fields) : "" });
     // A registration is retried like a read, because repeating it returns the same version.
-    const answer = await calls.reading(signal, (timeoutMs) => {
+    const response = await calls.reading(signal, (timeoutMs) => {
       // Ask the leader. Each server responds from its own log, so if one has lost schemas, an operator can make another
       // the leader.
       const options = { signal, timeoutMs, route: "leader" } as const;
       return calls.connection.unary("CallSchemaRegistry", request, decodeResponse, options);
     });
-    return registryJson(answer) as Version;
+    return registryJson(response) as Version;
   };
   const texts = new Set(given);
   let found: Version | undefined;
   for (const text of texts) {
     found ??= await call("POST", path.replace(/\/versions$/, "?equivalent=true"), text).catch(
-      (caught: unknown) => void refusalOf(caught),
+      (caught: unknown) => void rejectionOf(caught),
     );
   }
   if (found !== undefined) {
@@ -48,23 +48,23 @@ export async function versionFor(
     // Registering an equivalent form of an old version would make it the latest, and so undo later changes.
     if ((await call("GET", `${path}/latest`)).version !== found.version) return found;
   }
-  let refusal: ProglogError | undefined;
+  let rejection: ProglogError | undefined;
   for (const text of texts) {
     try {
       return await call("POST", path, text);
     } catch (caught) {
-      const error = refusalOf(caught);
+      const error = rejectionOf(caught);
       if (found !== undefined) return found;
-      refusal ??= error;
+      rejection ??= error;
     }
   }
-  throw refusal as ProglogError;
+  throw rejection as ProglogError;
 }
 
 /** Returns the error if the registry has rejected the request. Rethrows errors that say nothing about the schema. */
-function refusalOf(caught: unknown): ProglogError {
+function rejectionOf(caught: unknown): ProglogError {
   const error = ProglogError.from(caught);
-  if (error.code === "PERMISSION_DENIED" || REFUSED.test(error.details["error_code"] ?? ""))
+  if (error.code === "PERMISSION_DENIED" || REJECTION_CODES.test(error.details["error_code"] ?? ""))
     return error;
   throw caught;
 }

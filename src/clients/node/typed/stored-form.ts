@@ -192,16 +192,16 @@ export class StoredForm {
     // `addFields` appends to this list during the loop.
     for (const change of encoding.changes) {
       const isRemoval = change.after === undefined;
-      if (isRemoval ? unknownFields === "keep" : !isOfSchema(encoding, change)) continue;
+      if (isRemoval ? unknownFields === "keep" : !isMadeBySchema(encoding, change)) continue;
       const field = fieldOf(change);
       const earlier = this.#known.decisions.get(field);
       let applies = probed.get(field) ?? earlier;
       // Probe again, because the cached decision may come from another branch of a union, which uses a field that this
       // branch strips.
-      const isDoubtful = isRemoval && unknownFields === "drop" && earlier === false;
+      const isUncertain = isRemoval && unknownFields === "drop" && earlier === false;
       const mayProbe =
         probed.size < limits.probedFieldsMax && this.#known.decisions.size < limits.knownFieldsMax;
-      if ((earlier === undefined || isDoubtful) && !probed.has(field) && mayProbe) {
+      if ((earlier === undefined || isUncertain) && !probed.has(field) && mayProbe) {
         baseline ??= yield* this.#try(encoding, []);
         if (baseline.read.issues !== undefined) throw unreadable(issuesOf(baseline.read.issues));
         applies = yield* isRemoval
@@ -316,7 +316,7 @@ export class StoredForm {
       const hasFailed = touching([failedPath]);
       let failed: Set<string> | undefined;
       const more = untried.filter((each) => {
-        if (each.after !== undefined && isOfSchema(encoding, each)) return true;
+        if (each.after !== undefined && isMadeBySchema(encoding, each)) return true;
         failed ??= new Set(untried.filter(({ path }) => hasFailed(path)).map(fieldOf));
         return failed.has(fieldOf(each));
       });
@@ -381,7 +381,7 @@ function run<T>(steps: Steps<T>, first = steps.next()): T | Promise<T> {
  * Whether the change comes from the schema rather than from JSON serialization. Data that a `toJSON` hides must not be
  * copied from the output and stored.
  */
-function isOfSchema({ given, passed }: Encoding, { path, before }: Difference): boolean {
+function isMadeBySchema({ given, passed }: Encoding, { path, before }: Difference): boolean {
   return given === passed || differences(valueAt(given, path), before).length === 0;
 }
 

@@ -93,12 +93,12 @@ export class Fetches {
 
   /** The fetches that should follow `renew`. */
   *awaited(): Generator<Expected, void> {
-    for (const { askedAtMs, answeredAtMs, running } of this.#byConnection.values()) {
+    for (const { askedAtMs, answeredAtMs: respondedAtMs, running } of this.#byConnection.values()) {
       // Do not wait during a suspension, because a fetch then delivers nothing, whatever its offset.
       if (askedAtMs >= this.#renewedAtMs || this.#suspension !== undefined) continue;
       yield {
         untilMs:
-          (running === undefined ? answeredAtMs : this.#renewedAtMs) + limits.nextFetchWaitMs,
+          (running === undefined ? respondedAtMs : this.#renewedAtMs) + limits.nextFetchWaitMs,
       };
     }
   }
@@ -125,10 +125,10 @@ export class Fetches {
   async handle(
     request: FetchRequest,
     call: KafkaCall,
-    answer: (request: FetchRequest) => Promise<FetchResponse>,
+    respond: (request: FetchRequest) => Promise<FetchResponse>,
   ): Promise<FetchResponse> {
     // Do not track fetches on a follower. It rejects them, after which the client may rejoin and start elsewhere.
-    if (!call.topics.isLeading) return answer(withoutSession(request));
+    if (!call.topics.isLeading) return respond(withoutSession(request));
     const fetcher = this.#noteRequest(request, call);
     if (this.#suspension !== undefined)
       await sleep(systemClock, limits.emptyFetchMs, this.#suspension);
@@ -138,7 +138,7 @@ export class Fetches {
       if (isEmpty(changed, call)) call.memory.giveWay?.();
     }, limits.emptyFetchMs);
     try {
-      const response = await answer(changed);
+      const response = await respond(changed);
       this.#noteResponse(fetcher, response, call);
       return response;
     } finally {
@@ -158,9 +158,9 @@ export class Fetches {
       for (const { partition, fetchOffset: offset } of topic.partitions) {
         const log = logOf(call, topic, partition);
         if (log === undefined) continue;
-        const former = fetcher.positions.get(keyOf(log)) ?? { closedAtMs: Infinity };
+        const previous = fetcher.positions.get(keyOf(log)) ?? { closedAtMs: Infinity };
         // Updated in place, because `Crashes` watches whether a position is fetched again.
-        const position: Position = Object.assign(former, {
+        const position: Position = Object.assign(previous, {
           offset,
           atMs,
           isCommittedOnly,

@@ -8,7 +8,7 @@ import type { KafkaTraffic } from "./traffic.ts";
  * new leader.
  */
 export function watchRecovery(
-  former: Broker,
+  previous: Broker,
   { sessions, fetches }: KafkaTraffic,
 ): (leader: Broker) => boolean {
   const positionsOf = ({ topics }: Broker, clientId: string, partition: TopicPartition) => {
@@ -17,11 +17,11 @@ export function watchRecovery(
   };
   const awaited = sessions.connected.flatMap(({ group, clientId, partitions }) =>
     partitions.flatMap((partition) => {
-      const log = former.topics.partition(partition);
-      if (log === undefined || former.coordinator?.table?.offset(group, log) !== undefined)
+      const log = previous.topics.partition(partition);
+      if (log === undefined || previous.coordinator?.table?.offset(group, log) !== undefined)
         return [];
       // Ignore consumers with a running handler, because the handler may be waiting for the test.
-      const fetching = positionsOf(former, clientId, partition).filter(
+      const fetching = positionsOf(previous, clientId, partition).filter(
         ({ heldTo }) => heldTo === 0,
       );
       return { clientId, partition, count: fetching.length };

@@ -20,7 +20,7 @@ import { remember } from "./recent.ts";
 import { type Session, Sessions } from "./sessions.ts";
 import { TopicLookups } from "./topic-lookups.ts";
 
-type Answer = (request: unknown, call: KafkaCall) => unknown;
+type RequestHandler = (request: unknown, call: KafkaCall) => unknown;
 
 /** Receives all Kafka requests of a test server, and passes them to the parts that track them. */
 export class KafkaTraffic {
@@ -72,14 +72,14 @@ export class KafkaTraffic {
     this.sessions.forgetConnections();
   }
 
-  async #handle(request: unknown, call: KafkaCall, answer: Answer): Promise<unknown> {
+  async #handle(request: unknown, call: KafkaCall, handler: RequestHandler): Promise<unknown> {
     this.isUsed = true;
     this.newConnections.note(call);
     if (call.api === "Fetch") {
       return this.fetches.handle(
         request as FetchRequest,
         call,
-        (changed) => answer(changed, call) as Promise<FetchResponse>,
+        (changed) => handler(changed, call) as Promise<FetchResponse>,
       );
     }
     this.hiddenFollowers.note(call);
@@ -89,9 +89,9 @@ export class KafkaTraffic {
     this.running.add(expected);
     try {
       if (call.api === "Metadata") {
-        return await this.#metadata(request as MetadataRequest, call, answer);
+        return await this.#metadata(request as MetadataRequest, call, handler);
       }
-      const response = (await answer(request, call)) as GroupResponse | undefined;
+      const response = (await handler(request, call)) as GroupResponse | undefined;
       this.members.note(call, request as GroupRequest, response);
       this.sessions.note(call, request as GroupRequest, response);
       if (response?.assignment) this.fetches.forgetRefetches();
@@ -108,9 +108,9 @@ export class KafkaTraffic {
   async #metadata(
     request: MetadataRequest,
     call: KafkaCall,
-    answer: Answer,
+    handler: RequestHandler,
   ): Promise<MetadataResponse> {
-    const respond = () => answer(request, call) as Promise<MetadataResponse>;
+    const respond = () => handler(request, call) as Promise<MetadataResponse>;
     const response = await this.lookups.watch(request, call, respond);
     const isAssigning = this.sessions.connected.some(
       ({ clientId, memberId }) =>

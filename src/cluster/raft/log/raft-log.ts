@@ -146,13 +146,13 @@ export class RaftLog {
   }
 
   /**
-   * The sparse snapshot that continues a log after `pieceAfter`. `slice` must have returned `sparse` for the next
+   * The sparse snapshot that continues a log after `snapshotAfter`. `slice` must have returned `sparse` for the next
    * entry.
    */
-  piece(pieceAfter: EntryId): Snapshot {
-    const end = this.#storage.pieceEnd?.(pieceAfter.index + 1);
+  piece(snapshotAfter: EntryId): Snapshot {
+    const end = this.#storage.pieceEnd?.(snapshotAfter.index + 1);
     assert(end !== undefined, "storage knows where a sparse segment ends");
-    return withFields(end, { pieceAfter });
+    return withFields(end, { pieceAfter: snapshotAfter });
   }
 
   /** The next committed entries to apply. Asynchronous storage applies only durable entries. */

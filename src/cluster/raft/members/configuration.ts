@@ -49,14 +49,14 @@ export function simpleChange(
   configuration: Configuration,
   operations: readonly ConfigurationOperation[],
 ): ConfigurationResult {
-  if (isJoint(configuration)) return refused("simpleInJoint");
+  if (isJoint(configuration)) return rejected("simpleInJoint");
   const draft = new Draft(configuration);
   draft.apply(operations);
-  if (draft.voters.size === 0) return refused("noVotersLeft");
+  if (draft.voters.size === 0) return rejected("noVotersLeft");
   const before = new Set(configuration.voters.map(({ replicaId }) => replicaId));
   const added = [...draft.voters.keys()].filter((id) => !before.has(id)).length;
   const removed = [...before].filter((id) => !draft.voters.has(id)).length;
-  return added + removed > 1 ? refused("severalVotersInSimple") : draft.finish(false);
+  return added + removed > 1 ? rejected("severalVotersInSimple") : draft.finish(false);
 }
 
 /**
@@ -68,16 +68,16 @@ export function enterJoint(
   autoLeave: boolean,
   operations: readonly ConfigurationOperation[],
 ): ConfigurationResult {
-  if (isJoint(configuration)) return refused("alreadyJoint");
-  if (configuration.voters.length === 0) return refused("noVotersToJoin");
+  if (isJoint(configuration)) return rejected("alreadyJoint");
+  if (configuration.voters.length === 0) return rejected("noVotersToJoin");
   const draft = new Draft(configuration);
   draft.outgoing = new Map(draft.voters);
   draft.apply(operations);
-  return draft.voters.size === 0 ? refused("noVotersLeft") : draft.finish(autoLeave);
+  return draft.voters.size === 0 ? rejected("noVotersLeft") : draft.finish(autoLeave);
 }
 
 export function leaveJoint(configuration: Configuration): ConfigurationResult {
-  if (!isJoint(configuration)) return refused("notJoint");
+  if (!isJoint(configuration)) return rejected("notJoint");
   const draft = new Draft(configuration);
   for (const [id, member] of draft.learnersNext) draft.learners.set(id, member);
   draft.learnersNext.clear();
@@ -85,7 +85,7 @@ export function leaveJoint(configuration: Configuration): ConfigurationResult {
   return draft.finish(false);
 }
 
-function refused(reason: ConfigurationRefusal): ConfigurationResult {
+function rejected(reason: ConfigurationRefusal): ConfigurationResult {
   return { kind: "refused", reason };
 }
 

@@ -39,9 +39,9 @@ export function majorityVote(
   let granted = 0;
   let missing = 0;
   for (const voter of voters) {
-    const answer = vote(voter);
-    if (answer === undefined) missing += 1;
-    else if (answer) granted += 1;
+    const isGranted = vote(voter);
+    if (isGranted === undefined) missing += 1;
+    else if (isGranted) granted += 1;
   }
   const quorum = majorityOf(voters.length);
   if (granted >= quorum) return "won";

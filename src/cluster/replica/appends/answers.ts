@@ -45,16 +45,16 @@ export class Answers {
   }
 
   /** Holds all pending proposals after leadership has ended. Later appends on the same streams are rejected. */
-  hold(refused: ProglogError): void {
+  hold(rejection: ProglogError): void {
     this.#heldCount = this.#waiting.length;
-    for (const { stream } of this.#waiting) if (stream !== undefined) stream.failed ??= refused;
+    for (const { stream } of this.#waiting) if (stream !== undefined) stream.failed ??= rejection;
   }
 
   /**
-   * Settles the held proposals whose outcome is known. A proposal that can never be committed fails with `refused`. It
+   * Settles the held proposals whose outcome is known. A proposal that can never be committed fails with `rejection`. It
    * fails with `lost` if this log no longer has its index, so that the terms cannot be compared.
    */
-  resolveHeld(committed: Committed, refused: ProglogError, lost: ProglogError): void {
+  resolveHeld(committed: Committed, rejection: ProglogError, lost: ProglogError): void {
     while (this.#heldCount > 0) {
       const head = this.#waiting.peek();
       assert(head !== undefined, "a held proposal is in the queue");
@@ -63,7 +63,7 @@ export class Answers {
       this.#heldCount--;
       this.#waiting.shift();
       if (outcome === "committed") this.#queue.settle(head);
-      else this.#queue.fail(head, outcome === "dead" ? refused : lost);
+      else this.#queue.fail(head, outcome === "dead" ? rejection : lost);
     }
   }
 
@@ -90,30 +90,30 @@ export class Answers {
   }
 
   /**
-   * Fails all pending proposals above `committedIndex`: appends with `error`, rejected proposals with `refused`,
+   * Fails all pending proposals above `committedIndex`: appends with `error`, rejected proposals with `rejection`,
    * because they appended nothing.
    */
-  fail(committedIndex: number, error: ProglogError, refused: ProglogError): void {
+  fail(committedIndex: number, error: ProglogError, rejection: ProglogError): void {
     this.#heldCount = 0;
     for (let head = this.#waiting.shift(); head !== undefined; head = this.#waiting.shift()) {
       if (head.waitIndex <= committedIndex) this.#queue.settle(head);
-      else this.#queue.fail(head, head.refusal === undefined ? error : refused);
+      else this.#queue.fail(head, head.refusal === undefined ? error : rejection);
     }
   }
 }
 
 /** The outcome of an append of an earlier leadership, according to the committed log. */
 function outcomeOf(
-  { answer, waitIndex }: Proposal,
+  { answer: response, waitIndex }: Proposal,
   { commitIndex, termAt }: Committed,
 ): "committed" | "dead" | "open" | "gone" {
   // A rejected proposal appended nothing.
-  if (answer === undefined) return "dead";
+  if (response === undefined) return "dead";
   // A leader writes one entry at each index, so index and term identify the entry of the proposal.
   if (waitIndex <= commitIndex) {
     const term = termAt(waitIndex);
     if (term === undefined) return "gone";
-    return term === answer.term ? "committed" : "dead";
+    return term === response.term ? "committed" : "dead";
   }
-  return (termAt(commitIndex) ?? 0) > answer.term ? "dead" : "open";
+  return (termAt(commitIndex) ?? 0) > response.term ? "dead" : "open";
 }

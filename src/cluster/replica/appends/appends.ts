@@ -106,9 +106,9 @@ export class Appends {
   readonly #observer: Observer;
   readonly #leader: AppendsDeps["leader"];
   readonly #queue = new ProposalQueue();
-  readonly #answers = new Answers(this.#queue);
+  readonly #responses = new Answers(this.#queue);
   /** Rejections that depend on the content of the log; they are sent only after leadership is confirmed. */
-  readonly #refusals = new Refusals(this.#queue);
+  readonly #rejections = new Refusals(this.#queue);
   readonly #decider: Decider;
   readonly #producers: ProducerTable;
   readonly #tables: TableReports;
@@ -174,8 +174,8 @@ export class Appends {
       creators,
       newTopics: () => this.newTopics,
       queue: this.#queue,
-      answers: this.#answers,
-      refusals: this.#refusals,
+      answers: this.#responses,
+      refusals: this.#rejections,
       comparisons,
     });
     producers.register({ log, observer, isLeading: () => this.isLeading });
@@ -230,12 +230,12 @@ export class Appends {
       if (content.records.length > 0) throw error;
       content.answers = [];
     }
-    const { answers, refusals } = content;
-    assert(answers !== undefined, "appended records have answers");
-    if (refusals === undefined) return answers;
+    const { answers: responses, refusals: rejections } = content;
+    assert(responses !== undefined, "appended records have answers");
+    if (rejections === undefined) return responses;
     let next = 0;
     return records.map(
-      (_, position) => refusals.get(position) ?? (answers[next++] as AppendAnswer),
+      (_, position) => rejections.get(position) ?? (responses[next++] as AppendAnswer),
     );
   }
 
@@ -372,8 +372,8 @@ export class Appends {
   /** Resolves when the proposal is committed; rejects when it is rejected. */
   propose(content: Content, options: AppendOptions): Promise<AppendAnswer> {
     const bytes = proposalBytes(content);
-    const refusal = this.#refusal(content, bytes, options);
-    if (refusal !== undefined) return Promise.reject(refuseEarly(refusal, options));
+    const rejection = this.#rejection(content, bytes, options);
+    if (rejection !== undefined) return Promise.reject(refuseEarly(rejection, options));
     return new Promise((resolve, reject) => {
       this.#queue.push(this.#newProposal(content, bytes, options, resolve, reject));
       if (options.signal !== undefined) this.#watchSignals();
@@ -385,7 +385,7 @@ export class Appends {
     content: Content,
     bytes: number,
     options: AppendOptions,
-    resolve: (answer: AppendAnswer) => void,
+    resolve: (response: AppendAnswer) => void,
     reject: (error: ProglogError) => void,
   ): Proposal {
     const { span } = options;
@@ -394,9 +394,9 @@ export class Appends {
       content,
       bytes,
       options,
-      (answer) => {
+      (response) => {
         this.#traces.ended(proposal);
-        resolve(answer);
+        resolve(response);
       },
       (error) => {
         this.#traces.ended(proposal, spanErrorOf(error));
@@ -407,7 +407,7 @@ export class Appends {
     return proposal;
   }
 
-  #refusal(content: Content, bytes: number, options: AppendOptions): ProglogError | undefined {
+  #rejection(content: Content, bytes: number, options: AppendOptions): ProglogError | undefined {
     const { signal, stream, origin } = options;
     if (signal?.aborted === true) return abortError(signal);
     if (stream?.failed !== undefined) return stream.failed;
@@ -436,7 +436,7 @@ export class Appends {
     }
     const opening = this.#transactions.takeOpening();
     if (this.isLeading && !this.#closed) this.#timeouts.watch(opening);
-    this.#refusals.seal(() => this.#confirm());
+    this.#rejections.seal(() => this.#confirm());
   }
 
   /** Updates the gauges of the tables that clients share, and of open transactions. */
@@ -458,7 +458,7 @@ export class Appends {
       committedIndex: commitIndex,
       appendedAt: nextPosition.appendedAt,
       admission: this.admission(),
-      admitsProgress: this.admitsProgress && this.#hasRoomForProgress(),
+      admitsProgress: this.admitsProgress && this.#hasCapacityForProgress(),
       confirmsRefusals: !isAlone,
     };
     try {
@@ -474,10 +474,10 @@ export class Appends {
     this.#resolveIdleWaiters();
   }
 
-  #hasRoomForProgress(): boolean {
+  #hasCapacityForProgress(): boolean {
     const { freeBytes, reserveBytes } = this.#log.space;
-    const ofVoters = this.#consensus.isAlone ? Infinity : this.#consensus.fullestVoter().freeBytes;
-    return Math.min(freeBytes, ofVoters) >= reserveBytes * (1 - limits.progressReserveFraction);
+    const votersFreeBytes = this.#consensus.isAlone ? Infinity : this.#consensus.fullestVoter().freeBytes;
+    return Math.min(freeBytes, votersFreeBytes) >= reserveBytes * (1 - limits.progressReserveFraction);
   }
 
   /** The error for new data while a voter's disk is nearly full. */
@@ -508,9 +508,9 @@ export class Appends {
   /** Called when the commit index advances. Settles the proposals that were waiting for it. */
   committed(): void {
     const { commitIndex } = this.#consensus;
-    if (this.#answers.heldCount > 0) this.#resolveHeld();
-    this.#answers.commit(commitIndex);
-    this.#refusals.commit(commitIndex);
+    if (this.#responses.heldCount > 0) this.#resolveHeld();
+    this.#responses.commit(commitIndex);
+    this.#rejections.commit(commitIndex);
     this.#resolveIdleWaiters();
   }
 
@@ -518,7 +518,7 @@ export class Appends {
    * A quorum has confirmed that this replica was still the leader when the read `readId` started.
    */
   confirmed(readId: number): void {
-    this.#refusals.confirmed(readId, this.#consensus.commitIndex);
+    this.#rejections.confirmed(readId, this.#consensus.commitIndex);
     this.#resolveIdleWaiters();
   }
 
@@ -534,9 +534,9 @@ export class Appends {
       this.#abandon(leadershipLost());
       return;
     }
-    this.#refusals.fail(notAppended(leadershipLost()));
+    this.#rejections.fail(notAppended(leadershipLost()));
     this.#hold();
-    this.#refuseAll(this.notLeader());
+    this.#rejectAll(this.notLeader());
   }
 
   /**
@@ -544,12 +544,12 @@ export class Appends {
    * timeout.
    */
   #hold(): void {
-    this.#answers.hold(this.notLeader());
-    if (this.#answers.heldCount === 0) return;
+    this.#responses.hold(this.notLeader());
+    if (this.#responses.heldCount === 0) return;
     const waitMs = limits.adaptedMs(limits.outcomeWaitMs, this.#consensus.timeoutMs);
     this.#cancelHold ??= this.#clock.after(waitMs, () => {
       this.#cancelHold = undefined;
-      this.#answers.failHeld(leadershipLost());
+      this.#responses.failHeld(leadershipLost());
       this.#resolveIdleWaiters();
     });
   }
@@ -557,8 +557,8 @@ export class Appends {
   #resolveHeld(): void {
     const { commitIndex } = this.#consensus;
     const termAt = (index: number): number | undefined => this.#consensus.termAt(index);
-    this.#answers.resolveHeld({ commitIndex, termAt }, overwritten(), leadershipLost());
-    if (this.#answers.heldCount > 0) return;
+    this.#responses.resolveHeld({ commitIndex, termAt }, overwritten(), leadershipLost());
+    if (this.#responses.heldCount > 0) return;
     this.#cancelHold?.();
     this.#cancelHold = undefined;
   }
@@ -568,17 +568,17 @@ export class Appends {
    * this one is alone. The new Raft core begins as a follower.
    */
   diskFull(error: ProglogError): void {
-    const refused = notAppended(error);
+    const notAppendedError = notAppended(error);
     const { isAlone, commitIndex } = this.#consensus;
     this.#timeouts.stop();
     // A sole voter campaigns again only for a proposal. Without clients, a transaction timeout must provide it.
     if (isAlone && !this.#closed) this.#timeouts.watch([]);
-    this.#answers.fail(commitIndex, isAlone ? refused : leadershipLost(), refused);
-    this.#refusals.fail(refused);
+    this.#responses.fail(commitIndex, isAlone ? notAppendedError : leadershipLost(), notAppendedError);
+    this.#rejections.fail(notAppendedError);
     this.#observer.log("error", "replica.append-failed", { code: error.code });
     // A sole voter tries once more for the queued proposals. If it could not even write the first entry of its term,
     // they are rejected, because it would otherwise campaign forever.
-    if (!isAlone || !this.#wasEstablished) this.#refuseAll(refused);
+    if (!isAlone || !this.#wasEstablished) this.#rejectAll(notAppendedError);
     this.#wasEstablished = false;
     if (this.#queue.length > 0) this.#consensus.campaign();
     this.#resolveIdleWaiters();
@@ -586,13 +586,13 @@ export class Appends {
 
   /** The log has failed and accepts no more entries. */
   logFailed(error: ProglogError): void {
-    const refused = notAppended(error);
-    this.#failure = refused;
+    const notAppendedError = notAppended(error);
+    this.#failure = notAppendedError;
     this.#timeouts.stop();
-    this.#answers.fail(this.#consensus.commitIndex, error, refused);
-    this.#refusals.fail(refused);
+    this.#responses.fail(this.#consensus.commitIndex, error, notAppendedError);
+    this.#rejections.fail(notAppendedError);
     this.#observer.log("error", "replica.append-failed", { code: error.code });
-    this.#refuseAll(refused);
+    this.#rejectAll(notAppendedError);
     this.#resolveIdleWaiters();
   }
 
@@ -615,7 +615,7 @@ export class Appends {
         const waitMs = Math.min(wantedMs, limits.leaderDrainTimeoutMsMax);
         const cancel = this.#clock.after(waitMs, () => {
           this.#abandon(leadershipLost());
-          this.#refuseAll(shutdownError({ notAppended: true }));
+          this.#rejectAll(shutdownError({ notAppended: true }));
         });
         this.#idleWaiters.push(cancel);
       });
@@ -638,14 +638,14 @@ export class Appends {
 
   /** Fails all decided proposals. Those with an entry have an unknown outcome; rejected ones get `notAppended`. */
   #abandon(error: ProglogError): void {
-    const refused = notAppended(error);
-    this.#answers.fail(this.#consensus.commitIndex, error, refused);
-    this.#refusals.fail(refused);
+    const notAppendedError = notAppended(error);
+    this.#responses.fail(this.#consensus.commitIndex, error, notAppendedError);
+    this.#rejections.fail(notAppendedError);
     this.#resolveIdleWaiters();
   }
 
   /** Rejects all proposals that are not decided yet. */
-  #refuseAll(error: ProglogError): void {
+  #rejectAll(error: ProglogError): void {
     this.#queue.restoreAll();
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
       this.#queue.fail(next, error);
@@ -666,7 +666,7 @@ export class Appends {
     this.#cancelSweep ??= this.#clock.after(limits.abandonedSweepIntervalMs, () => {
       this.#cancelSweep = undefined;
       let watched = false;
-      for (const proposals of [this.#answers, this.#refusals, this.#queue]) {
+      for (const proposals of [this.#responses, this.#rejections, this.#queue]) {
         for (const proposal of proposals) {
           if (proposal.signal !== undefined && !proposal.abandonIfAborted()) watched = true;
         }

@@ -193,8 +193,8 @@ export class Decider {
   readonly #consensus: DeciderDeps["consensus"];
   readonly #producers: ProducerTable;
   readonly #queue: ProposalQueue;
-  readonly #answers: Answers;
-  readonly #refusals: Refusals;
+  readonly #responses: Answers;
+  readonly #rejections: Refusals;
   readonly #comparisons: Comparisons;
   readonly #log: DeciderDeps["log"];
   readonly #transactions: TransactionRules;
@@ -215,8 +215,8 @@ export class Decider {
     this.#consensus = deps.consensus;
     this.#producers = producers;
     this.#queue = deps.queue;
-    this.#answers = deps.answers;
-    this.#refusals = deps.refusals;
+    this.#responses = deps.answers;
+    this.#rejections = deps.refusals;
     this.#comparisons = deps.comparisons;
     this.#transactions = transactions;
     this.#observer = deps.observer;
@@ -273,7 +273,7 @@ export class Decider {
       if (partition instanceof ProglogError) {
         this.#queue.shift();
         count += 1;
-        this.#refuse(head, round, partition, this.#entries.lastIndex);
+        this.#reject(head, round, partition, this.#entries.lastIndex);
       } else if (head.content.kind === "transaction") {
         const written = this.#decideTransaction(head, head.content, round);
         if (written === undefined) return;
@@ -367,10 +367,10 @@ export class Decider {
         this.#append(proposal, round, partition);
         break;
       case "repeat":
-        this.#answerRepeat(proposal, round, decision.batch, partition);
+        this.#respondToDuplicate(proposal, round, decision.batch, partition);
         break;
       case "refuse":
-        this.#refuse(proposal, round, decision.error, decision.waitIndex);
+        this.#reject(proposal, round, decision.error, decision.waitIndex);
         break;
     }
   }
@@ -395,7 +395,7 @@ export class Decider {
         this.#appendChange(proposal, content, round);
         break;
       case "producer":
-        this.#makeRoomFor(content.name);
+        this.#freeCapacityFor(content.name);
         this.#awaitNextEntry(proposal, round);
         this.#appendProducer(content, proposal.subject, round.appendedAt);
         break;
@@ -440,14 +440,14 @@ export class Decider {
    */
   #appendPacked(
     round: DecisionRound,
-    roomBytes: number,
+    remainingBytes: number,
     partition: TargetPartition,
   ): Pick<Proposal, "bytes" | "count"> {
     const { to, isChecked } = this.#queue.peek() as Proposal;
     // The size of the batch is not known yet, so it joins an open entry that is not full.
     const index = this.#entries.prepareBatch(partition, 0, undefined);
     const baseOffset = this.#entries.nextOffset(partition);
-    const bytesMax = this.#entries.packedBytesMax(partition, roomBytes);
+    const bytesMax = this.#entries.packedBytesMax(partition, remainingBytes);
     let bytes = 0;
     let count = 0;
     while (count < limits.roundProposalsMax) {
@@ -483,7 +483,7 @@ export class Decider {
       const added = builder.addChecked(record, appendedAt);
       assert(added, "the records of a proposal fit into one batch");
       const position = { baseOffset: baseOffset + at, recordCount: 1, term };
-      return answerOf(position, timeOf(record, appendedAt, partition), false, partition);
+      return responseOf(position, timeOf(record, appendedAt, partition), false, partition);
     });
     return true;
   }
@@ -501,13 +501,13 @@ export class Decider {
       const partition =
         tooEarly ?? this.#topics.partitionFor(to, proposal.subject, round.admission);
       if (partition instanceof ProglogError) {
-        this.#refuse(proposal, round, partition, this.#entries.lastIndex);
+        this.#reject(proposal, round, partition, this.#entries.lastIndex);
         return;
       }
       const baseOffset = offsets.get(partition) ?? partition.nextOffset;
       if (expectedOffset !== undefined && expectedOffset !== baseOffset) {
         const error = offsetMismatch(expectedOffset, baseOffset, to);
-        this.#refuse(proposal, round, error, this.#entries.lastIndex);
+        this.#reject(proposal, round, error, this.#entries.lastIndex);
         return;
       }
       stampBatch(batch, baseOffset, round.term);
@@ -533,7 +533,7 @@ export class Decider {
     content.identity = { id: created.id === 0 ? index : created.id, epoch: created.epoch };
   }
 
-  #makeRoomFor(name: string): void {
+  #freeCapacityFor(name: string): void {
     const merged = this.#stamps.roomFor(name);
     if (merged) this.#entries.add(ENTRY_TYPE.producerCreated, encodeProducerCreated(merged));
   }
@@ -546,7 +546,7 @@ export class Decider {
     if (round.admission !== undefined) return true;
     const created = this.#stamps.adopt(proposal, this.#entries.lastIndex + 1, partition);
     if (created === undefined) return true;
-    this.#makeRoomFor("");
+    this.#freeCapacityFor("");
     this.#entries.add(ENTRY_TYPE.producerCreated, encodeProducerCreated(created));
     return this.#handOver();
   }
@@ -568,13 +568,13 @@ export class Decider {
     const step = this.#stepFor(proposal, content, round);
     if (step instanceof ProglogError) {
       this.#queue.shift();
-      this.#refuse(proposal, round, step, this.#entries.lastIndex);
+      this.#reject(proposal, round, step, this.#entries.lastIndex);
       return 0;
     }
     if (step.kind === "answer") {
       this.#queue.shift();
       content.producer = step.producer;
-      this.#answerConfirmed(proposal, round);
+      this.#respondWhenConfirmed(proposal, round);
       return 0;
     }
     this.#raiseLevel(TRANSACTIONS_LEVEL);
@@ -647,7 +647,7 @@ export class Decider {
       if (content.kind === "topic") {
         const change = this.#topics.plan(content.request);
         if (change === undefined) {
-          this.#answerConfirmed(proposal, round);
+          this.#respondWhenConfirmed(proposal, round);
           return;
         }
         this.#appendTopic(change);
@@ -659,11 +659,11 @@ export class Decider {
         this.#raiseLevel(level);
         this.#entries.add(type, payload);
       }
-      this.#setEmptyAnswer(proposal, round, this.#entries.lastIndex);
-      this.#answerOrWait(proposal, round);
+      this.#setEmptyResponse(proposal, round, this.#entries.lastIndex);
+      this.#respondOrWait(proposal, round);
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
-      this.#refuse(proposal, round, error, this.#entries.lastIndex);
+      this.#reject(proposal, round, error, this.#entries.lastIndex);
     }
   }
 
@@ -700,21 +700,21 @@ export class Decider {
     recordCount: number,
   ): void {
     const timestampMs = timeOf(recordOf(proposal), appendedAt, partition);
-    proposal.answer = answerOf({ baseOffset, recordCount, term }, timestampMs, false, partition);
+    proposal.answer = responseOf({ baseOffset, recordCount, term }, timestampMs, false, partition);
     proposal.waitIndex = index;
-    this.#answers.add(proposal);
+    this.#responses.add(proposal);
   }
 
   /** Like `#awaitBatch`, for a proposal without records, whose entry is added next. */
   #awaitNextEntry(proposal: Proposal, round: DecisionRound): void {
-    this.#setEmptyAnswer(proposal, round, this.#entries.lastIndex + 1);
-    this.#answers.add(proposal);
+    this.#setEmptyResponse(proposal, round, this.#entries.lastIndex + 1);
+    this.#responses.add(proposal);
   }
 
-  #setEmptyAnswer(proposal: Proposal, round: DecisionRound, waitIndex: number): void {
+  #setEmptyResponse(proposal: Proposal, round: DecisionRound, waitIndex: number): void {
     const baseOffset = this.#entries.nextOffset(PARTITION_OF_DEFAULT);
     const position = { baseOffset, recordCount: 0, term: round.term };
-    proposal.answer = answerOf(position, round.appendedAt, false, PARTITION_OF_DEFAULT);
+    proposal.answer = responseOf(position, round.appendedAt, false, PARTITION_OF_DEFAULT);
     proposal.waitIndex = waitIndex;
   }
 
@@ -723,41 +723,41 @@ export class Decider {
    * response waits for a quorum. A deposed leader could otherwise acknowledge a setting that its successor has changed,
    * or mistake the commit of an unknown transaction for a retry of the previous commit.
    */
-  #answerConfirmed(proposal: Proposal, round: DecisionRound): void {
-    this.#setEmptyAnswer(proposal, round, this.#entries.lastIndex);
-    if (round.confirmsRefusals) this.#refusals.add(proposal);
-    else this.#answerOrWait(proposal, round);
+  #respondWhenConfirmed(proposal: Proposal, round: DecisionRound): void {
+    this.#setEmptyResponse(proposal, round, this.#entries.lastIndex);
+    if (round.confirmsRefusals) this.#rejections.add(proposal);
+    else this.#respondOrWait(proposal, round);
   }
 
-  #answerRepeat(
+  #respondToDuplicate(
     proposal: Proposal,
     round: DecisionRound,
     original: ProducerBatch,
     partition: TargetPartition,
   ): void {
     const timestampMs = timeOf(recordOf(proposal), original.appendedAt, partition);
-    proposal.answer = answerOf(original, timestampMs, true, partition);
+    proposal.answer = responseOf(original, timestampMs, true, partition);
     proposal.waitIndex = original.index;
-    this.#answerOrWait(proposal, round);
+    this.#respondOrWait(proposal, round);
   }
 
   /** `waitIndex` is 0 if the rejection does not depend on the log's content. */
-  #refuse(proposal: Proposal, round: DecisionRound, error: ProglogError, waitIndex: number): void {
+  #reject(proposal: Proposal, round: DecisionRound, error: ProglogError, waitIndex: number): void {
     const { content, subject } = proposal;
     const isCreation = content.kind === "topic" && content.request.kind === "create";
     reported(this.#observer, error, isCreation ? content.request.creator : subject);
     proposal.refuse(error, waitIndex);
-    if (waitIndex > 0 && round.confirmsRefusals) this.#refusals.add(proposal);
-    else this.#answerOrWait(proposal, round);
+    if (waitIndex > 0 && round.confirmsRefusals) this.#rejections.add(proposal);
+    else this.#respondOrWait(proposal, round);
   }
 
-  #answerOrWait(proposal: Proposal, round: DecisionRound): void {
+  #respondOrWait(proposal: Proposal, round: DecisionRound): void {
     if (proposal.waitIndex <= round.committedIndex) this.#queue.settle(proposal);
-    else this.#answers.add(proposal);
+    else this.#responses.add(proposal);
   }
 }
 
-function answerOf(
+function responseOf(
   { baseOffset, recordCount, term }: Pick<AppendAnswer, "baseOffset" | "recordCount" | "term">,
   timestampMs: number,
   duplicate: boolean,

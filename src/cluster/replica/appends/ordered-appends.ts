@@ -45,7 +45,7 @@ interface Waiting {
   readonly content: Content;
   readonly options: AppendOptions;
   readonly unchecked: readonly UncheckedBatch[];
-  readonly resolve: (answer: Promise<AppendAnswer>) => void;
+  readonly resolve: (response: Promise<AppendAnswer>) => void;
   readonly reject: (error: ProglogError) => void;
   refusal: ProglogError | undefined;
 }
@@ -58,7 +58,7 @@ interface Waiting {
  *
  * - Each source is a chain: an append is validated and proposed after its predecessor was proposed or rejected. A
  *   source therefore decompresses one batch at a time, and sources share the thread pool fairly.
- * - A rejection ends its stream: `stream.closed` rejects later arrivals, `#refused` rejects appends that are already
+ * - A rejection ends its stream: `stream.closed` rejects later arrivals, `#rejectedStreams` rejects appends that are already
  *   waiting. Earlier appends of the stream are not affected.
  * - Appends rejected here were never proposed, so their errors have `notAppended`.
  * - `InflationBacklog` limits the waiting appends.
@@ -69,7 +69,7 @@ export class OrderedAppends {
   /** The last append of each chain; resolves when it was proposed or rejected. */
   readonly #newest = new Map<Source, Promise<void>>();
   /** The error of each stream on which a waiting append was rejected. */
-  readonly #refused = new WeakMap<AppendStream, ProglogError>();
+  readonly #rejectedStreams = new WeakMap<AppendStream, ProglogError>();
   readonly #backlog = new InflationBacklog();
 
   constructor(deps: OrderedAppendsDeps) {
@@ -124,7 +124,7 @@ export class OrderedAppends {
 
   /** Rejects all waiting appends, because another server leads or this one stops. */
   refuseAll(error: ProglogError): void {
-    for (const waiting of this.#waiting) this.#refuse(waiting, error);
+    for (const waiting of this.#waiting) this.#reject(waiting, error);
   }
 
   async #proposeAfter(earlier: readonly unknown[], waiting: Waiting): Promise<void> {
@@ -137,15 +137,15 @@ export class OrderedAppends {
       const checked = validates ? withFields(options, { isChecked: true }) : options;
       if (waiting.refusal === undefined) resolve(this.#deps.propose(content, checked));
     } catch (caught) {
-      this.#refuse(waiting, problemOf(caught));
+      this.#reject(waiting, problemOf(caught));
     }
   }
 
   /** Throws the reason if the append cannot be proposed. */
   async #check(waiting: Waiting): Promise<void> {
     const { signal, stream } = waiting.options;
-    const refusal = waiting.refusal ?? (stream && (stream.failed ?? this.#refused.get(stream)));
-    if (refusal !== undefined) throw refusal;
+    const rejection = waiting.refusal ?? (stream && (stream.failed ?? this.#rejectedStreams.get(stream)));
+    if (rejection !== undefined) throw rejection;
     if (signal?.aborted === true) throw abortError(signal);
     for (const unchecked of waiting.unchecked) {
       await this.#inflate(unchecked, waiting).catch((error: unknown) => {
@@ -175,9 +175,9 @@ export class OrderedAppends {
       },
       recordLimit,
     );
-    const take = (piece: Uint8Array): void => {
+    const take = (chunk: Uint8Array): void => {
       if (waiting.refusal !== undefined) throw waiting.refusal;
-      check.add(piece);
+      check.add(chunk);
     };
     // The limit is lower for codecs other than gzip, which are decompressed in one go and not counted by
     // `InflationBacklog`.
@@ -191,11 +191,11 @@ export class OrderedAppends {
   }
 
   /** Rejects a waiting append, unless it was already rejected. */
-  #refuse(waiting: Waiting, error: ProglogError): void {
+  #reject(waiting: Waiting, error: ProglogError): void {
     if (waiting.refusal !== undefined) return;
     const { stream } = waiting.options;
     waiting.refusal = closeStream(stream, error);
-    if (stream !== undefined) this.#refused.set(stream, waiting.refusal);
+    if (stream !== undefined) this.#rejectedStreams.set(stream, waiting.refusal);
     waiting.reject(waiting.refusal);
   }
 }

@@ -71,7 +71,7 @@ export class ProducerRules {
     const to = { partition, isDeleted: this.#isDeleted, acceptsAnySequence: adoptsProducer };
     const count = recordCountOf(proposal);
     const known = this.#producers.decide(stamp, count, round.committedIndex, subject, to);
-    const error = known.kind === "refuse" ? this.#transactionalIdRefusal(stamp) : undefined;
+    const error = known.kind === "refuse" ? this.#transactionalIdRejection(stamp) : undefined;
     return error === undefined ? known : { kind: "refuse", error };
   }
 
@@ -138,7 +138,7 @@ export class ProducerRules {
   ): ProducerCreated | undefined {
     if (stamp === undefined || this.#ahead.has(aheadKey(stamp, partition))) return undefined;
     if (stamp.epoch >= TRANSACTIONAL_EPOCHS) return undefined;
-    if (this.#transactionalIdRefusal(stamp) !== undefined) return undefined;
+    if (this.#transactionalIdRejection(stamp) !== undefined) return undefined;
     return this.#producers.adopted(stamp, index, subject, isDefault(partition));
   }
 
@@ -154,7 +154,7 @@ export class ProducerRules {
    * Rejects a non-transactional batch that uses a transactional producer's id. An idempotent producer that brought the
    * same id from another cluster earlier may keep using it.
    */
-  #transactionalIdRefusal({ id }: ProducerStamp): ProglogError | undefined {
+  #transactionalIdRejection({ id }: ProducerStamp): ProglogError | undefined {
     return this.#producers.get(id) === undefined ? this.#transactions.plainRefusal(id) : undefined;
   }
 }
@@ -171,6 +171,6 @@ function isNextOf(
   subject: string | undefined,
 ): boolean {
   const isSame = ahead.epoch === epoch && ahead.subject === subject;
-  const hasRoom = ahead.unanswered < baseLimits.producerBatchesMax;
-  return isSame && ahead.nextSequence === sequence && hasRoom;
+  const hasCapacity = ahead.unanswered < baseLimits.producerBatchesMax;
+  return isSame && ahead.nextSequence === sequence && hasCapacity;
 }

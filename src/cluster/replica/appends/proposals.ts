@@ -167,14 +167,14 @@ export class Proposal {
     { readonly index: number; readonly term: number; readonly outcome: Outcome } | undefined =
     undefined;
 
-  readonly #resolve: (answer: AppendAnswer) => void;
+  readonly #resolve: (response: AppendAnswer) => void;
   readonly #reject: (error: ProglogError) => void;
 
   constructor(
     content: Content,
     bytes: number,
     options: AppendOptions,
-    resolve: (answer: AppendAnswer) => void,
+    resolve: (response: AppendAnswer) => void,
     reject: (error: ProglogError) => void,
   ) {
     this.content = content;
@@ -318,7 +318,7 @@ export class ProposalQueue {
 
   hasRoomFor(content: Content, bytes: number, options: AppendOptions): boolean {
     return (
-      isOfServer(content, options) || this.#pending.admits(options.origin?.subject ?? "", bytes)
+      isServerWrite(content, options) || this.#pending.admits(options.origin?.subject ?? "", bytes)
     );
   }
 
@@ -432,7 +432,7 @@ export class ProposalQueue {
  * Compaction and group state bypass the limit on pending appends, and have their own limits. A rejection would discard
  * all the work of a compaction round, or fail the groups of all subjects.
  */
-function isOfServer(content: Content, { origin, to }: AppendOptions): boolean {
+function isServerWrite(content: Content, { origin, to }: AppendOptions): boolean {
   if (content.kind === "compaction") return true;
   const target = content.kind === "batches" ? content.batches[0]?.to : to;
   return origin === undefined && target !== undefined && isInternalName(target.topic);

@@ -98,9 +98,9 @@ export async function digestOf(
   await inflate(batch.subarray(BATCH_OVERHEAD_BYTES), {
     codec,
     bytesMax: baseLimits.largeBatchBytesMax,
-    take: (piece) => {
+    take: (chunk) => {
       signal.throwIfAborted();
-      check.add(piece);
+      check.add(chunk);
     },
   });
   check.end();

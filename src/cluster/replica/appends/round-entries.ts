@@ -70,9 +70,9 @@ export class RoundEntries {
     return this.#nextOffsets.get(partition) ?? partition.nextOffset;
   }
 
-  /** The size up to which single records are packed into one batch, if the round has `roomBytes` left. */
-  packedBytesMax(partition: TargetPartition, roomBytes: number): number {
-    return isDefault(partition) ? roomBytes : limits.topicEntryBytes;
+  /** The size up to which single records are packed into one batch, if the round has `remainingBytes` left. */
+  packedBytesMax(partition: TargetPartition, remainingBytes: number): number {
+    return isDefault(partition) ? remainingBytes : limits.topicEntryBytes;
   }
 
   /**

@@ -52,12 +52,12 @@ export async function validate(
       if (!isGapBatch(batch)) await validator.checkBatch(to.topic, batch, subject);
     }
   } else if (content.kind === "record") {
-    const refusal = (await validator.checkRecords(topic, [content.record], subject)).get(0);
-    if (refusal !== undefined) throw refusal;
+    const rejection = (await validator.checkRecords(topic, [content.record], subject)).get(0);
+    if (rejection !== undefined) throw rejection;
   } else if (content.kind === "records") {
-    const refusals = await validator.checkRecords(topic, content.records, subject);
-    content.refusals = refusals;
-    content.records = content.records.filter((_, position) => !refusals.has(position));
-    if (content.records.length === 0) throw refusals.get(0) as ProglogError;
+    const rejections = await validator.checkRecords(topic, content.records, subject);
+    content.refusals = rejections;
+    content.records = content.records.filter((_, position) => !rejections.has(position));
+    if (content.records.length === 0) throw rejections.get(0) as ProglogError;
   }
 }

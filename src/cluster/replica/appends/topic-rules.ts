@@ -268,8 +268,8 @@ export class TopicRules {
 
   /** Throws unless all servers support the feature level. */
   checkAllowed(level: number): void {
-    const refusal = this.refusalOf(level);
-    if (refusal !== undefined) throw refusal;
+    const rejection = this.refusalOf(level);
+    if (rejection !== undefined) throw rejection;
   }
 }
 
@@ -296,15 +296,15 @@ export function levelOf(change: TopicChange, { topics }: TopicRulesDeps["log"]):
   if (change.kind !== "delete" && keepsUnfinished(change.settings)) return KEEP_UNFINISHED_LEVEL;
   if (change.kind === "create" && change.name === SCHEMAS_TOPIC) return SCHEMAS_LEVEL;
   if (change.kind !== "delete" && validatedParts(change.settings)) return SCHEMAS_LEVEL;
-  const isOfState =
+  const changesConsumersTopic =
     change.kind === "change" && change.topicId === topics.named(CONSUMERS_TOPIC)?.id;
-  if (isOfState && allowsControls(change.settings)) return CONTROLS_LEVEL;
-  const isOfGroups = change.kind === "change" && change.topicId === topics.named(GROUPS_TOPIC)?.id;
-  if (isOfGroups && allowsModernGroups(change.settings)) return MODERN_GROUPS_LEVEL;
+  if (changesConsumersTopic && allowsControls(change.settings)) return CONTROLS_LEVEL;
+  const changesGroupsTopic = change.kind === "change" && change.topicId === topics.named(GROUPS_TOPIC)?.id;
+  if (changesGroupsTopic && allowsModernGroups(change.settings)) return MODERN_GROUPS_LEVEL;
   if (change.kind === "create" && sourceIdOfDelayed(change.name) !== undefined) return DELAYS_LEVEL;
   if (change.kind === "change" && allowsOverlap(change.settings)) return OVERLAP_LEVEL;
-  const isOfConsumers = change.kind === "create" && change.name === CONSUMERS_TOPIC;
-  return isOfConsumers ? CONSUMERS_LEVEL : TOPICS_LEVEL;
+  const createsConsumersTopic = change.kind === "create" && change.name === CONSUMERS_TOPIC;
+  return createsConsumersTopic ? CONSUMERS_LEVEL : TOPICS_LEVEL;
 }
 
 /** The error that prevents raising the log to a feature level; undefined if the level is allowed or already reached. */
@@ -317,8 +317,8 @@ export function levelRefusal(
   const holding = older.filter(({ isHolding }) => isHolding === true).map(({ name }) => name);
   if (holding.length > 0) return isHeld(level, holding);
   const names = older.map(({ name }) => name);
-  const isTooOld = older.some(({ hasAnswered }) => hasAnswered);
-  return isTooOld ? needsUpgrade(level, names) : needsAnswer(level, names);
+  const isTooOld = older.some(({ hasAnswered: hasResponded }) => hasResponded);
+  return isTooOld ? needsUpgrade(level, names) : needsResponse(level, names);
 }
 
 function needsPartitions({ topic, partition }: AppendTarget): ProglogError {
@@ -344,7 +344,7 @@ function featureOf(level: number): string {
 }
 
 /** This error is retryable, because the servers may just be starting. */
-function needsAnswer(level: number, names: readonly string[]): ProglogError {
+function needsResponse(level: number, names: readonly string[]): ProglogError {
   const servers = names.toSorted();
   return new ProglogError(
     "UNAVAILABLE",

@@ -24,8 +24,8 @@ export class AppendTraces {
 
   /** Starts `raft.replicate` for appends that now have an index. */
   decided(): void {
-    for (const [{ answer, waitIndex: index }, traced] of this.#open) {
-      if (traced.part !== undefined || answer === undefined) continue;
+    for (const [{ answer: response, waitIndex: index }, traced] of this.#open) {
+      if (traced.part !== undefined || response === undefined) continue;
       traced.part = traced.span.child("raft.replicate", { index });
     }
   }

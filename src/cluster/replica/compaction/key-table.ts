@@ -167,7 +167,7 @@ export class KeyTable {
       this.#limitCount();
     } else {
       const width = Math.floor((state.hashesTo - state.hashesFrom) * KEPT_FRACTION);
-      if (width === 0 || entryWords(keyBytes) > state.wordsMax) throw noRoomFor(keyBytes);
+      if (width === 0 || entryWords(keyBytes) > state.wordsMax) throw keyTooLarge(keyBytes);
       state.hashesTo = state.hashesFrom + width;
     }
     yield* this.#clearSlots();
@@ -272,7 +272,7 @@ function entryWords(keyBytes: number): number {
   return ENTRY.key + ((keyBytes + 3) >>> 2);
 }
 
-function noRoomFor(keyBytes: number): ProglogError {
+function keyTooLarge(keyBytes: number): ProglogError {
   return new ProglogError(
     "RESOURCE_EXHAUSTED",
     `a key of ${keyBytes} bytes does not fit into the compaction key table: raise --compaction-key-table-bytes`,

@@ -142,7 +142,7 @@ export class RunningCompactionRound {
   #isTrial: boolean;
   #copyId: number | undefined;
   /** The first proposal that failed. */
-  #refusal: ProglogError | undefined;
+  #rejection: ProglogError | undefined;
 
   /** `companions` are the partitions of the next rounds that share a pass over the log with this one. */
   constructor(
@@ -199,10 +199,10 @@ export class RunningCompactionRound {
   }
 
   async #run(): Promise<RoundResult> {
-    const { log, levelRefusal } = this.#deps;
+    const { log, levelRefusal: levelRejection } = this.#deps;
     // `admission` also refreshes the free byte count.
-    const refusal = levelRefusal() ?? log.space.admission();
-    if (refusal !== undefined) throw refusal;
+    const rejection = levelRejection() ?? log.space.admission();
+    if (rejection !== undefined) throw rejection;
     if (log.committedTopics.table.isIncomplete) {
       throw new ProglogError("DATA_LOSS", "entries are damaged on this server's disk");
     }
@@ -518,7 +518,7 @@ export class RunningCompactionRound {
       { kind: "compaction", term: this.#term, ...fields },
       {},
     );
-    done.catch((error: unknown) => (this.#refusal ??= ProglogError.from(error)));
+    done.catch((error: unknown) => (this.#rejection ??= ProglogError.from(error)));
     return done;
   }
 
@@ -531,7 +531,7 @@ export class RunningCompactionRound {
 
   /** Throws if the round cannot succeed. This only saves work: the leader checks each proposal too. */
   #check(): void {
-    if (this.#refusal !== undefined) throw this.#refusal;
+    if (this.#rejection !== undefined) throw this.#rejection;
     const { removals, table } = this.#deps.log.committedTopics;
     const hasChanged = removals !== this.#removals && basisOf(table, this.of) !== this.#plan.basis;
     if (hasChanged || this.#isClosed || !this.#leads) {

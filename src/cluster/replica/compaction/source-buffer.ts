@@ -62,8 +62,8 @@ export function takeSource(buffer: SourceBuffer): SourceBatch | undefined {
 
 function* copy(from: Uint8Array, to: Uint8Array, toAt: number): Generator<number, void> {
   for (let at = 0; at < from.length; at += COPIED_BYTES_PER_STEP) {
-    const piece = from.subarray(at, at + COPIED_BYTES_PER_STEP);
-    to.set(piece, toAt + at);
-    yield piece.length * COPIED_WORK_BYTES;
+    const chunk = from.subarray(at, at + COPIED_BYTES_PER_STEP);
+    to.set(chunk, toAt + at);
+    yield chunk.length * COPIED_WORK_BYTES;
   }
 }

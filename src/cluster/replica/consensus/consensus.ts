@@ -76,7 +76,7 @@ export class Consensus {
   readonly #applier: Applier;
   readonly #storage: RaftStorage;
   readonly #mail: Mail;
-  readonly #pieces: PieceReceiver;
+  readonly #sparseSnapshots: PieceReceiver;
   readonly #ticks: Ticks;
   #handler: ConsensusHandler | undefined;
   #core: Raft;
@@ -113,7 +113,7 @@ export class Consensus {
       hard,
       quiesce: () => this.trimmer.idle(),
       onDurable: (task) => this.#durable(task),
-      onRefused: () => this.#pieceRefused(),
+      onRefused: () => this.#sparseSnapshotRejected(),
       onFailed: (error) => this.fail(error),
     });
     this.#applier = new Applier({
@@ -138,7 +138,7 @@ export class Consensus {
       clock,
       observer,
     });
-    this.#pieces = new PieceReceiver({
+    this.#sparseSnapshots = new PieceReceiver({
       core: () => (this.#isStopped ? undefined : this.#core),
       fetch: (...wanted) => (this.#handler as ConsensusHandler).fetchPiece(...wanted),
       step: (message) => {
@@ -424,8 +424,8 @@ export class Consensus {
     this.#ticks.stop();
     this.#storage.close();
     this.#inbox = [];
-    if (this.#pieces.isInstalling) await this.#persister.stop();
-    await this.#pieces.close();
+    if (this.#sparseSnapshots.isInstalling) await this.#persister.stop();
+    await this.#sparseSnapshots.close();
     await this.trimmer.idle();
     await this.#hard.idle();
   }
@@ -490,8 +490,8 @@ export class Consensus {
     if (message.kind !== "raft") {
       this.#mail.heard(message.from);
       this.#handler?.received(message);
-    } else if (this.#pieces.mustFetch(message)) {
-      if (this.#handler?.holdsAppends() !== true) this.#pieces.take(message);
+    } else if (this.#sparseSnapshots.mustFetch(message)) {
+      if (this.#handler?.holdsAppends() !== true) this.#sparseSnapshots.take(message);
     } else if (!isSequel(message.message, this.#core) || this.#handler?.holdsAppends() !== true) {
       this.#mail.take(message);
     }
@@ -514,7 +514,7 @@ export class Consensus {
       this.#commit(snapshot.index, marker.nextOffset);
       this.#configured();
       if (marker.piece !== undefined) {
-        this.#pieces.release();
+        this.#sparseSnapshots.release();
         const fields = { fromIndex: marker.piece.fromIndex, toIndex: snapshot.index };
         this.#deps.observer.log("info", "replica.piece-installed", fields);
         // Apply the marker's log start, because the entry that moved it may have been skipped.
@@ -522,17 +522,17 @@ export class Consensus {
       }
     }
     this.#storage.stable(entries);
-    this.#answer(responses);
+    this.#respond(responses);
     this.#advance();
   }
 
   #applied({ entries, responses }: StorageApply): void {
     const last = entries[entries.length - 1];
     if (last !== undefined) this.#commit(last.index, last.baseOffset + last.recordCount);
-    this.#answer(responses);
+    this.#respond(responses);
   }
 
-  #answer(responses: readonly StorageResponse[]): void {
+  #respond(responses: readonly StorageResponse[]): void {
     for (const response of responses) {
       if (response.to === this.#deps.replicaId) this.#core.stepLocal(response);
       else this.#mail.send(response as Message);
@@ -596,7 +596,7 @@ export class Consensus {
   /**
    * The log rejected a sparse snapshot that the core has accepted but not acknowledged. This is equivalent to a crash.
    */
-  #pieceRefused(): void {
+  #sparseSnapshotRejected(): void {
     if (this.#isStopped) return;
     this.#isStopped = true;
     void this.#renew();
@@ -610,7 +610,7 @@ export class Consensus {
     this.#persister.restart();
     this.#applier.restart();
     const failure = await this.#persister.settled();
-    this.#pieces.release();
+    this.#sparseSnapshots.release();
     await this.#hard.idle();
     await this.trimmer.idle();
     if (this.#isClosed) return false;

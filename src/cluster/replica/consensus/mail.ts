@@ -64,7 +64,7 @@ export class Mail {
   take(envelope: RaftEnvelope): void {
     const { from, message, freeBytes } = envelope;
     if (message.from !== from) {
-      this.#refused("address");
+      this.#reportRejected("address");
       return;
     }
     this.heard(from);
@@ -84,7 +84,7 @@ export class Mail {
       this.#step(message);
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
-      this.#refused(error.code);
+      this.#reportRejected(error.code);
     }
   }
 
@@ -168,11 +168,11 @@ export class Mail {
     const result = core.step(message);
     if (result.kind !== "refused") return;
     if (result.reason === "diverged") this.#deps.onDiverged(core.divergedIndex);
-    this.#refused(result.reason);
+    this.#reportRejected(result.reason);
     if (result.reason === "commitBeyondLog") this.#deps.onStateLost();
   }
 
-  #refused(reason: string): void {
+  #reportRejected(reason: string): void {
     this.#deps.observer.count("raft_messages_refused_total");
     this.#deps.observer.log("debug", "replica.message-refused", { reason });
   }

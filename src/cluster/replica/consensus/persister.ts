@@ -81,12 +81,12 @@ export class Persister {
   exclusively(work: () => Promise<void>): Promise<void> {
     assert(this.#exclusive === undefined, "only one exclusive task may wait");
     return new Promise((resolve, reject) => {
-      const refuse = (): void =>
+      const cancel = (): void =>
         reject(
           new ProglogError("UNAVAILABLE", "the log was restarted before the work could begin"),
         );
-      if (this.#failed) refuse();
-      else this.#exclusive = { begin: () => work().then(resolve, reject), refuse };
+      if (this.#failed) cancel();
+      else this.#exclusive = { begin: () => work().then(resolve, reject), refuse: cancel };
       this.#pump();
     });
   }

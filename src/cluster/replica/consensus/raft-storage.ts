@@ -296,14 +296,14 @@ export class RaftStorage implements Storage {
     if (misjudged !== undefined && generation === this.#generation)
       await this.#correctTerms(misjudged);
     // The segment may have been merged during the read, and the archive can have skips for a cold one.
-    if (isSparse() || entries.some(isSkip)) return this.#readPieceEnd(low, generation);
+    if (isSparse() || entries.some(isSkip)) return this.#readSparseSnapshotEnd(low, generation);
     if (generation !== this.#generation || entries[0]?.index !== low) return;
     const bytes = payloadBytesOf(entries);
     this.#keep({ low, entries, bytes, hasLarge: entries.some(isLarge) });
     this.#pace.read(bytes);
   }
 
-  async #readPieceEnd(low: number, generation: number): Promise<void> {
+  async #readSparseSnapshotEnd(low: number, generation: number): Promise<void> {
     const marker = await this.#log.entries.markerAfter(low);
     if (generation !== this.#generation || marker === undefined) return;
     // Cap the counted size, so that a large state does not evict every chunk, including its own.

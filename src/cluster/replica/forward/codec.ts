@@ -260,9 +260,9 @@ export function decodeForwardResults(bytes: Uint8Array, count: number): ForwardR
 function readResult(reader: FieldReader, budget: ElementBudget): ForwardResult {
   switch (reader.u8()) {
     case 0:
-      return { kind: "appended", answer: readAnswer(reader, false) };
+      return { kind: "appended", answer: readResponse(reader, false) };
     case 4:
-      return { kind: "appended", answer: readAnswer(reader, true) };
+      return { kind: "appended", answer: readResponse(reader, true) };
     case 1:
       return { kind: "producer", identity: { id: reader.u64(), epoch: reader.u32() } };
     case 2:
@@ -280,7 +280,7 @@ function readResult(reader: FieldReader, budget: ElementBudget): ForwardResult {
   }
 }
 
-function readAnswer(reader: FieldReader, hasEpoch: boolean): AppendAnswer {
+function readResponse(reader: FieldReader, hasEpoch: boolean): AppendAnswer {
   const [baseOffset, recordCount] = [reader.u64(), reader.u32()];
   const [term, timestampMs, duplicate] = [reader.u64(), reader.u64(), reader.u8() === 1];
   return hasEpoch

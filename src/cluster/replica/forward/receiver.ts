@@ -144,11 +144,11 @@ export class ForwardedAppends {
     const options: AppendOptions = { to, expectedOffset, stamp, stream, signal, span, origin };
     // Copy the batch out of the shared frame, because the log writes base offset and leader epoch
     // into it.
-    const answer =
+    const response =
       kind === "batch"
         ? await local.appends.appendBatch(body.slice(), options)
         : await local.appends.append(recordOf(body), options);
-    return { kind: "appended", answer };
+    return { kind: "appended", answer: response };
   }
 
   #streamOf({ stream, subject }: ForwardedAppend, from: ReplicaId): AppendStream {

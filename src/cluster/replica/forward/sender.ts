@@ -152,13 +152,13 @@ export class Forwarder {
       {
         local: () => this.#local.appends.append(record, options).then(appended),
       },
-    ).then(answerOf);
+    ).then(responseOf);
   }
 
   appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
     return this.#forward(options, "batch", () => checkedBatch(batch, options.to), {
       local: () => this.#local.appends.appendBatch(batch, options).then(appended),
-    }).then(answerOf);
+    }).then(responseOf);
   }
 
   appendAll(
@@ -213,8 +213,8 @@ export class Forwarder {
   ): Promise<ForwardResult> {
     let append: ForwardedAppend;
     try {
-      const refusal = this.#refusal(options);
-      if (refusal !== undefined) throw refusal;
+      const rejection = this.#rejection(options);
+      if (rejection !== undefined) throw rejection;
       checkConditions(options);
       const { expectedOffset, stamp, origin } = options;
       const to = leaderTarget(options.to);
@@ -239,7 +239,7 @@ export class Forwarder {
     });
   }
 
-  #refusal(options: AppendOptions): ProglogError | undefined {
+  #rejection(options: AppendOptions): ProglogError | undefined {
     const { signal, stream } = options;
     if (signal?.aborted === true) return abortError(signal);
     const failure = stream?.failed ?? stream?.closed;
@@ -281,7 +281,7 @@ export class Forwarder {
       const { decides, leader } = this.#local;
       const { term } = this.#local.consensus;
       if (decides) this.#keep();
-      else if (leader === undefined) this.#refuseAll();
+      else if (leader === undefined) this.#rejectAll();
       else this.#send(leader, term, this.#take(leader.replicaId, term));
     }
   }
@@ -291,7 +291,7 @@ export class Forwarder {
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
       const { session, local, resolve } = next;
       if ((session?.sent ?? 0) > 0) {
-        this.#refuse(next, otherWay());
+        this.#reject(next, otherWay());
         continue;
       }
       // From here on, the local log keeps the order of the stream.
@@ -300,9 +300,9 @@ export class Forwarder {
     }
   }
 
-  #refuseAll(): void {
+  #rejectAll(): void {
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
-      this.#refuse(next, this.#local.appends.notLeader());
+      this.#reject(next, this.#local.appends.notLeader());
     }
   }
 
@@ -314,9 +314,9 @@ export class Forwarder {
       if (carried.length >= baseLimits.forwardAppendsMax) break;
       if (carried.length > 0 && bytes + next.bytes > baseLimits.forwardCallBytesMax) break;
       this.#queue.shift(quantaOfAppend(1, next.bytes));
-      const refusal = this.#refusalOf(next, leader, term);
-      if (refusal !== undefined) {
-        this.#refuse(next, refusal);
+      const rejection = this.#rejectionOf(next, leader, term);
+      if (rejection !== undefined) {
+        this.#reject(next, rejection);
         continue;
       }
       if (next.session !== undefined) next.session.sent += 1;
@@ -326,7 +326,7 @@ export class Forwarder {
     return carried;
   }
 
-  #refusalOf(waiting: Waiting, leader: number, term: number): ProglogError | undefined {
+  #rejectionOf(waiting: Waiting, leader: number, term: number): ProglogError | undefined {
     const { session, options } = waiting;
     const { signal, stream, origin } = options;
     if (signal?.aborted === true) return abortError(signal);
@@ -395,7 +395,7 @@ export class Forwarder {
     return new ProglogError("UNAVAILABLE", text, { cause: error });
   }
 
-  #refuse(waiting: Waiting, caught: ProglogError): void {
+  #reject(waiting: Waiting, caught: ProglogError): void {
     this.#leave(waiting);
     waiting.reject(refuseEarly(caught, waiting.options));
   }
@@ -458,11 +458,11 @@ function otherWay(): ProglogError {
   return new ProglogError("UNAVAILABLE", text);
 }
 
-function appended(answer: AppendAnswer): ForwardResult {
-  return { kind: "appended", answer };
+function appended(response: AppendAnswer): ForwardResult {
+  return { kind: "appended", answer: response };
 }
 
-function answerOf(result: ForwardResult): AppendAnswer {
+function responseOf(result: ForwardResult): AppendAnswer {
   if (result.kind === "appended") return result.answer;
   throw mismatch();
 }

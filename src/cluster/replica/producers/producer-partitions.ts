@@ -259,15 +259,15 @@ export class ProducerPartitions {
     if (batches.length > baseLimits.producerBatchesMax) batches.shift();
     if (before === undefined) this.#dropped.delete(key);
     else this.#remove(before);
-    const piece = this.#arena.add(ROW_BYTES + batches.length * BATCH_BYTES);
+    const allocation = this.#arena.add(ROW_BYTES + batches.length * BATCH_BYTES);
     const { bytes } = this.#arena;
-    putU64(bytes, piece.at, id);
-    putU64(bytes, piece.at + 8, partition.topicId);
-    putU32(bytes, piece.at + 16, partition.partition);
-    putU32(bytes, piece.at + COUNTS_AT, epoch + batches.length * 65_536);
-    let at = piece.at + ROW_BYTES;
+    putU64(bytes, allocation.at, id);
+    putU64(bytes, allocation.at + 8, partition.topicId);
+    putU32(bytes, allocation.at + 16, partition.partition);
+    putU32(bytes, allocation.at + COUNTS_AT, epoch + batches.length * 65_536);
+    let at = allocation.at + ROW_BYTES;
     for (const each of batches) at = writeBatch(bytes, at, each);
-    this.#insert(key, owner, piece);
+    this.#insert(key, owner, allocation);
     while (this.#oldest !== undefined && this.bytes > this.#capacityBytes) {
       if (this.#oldest.isTransient) this.onTransientEvicted(this.#producerOf(this.#oldest));
       this.#drop(this.#oldest);
@@ -314,8 +314,8 @@ export class ProducerPartitions {
       }
       const id = getU64(bytes, at);
       const partition = { topicId: getU64(bytes, at + 8), partition: getU32(bytes, at + 16) };
-      const piece = { at, length: end - at };
-      this.#insert(keyOf(id, this.#epochOf(piece), partition), ownerOf(id), piece);
+      const allocation = { at, length: end - at };
+      this.#insert(keyOf(id, this.#epochOf(allocation), partition), ownerOf(id), allocation);
       at = end;
     }
   }

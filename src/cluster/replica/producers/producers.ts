@@ -281,25 +281,25 @@ export class ProducerTable implements SideState {
     const producer = this.#byId.get(stamp.id);
     const isUsable = producer?.owner === "" || producer?.owner === subject;
     if (producer === undefined || !isUsable) {
-      return refuse(
+      return rejection(
         "UNKNOWN_PRODUCER",
         `producer ${stamp.id} does not exist or has expired`,
         stamp,
       );
     }
     if (stamp.epoch < producer.epoch) {
-      return refuse(
+      return rejection(
         "PRODUCER_FENCED",
         `epoch ${stamp.epoch} of producer ${stamp.id} was replaced by epoch ${producer.epoch}`,
         stamp,
       );
     }
     if (stamp.epoch > producer.epoch) {
-      return refuse("UNKNOWN_PRODUCER", `producer ${stamp.id} has no epoch ${stamp.epoch}`, stamp);
+      return rejection("UNKNOWN_PRODUCER", `producer ${stamp.id} has no epoch ${stamp.epoch}`, stamp);
     }
     if (producer.successorName !== undefined && this.#idByName.has(producer.successorName)) {
       const message = `producer ${stamp.id} was replaced by a later producer with the same name`;
-      return refuse("PRODUCER_FENCED", message, stamp);
+      return rejection("PRODUCER_FENCED", message, stamp);
     }
     const batches = this.#batchesBefore(stamp, to.partition);
     // Only `ProducerPartitions` forgets the batches of a known producer. In `default`, an empty list means that the
@@ -388,7 +388,7 @@ export class ProducerTable implements SideState {
     }
     this.#searches.set(producer.owner, searches + 1);
     if (this.#partitions.continues(stamp, to.partition, to.isDeleted)) return APPEND;
-    return refuse("UNKNOWN_PRODUCER", message, stamp);
+    return rejection("UNKNOWN_PRODUCER", message, stamp);
   }
 
   #batchesBefore(stamp: ProducerStamp, partition: PartitionId): readonly ProducerBatch[] {
@@ -415,7 +415,7 @@ export class ProducerTable implements SideState {
     const text =
       `sequence ${stamp.sequence} of producer ${stamp.id} was used for other records. These records were ` +
       `not appended. The next sequence is ${expected}. Check whether another client uses this producer`;
-    return refuse("SEQUENCE_GAP", text, stamp, expected).error;
+    return rejection("SEQUENCE_GAP", text, stamp, expected).error;
   }
 
   /**
@@ -684,7 +684,7 @@ function decideOutOfOrder(
   // Sequences wrap. A sequence up to half the range below the next one is old; any other is ahead.
   const behind = (expected - stamp.sequence + SEQUENCES) % SEQUENCES;
   if (behind <= SEQUENCES / 2 && batches.length > 0 && !isGap) {
-    return refuse(
+    return rejection(
       "DUPLICATE_SEQUENCE",
       `sequence ${stamp.sequence} of producer ${stamp.id} was used before, but the log remembers no batch of ` +
         `${recordCount} records with it; the next sequence is ${expected}`,
@@ -693,7 +693,7 @@ function decideOutOfOrder(
     );
   }
   if (isFull(batches, committedIndex)) return tooManyInFlight(stamp);
-  return refuse(
+  return rejection(
     "SEQUENCE_GAP",
     `sequence ${stamp.sequence} of producer ${stamp.id} is out of order; the next sequence is ${expected}`,
     stamp,
@@ -714,14 +714,14 @@ function transientExhausted(): ProglogError {
 }
 
 function tooManyInFlight(stamp: ProducerStamp): ProducerDecision {
-  return refuse(
+  return rejection(
     "TOO_MANY_IN_FLIGHT",
     `producer ${stamp.id} already has ${baseLimits.producerBatchesMax} batches in flight; wait for a response before sending more`,
     stamp,
   );
 }
 
-function refuse(
+function rejection(
   code: ErrorCode,
   message: string,
   stamp: ProducerStamp,

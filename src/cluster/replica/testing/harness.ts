@@ -106,8 +106,8 @@ export function bytesOf(text: string): Uint8Array {
 
 export const record: RecordInput = { value: bytesOf("v") };
 
-export const offsets = (answers: readonly AppendAnswer[]): number[] =>
-  answers.map(({ baseOffset }) => baseOffset);
+export const offsets = (responses: readonly AppendAnswer[]): number[] =>
+  responses.map(({ baseOffset }) => baseOffset);
 
 /** Checks that the promise rejects with this code and this value of `notAppended`. */
 export async function rejects(

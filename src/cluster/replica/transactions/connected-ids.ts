@@ -21,8 +21,8 @@ export class ConnectedIds {
   note(transactionalId: string, client: TransactionClient | undefined): void {
     const clients = this.#clients;
     if (client === undefined || clients.get(transactionalId) === client) return;
-    const former = this.#latest.get(client);
-    if (former !== undefined && clients.get(former) === client) clients.delete(former);
+    const previous = this.#latest.get(client);
+    if (previous !== undefined && clients.get(previous) === client) clients.delete(previous);
     this.#latest.set(client, transactionalId);
     clients.set(transactionalId, client);
     if (clients.size <= 2 * this.#idsMax) return;

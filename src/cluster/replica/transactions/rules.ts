@@ -268,7 +268,7 @@ export class TransactionRules {
       const message = `the transaction of ${nameOf(row)} can commit offsets at most ${countMax} times, with ${bytesMax} bytes in total; end it sooner`;
       throw refusal("too-many-offsets", message);
     }
-    this.#checkRoom(row, OPEN_BYTES.offsets + offsets.length);
+    this.#checkCapacity(row, OPEN_BYTES.offsets + offsets.length);
     if (open === undefined) this.#opening.push(row);
     const payload = encodeTransaction({ kind: "offsets", producer, offsets });
     return { kind: "append", payload, producer, ends: undefined };
@@ -379,10 +379,10 @@ export class TransactionRules {
       const message = `the transaction of ${nameOf(row)} can have at most ${baseLimits.transactionPartitionsMax} partitions; end it sooner`;
       throw refusal("too-many-partitions", message);
     }
-    this.#checkRoom(row, added * OPEN_BYTES.partition);
+    this.#checkCapacity(row, added * OPEN_BYTES.partition);
   }
 
-  #checkRoom({ owner, open }: TransactionRow, bytes: number): void {
+  #checkCapacity({ owner, open }: TransactionRow, bytes: number): void {
     const needed = bytes + (open === undefined ? OPEN_BYTES.transaction : 0);
     if (this.#quota.fits(this.#table, owner, needed)) return;
     const message =

@@ -23,7 +23,7 @@ const TOKEN = /\[(?:\^|(?!\^))(?:\\.|[^\\])(?:\\.|[^\\\]])*\]|\\.|\(\?:|\{(\d+)(
 const COUNT_MAX = 1_000;
 
 /** A subexpression in the form passed to RE2, and the number of instructions that it compiles to. */
-interface Piece {
+interface Subexpression {
   readonly text: string;
   readonly steps: number;
   readonly isRepeatable: boolean;
@@ -50,52 +50,52 @@ export function compileExpression(expression: string): Matcher | undefined {
  * Rewrites an expression for RE2 and computes its program size. Returns undefined if the expression is unsupported, or
  * if any part of it exceeds `gossipExpressionStepsMax`.
  */
-function measured(expression: string): Piece | undefined {
+function measured(expression: string): Subexpression | undefined {
   /** For each open group, the subexpressions that precede it. */
-  const outer: Piece[][] = [];
-  let pieces: Piece[] = [];
+  const outer: Subexpression[][] = [];
+  let parts: Subexpression[] = [];
   for (const [token, min, max = min] of expression.matchAll(TOKEN)) {
-    let piece: Piece | undefined;
+    let part: Subexpression | undefined;
     if (token === "(" || token === "(?:") {
-      outer.push(pieces);
-      pieces = [];
+      outer.push(parts);
+      parts = [];
       continue;
     } else if (token === ")") {
       const before = outer.pop();
       if (before === undefined) return undefined;
-      piece = groupOf(pieces);
-      pieces = before;
-    } else if (token === "|") piece = { text: token, steps: 2, isRepeatable: false };
-    else if (token === "*") piece = repeated(pieces.pop(), 0, Infinity);
-    else if (token === "+") piece = repeated(pieces.pop(), 1, Infinity);
-    else if (token === "?") piece = repeated(pieces.pop(), 0, 1);
-    else if (min === undefined) piece = atomOf(token);
-    else piece = repeated(pieces.pop(), Number(min), max === "" ? Infinity : Number(max));
-    if (piece === undefined || piece.steps > limits.gossipExpressionStepsMax) return undefined;
-    pieces.push(piece);
+      part = groupOf(parts);
+      parts = before;
+    } else if (token === "|") part = { text: token, steps: 2, isRepeatable: false };
+    else if (token === "*") part = repeated(parts.pop(), 0, Infinity);
+    else if (token === "+") part = repeated(parts.pop(), 1, Infinity);
+    else if (token === "?") part = repeated(parts.pop(), 0, 1);
+    else if (min === undefined) part = atomOf(token);
+    else part = repeated(parts.pop(), Number(min), max === "" ? Infinity : Number(max));
+    if (part === undefined || part.steps > limits.gossipExpressionStepsMax) return undefined;
+    parts.push(part);
   }
-  const whole = groupOf(pieces);
+  const whole = groupOf(parts);
   return outer.length > 0 || whole.steps > limits.gossipExpressionStepsMax ? undefined : whole;
 }
 
 /** Omits subexpressions with zero steps, because RE2 would copy them in each repetition without their being counted. */
-function groupOf(pieces: readonly Piece[]): Piece {
-  const filled = pieces.filter(({ steps }) => steps > 0);
-  const text = `(?:${filled.map((piece) => piece.text).join("")})`;
+function groupOf(parts: readonly Subexpression[]): Subexpression {
+  const filled = parts.filter(({ steps }) => steps > 0);
+  const text = `(?:${filled.map((part) => part.text).join("")})`;
   return { text, steps: filled.reduce((sum, { steps }) => sum + steps, 0), isRepeatable: true };
 }
 
 /** Repeats a subexpression. Each optional copy costs a branch instruction, and a loop costs one more to jump back. */
-function repeated(piece: Piece | undefined, min: number, max: number): Piece | undefined {
-  if (piece?.isRepeatable !== true || max < min) return undefined;
-  const { steps } = piece;
+function repeated(part: Subexpression | undefined, min: number, max: number): Subexpression | undefined {
+  if (part?.isRepeatable !== true || max < min) return undefined;
+  const { steps } = part;
   const optional = max === Infinity ? steps + 2 : (max - min) * (steps + 1);
   const upTo = max === Infinity ? "" : Math.min(max, COUNT_MAX);
-  const text = `${piece.text}{${Math.min(min, COUNT_MAX)},${upTo}}`;
+  const text = `${part.text}{${Math.min(min, COUNT_MAX)},${upTo}}`;
   return { text, steps: steps === 0 ? 0 : min * steps + optional, isRepeatable: false };
 }
 
-function atomOf(token: string): Piece | undefined {
+function atomOf(token: string): Subexpression | undefined {
   const withoutEscapes = token.replace(/\\(?:[dDwWsS]|[^a-zA-Z0-9])/gu, "_");
   // Rejects an unterminated class or count, an unsupported escape, and a named class.
   if (/^[[{]$|\\|.\[:/su.test(withoutEscapes)) return undefined;

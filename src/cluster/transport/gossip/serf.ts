@@ -68,8 +68,8 @@ export function encodeSerf(message: SerfMessage): Uint8Array {
     case "query-response": {
       const { ack, from, id, time, payload } = message;
       const flags = ack ? FLAG_ACK : 0;
-      const answer = { Flags: flags, From: from, ID: id, LTime: time, Payload: orNil(payload) };
-      return struct(TYPE.queryResponse, answer);
+      const response = { Flags: flags, From: from, ID: id, LTime: time, Payload: orNil(payload) };
+      return struct(TYPE.queryResponse, response);
     }
     case "relay": {
       const { ip, port, name } = message.destination;
@@ -85,8 +85,8 @@ export function encodeSerf(message: SerfMessage): Uint8Array {
       return struct(TYPE.keyRequest, { Key: message.key });
     case "key-response": {
       const { keys, text, primaryKey, ok } = message;
-      const answer = { Keys: keys, Message: text, PrimaryKey: primaryKey, Result: ok };
-      return struct(TYPE.keyResponse, answer);
+      const response = { Keys: keys, Message: text, PrimaryKey: primaryKey, Result: ok };
+      return struct(TYPE.keyResponse, response);
     }
   }
 }
@@ -164,8 +164,8 @@ function decodeFields(type: number, fields: StructFields): SerfMessage | undefin
       return decodeQuery(time, fields);
     case TYPE.queryResponse: {
       const ack = (fields.u32("Flags") & FLAG_ACK) !== 0;
-      const answer = { id: fields.u32("ID"), from: fields.text("From") };
-      return { kind: "query-response", time, ...answer, ack, payload: fields.ownBytes("Payload") };
+      const response = { id: fields.u32("ID"), from: fields.text("From") };
+      return { kind: "query-response", time, ...response, ack, payload: fields.ownBytes("Payload") };
     }
     case TYPE.conflictResponse:
       return decodeConflict(fields);

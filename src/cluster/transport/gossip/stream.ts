@@ -64,7 +64,7 @@ export class StreamReader {
   #length = 0;
   /** The state of an unencrypted push/pull that is being read. */
   #partial: PartialPushPull | undefined;
-  readonly #patience = new Patience();
+  readonly #reparseBudget = new ReparseBudget();
 
   constructor(keyring: Keyring) {
     this.#keyring = keyring;
@@ -77,29 +77,29 @@ export class StreamReader {
 
   /** Adds bytes. Call this until the result is not `more`. */
   push(chunk: Uint8Array): StreamVerdict {
-    if (this.#length + chunk.length > limits.gossipStreamBytesMax) return refused("message too long");
+    if (this.#length + chunk.length > limits.gossipStreamBytesMax) return rejected("message too long");
     this.#append(chunk);
     const bytes = this.#buffer.subarray(0, this.#length);
     const first = bytes[0];
     if (first === undefined) return "more";
-    if (first === TYPE.label) return refused("labelled streams are not supported");
+    if (first === TYPE.label) return rejected("labelled streams are not supported");
     if (first === TYPE.encrypt) return this.#sealed(bytes);
     if (!this.#keyring.isEmpty)
-      return refused("not encrypted: one side has a gossip key, the other has none");
+      return rejected("not encrypted: one side has a gossip key, the other has none");
     return this.#plain(bytes);
   }
 
   #sealed(bytes: Buffer): StreamVerdict {
     if (this.#keyring.isEmpty)
-      return refused("encrypted: one side has a gossip key, the other has none");
+      return rejected("encrypted: one side has a gossip key, the other has none");
     if (bytes.length < SEALED_HEAD_BYTES) return "more";
     const length = bytes.readUInt32BE(1);
-    if (length > limits.gossipStreamBytesMax - SEALED_HEAD_BYTES) return refused("message too long");
+    if (length > limits.gossipStreamBytesMax - SEALED_HEAD_BYTES) return rejected("message too long");
     if (bytes.length < SEALED_HEAD_BYTES + length) return "more";
     const head = bytes.subarray(0, SEALED_HEAD_BYTES);
     const body = bytes.subarray(SEALED_HEAD_BYTES, SEALED_HEAD_BYTES + length);
     const plain = this.#keyring.open(body, head);
-    if (plain === undefined) return refused("encrypted with another gossip key");
+    if (plain === undefined) return rejected("encrypted with another gossip key");
     return whole(this.#plain(plain));
   }
 
@@ -107,30 +107,30 @@ export class StreamReader {
     if (bytes[0] !== TYPE.compress) return this.#message(bytes);
     const reader = new MsgpackReader(bytes, 1);
     reader.value();
-    if (reader.state === "more") return this.#patience.more(reader.at);
+    if (reader.state === "more") return this.#reparseBudget.more(reader.at);
     const packed = bytes.subarray(0, reader.at);
     const inflated = inflateMessage(packed, limits.gossipStreamInflatedBytesMax);
-    if (inflated === undefined) return refused("invalid or oversized compressed message");
+    if (inflated === undefined) return rejected("invalid or oversized compressed message");
     return whole(this.#message(inflated));
   }
 
   #message(bytes: Uint8Array): StreamVerdict {
     const type = bytes[0];
     if (type === TYPE.pushPull) {
-      this.#partial ??= new PartialPushPull(this.#patience);
+      this.#partial ??= new PartialPushPull(this.#reparseBudget);
       return this.#partial.read(bytes);
     }
     const reader = new MsgpackReader(bytes, 1);
     const value = reader.value();
-    if (reader.state === "more") return this.#patience.more(reader.at);
+    if (reader.state === "more") return this.#reparseBudget.more(reader.at);
     const fields = new StructFields(value);
-    if (reader.state === "bad" || !fields.isValid()) return refused("invalid message");
+    if (reader.state === "bad" || !fields.isValid()) return rejected("invalid message");
     if (type === TYPE.user) return userMessage(bytes, reader.at, fields);
     if (type === TYPE.error) return { kind: "error", text: fields.text("Error").slice(0, 1_024) };
     const isKnown = type === TYPE.ping || type === TYPE.ack;
     const message = isKnown ? decodeFields(type, fields) : undefined;
     const isRight = message?.kind === "ping" || message?.kind === "ack";
-    return isRight && fields.isValid() ? message : refused("invalid message");
+    return isRight && fields.isValid() ? message : rejected("invalid message");
   }
 
   #append(chunk: Uint8Array): void {
@@ -146,31 +146,31 @@ export class StreamReader {
 }
 
 /** Limits how many bytes of incomplete values are parsed again, in case a peer sends one byte at a time. */
-class Patience {
+class ReparseBudget {
   #readBytes = 0;
 
   more(bytes: number): "more" | { readonly refused: string } {
     this.#readBytes += bytes;
     const isOver = this.#readBytes > limits.gossipStreamRereadBytesMax;
-    return isOver ? refused("the message arrived in too many fragments") : "more";
+    return isOver ? rejected("the message arrived in too many fragments") : "more";
   }
 }
 
-function refused(text: string): { readonly refused: string } {
+function rejected(text: string): { readonly refused: string } {
   return { refused: text };
 }
 
 /** Converts `more` into a rejection, for input that is known to be complete: its message must be truncated. */
 function whole(verdict: StreamVerdict): StreamVerdict {
-  return verdict === "more" ? refused("truncated message") : verdict;
+  return verdict === "more" ? rejected("truncated message") : verdict;
 }
 
 function userMessage(bytes: Uint8Array, at: number, fields: StructFields): StreamVerdict {
   const length = fields.uint("UserMsgLen", limits.gossipStreamBytesMax);
-  if (!fields.isValid()) return refused("invalid message");
+  if (!fields.isValid()) return rejected("invalid message");
   if (bytes.length < at + length) return "more";
   const message = decodeSerf(bytes.subarray(at, at + length));
-  return message === undefined ? refused("invalid message") : { kind: "user", message };
+  return message === undefined ? rejected("invalid message") : { kind: "user", message };
 }
 
 /** Reads a push/pull row by row. Complete rows are not parsed again when more bytes arrive. */
@@ -179,10 +179,10 @@ class PartialPushPull {
   #head: { readonly rows: number; readonly stateBytes: number; readonly join: boolean } | undefined;
   #rowsRead = 0;
   readonly #rows: MemberRow[] = [];
-  readonly #patience: Patience;
+  readonly #reparseBudget: ReparseBudget;
 
-  constructor(patience: Patience) {
-    this.#patience = patience;
+  constructor(reparseBudget: ReparseBudget) {
+    this.#reparseBudget = reparseBudget;
   }
 
   read(bytes: Uint8Array): StreamVerdict {
@@ -192,7 +192,7 @@ class PartialPushPull {
       const rows = fields.uint("Nodes", limits.gossipRowsMax);
       const stateBytes = fields.uint("UserStateLen", limits.gossipSerfStateBytesMax);
       this.#head = { rows, stateBytes, join: fields.flag("Join") };
-      if (!fields.isValid()) return refused("invalid push/pull header");
+      if (!fields.isValid()) return rejected("invalid push/pull header");
     }
     const { rows, stateBytes, join } = this.#head;
     while (this.#rowsRead < rows) {
@@ -214,10 +214,10 @@ class PartialPushPull {
     const value: Value = reader.value();
     if (reader.state === "more") {
       const isTooLong = bytes.length - this.#at > limits.gossipRowBytesMax;
-      return isTooLong ? refused("push/pull row too long") : this.#patience.more(reader.at - this.#at);
+      return isTooLong ? rejected("push/pull row too long") : this.#reparseBudget.more(reader.at - this.#at);
     }
     const fields = new StructFields(value);
-    if (reader.state === "bad" || !fields.isValid()) return refused("invalid push/pull row");
+    if (reader.state === "bad" || !fields.isValid()) return rejected("invalid push/pull row");
     this.#at = reader.at;
     return fields;
   }

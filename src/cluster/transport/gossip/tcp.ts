@@ -112,12 +112,12 @@ export class GossipServer {
       reader = undefined;
       hold(0);
     };
-    const refuse = (what: string, text: string): void => {
+    const reject = (what: string, text: string): void => {
       release();
       complaints.add("gossip.stream-dropped", what, from, text);
       this.#end(socket, { kind: "error", text });
     };
-    const served: Served = { socket, heldBytes: 0, isWhole: false, release, refuse };
+    const served: Served = { socket, heldBytes: 0, isWhole: false, release, refuse: reject };
     this.#served.set(stream, served);
     socket.on("data", (chunk) => {
       // Ignore everything after the message.
@@ -129,7 +129,7 @@ export class GossipServer {
         return;
       }
       if ("refused" in verdict) {
-        refuse("stream", verdict.refused);
+        reject("stream", verdict.refused);
         return;
       }
       release();

@@ -170,11 +170,11 @@ export class PeerCalls {
   ): Promise<Uint8Array> {
     assert(payload.length <= baseLimits.peerCallBytesMax, "a call fits into a frame");
     const { signal, timeoutMs } = options;
-    if (signal?.aborted === true) return refused("CANCELLED", "the call was cancelled");
+    if (signal?.aborted === true) return rejected("CANCELLED", "the call was cancelled");
     if (this.#isClosed) return Promise.reject(shutdownError({ notAppended: true }));
     const stopping = this.#stopping.get(to.replicaId);
     if (stopping !== undefined && this.#clock.monotonic() < stopping.untilMs) {
-      return refused("UNAVAILABLE", `${to.name} is shutting down`);
+      return rejected("UNAVAILABLE", `${to.name} is shutting down`);
     }
     const isLongPoll = method === "longPoll";
     const isFull = isLongPoll
@@ -182,7 +182,7 @@ export class PeerCalls {
       : this.#pending.size - this.#longPolls >= limits.peerCallsMax;
     if (isFull) {
       reportLimit(this.#observer, "peer_calls", `node:${this.#options.identity().name}`);
-      return refused(
+      return rejected(
         "RESOURCE_EXHAUSTED",
         "too many calls to other servers are pending; retry later",
       );
@@ -204,9 +204,9 @@ export class PeerCalls {
       this.#pending.set(call, {
         to,
         method,
-        resolve: (answer) => {
+        resolve: (response) => {
           end();
-          resolve(answer);
+          resolve(response);
         },
         reject: (error) => {
           end();
@@ -255,7 +255,7 @@ export class PeerCalls {
     // unreachable until now.
     this.#options.links.learn(hello.from);
     this.#options.links.heard(hello.from.replicaId);
-    this.#answer(message, hello);
+    this.#serve(message, hello);
   }
 
   /** Rejects all pending calls and ignores later messages. */
@@ -310,7 +310,7 @@ export class PeerCalls {
     else pending?.reject(decodeError(payload));
   }
 
-  #answer(call: Call, { from }: Hello): void {
+  #serve(call: Call, { from }: Hello): void {
     const handler = this.#handlers.get(call.method);
     const kind = `${from.replicaId} ${handler === undefined ? "unknown" : call.method}`;
     const servedMax =
@@ -364,7 +364,7 @@ export class PeerCalls {
   }
 }
 
-function refused(
+function rejected(
   code: "CANCELLED" | "UNAVAILABLE" | "RESOURCE_EXHAUSTED",
   text: string,
 ): Promise<never> {

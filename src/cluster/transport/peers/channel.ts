@@ -13,7 +13,7 @@ export interface ChannelDeps {
   readonly hello: () => Hello;
   /** Opens a connection. Rejects if `signal` is aborted. */
   readonly dial: (signal: AbortSignal) => Promise<Duplex>;
-  readonly onAnswer: (answer: HelloAnswer) => void;
+  readonly onAnswer: (response: HelloAnswer) => void;
   /** Called when a message was dropped. */
   readonly onUnreachable: () => void;
   /** Called when an open connection has closed. `silentMs` is how long its pings went without a pong. */
@@ -48,7 +48,7 @@ export class PeerChannel {
   #connection: OutgoingConnection | undefined;
   #failures = 0;
   #openedAt: number | undefined;
-  #wasRefused = false;
+  #wasRejected = false;
   /** The current connection attempt was aborted because the peer has a new address. */
   #isOutdated = false;
 
@@ -81,7 +81,7 @@ export class PeerChannel {
     this.#queue.push(frame);
     this.#queueBytes += frame.bytes;
     if (this.#state === "open") this.#pump();
-    this.#makeRoom();
+    this.#trimQueue();
   }
 
   /**
@@ -90,7 +90,7 @@ export class PeerChannel {
    * each hello would otherwise trigger the next attempt.
    */
   wake(): void {
-    if (this.#state !== "away" || this.#wasRefused || this.#hasten === undefined) return;
+    if (this.#state !== "away" || this.#wasRejected || this.#hasten === undefined) return;
     this.#state = "dialing";
     const nowMs = this.#deps.clock.monotonic();
     this.#wokenAt = Math.max(nowMs, this.#wokenAt + limits.peerWakePauseMs);
@@ -120,7 +120,7 @@ export class PeerChannel {
    * Drops the oldest messages beyond the limits. Bytes in the socket's buffer count too. Replies are dropped last: they
    * are never resent, so the caller would wait for the deadline. The newest message stays.
    */
-  #makeRoom(): void {
+  #trimQueue(): void {
     const dropped: Frame[] = [];
     const inSocket = this.#connection?.waitingBytes ?? 0;
     const factor = this.#hasLarge ? limits.peerQueueLargeFactor : 1;
@@ -164,7 +164,7 @@ export class PeerChannel {
     while (!this.#hasEnded()) {
       this.#state = "dialing";
       this.#openedAt = undefined;
-      this.#wasRefused = false;
+      this.#wasRejected = false;
       const reason = await this.#connect();
       const silentMs = this.#silentMs();
       this.#connection = undefined;
@@ -221,7 +221,7 @@ export class PeerChannel {
         socket,
         hello: hello(),
         clock,
-        onAnswer: (answer) => this.#answered(answer),
+        onAnswer: (response) => this.#handleResponse(response),
         onDrain: () => {
           if (this.#state === "open") this.#pump();
         },
@@ -231,10 +231,10 @@ export class PeerChannel {
     });
   }
 
-  #answered(answer: HelloAnswer): void {
-    this.#wasRefused = answer.kind === "refused";
-    this.#deps.onAnswer(answer);
-    if (answer.kind === "refused") return;
+  #handleResponse(response: HelloAnswer): void {
+    this.#wasRejected = response.kind === "refused";
+    this.#deps.onAnswer(response);
+    if (response.kind === "refused") return;
     this.#openedAt = this.#deps.clock.monotonic();
     this.#deps.complaints.opened();
     this.#state = "open";
@@ -269,7 +269,7 @@ export class PeerChannel {
   #pauseMs(): number {
     const { peerRetryMsMin, peerRetryMsMax } = limits;
     const doubled = backoffMs(this.#failures + 1, peerRetryMsMin, peerRetryMsMax);
-    const longest = this.#wasRefused ? peerRetryMsMax : doubled;
+    const longest = this.#wasRejected ? peerRetryMsMax : doubled;
     return longest / 2 + below(this.#deps.random, longest / 2 + 1);
   }
 }

@@ -39,37 +39,37 @@ export function checkHello(own: Greeter, hello: Hello, role: PeerRole): Refused 
   const { from, to } = hello;
   if (hello.protocolMax < PEER_PROTOCOL.min || hello.protocolMin > PEER_PROTOCOL.max) {
     const spoken = `${PEER_PROTOCOL.min} to ${PEER_PROTOCOL.max}`;
-    return refused("protocol", `this server supports protocol versions ${spoken}`);
+    return rejected("protocol", `this server supports protocol versions ${spoken}`);
   }
   if (from.clusterName !== own.clusterName) {
-    return refused("clusterName", `this server belongs to the cluster ${own.clusterName}`);
+    return rejected("clusterName", `this server belongs to the cluster ${own.clusterName}`);
   }
   if (from.clusterId !== "" && own.clusterId !== "" && from.clusterId !== own.clusterId) {
-    return refused("clusterId", `this server belongs to the cluster with id ${own.clusterId}`);
+    return rejected("clusterId", `this server belongs to the cluster with id ${own.clusterId}`);
   }
-  if (to.name !== own.name) return refused("recipient", `this is the server ${own.name}`);
+  if (to.name !== own.name) return rejected("recipient", `this is the server ${own.name}`);
   if (to.replicaId !== 0 && to.replicaId !== own.replicaId) {
-    return refused(
+    return rejected(
       "replica",
       `this is replica ${own.replicaId}, not ${to.replicaId}: the server has a new data directory, and the leader will replace the previous replica`,
     );
   }
   if (role.kind === "peer" && role.name !== from.name) {
-    return refused("identity", `the certificate belongs to ${role.name}`);
+    return rejected("identity", `the certificate belongs to ${role.name}`);
   }
   if (!LABEL.test(from.name))
-    return refused("identity", "the server name is not a valid DNS label");
+    return rejected("identity", "the server name is not a valid DNS label");
   if (from.replicaId === 0 || from.replicaId === own.replicaId) {
-    return refused(
+    return rejected(
       "identity",
       `replica id ${from.replicaId} is invalid, or belongs to this server`,
     );
   }
   const owner = otherOwner(from, own.members);
   if (owner !== undefined) {
-    return refused("identity", `replica id ${from.replicaId} belongs to the server ${owner.name}`);
+    return rejected("identity", `replica id ${from.replicaId} belongs to the server ${owner.name}`);
   }
-  if (hello.log !== own.log) return refused("log", `this server has only the log ${own.log}`);
+  if (hello.log !== own.log) return rejected("log", `this server has only the log ${own.log}`);
   return undefined;
 }
 
@@ -95,6 +95,6 @@ export function mayOnlyCall(hello: Hello): boolean {
   return hello.from.clusterId === "";
 }
 
-function refused(refusal: Refusal, text: string): Refused {
-  return { refusal, text };
+function rejected(rejection: Refusal, text: string): Refused {
+  return { refusal: rejection, text };
 }

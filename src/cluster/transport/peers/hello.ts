@@ -98,16 +98,16 @@ export function decodeHello(body: Uint8Array): Hello {
   return { protocolMin, protocolMax, channel: channel === 0 ? "control" : "data", from, to, log };
 }
 
-export function encodeAnswer(answer: HelloAnswer): Frame {
+export function encodeAnswer(response: HelloAnswer): Frame {
   const writer = beginFrame();
-  if (answer.kind === "welcome") {
+  if (response.kind === "welcome") {
     writer.u16(0);
-    writer.u16(answer.protocol);
-    writeIdentity(writer, answer.from);
-    writeProgram(writer, answer.from);
+    writer.u16(response.protocol);
+    writeIdentity(writer, response.from);
+    writeProgram(writer, response.from);
   } else {
-    writer.u16(REFUSALS.findIndex((refusal) => refusal === answer.refusal) + 1);
-    writeText(writer, answer.text);
+    writer.u16(REFUSALS.findIndex((rejection) => rejection === response.refusal) + 1);
+    writeText(writer, response.text);
   }
   return finishFrame(writer);
 }

@@ -38,7 +38,7 @@ export class IncomingConnection {
   #isWaiting = false;
   #silentChecks = 0;
   #heardAt: number;
-  #shownLifeAt = Number.NEGATIVE_INFINITY;
+  #keepaliveSentAt = Number.NEGATIVE_INFINITY;
   #reason: string | undefined;
   #error: ProglogError | undefined;
   #cancelTimer: () => void;
@@ -57,7 +57,7 @@ export class IncomingConnection {
       const isCopied = this.#reader.copies(chunk);
       this.#drain(this.#reader.read(chunk));
       if (isCopied) freeChunk(chunk);
-      if (this.#reader.isGathering) this.#showLife();
+      if (this.#reader.isGathering) this.#sendKeepalive();
     });
     socket.on("error", (error) => this.cut(error.message));
     socket.on("end", () => this.cut("closed by the peer"));
@@ -144,19 +144,19 @@ export class IncomingConnection {
 
   #greet(hello: Hello): void {
     const { socket, clock, greet } = this.#deps;
-    const { answer, ends } = greet(hello);
-    if (answer.kind === "refused") {
-      this.#reason = `rejected (${answer.refusal})`;
+    const { answer: response, ends } = greet(hello);
+    if (response.kind === "refused") {
+      this.#reason = `rejected (${response.refusal})`;
       // The peer closes the connection after it has read the reason. Otherwise the timeout closes
       // it.
-      this.#write(encodeAnswer(answer));
+      this.#write(encodeAnswer(response));
       socket.end();
       socket.resume();
       return;
     }
     this.#hello = hello;
     this.#ends = ends;
-    this.#write(encodeAnswer(answer));
+    this.#write(encodeAnswer(response));
     const isControl = hello.channel === "control";
     this.#reader.bytesMax = isControl
       ? limits.peerControlFrameBytesMax
@@ -176,10 +176,10 @@ export class IncomingConnection {
    * waits behind it. Therefore pongs are also sent while a frame arrives. Otherwise the peer would
    * close the connection each time.
    */
-  #showLife(): void {
+  #sendKeepalive(): void {
     const now = this.#deps.clock.monotonic();
-    if (this.#hello === undefined || now - this.#shownLifeAt < limits.peerPingIntervalMs) return;
-    this.#shownLifeAt = now;
+    if (this.#hello === undefined || now - this.#keepaliveSentAt < limits.peerPingIntervalMs) return;
+    this.#keepaliveSentAt = now;
     this.#pong();
   }
 

@@ -52,7 +52,7 @@ export interface PeerLinkOptions {
    */
   readonly onHung?: ((member: ConfigurationMember) => void) | undefined;
   /** Called with the peer's response to the hello: its identity, or the reason for a rejection. */
-  readonly onAnswer?: ((member: ConfigurationMember, answer: HelloAnswer) => void) | undefined;
+  readonly onAnswer?: ((member: ConfigurationMember, response: HelloAnswer) => void) | undefined;
   readonly clock?: Clock | undefined;
   readonly random?: Random | undefined;
   readonly observer?: Observer | undefined;
@@ -70,20 +70,20 @@ export class PeerLink implements AsyncDisposable {
   constructor(member: ConfigurationMember, options: PeerLinkOptions) {
     this.member = member;
     this.#codec = new RaftCodec(options.wire);
-    const { identity, log, resolve, dial = dialPlain, onUnreachable, onEnded, onAnswer } = options;
+    const { identity, log, resolve, dial = dialPlain, onUnreachable, onEnded, onAnswer: onResponse } = options;
     const { clock = systemClock, random = systemRandom, observer = silentObserver } = options;
     const complaints = new PeerComplaints(observer);
     const channelTo = (channel: Channel): PeerChannel => {
       /** A host that accepted a connection but sent no welcome. It is tried last: another program may be there. */
-      let doubtedHost: string | undefined;
+      let suspectHost: string | undefined;
       const reach = async (signal: AbortSignal): Promise<Duplex> => {
         const { host, port, otherHost } = await resolve(member);
         const dialHost = (each: string, ended: AbortSignal): Promise<Duplex> =>
           dial({ host: each, port }, { name: member.name, signal: ended });
         if (otherHost === undefined) return dialHost(host, signal);
-        const hosts = host === doubtedHost ? [otherHost, host] : [host, otherHost];
+        const hosts = host === suspectHost ? [otherHost, host] : [host, otherHost];
         const reached = await firstReached(hosts, dialHost, clock, signal);
-        doubtedHost = reached.host;
+        suspectHost = reached.host;
         return reached.socket;
       };
       return new PeerChannel({
@@ -96,9 +96,9 @@ export class PeerLink implements AsyncDisposable {
           log,
         }),
         dial: reach,
-        onAnswer: (answer) => {
-          if (answer.kind === "welcome") doubtedHost = undefined;
-          onAnswer?.(member, answer);
+        onAnswer: (response) => {
+          if (response.kind === "welcome") suspectHost = undefined;
+          onResponse?.(member, response);
         },
         onUnreachable: () => onUnreachable?.(member),
         onEnded: (silentMs) => {

@@ -83,10 +83,10 @@ export class PeerListener implements AsyncDisposable {
     // The socket may fail before `IncomingConnection` listens for errors.
     socket.on("error", () => undefined);
     const from = socket.remoteAddress;
-    const reason = this.#refusalOf(socket);
+    const reason = this.#roleOrRejection(socket);
     if (typeof reason === "string") {
       socket.destroy();
-      this.#refused({ from, reason });
+      this.#reportRejection({ from, reason });
       return;
     }
     this.#take(socket, reason);
@@ -124,7 +124,7 @@ export class PeerListener implements AsyncDisposable {
     return this.#options.members?.() ?? [];
   }
 
-  #refusalOf(socket: Socket): PeerRole | string {
+  #roleOrRejection(socket: Socket): PeerRole | string {
     if (this.#isClosed || socket.destroyed) return "closed";
     if (this.#connections.size >= limits.peerConnectionsMax) return "too many connections";
     const role = this.#options.identify(socket);
@@ -159,11 +159,11 @@ export class PeerListener implements AsyncDisposable {
     const { log } = this.#options;
     const ends = { log, from: hello.from.replicaId, to: own.replicaId };
     const greeter = withFields(own, { log, members: this.#members });
-    const refused = checkHello(greeter, hello, role) ?? this.#options.refuses?.(hello);
-    if (refused !== undefined) {
-      const reason = `${refused.refusal}: ${refused.text}`;
-      this.#refused({ peer: hello.from.name, from, reason });
-      return { answer: { kind: "refused", ...refused }, ends };
+    const rejected = checkHello(greeter, hello, role) ?? this.#options.refuses?.(hello);
+    if (rejected !== undefined) {
+      const reason = `${rejected.refusal}: ${rejected.text}`;
+      this.#reportRejection({ peer: hello.from.name, from, reason });
+      return { answer: { kind: "refused", ...rejected }, ends };
     }
     // The peer's earlier connection may still look open although the peer has closed it.
     const isEarlier = (other: Hello): boolean =>
@@ -200,7 +200,7 @@ export class PeerListener implements AsyncDisposable {
     this.#options.onHung?.(hello);
   }
 
-  #refused(fields: Fields): void {
+  #reportRejection(fields: Fields): void {
     this.#observer.count("peer_connections_refused_total");
     this.#complain("peer.refused", fields);
   }

@@ -13,7 +13,7 @@ export interface OutgoingDeps {
   readonly socket: Duplex;
   readonly hello: Hello;
   readonly clock: Clock;
-  readonly onAnswer: (answer: HelloAnswer) => void;
+  readonly onAnswer: (response: HelloAnswer) => void;
   /** Called when the connection accepts frames again. */
   readonly onDrain: () => void;
   /** Called once, with a reason for the log. */
@@ -28,8 +28,8 @@ export interface OutgoingDeps {
 export class OutgoingConnection {
   readonly #deps: OutgoingDeps;
   readonly #reader = new PeerFrameReader(baseLimits.peerHelloBytesMax);
-  #answered = false;
-  #pingsUnanswered = 0;
+  #hasResponse = false;
+  #pingsOutstanding = 0;
   #cancelTimer: () => void;
   #reason: string | undefined;
 
@@ -63,7 +63,7 @@ export class OutgoingConnection {
 
   /** The number of pings sent since the last pong. One of them may still be in flight. */
   get pingsUnanswered(): number {
-    return this.#pingsUnanswered;
+    return this.#pingsOutstanding;
   }
 
   /** Frames of the same event loop turn are sent with one write. */
@@ -92,17 +92,17 @@ export class OutgoingConnection {
   }
 
   #take(body: Uint8Array): void {
-    if (this.#answered) {
+    if (this.#hasResponse) {
       if (!isPing(body, "pong"))
         throw new ProglogError("UNAVAILABLE", "the peer sent an unexpected message");
-      this.#pingsUnanswered = 0;
+      this.#pingsOutstanding = 0;
       return;
     }
-    this.#answered = true;
-    const answer = decodeAnswer(body);
+    this.#hasResponse = true;
+    const response = decodeAnswer(body);
     this.#cancelTimer();
-    this.#deps.onAnswer(answer);
-    if (answer.kind === "refused") this.cut(`rejected (${answer.refusal}): ${answer.text}`);
+    this.#deps.onAnswer(response);
+    if (response.kind === "refused") this.cut(`rejected (${response.refusal}): ${response.text}`);
     else this.#ping();
   }
 
@@ -112,11 +112,11 @@ export class OutgoingConnection {
    */
   #ping(): void {
     this.#cancelTimer = this.#deps.clock.after(limits.peerPingIntervalMs, () => {
-      if (this.#pingsUnanswered >= limits.peerPingsMissedMax) {
+      if (this.#pingsOutstanding >= limits.peerPingsMissedMax) {
         this.cut("no response to pings");
         return;
       }
-      this.#pingsUnanswered += 1;
+      this.#pingsOutstanding += 1;
       this.write(pingFrame("ping"));
       this.#ping();
     });

@@ -195,10 +195,10 @@ export class RaftCodec {
    * rest later.
    */
   #fitting(entries: readonly Entry[]): readonly Entry[] {
-    let room = ENTRIES_BYTES_MAX;
+    let bytesLeft = ENTRIES_BYTES_MAX;
     for (const [at, { payload }] of entries.entries()) {
-      room -= this.#wire.headerBytes + payload.length;
-      if (room < 0) return entries.slice(0, Math.max(at, 1));
+      bytesLeft -= this.#wire.headerBytes + payload.length;
+      if (bytesLeft < 0) return entries.slice(0, Math.max(at, 1));
     }
     return entries;
   }
@@ -222,11 +222,11 @@ export class RaftCodec {
    * In a sparse snapshot, the length is followed by the index and term of the preceding entry.
    */
   #withSnapshot(head: Head, snapshot: Snapshot): Frame {
-    const { index, term, configuration, data, pieceAfter } = snapshot;
+    const { index, term, configuration, data, pieceAfter: snapshotAfter } = snapshot;
     const members = encodeConfiguration(configuration);
     const numbers = [index, term, members.length];
-    if (pieceAfter !== undefined) numbers.push(pieceAfter.index, pieceAfter.term);
-    const code = pieceAfter === undefined ? head.code : PIECE_CODE;
+    if (snapshotAfter !== undefined) numbers.push(snapshotAfter.index, snapshotAfter.term);
+    const code = snapshotAfter === undefined ? head.code : PIECE_CODE;
     return sealFrame([
       headOf(withFields(head, { code, numbers })),
       members,
@@ -236,7 +236,7 @@ export class RaftCodec {
 
   #snapshot(reader: FrameBodyReader): Snapshot {
     const [index, term, membersBytes] = [reader.number(), reader.number(), reader.number()];
-    const piece = reader.code === PIECE_CODE && {
+    const sparseFields = reader.code === PIECE_CODE && {
       pieceAfter: { index: reader.number(), term: reader.number() },
     };
     const configuration = decodeConfiguration(reader.take(membersBytes));
@@ -244,7 +244,7 @@ export class RaftCodec {
     for (const group of [voters, votersOutgoing, learners, learnersNext]) {
       if (group.length > raftLimits.raftMembersMax) throw corrupt("its configuration has too many members");
     }
-    return { index, term, configuration, data: this.#wire.decodeMarker(reader.rest()), ...piece };
+    return { index, term, configuration, data: this.#wire.decodeMarker(reader.rest()), ...sparseFields };
   }
 }
 
@@ -262,12 +262,12 @@ function isSmall(payload: Uint8Array): boolean {
   return payload.length <= limits.peerCopyBytesMax;
 }
 
-/** The first part of a frame: space for its head, the numbers, and `roomBytes` for entries. */
-function headOf(head: Head, roomBytes = 0, count = 0): Uint8Array {
+/** The first part of a frame: space for its head, the numbers, and `entriesBytes` for entries. */
+function headOf(head: Head, entriesBytes = 0, count = 0): Uint8Array {
   const { code, flag = false, small = 0, term = 0, freeBytes = 0, numbers } = head;
   assert(small >= 0 && small <= SMALL_MAX, "a method or status has 16 bits");
   const start = FRAME_HEAD_BYTES;
-  const bytes = new Uint8Array(start + BODY_HEAD_BYTES + 8 * numbers.length + roomBytes);
+  const bytes = new Uint8Array(start + BODY_HEAD_BYTES + 8 * numbers.length + entriesBytes);
   bytes[start + AT.code] = code;
   bytes[start + AT.flags] = flag ? 1 : 0;
   bytes[start + AT.small] = small;

@@ -81,7 +81,7 @@ export class Mux implements AsyncDisposable {
   readonly #protocols: readonly Protocol[];
   readonly #clock: Clock;
   readonly #observer: Observer;
-  readonly #refusals: RefusalLog;
+  readonly #rejections: RefusalLog;
   readonly #tls: TlsListener | undefined;
   readonly #connectionsMax: number;
   readonly #handshakesMax: number;
@@ -100,7 +100,7 @@ export class Mux implements AsyncDisposable {
     this.#protocols = options.protocols;
     this.#clock = options.clock ?? systemClock;
     this.#observer = options.observer ?? silentObserver;
-    this.#refusals = new RefusalLog(this.#observer, this.#clock);
+    this.#rejections = new RefusalLog(this.#observer, this.#clock);
     this.#handshakesMax = options.handshakesMax ?? limits.handshakesMax;
     this.#slots = options.slots ?? processSlots();
     this.#connectionsMax = options.connectionsMax ?? baseLimits.connectionsMax;
@@ -109,7 +109,7 @@ export class Mux implements AsyncDisposable {
       new TlsListener(options.tls, {
         names: options.protocols.map(({ name }) => name),
         onSecure: (socket) => this.#route(socket),
-        onRefused: (refusal) => this.#refusals.refused(refusal),
+        onRefused: (rejection) => this.#rejections.refused(rejection),
       });
   }
 
@@ -186,13 +186,13 @@ export class Mux implements AsyncDisposable {
     socket.on("error", () => undefined);
     if (this.#sockets.size >= this.#connectionsMax) {
       this.#reject(socket);
-      this.#refused("too many connections");
+      this.#reportRejection("too many connections");
       reportLimit(this.#observer, "connections", undefined);
       return;
     }
     if (!this.#slots.take(socket)) {
       this.#reject(socket);
-      this.#refusedFull();
+      this.#reportFull();
       return;
     }
     this.#sockets.add(socket);
@@ -202,22 +202,22 @@ export class Mux implements AsyncDisposable {
       this.#sockets.delete(socket);
       if (this.#undecided.get(key) === socket) this.#undecided.delete(key);
     });
-    this.#makeRoom();
+    this.#limitHandshakes();
     if (this.#tls === undefined) this.#sniff(socket);
     else this.#tls.take(socket);
   }
 
-  #makeRoom(): void {
+  #limitHandshakes(): void {
     if (this.#undecided.size <= this.#handshakesMax) return;
     this.#closeOldestUndecided();
-    this.#refused("too many connections have not completed a handshake");
+    this.#reportRejection("too many connections have not completed a handshake");
   }
 
   /** Frees file descriptors for a new connection. */
   #closeIdle(): void {
     if (this.#undecided.size > limits.handshakesSpared) {
       this.#closeOldestUndecided();
-      this.#refusedFull();
+      this.#reportFull();
     }
     for (const { closeIdle } of this.#protocols) closeIdle?.();
   }
@@ -242,7 +242,7 @@ export class Mux implements AsyncDisposable {
   #sniff(socket: Socket): void {
     new Sniffing(socket, this.#protocols, this.#clock, {
       onDecided: (protocol) => this.#give(socket, protocol),
-      onRefused: (reason, peer) => this.#refusals.refused({ reason, peer }),
+      onRefused: (reason, peer) => this.#rejections.refused({ reason, peer }),
     }).begin();
   }
 
@@ -254,7 +254,7 @@ export class Mux implements AsyncDisposable {
     if (this.#slots.isFull && protocol.isEssential !== true) {
       this.#reject(tcp);
       socket.destroy();
-      this.#refusedFull();
+      this.#reportFull();
       return;
     }
     protocol.accept(socket, () => {
@@ -268,9 +268,9 @@ export class Mux implements AsyncDisposable {
     else tcp.destroy();
   }
 
-  #refusedFull(): void {
+  #reportFull(): void {
     reportLimit(this.#observer, "connections", undefined);
-    this.#refused("all file descriptors available to clients are in use");
+    this.#reportRejection("all file descriptors available to clients are in use");
     if (this.#clock.monotonic() - this.#fullToldAt < baseLimits.shortageLogIntervalMs) return;
     this.#fullToldAt = this.#clock.monotonic();
     this.#observer.log("warn", "connections.full", {
@@ -279,8 +279,8 @@ export class Mux implements AsyncDisposable {
     });
   }
 
-  #refused(reason: string): void {
-    this.#refusals.refused({ reason });
+  #reportRejection(reason: string): void {
+    this.#rejections.refused({ reason });
   }
 }
 
@@ -312,7 +312,7 @@ class Sniffing {
     this.#protocols = protocols;
     this.#outcome = outcome;
     this.#cancelTimeout = clock.after(baseLimits.handshakeTimeoutMs, () => {
-      this.#refuse("no known protocol within the time limit");
+      this.#rejectConnection("no known protocol within the time limit");
     });
   }
 
@@ -336,17 +336,17 @@ class Sniffing {
       undecided ||= verdict === "maybe";
     }
     if (undecided) return;
-    if (sniffTls(this.#bytes) === "no") this.#refuse("an unknown protocol");
+    if (sniffTls(this.#bytes) === "no") this.#rejectConnection("an unknown protocol");
     else {
       const peer = addressOf(this.#socket);
       // Any plaintext response reveals the cause to the client: OpenSSL reports "wrong version number".
       this.#socket.write(NO_TLS_HERE);
-      this.#refuse("the client uses TLS, and this port does not", peer);
+      this.#rejectConnection("the client uses TLS, and this port does not", peer);
     }
   };
 
   readonly #onEnd = (): void => {
-    this.#refuse("the connection was closed before its protocol was known");
+    this.#rejectConnection("the connection was closed before its protocol was known");
   };
 
   #handOver(protocol: Protocol): void {
@@ -355,7 +355,7 @@ class Sniffing {
     this.#outcome.onDecided(protocol);
   }
 
-  #refuse(reason: string, peer?: string): void {
+  #rejectConnection(reason: string, peer?: string): void {
     this.#finish();
     this.#socket.destroySoon();
     this.#outcome.onRefused(reason, peer);

@@ -24,7 +24,7 @@ export interface TlsEvents {
   /** The ALPN names of the supported protocols, in order of preference. */
   readonly names: readonly string[];
   readonly onSecure: (socket: TLSSocket) => void;
-  readonly onRefused: (refusal: Refusal) => void;
+  readonly onRefused: (rejection: Refusal) => void;
 }
 
 const FIXED: SecureContextOptions = {
@@ -54,17 +54,17 @@ export class TlsListener {
       ALPNCallback: ({ protocols }) => events.names.find((name) => protocols.includes(name)),
       SNICallback: (name, callback) => callback(null, this.#contextFor(name)),
     });
-    const refuse = (error: Error, socket: TLSSocket): void => {
+    const reject = (error: Error, socket: TLSSocket): void => {
       socket.destroy();
       events.onRefused(tlsRefusal(error, socket));
     };
     this.#server.on("secureConnection", (socket) => {
       // Node verifies an optional certificate, and leaves the decision to the server.
       const isWrong = !socket.authorized && socket.getPeerX509Certificate() !== undefined;
-      if (options.asksForCertificate && isWrong) refuse(socket.authorizationError, socket);
+      if (options.asksForCertificate && isWrong) reject(socket.authorizationError, socket);
       else events.onSecure(socket);
     });
-    this.#server.on("tlsClientError", refuse);
+    this.#server.on("tlsClientError", reject);
   }
 
   take(socket: Socket): void {

@@ -95,14 +95,14 @@ export class IpcClient implements AsyncDisposable {
     return this.close();
   }
 
-  async #ask(command: string, body: Encodable | undefined, hasAnswer = false): Promise<Value> {
+  async #ask(command: string, body: Encodable | undefined, hasResponseBody = false): Promise<Value> {
     const seq = this.#seq++;
     this.#socket.write(encodeValue({ Command: command, Seq: seq }));
     if (body !== undefined) this.#socket.write(encodeValue(body));
     const head = new StructFields(await this.#next());
-    const answer = hasAnswer ? await this.#next() : null;
+    const response = hasResponseBody ? await this.#next() : null;
     const error = head.text("Error");
-    if (error === "" && head.isValid()) return answer;
+    if (error === "" && head.isValid()) return response;
     const isDenied = error.includes("uthentication");
     throw new ProglogError(isDenied ? "UNAUTHENTICATED" : "INVALID_ARGUMENT", error || "invalid response");
   }

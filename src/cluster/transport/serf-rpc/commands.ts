@@ -117,20 +117,20 @@ function query(session: IpcSession, seq: number, body: StructFields): void {
     ...(names.length > 0 ? { names } : {}),
     tags,
   };
-  const answers = session.membership.query(options, signal);
+  const replies = session.membership.query(options, signal);
   session.addStream(seq, () => stopped.abort());
   session.send(seq);
-  void pass(session, seq, answers);
+  void pass(session, seq, replies);
 }
 
 async function pass(
   session: IpcSession,
   seq: number,
-  answers: AsyncIterable<QueryAnswer>,
+  replies: AsyncIterable<QueryAnswer>,
 ): Promise<void> {
-  for await (const answer of answers) {
-    const payload = answer.kind === "response" ? answer.payload : null;
-    session.sendRecord(seq, { From: answer.from, Payload: payload, Type: answer.kind });
+  for await (const reply of replies) {
+    const payload = reply.kind === "response" ? reply.payload : null;
+    session.sendRecord(seq, { From: reply.from, Payload: payload, Type: reply.kind });
   }
   session.sendRecord(seq, { From: "", Payload: null, Type: "done" });
   session.stopStream(seq);

@@ -93,13 +93,13 @@ export class IpcConnection {
       return false;
     }
     this.#bytes = this.#bytes.subarray(reader.at);
-    const answer = (error: string): void => this.#session.send(seq, undefined, error);
+    const respond = (error: string): void => this.#session.send(seq, undefined, error);
     try {
-      if (name === "handshake") answer(this.#greet(body));
-      else if (!this.#isGreeted) answer("Handshake required");
-      else if (name === "auth") answer(this.#authenticate(body));
-      else if (!this.#isTrusted) answer("Authentication required");
-      else if (command === undefined) answer("Unsupported command");
+      if (name === "handshake") respond(this.#greet(body));
+      else if (!this.#isGreeted) respond("Handshake required");
+      else if (name === "auth") respond(this.#authenticate(body));
+      else if (!this.#isTrusted) respond("Authentication required");
+      else if (command === undefined) respond("Unsupported command");
       else await command.run(this.#session, seq, body);
     } catch (error) {
       const body = command?.answersBody === true ? {} : undefined;

@@ -99,7 +99,7 @@ export class PeerServer implements AsyncDisposable {
         return socket;
       }) satisfies PeerDial,
       onUnreachable: () => void (this.unreachable += 1),
-      onAnswer: (_member: unknown, answer: HelloAnswer) => void this.answers.push(answer),
+      onAnswer: (_member: unknown, response: HelloAnswer) => void this.answers.push(response),
     };
   }
 

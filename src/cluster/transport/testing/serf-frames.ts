@@ -66,9 +66,9 @@ function readPacket(bytes: Uint8Array, { keyring }: Frame): boolean {
 
 function readStream(bytes: Uint8Array, { keyring }: Frame, random: Random): boolean {
   const reader = new StreamReader(chance(random, 0.9) ? keyring : new Keyring([]));
-  const piece = 1 + below(random, bytes.length + 1);
-  for (let at = 0; at < bytes.length; at += piece) {
-    const verdict = reader.push(bytes.subarray(at, at + piece));
+  const chunkBytes = 1 + below(random, bytes.length + 1);
+  for (let at = 0; at < bytes.length; at += chunkBytes) {
+    const verdict = reader.push(bytes.subarray(at, at + chunkBytes));
     if (verdict !== "more") return !("refused" in verdict);
   }
   return false;

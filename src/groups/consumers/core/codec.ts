@@ -271,10 +271,10 @@ export function replay(
     } else if (item === ITEM.lane && source !== undefined) {
       const lane = readLane(fields, grant, policies, options.shiftMs ?? 0);
       grant = lane.lease?.grant ?? grant;
-      const former = source.lanes.get(lane.key);
+      const previous = source.lanes.get(lane.key);
       const isSame =
-        lane.error === ERROR_APART && former?.from === lane.from && former.error !== "";
-      source.lanes.set(lane.key, isSame ? { ...lane, error: former.error } : lane);
+        lane.error === ERROR_APART && previous?.from === lane.from && previous.error !== "";
+      source.lanes.set(lane.key, isSame ? { ...lane, error: previous.error } : lane);
     } else if (item === ITEM.closed && source !== undefined) {
       source.lanes.delete(fields.varint());
     } else {

@@ -167,8 +167,8 @@ export class Dispatcher {
   /** `cursors` has an offset for each partition. Throws `RESOURCE_EXHAUSTED`. */
   create(value: Omit<GroupValue, "id">, cursors: readonly number[]): Group {
     assert(this.get(value.name, value.topic) === undefined, "a group is created once");
-    if (!this.groupQuota.admits(value.owner, 1)) throw noRoom(value, "groups");
-    if (!this.partitionQuota.admits(value.owner, cursors.length)) throw noRoom(value, "partitions");
+    if (!this.groupQuota.admits(value.owner, 1)) throw quotaExceeded(value, "groups");
+    if (!this.partitionQuota.admits(value.owner, cursors.length)) throw quotaExceeded(value, "partitions");
     const group = this.#add({ ...value, id: this.#lastId + 1 });
     this.#addSources(group, cursors);
     this.context.changes.group(group);
@@ -179,7 +179,7 @@ export class Dispatcher {
   grow(group: Group, partitionCount: number): void {
     const more = partitionCount - group.partitions.length;
     if (more <= 0) return;
-    if (!this.partitionQuota.admits(group.owner, more)) throw noRoom(group, "partitions");
+    if (!this.partitionQuota.admits(group.owner, more)) throw quotaExceeded(group, "partitions");
     this.#addSources(group, new Array<number>(more).fill(0));
     this.context.changes.group(group);
     group.wake();
@@ -396,12 +396,12 @@ function dropLanes(source: Source): void {
 /** An older leader stores no outcomes, so nothing is known about the records that it may have passed. */
 function restoreOutcomes(group: Group, stored: StoredGroup["sources"]): void {
   const { dead, epoch } = group;
-  const ofLetters = stored.get(DEAD_LETTERS)?.outcomes;
-  dead.outcomes = ofLetters ?? outcomesFrom(settledOf(group).at(-1)?.to ?? 0, epoch);
+  const letterOutcomes = stored.get(DEAD_LETTERS)?.outcomes;
+  dead.outcomes = letterOutcomes ?? outcomesFrom(settledOf(group).at(-1)?.to ?? 0, epoch);
   for (const source of group.partitions) {
     source.outcomes = stored.get(source.partition)?.outcomes ?? outcomesFrom(source.cursor, epoch);
     // An older leader's redrives copy the headers of dead letters, which then understate `deadBelow`.
-    if (ofLetters === undefined && dead.redriveTo > 0) {
+    if (letterOutcomes === undefined && dead.redriveTo > 0) {
       markUnknown(source.outcomes, source.outcomes.deadBelow);
       group.hasDerivedOutcomes = true;
     }
@@ -437,7 +437,7 @@ function restoreLane(source: Source, value: LaneValue, shiftMs: number): void {
   beginLease(lane, { serial, from, to, isProbe, grant: grantFor(group, grant) });
 }
 
-function noRoom({ name }: Pick<GroupValue, "name">, what: "groups" | "partitions"): ProglogError {
+function quotaExceeded({ name }: Pick<GroupValue, "name">, what: "groups" | "partitions"): ProglogError {
   return limitError(
     `consumer_${what}`,
     `the group "${name}" would exceed its owner's share of ${what}: remove unused groups with proglog group delete, and delete the dead-letter topics that deleted groups have left behind`,

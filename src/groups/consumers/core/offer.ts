@@ -43,7 +43,7 @@ export interface Offered extends Leased {
   readonly records: readonly LeasedRecord[];
 }
 
-type Front = Extract<Found, { kind: "record" }>;
+type Head = Extract<Found, { kind: "record" }>;
 
 /**
  * The work of one group in one turn of the event loop. Lanes that are ready go first. A cursor advances
@@ -95,12 +95,12 @@ export class Offer implements Budget {
       const lane = role === "probes" ? group.probes.first : this.#nextLane();
       if (lane === undefined) break;
       this.steps -= limits.stepsPerLease;
-      const front = this.#frontOf(lane, poll);
-      if (front === undefined && lane.list === group.probes && this.isBusy) break;
-      if (front === undefined) continue;
-      if (offered.length > 0 && bytes + front.bytes > baseLimits.workRecordsBytesMax) break;
-      const records = [front.record];
-      bytes += front.bytes;
+      const head = this.#headOf(lane, poll);
+      if (head === undefined && lane.list === group.probes && this.isBusy) break;
+      if (head === undefined) continue;
+      if (offered.length > 0 && bytes + head.bytes > baseLimits.workRecordsBytesMax) break;
+      const records = [head.record];
+      bytes += head.bytes;
       const runMax = Math.min(poll.runRecords, recordsMax - count);
       if (role === "usual" && runMax > 1) {
         const bytesMax = baseLimits.workRecordsBytesMax - bytes;
@@ -241,7 +241,7 @@ export class Offer implements Budget {
   }
 
   /** The first record of a lane, if it can be leased now. Otherwise the lane moves to another list. */
-  #frontOf(lane: Lane, poll: Poll): Front | undefined {
+  #headOf(lane: Lane, poll: Poll): Head | undefined {
     if (parkIfTwinned(lane)) return undefined;
     const group = this.#group;
     const records = this.#recordsOf(lane.source);

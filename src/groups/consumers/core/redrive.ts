@@ -58,7 +58,7 @@ export function chooseLetters(
     settled: unionOf({ from: 0, to: lowest }, ...settledOf(group), ...redrive, ...discard),
     redriven: unionOf(...running, ...redrive),
   };
-  checkRoom(group, choice);
+  checkCapacity(group, choice);
   setChoice(group, choice);
   markDiscarded(dead.outcomes, discard);
   if (dead.lanes.size === 0) dead.cursor = choice.redriven[0]?.from ?? dead.cursor;
@@ -75,7 +75,7 @@ export function setChoice(group: Group, choice: Choice | undefined): void {
 }
 
 /** A change that merges all settled ranges is exempt from the quota, because that is how a user frees capacity. */
-function checkRoom(group: Group, choice: Choice): void {
+function checkCapacity(group: Group, choice: Choice): void {
   const { context, owner, name } = group;
   const more = rangesIn(choice) - rangesIn(group.choice);
   const isShort =

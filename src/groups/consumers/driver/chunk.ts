@@ -48,7 +48,7 @@ export class Chunk implements KeyRange {
   /** The positions of the records in `#bytes`. */
   readonly #starts: number[] = [];
   #bytes: Uint8Array = new Uint8Array(0);
-  #pieces: Uint8Array[] = [];
+  #parts: Uint8Array[] = [];
   #length = 0;
   /** The records that are too large to deliver, keyed by offset. They are not in `#bytes`. */
   #unfit: Map<number, Found> | undefined;
@@ -106,7 +106,7 @@ export class Chunk implements KeyRange {
       value: cursor.value(),
       headers: cursor.headers(),
     };
-    return { kind: "record", record, bytes: answerBytes(cursor) };
+    return { kind: "record", record, bytes: responseBytes(cursor) };
   }
 
   /** Takes records of a batch until this chunk is full. Returns whether it has reached the end of the batch. */
@@ -129,23 +129,23 @@ export class Chunk implements KeyRange {
         this.#terms.push(term);
         this.#starts.push(this.#length);
       }
-      if (answerBytes(cursor) <= answerLimitOf(cursor)) {
+      if (responseBytes(cursor) <= responseLimitOf(cursor)) {
         this.#length += end - start;
       } else {
-        this.#pieces.push(bytes.subarray(copyFrom, start));
+        this.#parts.push(bytes.subarray(copyFrom, start));
         copyFrom = end;
         this.#addUnfit(cursor, term);
       }
       start = end;
       this.to = offset + 1;
     }
-    this.#pieces.push(bytes.subarray(copyFrom, start));
+    this.#parts.push(bytes.subarray(copyFrom, start));
     return !hasMore;
   }
 
   seal(): this {
-    this.#bytes = concatBytes(this.#pieces);
-    this.#pieces = [];
+    this.#bytes = concatBytes(this.#parts);
+    this.#parts = [];
     return this;
   }
 
@@ -154,20 +154,20 @@ export class Chunk implements KeyRange {
     const key =
       keyEnd - keyStart > limits.unfitKeyBytesMax ? null : (cursor.key()?.slice() ?? null);
     const record: LeasedRecord = { offset, term, timestampMs, key, value: null, headers: [] };
-    const reason = `the record needs ${answerBytes(cursor)} bytes, and a worker can get at most ${answerLimitOf(cursor)}`;
+    const reason = `the record needs ${responseBytes(cursor)} bytes, and a worker can get at most ${responseLimitOf(cursor)}`;
     (this.#unfit ??= new Map()).set(offset, { kind: "unfit", record, reason });
     this.#unfitBytes += limits.chunkBytesMin + (key?.length ?? 0);
   }
 }
 
 /** The server decodes all headers of a record in one step, so only a record with few headers may be large. */
-function answerLimitOf({ headerCount }: RecordCursor): number {
+function responseLimitOf({ headerCount }: RecordCursor): number {
   return headerCount > 2 * baseLimits.recordHeadersMax
     ? baseLimits.workRecordsBytesMax
     : baseLimits.largeBatchBytesMax;
 }
 
-function answerBytes({ contentBytes, headerCount }: RecordCursor): number {
+function responseBytes({ contentBytes, headerCount }: RecordCursor): number {
   const overhead = consumerLimits.leasedRecordOverheadBytes;
   return contentBytes + overhead + headerCount * consumerLimits.leasedHeaderOverheadBytes;
 }

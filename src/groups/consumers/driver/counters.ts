@@ -5,17 +5,17 @@ import type { Group, Report } from "#groups/consumers/core";
 export class Counters {
   readonly #clock: Clock;
   /** A weak map, so that its size is bounded by the limit on groups. */
-  readonly #ofGroups = new WeakMap<Group, GroupCounters>();
+  readonly #byGroup = new WeakMap<Group, GroupCounters>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
   of(group: Group): GroupCounters {
-    let counters = this.#ofGroups.get(group);
+    let counters = this.#byGroup.get(group);
     if (counters === undefined) {
       counters = { sinceMs: Math.floor(this.#clock.now()), completedRecords: 0, failedAttempts: 0 };
-      this.#ofGroups.set(group, counters);
+      this.#byGroup.set(group, counters);
     }
     return counters;
   }
@@ -23,7 +23,7 @@ export class Counters {
   committed(reports: ReadonlyMap<Group, Report>): void {
     for (const [group, { done, failed, expired }] of reports) {
       const { sinceMs, completedRecords, failedAttempts } = this.of(group);
-      this.#ofGroups.set(group, {
+      this.#byGroup.set(group, {
         sinceMs,
         completedRecords: completedRecords + done,
         // Expiries count as failures, because a handler that crashes its worker cannot report one.

@@ -75,8 +75,8 @@ export class DeadTopics {
   /** Rejects if a new group could not write its dead letters. */
   async checkNew(group: Owned, signal: AbortSignal | undefined): Promise<void> {
     const topic = this.#topicOf(group);
-    const refusal = this.refusal(group);
-    if (refusal !== undefined) throw refusal;
+    const rejection = this.refusal(group);
+    if (rejection !== undefined) throw rejection;
     if (topic === undefined || relationOf(topic, group.topic) !== "unknown") return;
     if (this.#mayProduce(group)) return;
     // Only the topic's records show whether 0.3.0 has created it for an earlier group with this name.
@@ -110,8 +110,8 @@ export class DeadTopics {
     const { topics, changeTopic, clock } = this.#deps;
     const name = deadTopicOf(group);
     for (let attempt = 0; !this.isReady(group); attempt++) {
-      const refusal = this.refusal(group);
-      if (refusal !== undefined) throw refusal;
+      const rejection = this.refusal(group);
+      if (rejection !== undefined) throw rejection;
       if (attempt === limits.deadTopicAttemptsMax) {
         throw new ProglogError("UNAVAILABLE", `the topic "${name}" was deleted again: try again`);
       }

@@ -55,8 +55,8 @@ export class GoneFronts {
       // Only a read shows whether a compaction round has kept a record.
       const unsureTo = seen?.compactedTo === compactedTo ? 0 : compactedTo;
       for (const lane of source.lanes.values()) {
-        const { from, hasFront, lease } = lane;
-        if (!hasFront) continue;
+        const { from, hasFront: hasHead, lease } = lane;
+        if (!hasHead) continue;
         // Always check a lane with a leased run, because any of the run's records could be the next to fail.
         const isRun = lease !== undefined && lease.to > from + 1;
         if (isRun || from < Math.max(lowestOffset, unsureTo) || log.isErased(from))

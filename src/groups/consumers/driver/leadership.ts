@@ -215,7 +215,7 @@ export class Leadership {
       for (const { call } of round.answers) waiting.push(call);
     }
     const lags = new Map<Group, WorkerProgress>();
-    for (const answer of round.answers) settles.push(this.#settleOf(answer, lags));
+    for (const response of round.answers) settles.push(this.#settleOf(response, lags));
     const settle = (): void => {
       this.#unconfirmed.delete(waiting);
       for (const each of settles) each();
@@ -295,9 +295,9 @@ export class Leadership {
     };
   }
 
-  #settleOf(answer: Answer, lags: Map<Group, WorkerProgress>): () => void {
-    const { call, group, offered, repeated } = answer;
-    const startLeases = this.#holdLeases(answer);
+  #settleOf(response: Answer, lags: Map<Group, WorkerProgress>): () => void {
+    const { call, group, offered, repeated } = response;
+    const startLeases = this.#holdLeases(response);
     let progress: WorkerProgress = { lagRecords: 0 };
     if (group !== undefined) {
       progress = lags.get(group) ?? workerProgressOf(this.groups, group);
@@ -351,11 +351,11 @@ function statesLeases({ call, repeated }: Answer): boolean {
   return call.request.results.length > 0 || repeated !== undefined;
 }
 
-function extendedBy({ request, refused }: Call): string[] {
+function extendedBy({ request, refused: rejections }: Call): string[] {
   const tokens: string[] = [];
   for (const { outcome, lease } of request.results) if (outcome === "extend") tokens.push(lease);
-  if (refused.length === 0) return tokens;
-  const lost = new Set(refused.map(({ lease }) => lease));
+  if (rejections.length === 0) return tokens;
+  const lost = new Set(rejections.map(({ lease }) => lease));
   return tokens.filter((token) => !lost.has(token));
 }
 

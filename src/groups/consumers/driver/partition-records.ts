@@ -62,8 +62,8 @@ export class PartitionRecords implements SourceRecords {
 
   keysAt(offset: number, purpose: Purpose): Chunk | undefined {
     const { cache, readBytes } = this.#owner;
-    const isFront = purpose === "front" || purpose === "peek";
-    const bytes = isFront ? Math.min(readBytes, limits.frontReadBytes) : readBytes;
+    const isHead = purpose === "front" || purpose === "peek";
+    const bytes = isHead ? Math.min(readBytes, limits.frontReadBytes) : readBytes;
     const failure = this.#failureAt(offset, purpose);
     if (failure !== undefined) {
       this.#owner.onRead(failure.retryAtMs - this.#owner.clock.monotonic());

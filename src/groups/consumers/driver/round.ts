@@ -104,7 +104,7 @@ export class ConsumerRound {
     this.#steps = limits.roundStepsMax;
     // A call that must wait blocks only later calls from the same subject.
     const held = new Set<string>();
-    while (held.size < calls.subjectCount && this.#hasRoom()) {
+    while (held.size < calls.subjectCount && this.#hasCapacity()) {
       const call = calls.peek() as Call;
       const { subject } = call.caller;
       if (held.has(subject)) {
@@ -134,7 +134,7 @@ export class ConsumerRound {
       if (!queued.has(group)) groups.push(group.owner, group);
       queued.add(group);
     }
-    for (let group = groups.peek(); group !== undefined && this.#hasRoom(); group = groups.peek()) {
+    for (let group = groups.peek(); group !== undefined && this.#hasCapacity(); group = groups.peek()) {
       const used = this.#used;
       queued.delete(group);
       if (awake.delete(group)) this.#serve(group);
@@ -149,7 +149,7 @@ export class ConsumerRound {
     return steps / limits.quantumSteps + (bytes + attachedBytes) / limits.quantumEntryBytes;
   }
 
-  #hasRoom(): boolean {
+  #hasCapacity(): boolean {
     return this.#steps > 0 && this.#changes.hasRoom;
   }
 
@@ -166,7 +166,7 @@ export class ConsumerRound {
     for (; call.applied < results.length; call.applied++) {
       const result = results[call.applied] as WorkResult;
       if (group === undefined) call.refused.push(leaseLost(result, "unknown"));
-      else if (!this.#hasRoom() || !this.#apply(group, call, result)) return false;
+      else if (!this.#hasCapacity() || !this.#apply(group, call, result)) return false;
     }
     if (group === undefined) this.answers.push({ call, group, offered: [] });
     else this.#enter(group, call);
@@ -223,12 +223,12 @@ export class ConsumerRound {
     const error = placed instanceof ProglogError ? placed : undefined;
     const attachments = placed instanceof ProglogError ? undefined : placed;
     if (attachments !== undefined && !this.attachments.fit(attachments)) return false;
-    const { isFirstDone, refusal } = applyResult(group, result, call.poll.policy, error?.message);
+    const { isFirstDone, refusal: rejection } = applyResult(group, result, call.poll.policy, error?.message);
     if (isFirstDone && attachments !== undefined) this.attachments.add(attachments);
-    if (refusal === undefined) return true;
+    if (rejection === undefined) return true;
     // Creating an error with a stack trace costs as much CPU time as applying many results.
     this.#steps -= limits.stepsPerCall;
-    if (refusal !== "outputs") call.refused.push(leaseLost(result, refusal));
+    if (rejection !== "outputs") call.refused.push(leaseLost(result, rejection));
     else if (error !== undefined) call.refused.push({ lease, error });
     return true;
   }
@@ -238,7 +238,7 @@ export class ConsumerRound {
     const { poll } = call;
     this.#groups.noteCall(group, call);
     const earlier = polls.repeatedBy(group, call);
-    if (earlier !== undefined) this.#answerEmpty(earlier);
+    if (earlier !== undefined) this.#respondEmpty(earlier);
     const repeated = leasesOfRequest(group, poll);
     this.#steps -= consumerLimits.stepsPerLease * (repeated?.length ?? 0);
     if (repeated !== undefined || poll.maxLeases === 0) {
@@ -293,22 +293,22 @@ export class ConsumerRound {
   #endWaits(): void {
     const { polls, deps } = this.#groups;
     for (const group of this.#idle) {
-      for (const call of polls.withoutWait(group)) this.#answerEmpty(call);
+      for (const call of polls.withoutWait(group)) this.#respondEmpty(call);
     }
     for (const call of this.#arrived) {
       if (polls.groupOf(call) === undefined) continue;
       const { results, waitMs } = call.request;
-      if (results.length > 0) this.#answerEmpty(call);
+      if (results.length > 0) this.#respondEmpty(call);
       else polls.keep(call, call.arrivedAtMs + (waitMs || limits.pollGraceMs), deps.observer);
     }
     for (let steps = 0; steps < limits.roundStepsMax; steps += limits.stepsPerCall) {
       const call = polls.takeDue(this.#nowMs);
       if (call === undefined) return;
-      this.#answerEmpty(call);
+      this.#respondEmpty(call);
     }
   }
 
-  #answerEmpty(call: Call): void {
+  #respondEmpty(call: Call): void {
     const { polls } = this.#groups;
     this.answers.push({ call, group: polls.groupOf(call), offered: [] });
     polls.remove(call);

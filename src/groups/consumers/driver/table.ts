@@ -169,7 +169,7 @@ export class OperatorTable implements ConsumerTable {
         if (retryNow(lanes.pop() as Lane)) retried += 1;
       }
     };
-    const answer = await this.#change(request, (group) => {
+    const response = await this.#change(request, (group) => {
       if (retry !== undefined) lanes = [laneAt(group, retry)];
       if (retryAll) lanes = group.sources.flatMap((source) => [...source.lanes.values()]).reverse();
       const counts = this.#choose(group, request);
@@ -178,7 +178,7 @@ export class OperatorTable implements ConsumerTable {
       return { topic, paused: group.isPaused, ...counts };
     });
     while (lanes.length > 0) await this.#change(request, retrySome);
-    return { ...answer, retried };
+    return { ...response, retried };
   }
 
   async raiseLevel(): Promise<void> {
@@ -209,8 +209,8 @@ export class OperatorTable implements ConsumerTable {
   }
 
   #lettersOf(group: Group): PartitionReader | undefined {
-    const refusal = this.#groups.deadTopics.refusal(group);
-    if (refusal !== undefined) throw refusal;
+    const rejection = this.#groups.deadTopics.refusal(group);
+    if (rejection !== undefined) throw rejection;
     return lettersOf(this.#groups.deps.topics, group);
   }
 

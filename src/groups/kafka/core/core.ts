@@ -146,11 +146,11 @@ export class GroupCore {
         break;
       case "deleteOffsets":
         if (group.isKnown) deleteOffsets(group, event);
-        else this.#refuseUnknown(event);
+        else this.#rejectUnknown(event);
         break;
       case "delete":
         if (group.isKnown) this.#delete(event);
-        else this.#refuseUnknown(event);
+        else this.#rejectUnknown(event);
         break;
       case "tick":
         expire(group);
@@ -166,7 +166,7 @@ export class GroupCore {
     }
   }
 
-  #refuseUnknown(event: GroupRequest): void {
+  #rejectUnknown(event: GroupRequest): void {
     this.#group.reply(event.request, refusalOf(event, GROUP_ERROR.groupNotFound));
   }
 

@@ -23,7 +23,7 @@ export interface GroupsOptions {
 }
 
 /** Membership requests, which require a non-empty group id. Offsets can be stored under an empty id. */
-const OF_MEMBERS: ReadonlySet<GroupRequest["kind"]> = new Set([
+const MEMBER_REQUESTS: ReadonlySet<GroupRequest["kind"]> = new Set([
   "join",
   "sync",
   "heartbeat",
@@ -148,7 +148,7 @@ export class Groups {
    * if clients have identities; the driver has checked its permission by `useOf`.
    */
   handle(groupId: string, request: GroupRequest, nowMs: number, subject = ""): GroupsAction[] {
-    const errorCode = this.#refusalOf(groupId, request);
+    const errorCode = this.#rejectionOf(groupId, request);
     if (errorCode !== undefined) {
       return [{ kind: "reply", request: request.request, body: refusalOf(request, errorCode) }];
     }
@@ -241,13 +241,13 @@ export class Groups {
   }
 
   /** The error code if this server cannot coordinate yet, or if the group id is invalid. */
-  #refusalOf(groupId: string, { kind }: GroupRequest): number | undefined {
+  #rejectionOf(groupId: string, { kind }: GroupRequest): number | undefined {
     if (this.#standing === "follower") return GROUP_ERROR.notCoordinator;
     if (this.#standing === "loading") {
       // Heartbeats succeed, because some clients rejoin after any error, which would cause a needless rebalance.
       return kind === "heartbeat" ? GROUP_ERROR.none : GROUP_ERROR.coordinatorLoading;
     }
-    const isNameless = groupId === "" && OF_MEMBERS.has(kind);
+    const isNameless = groupId === "" && MEMBER_REQUESTS.has(kind);
     const isTooLong = groupId.length > limits.groupNameCharsMax;
     return isNameless || isTooLong ? GROUP_ERROR.invalidGroupId : undefined;
   }

@@ -17,17 +17,17 @@ const ID_PREFIX_CHARS_MAX = 200;
 
 /** JoinGroup. */
 export function join(group: GroupContext, event: JoinEvent): void {
-  const errorCode = refusalOfJoin(group, event);
-  if (errorCode !== undefined) refuse(group, event, errorCode);
+  const errorCode = rejectionOfJoin(group, event);
+  if (errorCode !== undefined) rejectJoin(group, event, errorCode);
   else if (event.memberId === "") joinWithoutId(group, event);
   else joinWithId(group, event);
 }
 
-function refuse(group: GroupContext, event: JoinEvent, errorCode: number): void {
+function rejectJoin(group: GroupContext, event: JoinEvent, errorCode: number): void {
   group.reply(event.request, joinError(errorCode, event.version, event.memberId));
 }
 
-function refusalOfJoin(group: GroupContext, event: JoinEvent): number | undefined {
+function rejectionOfJoin(group: GroupContext, event: JoinEvent): number | undefined {
   const { sessionTimeoutMs, memberId, protocolType, protocols } = event;
   const { groupNameCharsMax } = limits;
   const { sessionMs } = group.host;
@@ -66,10 +66,10 @@ function isFull(group: GroupContext, event: JoinEvent): boolean {
 function joinWithoutId(group: GroupContext, event: JoinEvent): void {
   const { instanceId, clientId, uuid, version, request } = event;
   const id = `${instanceId ?? clientId.slice(0, ID_PREFIX_CHARS_MAX)}-${uuid}`;
-  const formerId = instanceId === null ? undefined : group.members.idOf(instanceId);
-  const former = formerId === undefined ? undefined : group.members.get(formerId);
-  if (former !== undefined) {
-    replace(group, former, id, event);
+  const previousId = instanceId === null ? undefined : group.members.idOf(instanceId);
+  const previous = previousId === undefined ? undefined : group.members.get(previousId);
+  if (previous !== undefined) {
+    replace(group, previous, id, event);
   } else if (instanceId === null && version >= ID_REQUIRED_SINCE) {
     // The client joins again with this id, so a lost response leaves no orphaned member in the group.
     const pending = { kind: "pending", id } as const;
@@ -89,7 +89,7 @@ function joinWithId(group: GroupContext, event: JoinEvent): void {
     return;
   }
   const member = group.senderOf(event);
-  if (typeof member === "number") refuse(group, event, member);
+  if (typeof member === "number") rejectJoin(group, event, member);
   else joinAgain(group, member, event);
 }
 
@@ -143,18 +143,18 @@ function update(group: GroupContext, member: Member, event: JoinEvent): void {
  * A static member has restarted (KIP-345): the new id replaces the old one, takes over its assignment, and the previous
  * id is rejected from now on.
  */
-function replace(group: GroupContext, former: Member, id: string, event: JoinEvent): void {
-  refuseParked(group, former, GROUP_ERROR.fencedInstance);
-  group.members.remove(former);
-  group.deadlines.delete(former);
+function replace(group: GroupContext, previous: Member, id: string, event: JoinEvent): void {
+  refuseParked(group, previous, GROUP_ERROR.fencedInstance);
+  group.members.remove(previous);
+  group.deadlines.delete(previous);
   const { clientId, clientHost, request, version } = event;
-  const member: Member = { ...former, id, clientId, clientHost, ...settingsOf(event) };
+  const member: Member = { ...previous, id, clientId, clientHost, ...settingsOf(event) };
   member.parked = { kind: "join", request, version };
   group.members.add(member);
-  if (group.leader === former.id) group.leader = id;
+  if (group.leader === previous.id) group.leader = id;
   if (member.isNew) group.deadlines.set(member, group.nowMs + limits.groupNewMemberMs);
   if (group.state === "stable" && group.members.vote() === group.protocol) {
-    group.replacements.push({ member, formerId: former.id, request });
+    group.replacements.push({ member, formerId: previous.id, request });
     storeReplacements(group);
   } else {
     rebalance(group);
@@ -182,7 +182,7 @@ export function endReplacements(
 
 function endReplacement(
   group: GroupContext,
-  { member, formerId, request }: Replacement,
+  { member, formerId: previousId, request }: Replacement,
   isCommitted: boolean,
 ): void {
   const { parked } = member;
@@ -190,7 +190,7 @@ function endReplacement(
   if (!isWaiting || group.state !== "stable") return;
   if (isCommitted) {
     group.release(member);
-    group.reply(request, rejoined(group, member, formerId, parked.version));
+    group.reply(request, rejoined(group, member, previousId, parked.version));
   } else {
     refuseParked(group, member, GROUP_ERROR.notCoordinator);
   }

@@ -22,11 +22,11 @@ const TRANSACTIONAL_NOT_FOUND_SINCE = 6;
 
 /** OffsetCommit. Partitions of unknown topics are rejected, and the others are stored. */
 export function commit(group: GroupContext, event: CommitEvent): void {
-  const refusal = refusalOfCommit(group, event);
+  const rejection = rejectionOfCommit(group, event);
   const errorCodes = event.offsets.map((offset) => {
     // The topic is checked before the group.
     if (offset.topicId === undefined) return GROUP_ERROR.unknownTopicOrPartition;
-    return refusal ?? refusalOfOffset(offset);
+    return rejection ?? rejectionOfOffset(offset);
   });
   const changes = accepted(event.offsets, errorCodes).map(changeOf);
   const waiting: WaitingOffsets = { kind: "commit", request: event.request, errorCodes };
@@ -96,7 +96,7 @@ export function refuse(group: GroupContext, waiting: WaitingOffsets, errorCode: 
   group.reply(waiting.request, offsetsReply(waiting.kind, errorCodes));
 }
 
-function refusalOfCommit(group: GroupContext, event: CommitEvent): number | undefined {
+function rejectionOfCommit(group: GroupContext, event: CommitEvent): number | undefined {
   const isMember = event.generationId >= 0;
   if (!isMember && !group.hasMembers) return undefined;
   const { isTransactional = false } = event;
@@ -121,7 +121,7 @@ function refusalOfCommit(group: GroupContext, event: CommitEvent): number | unde
   return group.state === "completing" ? GROUP_ERROR.rebalanceInProgress : undefined;
 }
 
-function refusalOfOffset({ metadata }: CommittedPartition): number {
+function rejectionOfOffset({ metadata }: CommittedPartition): number {
   const bytes = metadata === null ? 0 : textFieldBytes(metadata) - textFieldBytes("");
   return bytes > limits.groupOffsetTextBytesMax ? GROUP_ERROR.offsetTextTooLarge : GROUP_ERROR.none;
 }

@@ -26,7 +26,7 @@ export interface GroupsUsage {
 }
 
 /** The fraction of an owner's share that other subjects' requests to its groups can fill. */
-const OF_OTHERS = 1 / 2;
+const NON_OWNER_RATIO_MAX = 1 / 2;
 
 /**
  * Decides whether a group may grow. A group counts against its owner, and a subject's share is a fixed fraction of the
@@ -37,53 +37,53 @@ const OF_OTHERS = 1 / 2;
  */
 export class GroupQuota {
   readonly #table: GroupTable;
-  readonly #onRefused: OnRefused | undefined;
+  readonly #onRejected: OnRefused | undefined;
   /** The memory for groups with members or requests. */
   readonly held: UsageBySubject = new UsageBySubject();
   /** The growth of the table by entries that are not committed yet. */
   readonly reserved: UsageBySubject = new UsageBySubject();
 
-  constructor(table: GroupTable, onRefused?: OnRefused) {
-    this.#onRefused = onRefused;
+  constructor(table: GroupTable, onRejected?: OnRefused) {
+    this.#onRejected = onRejected;
     this.#table = table;
   }
 
   get usage(): GroupsUsage {
     const stored = this.#table.bytesByOwner.largest ?? "";
     const holding = this.held.largest ?? "";
-    const ofTable = this.#storedRatio(stored, "members", 0);
-    const ofMemory = this.#heldRatio(holding, 0);
+    const tableRatio = this.#storedRatio(stored, "members", 0);
+    const memoryRatio = this.#heldRatio(holding, 0);
     return {
-      subject: ofMemory > ofTable ? holding : stored,
+      subject: memoryRatio > tableRatio ? holding : stored,
       offsetsRatio: this.#storedRatio(stored, "offsets", 0),
-      membersRatio: Math.max(ofTable, ofMemory),
+      membersRatio: Math.max(tableRatio, memoryRatio),
     };
   }
 
   /** Like `fits`, but also reports a rejection. */
   admits(asking: Asking, growth: Growth, bytes: number): boolean {
     if (this.fits(asking, growth, bytes)) return true;
-    this.#onRefused?.(growth === "offsets" ? "group_offsets" : "group_members", asking.owner);
+    this.#onRejected?.(growth === "offsets" ? "group_offsets" : "group_members", asking.owner);
     return false;
   }
 
   /** Whether a size is within a per-group limit. Reports a rejection if it is not. */
   admitsSize({ owner }: Asking, size: number, sizeMax: number): boolean {
-    if (size > sizeMax) this.#onRefused?.("group_size", owner);
+    if (size > sizeMax) this.#onRejected?.("group_size", owner);
     return size <= sizeMax;
   }
 
   /** Like `admits`, for memory that has no counterpart in the table yet. */
   admitsHeld({ owner }: Asking, bytes: number): boolean {
     if (bytes <= 0 || this.#heldRatio(owner, bytes) <= 1) return true;
-    this.#onRefused?.("group_members", owner);
+    this.#onRejected?.("group_members", owner);
     return false;
   }
 
   /** Whether the group may grow by these bytes. A change that needs no further bytes always fits. */
   fits({ owner, subject }: Asking, growth: Growth, bytes: number): boolean {
     if (bytes <= 0) return true;
-    const ratioMax = subject === owner || subject === "" || owner === "" ? 1 : OF_OTHERS;
+    const ratioMax = subject === owner || subject === "" || owner === "" ? 1 : NON_OWNER_RATIO_MAX;
     if (growth === "members") {
       return (
         Math.max(this.#storedRatio(owner, growth, bytes), this.#heldRatio(owner, bytes)) <= ratioMax
@@ -100,18 +100,18 @@ export class GroupQuota {
    */
   suggestsTakeover({ owner, subject }: Asking, bytes: number): boolean {
     return (
-      this.#storedRatio(owner, "offsets", 0) >= OF_OTHERS &&
-      this.#storedRatio(subject, "offsets", bytes) < OF_OTHERS
+      this.#storedRatio(owner, "offsets", 0) >= NON_OWNER_RATIO_MAX &&
+      this.#storedRatio(subject, "offsets", bytes) < NON_OWNER_RATIO_MAX
     );
   }
 
   #storedRatio(subject: string, growth: Growth, bytes: number): number {
     const { bytesByOwner } = this.#table;
     const used = bytesByOwner.of(subject) + this.reserved.of(subject);
-    const ofOthers = bytesByOwner.total + this.reserved.total - used;
+    const usedByOthers = bytesByOwner.total + this.reserved.total - used;
     return shareRatio(
       used + bytes,
-      limits.groupTableBytesMax - ofOthers,
+      limits.groupTableBytesMax - usedByOthers,
       limits.groupSharesOfFree[growth],
     );
   }

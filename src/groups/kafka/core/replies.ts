@@ -45,14 +45,14 @@ export function joined(group: GroupContext, member: Member): JoinReply {
 export function rejoined(
   group: GroupContext,
   member: Member,
-  formerId: string,
+  previousId: string,
   version: number,
 ): JoinReply {
   const reply = joined(group, member);
   if (group.leader !== member.id) return reply;
   return version >= SKIP_ASSIGNMENT_SINCE
     ? { ...reply, skipAssignment: true }
-    : { ...reply, leader: formerId, members: [] };
+    : { ...reply, leader: previousId, members: [] };
 }
 
 /** Responds to a member's parked request with an error. */

@@ -11,10 +11,10 @@ import { storeGroup } from "./storing.ts";
 /** Heartbeat. The client joins again when it learns of a rebalance. */
 export function heartbeat(group: GroupContext, event: HeartbeatEvent): void {
   const member = senderOf(group, event);
-  const refusal = typeof member === "number" ? member : GROUP_ERROR.none;
+  const rejection = typeof member === "number" ? member : GROUP_ERROR.none;
   if (typeof member !== "number") group.renew(member);
-  const isPreparing = group.state === "preparing" && refusal === GROUP_ERROR.none;
-  const errorCode = isPreparing ? GROUP_ERROR.rebalanceInProgress : refusal;
+  const isPreparing = group.state === "preparing" && rejection === GROUP_ERROR.none;
+  const errorCode = isPreparing ? GROUP_ERROR.rebalanceInProgress : rejection;
   group.reply(event.request, { kind: "heartbeat", errorCode });
 }
 

@@ -54,7 +54,7 @@ export class ConsumerNames {
   refusal(name: string, subject: string): number | undefined {
     if (!this.isLoaded) return GROUP_ERROR.coordinatorLoading;
     if (this.#topicsOf(name).length === 0) return undefined;
-    this.#logRefusal(name, subject);
+    this.#logRejection(name, subject);
     return GROUP_ERROR.invalidGroupId;
   }
 
@@ -97,7 +97,7 @@ export class ConsumerNames {
   }
 
   /** Logging is rate-limited, because some clients retry forever. */
-  #logRefusal(group: string, subject: string): void {
+  #logRejection(group: string, subject: string): void {
     const nowMs = this.#options.clock.monotonic();
     if (nowMs - this.#loggedSinceMs >= limits.groupRefusalLogEveryMs) {
       this.#logged.clear();

@@ -36,7 +36,7 @@ export class GroupService {
   }
 
   /** Rejects with `NOT_LEADER` if this server does not lead. */
-  async use<Answer>(work: (groups: LoadedGroups) => Promise<Answer>): Promise<Answer> {
+  async use<Result>(work: (groups: LoadedGroups) => Promise<Result>): Promise<Result> {
     if (this.#running !== undefined) return work(await loaded(this.#running));
     const borrowed = (this.#borrowed ??= { coordinator: this.#open(), users: 0 });
     borrowed.users += 1;

@@ -26,10 +26,10 @@ export class PatternMatches {
   /** Matches only topics that Metadata lists and the client may consume. Rejects like `compileNamePattern`. */
   async of(pattern: string, subject: string, access: CallAccess | undefined): Promise<string[]> {
     const matches = await this.#matches(pattern, subject);
-    const ofDefault = this.#topics.partition({ topic: DEFAULT_TOPIC, partition: 0 });
+    const defaultPartition = this.#topics.partition({ topic: DEFAULT_TOPIC, partition: 0 });
     const names: string[] = [];
     for (const [at, name] of matches.entries()) {
-      const isListed = name !== DEFAULT_TOPIC || (ofDefault?.highWatermark ?? 0) > 0;
+      const isListed = name !== DEFAULT_TOPIC || (defaultPartition?.highWatermark ?? 0) > 0;
       if (isListed && access?.allows(name) !== false) names.push(name);
       if ((at + 1) % baseLimits.policyDecisionsPerTurn === 0) await nextTurn();
     }

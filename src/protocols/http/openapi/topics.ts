@@ -66,7 +66,7 @@ const WARNINGS = {
   },
 };
 
-function answerWith(required: Json, optional: Json = {}): Json {
+function responseWith(required: Json, optional: Json = {}): Json {
   const properties = { ...required, ...optional };
   const schema = { type: "object", required: Object.keys(required), properties };
   return { "application/json": { schema } };
@@ -92,7 +92,7 @@ const createTopic = operation("createTopic", {
   summary: "Create a topic",
   parameters: NAME,
   requestBody: { required: false, content: json("TopicCreation") },
-  content: answerWith(
+  content: responseWith(
     {
       topic: described("The topic name.", { type: "string" }),
       created: described("False if `if_missing` was set and the topic already existed.", {
@@ -118,7 +118,7 @@ const changeTopic = operation("changeTopic", {
   summary: "Add partitions to a topic, or change some of its settings",
   parameters: NAME,
   requestBody: { required: true, content: json("TopicChange") },
-  content: answerWith(
+  content: responseWith(
     { changed: described("The name of the changed topic.", { type: "string" }) },
     WARNINGS,
   ),

@@ -142,8 +142,8 @@ export class PartitionRead {
   /** Whether the partition has more records, and its byte limit leaves space for them. */
   get hasMore(): boolean {
     if (this.#log === undefined || this.#isOver || this.cold !== undefined) return false;
-    const hasRoom = this.#bytes === 0 || this.#bytes < this.#bytesMax;
-    if (!hasRoom) return false;
+    const hasCapacity = this.#bytes === 0 || this.#bytes < this.#bytesMax;
+    if (!hasCapacity) return false;
     return !this.#isAtEnd;
   }
 

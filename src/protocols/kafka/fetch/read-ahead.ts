@@ -181,12 +181,12 @@ export class ReadAhead {
     for (const range of this.#waiting) {
       // A second large batch would be read only to find that it does not fit.
       const isBlocked = this.#hasLargeBatches && this.#bytes > 0;
-      const hasRoom = !isBlocked && this.#hasRoomFor(reserved + reservedBytesOf(range));
+      const hasCapacity = !isBlocked && this.#hasCapacityFor(reserved + reservedBytesOf(range));
       const [first] = ranges;
-      const mayJoin = hasRoom && !this.#hasLargeBatches && range.log.topicId === first?.log.topicId;
+      const mayJoin = hasCapacity && !this.#hasLargeBatches && range.log.topicId === first?.log.topicId;
       if (first !== undefined && !mayJoin) break;
       this.#waiting.delete(range);
-      if (!hasRoom) {
+      if (!hasCapacity) {
         range.state = "noted";
         continue;
       }
@@ -212,13 +212,13 @@ export class ReadAhead {
     const batches =
       keptBytesOf(read) > 2 * reserved ? read.map((batch) => new Uint8Array(batch)) : read;
     const bytes = keptBytesOf(batches);
-    if (!this.#hasRoomFor(bytes)) return;
+    if (!this.#hasCapacityFor(bytes)) return;
     range.batches = batches;
     range.bytes = bytes;
     this.#hold(bytes);
   }
 
-  #hasRoomFor(bytes: number): boolean {
+  #hasCapacityFor(bytes: number): boolean {
     return this.#bytes + bytes <= limits.kafkaAheadBytesMax && this.#memory.maySpare(bytes);
   }
 

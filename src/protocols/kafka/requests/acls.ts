@@ -22,14 +22,14 @@ const CLUSTER = "kafka-cluster";
  * The Kafka topic operations that each ACL action allows. `administer` is not Kafka's `ALL`, which includes reading and
  * writing.
  */
-const OF_TOPICS: ReadonlyMap<string, readonly number[]> = new Map<string, number[]>([
+const TOPIC_OPERATIONS: ReadonlyMap<string, readonly number[]> = new Map<string, number[]>([
   ["produce", [OPERATION.write]],
   ["consume", [OPERATION.read]],
   ["monitor", [OPERATION.describe, OPERATION.describeConfigs]],
   ["administer", [OPERATION.create, OPERATION.delete, OPERATION.alter, OPERATION.alterConfigs]],
 ]);
 /** In Kafka, `clusterAction` lets a client copy all partitions. */
-const OF_CLUSTER: ReadonlyMap<string, number> = new Map([
+const CLUSTER_OPERATIONS: ReadonlyMap<string, number> = new Map([
   ["monitor", OPERATION.describe],
   ["administer", OPERATION.alter],
   ["backup", OPERATION.clusterAction],
@@ -98,12 +98,12 @@ function bindingsOf([subject = "", object = "", action = ""]: readonly string[])
     };
   };
   const onTopic = (name: string): Binding[] =>
-    (OF_TOPICS.get(action) ?? []).map((operation) => bind(RESOURCE.topic, name, operation));
-  const ofCluster = OF_CLUSTER.get(action);
-  if (ofCluster === undefined || (object !== WILDCARD && object !== DEFAULT_TOPIC))
+    (TOPIC_OPERATIONS.get(action) ?? []).map((operation) => bind(RESOURCE.topic, name, operation));
+  const clusterOperation = CLUSTER_OPERATIONS.get(action);
+  if (clusterOperation === undefined || (object !== WILDCARD && object !== DEFAULT_TOPIC))
     return onTopic(object);
   // A cluster operator is also an operator of all topics.
-  return [bind(RESOURCE.cluster, CLUSTER, ofCluster), ...onTopic(WILDCARD)];
+  return [bind(RESOURCE.cluster, CLUSTER, clusterOperation), ...onTopic(WILDCARD)];
 }
 
 function matches(filter: Filter, binding: Binding): boolean {

@@ -23,7 +23,7 @@ export const OPERATION = {
 
 type Requests = Partial<Record<keyof typeof OPERATION, KafkaApiName>>;
 
-const OF_TOPICS: Requests = {
+const TOPIC_REQUESTS: Requests = {
   read: "Fetch",
   write: "Produce",
   create: "CreateTopics",
@@ -35,7 +35,7 @@ const OF_TOPICS: Requests = {
 };
 
 /** Groups have no settings here, so `describeConfigs` and `alterConfigs` follow `describe` and `delete`. */
-const OF_GROUPS: Requests = {
+const GROUP_REQUESTS: Requests = {
   read: "JoinGroup",
   delete: "DeleteGroups",
   describe: "DescribeGroups",
@@ -44,14 +44,14 @@ const OF_GROUPS: Requests = {
 };
 
 /** Cluster operations that are allowed if the client has the permission for at least one topic. */
-const OF_CLUSTER_USERS: Requests = {
+const CLUSTER_USER_REQUESTS: Requests = {
   describe: "DescribeCluster",
   describeConfigs: "DescribeConfigs",
   idempotentWrite: "InitProducerId",
 };
 
 /** Cluster operations that need the permission for the topic `default`, which stands for the whole cluster. */
-const OF_CLUSTER_OPERATORS: Requests = {
+const CLUSTER_OPERATOR_REQUESTS: Requests = {
   create: "CreateTopics",
   alter: "AlterConfigs",
   clusterAction: "AlterConfigs",
@@ -69,13 +69,13 @@ interface Check {
  * Returns a function that computes a topic's operation bits. Logs no denials, because the client has attempted nothing.
  */
 export function topicOperations(call: KafkaCall): (topic: string) => number {
-  const checks = checksOf(OF_TOPICS, call);
+  const checks = checksOf(TOPIC_REQUESTS, call);
   return (topic) => allowedBits(checks, (access) => access.allows(topic));
 }
 
 export async function groupOperations(groupId: string, call: KafkaCall): Promise<number> {
   let allowed = 0;
-  for (const { access, bits } of checksOf(OF_GROUPS, call)) {
+  for (const { access, bits } of checksOf(GROUP_REQUESTS, call)) {
     if (await call.coordinator.allows(groupId, access)) allowed |= bits;
   }
   return allowed;
@@ -83,8 +83,8 @@ export async function groupOperations(groupId: string, call: KafkaCall): Promise
 
 export function clusterOperations(call: KafkaCall): number {
   return (
-    allowedBits(checksOf(OF_CLUSTER_USERS, call), (access) => access.allowsSomething) |
-    allowedBits(checksOf(OF_CLUSTER_OPERATORS, call), (access) => access.allows(DEFAULT_TOPIC))
+    allowedBits(checksOf(CLUSTER_USER_REQUESTS, call), (access) => access.allowsSomething) |
+    allowedBits(checksOf(CLUSTER_OPERATOR_REQUESTS, call), (access) => access.allows(DEFAULT_TOPIC))
   );
 }
 

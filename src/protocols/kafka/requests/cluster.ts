@@ -19,17 +19,17 @@ export async function describeCluster(
   { includeClusterAuthorizedOperations, endpointType }: RequestOf<typeof DESCRIBE_CLUSTER>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DESCRIBE_CLUSTER>> {
-  const refuse = (errorCode: number, errorMessage: string): ResponseOf<typeof DESCRIBE_CLUSTER> => {
+  const reject = (errorCode: number, errorMessage: string): ResponseOf<typeof DESCRIBE_CLUSTER> => {
     return { errorCode, errorMessage, clusterId: "", brokers: [] };
   };
   if (!call.isAllowedSomewhere) {
-    return refuse(KAFKA_ERROR.clusterDenied, "the client may not use any topic");
+    return reject(KAFKA_ERROR.clusterDenied, "the client may not use any topic");
   }
   if (endpointType === ENDPOINT.controllers) {
-    return refuse(KAFKA_ERROR.mismatchedEndpointType, "this is a broker, not a controller");
+    return reject(KAFKA_ERROR.mismatchedEndpointType, "this is a broker, not a controller");
   }
   if (endpointType !== ENDPOINT.brokers) {
-    return refuse(KAFKA_ERROR.unsupportedEndpointType, `unknown endpoint type ${endpointType}`);
+    return reject(KAFKA_ERROR.unsupportedEndpointType, `unknown endpoint type ${endpointType}`);
   }
   const { clusterId, live } = await call.currentBrokers();
   return {
@@ -108,12 +108,12 @@ export async function electLeaders(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof ELECT_LEADERS>> {
   const denial = call.isAllowedSomewhere ? undefined : KAFKA_ERROR.clusterDenied;
-  const ofKnown =
+  const knownPartitionCode =
     call.brokers.leaderId === -1 ? KAFKA_ERROR.leaderNotAvailable : KAFKA_ERROR.electionNotNeeded;
   // A request for all partitions gets an empty list, because partitions that need no election are omitted.
   const topics = await answerPartitions(call, topicPartitions ?? [], (partitionId, { topic }) => ({
     partitionId,
-    errorCode: denial ?? partitionError(call, topic, partitionId) ?? ofKnown,
+    errorCode: denial ?? partitionError(call, topic, partitionId) ?? knownPartitionCode,
   }));
   return {
     errorCode: denial ?? KAFKA_ERROR.none,

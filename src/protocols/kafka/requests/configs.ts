@@ -52,7 +52,7 @@ export async function describeConfigs(
   const asked = withoutRepeats(resources, nameOf);
   const results = await answerEach(call, asked, (each): Result => {
     const { resourceType, resourceName, configurationKeys } = each;
-    const refuse = (errorCode: number, errorMessage: string): Result => ({
+    const reject = (errorCode: number, errorMessage: string): Result => ({
       resourceType,
       resourceName,
       errorCode,
@@ -60,7 +60,7 @@ export async function describeConfigs(
       configs: [],
     });
     const keys = new Set(configurationKeys);
-    const answer = (configs: readonly Config[]): Result => {
+    const respond = (configs: readonly Config[]): Result => {
       const wanted = configs.filter(({ name }) => keys.size === 0 || keys.has(name));
       return {
         resourceType,
@@ -70,35 +70,35 @@ export async function describeConfigs(
       };
     };
     if (!KINDS.has(resourceType)) {
-      return refuse(KAFKA_ERROR.invalidRequest, `unknown resource type ${resourceType}`);
+      return reject(KAFKA_ERROR.invalidRequest, `unknown resource type ${resourceType}`);
     }
     if (resourceType !== RESOURCE.topic) {
       if (!call.isAllowedSomewhere)
-        return refuse(KAFKA_ERROR.clusterDenied, "the client may not use any topic");
+        return reject(KAFKA_ERROR.clusterDenied, "the client may not use any topic");
       // An empty broker name asks for the cluster-wide dynamic settings, of which there are none.
-      if (resourceType !== RESOURCE.broker || resourceName === "") return answer([]);
-      if (resourceName === own) return answer(brokerConfigs(call, votersCount));
-      return refuse(KAFKA_ERROR.invalidRequest, `this is server ${own}, not "${resourceName}"`);
+      if (resourceType !== RESOURCE.broker || resourceName === "") return respond([]);
+      if (resourceName === own) return respond(brokerConfigs(call, votersCount));
+      return reject(KAFKA_ERROR.invalidRequest, `this is server ${own}, not "${resourceName}"`);
     }
     if (!isAllowed(access, resourceName)) {
-      return refuse(KAFKA_ERROR.topicDenied, "the client may not use this topic");
+      return reject(KAFKA_ERROR.topicDenied, "the client may not use this topic");
     }
     if (!isTopicName(resourceName)) {
-      return refuse(KAFKA_ERROR.invalidTopic, "the topic name is invalid");
+      return reject(KAFKA_ERROR.invalidTopic, "the topic name is invalid");
     }
     const topic = call.topics.named(resourceName);
     if (topic === undefined) {
-      return refuse(KAFKA_ERROR.unknownTopicOrPartition, "there is no such topic");
+      return reject(KAFKA_ERROR.unknownTopicOrPartition, "there is no such topic");
     }
     if (shown.isFull) {
       const text = `a response is limited to ${ANSWER_ELEMENTS_MAX} settings: request fewer topics at a time`;
-      return refuse(KAFKA_ERROR.policyViolation, text);
+      return reject(KAFKA_ERROR.policyViolation, text);
     }
     const configs = topicConfigs(
       { ...topic.settings, ...shownExpiry(topic.settings) },
       votersCount,
     );
-    return answer(
+    return respond(
       includeSynonyms ? configs : configs.map((one) => Object.assign({}, one, { synonyms: [] })),
     );
   });

@@ -43,11 +43,11 @@ export async function describeTransactions(
 ): Promise<ResponseOf<typeof DESCRIBE_TRANSACTIONS>> {
   const maySee = viewOf(call);
   const transactionStates = await answerEach(call, new Set(transactionalIds), (transactionalId) => {
-    const refuse = (errorCode: number): Described => ({ errorCode, transactionalId });
+    const reject = (errorCode: number): Described => ({ errorCode, transactionalId });
     const info = call.services.transactions.describe(transactionalId);
-    if (!maySee(info)) return refuse(KAFKA_ERROR.transactionalIdDenied);
-    if (!call.topics.isLeading) return refuse(KAFKA_ERROR.notCoordinator);
-    return info === undefined ? refuse(KAFKA_ERROR.unknownTransactionalId) : described(info, call);
+    if (!maySee(info)) return reject(KAFKA_ERROR.transactionalIdDenied);
+    if (!call.topics.isLeading) return reject(KAFKA_ERROR.notCoordinator);
+    return info === undefined ? reject(KAFKA_ERROR.unknownTransactionalId) : described(info, call);
   });
   return { transactionStates };
 }

@@ -29,28 +29,28 @@ export function checkElementCount<List>(
  * Maps the elements to their results, in order. A request can have 400,000 elements, so only
  * `limits.kafkaElementsPerTurn` start in one event loop turn, and the next group starts when they have finished.
  */
-export async function answerEach<Element, Answer>(
+export async function answerEach<Element, Result>(
   call: Pick<KafkaCall, "subject">,
   elements: Iterable<Element>,
-  answer: (element: Element) => Answer | Promise<Answer>,
-): Promise<Answer[]> {
-  const answers: Answer[] = [];
-  let begun: (Answer | Promise<Answer>)[] = [];
+  resultOf: (element: Element) => Result | Promise<Result>,
+): Promise<Result[]> {
+  const results: Result[] = [];
+  let begun: (Result | Promise<Result>)[] = [];
   for (const element of elements) {
     if (begun.length === limits.kafkaElementsPerTurn) {
-      answers.push(...(await settled(begun)));
+      results.push(...(await settled(begun)));
       begun = [];
       await ownTurn(call.subject);
     }
-    begun.push(answer(element));
+    begun.push(resultOf(element));
   }
-  answers.push(...(await settled(begun)));
-  return answers;
+  results.push(...(await settled(begun)));
+  return results;
 }
 
 /** Avoids `Promise.all` if all results are synchronous, because it creates a promise for every element. */
-function settled<Answer>(begun: (Answer | Promise<Answer>)[]): Answer[] | Promise<Answer[]> {
-  return begun.some((each) => each instanceof Promise) ? Promise.all(begun) : (begun as Answer[]);
+function settled<Result>(begun: (Result | Promise<Result>)[]): Result[] | Promise<Result[]> {
+  return begun.some((each) => each instanceof Promise) ? Promise.all(begun) : (begun as Result[]);
 }
 
 /** Sums a number over the elements, and yields to the event loop as often as `answerEach`. */
@@ -73,19 +73,19 @@ interface Partitioned {
 }
 
 /** Like `answerEach`, for all partitions of several topics. */
-export async function answerPartitions<Topic extends Partitioned, Answer>(
+export async function answerPartitions<Topic extends Partitioned, Result>(
   call: Pick<KafkaCall, "subject">,
   topics: readonly Topic[],
-  answer: (partition: Topic["partitions"][number], topic: Topic) => Answer | Promise<Answer>,
-): Promise<(Omit<Topic, "partitions"> & { readonly partitions: Answer[] })[]> {
-  const answers = await answerEach(call, pairsOf(topics), ([partition, topic]) =>
-    answer(partition, topic),
+  resultOf: (partition: Topic["partitions"][number], topic: Topic) => Result | Promise<Result>,
+): Promise<(Omit<Topic, "partitions"> & { readonly partitions: Result[] })[]> {
+  const results = await answerEach(call, pairsOf(topics), ([partition, topic]) =>
+    resultOf(partition, topic),
   );
   let at = 0;
   return topics.map((topic) => {
     const from = at;
     at += topic.partitions.length;
-    return Object.assign({}, topic, { partitions: answers.slice(from, at) });
+    return Object.assign({}, topic, { partitions: results.slice(from, at) });
   });
 }
 

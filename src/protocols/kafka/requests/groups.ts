@@ -66,7 +66,7 @@ interface Found extends Broker {
 }
 
 function coordinatorOf(keyType: number, call: KafkaCall): Found {
-  const refuse = (errorCode: number, errorMessage: string): Found => ({
+  const reject = (errorCode: number, errorMessage: string): Found => ({
     errorCode,
     errorMessage,
     nodeId: -1,
@@ -76,11 +76,11 @@ function coordinatorOf(keyType: number, call: KafkaCall): Found {
   if (keyType === TRANSACTION) {
     const isDenied =
       !call.mayUseCluster("monitor") && call.access("EndTxn")?.refusalAtStart() !== undefined;
-    if (isDenied) return refuse(KAFKA_ERROR.transactionalIdDenied, "the client may not produce");
+    if (isDenied) return reject(KAFKA_ERROR.transactionalIdDenied, "the client may not produce");
   } else if (keyType !== GROUP) {
-    return refuse(KAFKA_ERROR.invalidRequest, `unknown coordinator key type ${keyType}`);
+    return reject(KAFKA_ERROR.invalidRequest, `unknown coordinator key type ${keyType}`);
   } else if (!call.isAllowedSomewhere) {
-    return refuse(KAFKA_ERROR.groupDenied, "the client may not consume");
+    return reject(KAFKA_ERROR.groupDenied, "the client may not consume");
   }
   const { live, leaderId } = call.brokers;
   const leader = live.find(({ nodeId }) => nodeId === leaderId);
@@ -88,7 +88,7 @@ function coordinatorOf(keyType: number, call: KafkaCall): Found {
     const reason = call.topics.servers().servers.some(({ isLeader }) => isLeader)
       ? "the leader advertises no address for this listener: check that the listener is configured on all servers"
       : "the cluster has no leader at the moment";
-    return refuse(KAFKA_ERROR.coordinatorNotAvailable, reason);
+    return reject(KAFKA_ERROR.coordinatorNotAvailable, reason);
   }
   return { errorCode: KAFKA_ERROR.none, errorMessage: null, ...leader };
 }
@@ -274,14 +274,14 @@ export async function offsetFetch(
     const commits =
       errorCode === KAFKA_ERROR.none ? call.coordinator.commitsOf(each.groupId) : undefined;
     if (commits !== undefined) await commits;
-    const refusal =
+    const rejection =
       errorCode ||
       (await errorAbout(each.groupId, call)) ||
       memberErrorOf(members.get(each.groupId), call);
-    if (refusal !== KAFKA_ERROR.none) return { code: refusal, topics: [], offsets: undefined };
+    if (rejection !== KAFKA_ERROR.none) return { code: rejection, topics: [], offsets: undefined };
     const offsets = call.coordinator.offsetsOf(each.groupId);
     if (offsets === undefined) return { code: KAFKA_ERROR.notCoordinator, topics: [], offsets };
-    return { code: refusal, topics: each.topics, offsets, pending: pending?.get(each.groupId) };
+    return { code: rejection, topics: each.topics, offsets, pending: pending?.get(each.groupId) };
   });
   const codes = readable.map(({ code }) => code);
   const found = await fetched(call, readable);
@@ -297,11 +297,11 @@ export async function offsetFetch(
   const [code = errorCode] = codes;
   if (code === KAFKA_ERROR.none) return { errorCode: code, topics: found[0] ?? [] };
   // Version 1 has only per-partition error codes.
-  const refused = (topics ?? []).map(({ name, partitionIndexes }) => ({
+  const rejected = (topics ?? []).map(({ name, partitionIndexes }) => ({
     name,
     partitions: partitionIndexes.map((partitionIndex) => nothingAt(partitionIndex, code)),
   }));
-  return { errorCode: code, topics: refused };
+  return { errorCode: code, topics: rejected };
 }
 
 function memberErrorOf(
@@ -354,9 +354,9 @@ async function fetched(
   const all = asked.flat();
   const errorCodes = await topicErrors(call, all);
   const checked = all.map((topic, at) => ({ ...topic, refusal: errorCodes[at] as number }));
-  const answers = await answerPartitions(call, checked, (partitionIndex, topic) => {
-    const { offsets, unstable, refusal } = topic;
-    if (refusal !== KAFKA_ERROR.none) return nothingAt(partitionIndex, refusal);
+  const responses = await answerPartitions(call, checked, (partitionIndex, topic) => {
+    const { offsets, unstable, refusal: rejection } = topic;
+    if (rejection !== KAFKA_ERROR.none) return nothingAt(partitionIndex, rejection);
     const { topicId } = partitionOf(call, topic, partitionIndex);
     if (topicId === undefined) return nothingAt(partitionIndex, KAFKA_ERROR.none);
     const topicPartition = { topicId, partition: partitionIndex };
@@ -370,7 +370,7 @@ async function fetched(
     return { partitionIndex, committedOffset, committedLeaderEpoch, metadata, errorCode };
   });
   let at = 0;
-  return asked.map(({ length }) => answers.slice(at, (at += length)));
+  return asked.map(({ length }) => responses.slice(at, (at += length)));
 }
 
 /**
@@ -424,10 +424,10 @@ export async function describeGroups(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DESCRIBE_GROUPS>> {
   const unknown = { groupState: "Dead", protocolType: "", protocolData: "", members: [] };
-  const refusal = refusalOf(call);
+  const rejection = refusalOf(call);
   const { coordinator } = call;
   const described = await answerEach(call, new Set(groups), async (groupId) => {
-    const errorCode = refusal === KAFKA_ERROR.none ? await errorAbout(groupId, call) : refusal;
+    const errorCode = rejection === KAFKA_ERROR.none ? await errorAbout(groupId, call) : rejection;
     if (errorCode !== KAFKA_ERROR.none) return { errorCode, groupId, ...unknown };
     const group = coordinator.describe(groupId);
     const known = group?.isModern === true ? undefined : group;
@@ -448,11 +448,11 @@ export async function listGroups(
   { statesFilter, typesFilter }: RequestOf<typeof LIST_GROUPS>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof LIST_GROUPS>> {
-  const refusal = refusalOf(call);
-  const isElsewhere = refusal === KAFKA_ERROR.notCoordinator;
+  const rejection = refusalOf(call);
+  const isElsewhere = rejection === KAFKA_ERROR.notCoordinator;
   // Clients ask all servers, and each lists the groups that it coordinates. Without a leader, the groups would be
   // missing, so clients must retry.
-  const errorCode = isElsewhere ? coordinatorOf(GROUP, call).errorCode : refusal;
+  const errorCode = isElsewhere ? coordinatorOf(GROUP, call).errorCode : rejection;
   if (isElsewhere || errorCode !== KAFKA_ERROR.none) return { errorCode, groups: [] };
   const states = new Set(statesFilter.map((state) => state.trim().toLowerCase()));
   const types = new Set(typesFilter.map((type) => type.toLowerCase()));
@@ -495,11 +495,11 @@ export async function deleteGroups(
 /** The error code for reading one group, or `none`. Call it after the general checks of `refusalOf` have passed. */
 export async function errorAbout(groupId: string, call: KafkaCall): Promise<number> {
   const { coordinator } = call;
-  const refusal = await coordinator.refusalToRead(groupId, call.access());
+  const rejection = await coordinator.refusalToRead(groupId, call.access());
   // Leadership may have moved since the last turn, and without the group table all groups would seem unknown.
   if (coordinator.table === undefined) return KAFKA_ERROR.notCoordinator;
   if (!coordinator.knows(groupId)) return KAFKA_ERROR.coordinatorLoading;
-  return refusal === undefined ? KAFKA_ERROR.none : KAFKA_ERROR.groupDenied;
+  return rejection === undefined ? KAFKA_ERROR.none : KAFKA_ERROR.groupDenied;
 }
 
 /** The error code if this server cannot serve the client's group reads, or `none`. */

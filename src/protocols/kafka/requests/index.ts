@@ -73,7 +73,7 @@ interface HandlerOptions<Table extends ApiTable> extends Partial<
   readonly answerBytes?: (request: RequestOf<Api<Table>>, call: KafkaCall) => MaybeLater<number>;
 }
 
-type Answer<Table extends ApiTable> = (
+type Respond<Table extends ApiTable> = (
   request: RequestOf<Api<Table>>,
   call: KafkaCall,
 ) => MaybeLater<ResponseOf<Api<Table>> | undefined>;
@@ -82,20 +82,20 @@ type MaybeLater<T> = T | Promise<T>;
 
 function handler<Table extends ApiTable>(
   api: Api<Table>,
-  answer: Answer<Table>,
+  respond: Respond<Table>,
   options: HandlerOptions<Table> = {},
 ): Handler {
-  const { elementBytes = limits.kafkaElementBytes, answerBytes, ...flags } = options;
-  const answerWithinMemory: Answer<Table> =
-    answerBytes === undefined
-      ? answer
+  const { elementBytes = limits.kafkaElementBytes, answerBytes: responseBytes, ...flags } = options;
+  const respondWithinMemory: Respond<Table> =
+    responseBytes === undefined
+      ? respond
       : async (request, call) => {
-          await call.memory.waitToAnswer(await answerBytes(request, call));
-          return answer(request, call);
+          await call.memory.waitToAnswer(await responseBytes(request, call));
+          return respond(request, call);
         };
   // A separate function, so that a request with `isHandedOver` does not stay in memory while it waits.
   const encoded = async (
-    pending: ReturnType<Answer<Table>>,
+    pending: ReturnType<Respond<Table>>,
     version: number,
   ): Promise<WriteAnswer | undefined> => {
     const response = await pending;
@@ -117,8 +117,8 @@ function handler<Table extends ApiTable>(
         workBytes:
           limits.kafkaRequestCostBytes + elements * elementBytes + convertedBytes * CONVERTED_BYTES,
         answer: (call) => {
-          const intercepted = call.services.intercept?.(request, call, answerWithinMemory);
-          return encoded(intercepted ?? answerWithinMemory(request, call), version);
+          const intercepted = call.services.intercept?.(request, call, respondWithinMemory);
+          return encoded(intercepted ?? respondWithinMemory(request, call), version);
         },
       };
     },

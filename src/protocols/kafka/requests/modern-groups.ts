@@ -78,11 +78,11 @@ export async function consumerGroupDescribe(
   { groupIds, includeAuthorizedOperations }: RequestOf<typeof CONSUMER_GROUP_DESCRIBE>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof CONSUMER_GROUP_DESCRIBE>> {
-  const refusal = refusalOf(call);
+  const rejection = refusalOf(call);
   const { modern } = call.coordinator;
   const groups = await answerEach(call, new Set(groupIds), async (groupId): Promise<Described> => {
     if (modern.modernBytesOf(groupId) > limits.kafkaLargeGroupBytes) await ownTurn(call.subject);
-    const errorCode = refusal === GROUP_ERROR.none ? await errorAbout(groupId, call) : refusal;
+    const errorCode = rejection === GROUP_ERROR.none ? await errorAbout(groupId, call) : rejection;
     if (errorCode !== GROUP_ERROR.none) return { errorCode, groupId };
     const group = modern.describeModern(groupId);
     if (group === undefined) {

@@ -25,7 +25,7 @@ interface AskedTopic extends TopicKey {
   readonly partitions: readonly { readonly partitionIndex: number }[];
 }
 
-interface AnsweredTopic extends TopicKey {
+interface TopicResponse extends TopicKey {
   readonly partitions: readonly { readonly partitionIndex: number; readonly errorCode: number }[];
 }
 
@@ -33,7 +33,7 @@ interface AnsweredTopic extends TopicKey {
 export async function byPermission<Topic extends AskedTopic>(
   call: KafkaCall,
   topics: readonly Topic[],
-): Promise<{ readonly allowed: readonly Topic[]; readonly denied: readonly AnsweredTopic[] }> {
+): Promise<{ readonly allowed: readonly Topic[]; readonly denied: readonly TopicResponse[] }> {
   const errorCodes = await topicErrors(call, topics);
   return {
     allowed: topics.filter((_, at) => errorCodes[at] === KAFKA_ERROR.none),
@@ -64,7 +64,7 @@ function nameOf(call: KafkaCall, { name, topicId = "" }: TopicKey): string | und
   return hasTopicIds(call) ? call.topicWithId(topicId) : name;
 }
 
-export function withError(topics: readonly AskedTopic[], errorCode: number): AnsweredTopic[] {
+export function withError(topics: readonly AskedTopic[], errorCode: number): TopicResponse[] {
   return topics.map(({ name, topicId, partitions }) => ({
     name,
     topicId,
@@ -76,7 +76,7 @@ export function withError(topics: readonly AskedTopic[], errorCode: number): Ans
 export function withErrors(
   topics: readonly AskedTopic[],
   errorCodes: readonly number[],
-): AnsweredTopic[] {
+): TopicResponse[] {
   let at = 0;
   return topics.map(({ name, topicId, partitions }) => ({
     name,

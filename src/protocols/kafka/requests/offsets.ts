@@ -54,13 +54,13 @@ export async function listOffsets(
     turns: new Semaphore(1),
   };
   const { term } = call.topics.servers();
-  const answers = await answerPartitions(call, topics, async (asked, { name }) => {
+  const responses = await answerPartitions(call, topics, async (asked, { name }) => {
     const { partitionIndex, currentLeaderEpoch, timestamp } = asked;
     const log = call.partition(name, partitionIndex, access);
     const stale = epochError(currentLeaderEpoch, term);
-    const refusal = typeof log === "number" ? log : stale;
-    if (typeof log === "number" || refusal !== KAFKA_ERROR.none) {
-      return { partitionIndex, errorCode: refusal };
+    const rejection = typeof log === "number" ? log : stale;
+    if (typeof log === "number" || rejection !== KAFKA_ERROR.none) {
+      return { partitionIndex, errorCode: rejection };
     }
     const special = SPECIAL_TIMES.get(timestamp);
     if (timestamp < 0 && (special === undefined || call.version < special.since)) {
@@ -75,7 +75,7 @@ export async function listOffsets(
       return { partitionIndex, errorCode: dataErrorOf(ProglogError.from(error)) };
     }
   });
-  return { topics: answers };
+  return { topics: responses };
 }
 
 /**
@@ -88,7 +88,7 @@ export async function offsetForLeaderEpoch(
 ): Promise<ResponseOf<typeof OFFSET_FOR_LEADER_EPOCH>> {
   const access = call.access();
   const { term } = call.topics.servers();
-  const answers = await answerPartitions(call, topics, (asked, { topic }) => {
+  const responses = await answerPartitions(call, topics, (asked, { topic }) => {
     const { partition, currentLeaderEpoch, leaderEpoch } = asked;
     const log = call.partition(topic, partition, access);
     if (typeof log === "number") return { partition, errorCode: log };
@@ -97,5 +97,5 @@ export async function offsetForLeaderEpoch(
     const endOffset = log.highWatermark;
     return { partition, errorCode, leaderEpoch: Math.min(leaderEpoch, term), endOffset };
   });
-  return { topics: answers };
+  return { topics: responses };
 }

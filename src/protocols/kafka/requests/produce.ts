@@ -27,7 +27,7 @@ import { blamedOnce, isRefusedRecord } from "../producer-order.ts";
 import { initTransactions } from "./transactions.ts";
 
 type Topics = ResponseOf<typeof PRODUCE>["responses"];
-type PartitionAnswer = Topics[number]["partitionResponses"][number];
+type PartitionResponse = Topics[number]["partitionResponses"][number];
 
 /** Earlier versions have records in a format that no current client writes. */
 const VERSION_MIN = 3;
@@ -39,11 +39,11 @@ const ABORTABLE_SINCE = 11;
 const ADDS_PARTITION_SINCE = 12;
 /** From this version on, requests name topics by their ids. */
 const TOPIC_IDS_SINCE = 13;
-const NO_ANSWER = 0;
+const NO_RESPONSE = 0;
 /** The errors with which the log rejects a batch if the producer's previous batch is missing. */
 const IS_MISSING: ReadonlySet<string> = new Set(["UNKNOWN_PRODUCER", "SEQUENCE_GAP"]);
 /** Records are always committed on a majority of the disks, so acks=1 behaves like acks=−1. */
-const ACKS: readonly number[] = [-1, 1, NO_ANSWER];
+const ACKS: readonly number[] = [-1, 1, NO_RESPONSE];
 
 /**
  * Appends one batch to each partition. With acks=0 there is no response, and the result is undefined. A failure is then
@@ -56,7 +56,7 @@ export async function produce(
   const { transactionalId, acks, timeoutMs, topicData } = request;
   const addsPartition = call.version >= ADDS_PARTITION_SINCE;
   const transaction = transactionalId === null ? undefined : { transactionalId, addsPartition };
-  const refusal = refusalOf(call.version, acks);
+  const rejection = rejectionOf(call.version, acks);
   const access = call.access();
   // Kafka's timeout begins after its own write, so a single broker appends even with a timeout of 0.
   const waitMs = timeoutMs > 0 ? timeoutMs : limits.kafkaWaitMsMax;
@@ -67,14 +67,14 @@ export async function produce(
     const { appends, client } = call.connection;
     const { signal } = timeout;
     // All appends are queued now, and in the order of the request.
-    const answers = topicData.map(({ topicId, name, partitionData }) => {
+    const pendingTopics = topicData.map(({ topicId, name, partitionData }) => {
       const partitions = partitionData.map(({ index, records }) =>
         appends.run(records?.length ?? 0, call.subject, signal, () => {
           const topic = call.version < TOPIC_IDS_SINCE ? name : call.topicWithId(topicId);
           // After a disconnect, the client resends these batches on another connection. They must not be appended after
           // its later batches.
           const lost = client.isConnected ? undefined : KAFKA_ERROR.requestTimedOut;
-          const log = refusal ?? lost ?? partitionOf(call, topic, index, access);
+          const log = rejection ?? lost ?? partitionOf(call, topic, index, access);
           if (!isCopied(records, log)) inUse.add(records);
           const sent = { topic: topic ?? topicId, index, records, transaction, timeout: signal };
           return append(call, log, sent);
@@ -82,7 +82,7 @@ export async function produce(
       );
       return { topicId, name, partitions };
     });
-    for (const { topicId, name, partitions } of answers) {
+    for (const { topicId, name, partitions } of pendingTopics) {
       responses.push({ topicId, name, partitionResponses: await Promise.all(partitions) });
     }
   } finally {
@@ -93,7 +93,7 @@ export async function produce(
     .find(({ errorCode }) => errorCode !== KAFKA_ERROR.none);
   // Keep the buffer after any failure, because the log may still append a batch that has timed out.
   if (failed === undefined && inUse.size === 0) freeBatches(request, call);
-  if (acks !== NO_ANSWER) return { responses };
+  if (acks !== NO_RESPONSE) return { responses };
   if (failed === undefined) return undefined;
   const reason = failed.errorMessage ?? `error ${failed.errorCode}`;
   throw new ProglogError("INVALID_ARGUMENT", `a batch with acks=0 was rejected: ${reason}`);
@@ -126,7 +126,7 @@ function partitionOf(
   return call.partition(topic, index, access);
 }
 
-function refusalOf(version: number, acks: number): number | undefined {
+function rejectionOf(version: number, acks: number): number | undefined {
   if (version < VERSION_MIN) return KAFKA_ERROR.unsupportedVersion;
   return ACKS.includes(acks) ? undefined : KAFKA_ERROR.invalidRequiredAcks;
 }
@@ -145,12 +145,12 @@ async function append(
   call: KafkaCall,
   log: PartitionReader | number,
   { topic, index, records, transaction, timeout }: PartitionRecords,
-): Promise<PartitionAnswer> {
+): Promise<PartitionResponse> {
   const batch = records ?? new Uint8Array();
-  const refused =
+  const rejected =
     typeof log === "number" ? undefined : batchError(batch, call.version, transaction);
-  if (refused !== undefined) {
-    const { errorCode, errorMessage } = refused;
+  if (rejected !== undefined) {
+    const { errorCode, errorMessage } = rejected;
     return { index, errorCode, baseOffset: -1, errorMessage };
   }
   if (batch.length < BATCH_OVERHEAD_BYTES)
@@ -158,12 +158,12 @@ async function append(
   const { order } = call.connection;
   const partition = `${topic}/${index}`;
   const header = readBatchHeader(batch);
-  const { stream, refusal } = order.begin(partition, header);
+  const { stream, refusal: rejection } = order.begin(partition, header);
   try {
-    if (typeof log === "number") throw refusalWith(log);
+    if (typeof log === "number") throw rejectionWith(log);
     checkSize(batch, settingsOf(call, log));
     const { origin } = call;
-    const adoptsProducer = refusal === undefined;
+    const adoptsProducer = rejection === undefined;
     const options = {
       to: log,
       stream,
@@ -181,7 +181,7 @@ async function append(
     const own = call.shown(caught);
     order.end(partition, header, stream, own);
     // If the batch that was rejected earlier is still missing, repeat its error, so that the client resends both.
-    const error = blamedOnce(refusal !== undefined && IS_MISSING.has(own.code) ? refusal : own);
+    const error = blamedOnce(rejection !== undefined && IS_MISSING.has(own.code) ? rejection : own);
     const { message: errorMessage } = error;
     // The Java client then reports the message for this record, and fails the other records as part of an invalid
     // batch.
@@ -211,7 +211,7 @@ function checkSize({ length }: Uint8Array, settings: TopicSettings): void {
 }
 
 /** The error for a partition that was rejected before its batch was examined. */
-function refusalWith(errorCode: number): ProglogError {
+function rejectionWith(errorCode: number): ProglogError {
   const message = `the batch was rejected with Kafka error ${errorCode}`;
   const details = { kafka: String(errorCode) };
   return new ProglogError("UNAVAILABLE", message, { details, notAppended: true });
@@ -280,16 +280,16 @@ export async function initProducerId(
 ): Promise<ResponseOf<typeof INIT_PRODUCER_ID>> {
   const { transactionalId } = request;
   if (transactionalId !== null) return initTransactions({ ...request, transactionalId }, call);
-  const refuse = (errorCode: number): ResponseOf<typeof INIT_PRODUCER_ID> => ({
+  const reject = (errorCode: number): ResponseOf<typeof INIT_PRODUCER_ID> => ({
     errorCode,
     producerEpoch: -1,
   });
-  if (!call.isAllowedSomewhere) return refuse(KAFKA_ERROR.clusterDenied);
+  if (!call.isAllowedSomewhere) return reject(KAFKA_ERROR.clusterDenied);
   try {
     const { id, epoch } = await call.topics.createProducer("", call.ending, call.origin);
     return { errorCode: KAFKA_ERROR.none, producerId: id, producerEpoch: epoch };
   } catch {
     // Clients retry after this error.
-    return refuse(KAFKA_ERROR.coordinatorLoading);
+    return reject(KAFKA_ERROR.coordinatorLoading);
   }
 }

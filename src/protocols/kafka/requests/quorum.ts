@@ -23,7 +23,7 @@ export async function describeQuorum(
     const errorMessage = "the client needs permission to monitor the cluster";
     return { errorCode: KAFKA_ERROR.clusterDenied, errorMessage, topics: [] };
   }
-  const refuse = async (errorCode: number, errorMessage: string): Promise<Response> => ({
+  const reject = async (errorCode: number, errorMessage: string): Promise<Response> => ({
     errorCode: KAFKA_ERROR.none,
     topics: await answerPartitions(call, topics, ({ partitionIndex }) => ({
       partitionIndex,
@@ -34,17 +34,17 @@ export async function describeQuorum(
   const asked =
     topics.length === 1 && topics[0]?.topicName === RAFT_TOPIC ? topics[0].partitions : [];
   if (asked.length !== 1 || asked[0]?.partitionIndex !== 0) {
-    return refuse(KAFKA_ERROR.unknownTopicOrPartition, `only partition 0 of ${RAFT_TOPIC} can be described`);
+    return reject(KAFKA_ERROR.unknownTopicOrPartition, `only partition 0 of ${RAFT_TOPIC} can be described`);
   }
   let status: ClusterStatus;
   try {
     status = await call.services.control.ask("GetStatus", {}, call.access());
   } catch (caught) {
     const error = call.shown(caught);
-    return refuse(dataErrorOf(error), error.message);
+    return reject(dataErrorOf(error), error.message);
   }
   if (status.answeredBy !== status.leader)
-    return refuse(KAFKA_ERROR.notLeader, "this server cannot reach a leader");
+    return reject(KAFKA_ERROR.notLeader, "this server cannot reach a leader");
   const name = call.login.securityProtocol;
   return {
     errorCode: KAFKA_ERROR.none,

@@ -47,8 +47,8 @@ export async function alterPartitionReassignments(
   });
   const byName = new Map<string, Problem>(outcomes.map((each) => [each.name, each]));
   const responses = await answerPartitions(call, topics, (each, { name }) => {
-    const ofTopic = byName.get(name) as Problem;
-    const { errorCode, errorMessage } = problems.get(each) ?? ofTopic;
+    const topicOutcome = byName.get(name) as Problem;
+    const { errorCode, errorMessage } = problems.get(each) ?? topicOutcome;
     return { partitionIndex: each.partitionIndex, errorCode, errorMessage };
   });
   return { allowReplicationFactorChange, errorCode: KAFKA_ERROR.none, responses };

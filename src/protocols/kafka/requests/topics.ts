@@ -155,26 +155,26 @@ export async function deleteRecords(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DELETE_RECORDS>> {
   const access = call.access();
-  const answers = await answerPartitions(
+  const responses = await answerPartitions(
     call,
     lastOfEach(topics),
     async ({ partitionIndex, offset }, { name }) => {
       const log = call.partition(name, partitionIndex, access);
-      const refuse = (errorCode: number) => ({ partitionIndex, lowWatermark: -1, errorCode });
-      if (typeof log === "number") return refuse(log);
-      if (isKept(call, name)) return refuse(KAFKA_ERROR.policyViolation);
-      if (offset < END) return refuse(KAFKA_ERROR.offsetOutOfRange);
+      const reject = (errorCode: number) => ({ partitionIndex, lowWatermark: -1, errorCode });
+      if (typeof log === "number") return reject(log);
+      if (isKept(call, name)) return reject(KAFKA_ERROR.policyViolation);
+      if (offset < END) return reject(KAFKA_ERROR.offsetOutOfRange);
       try {
         const before = offset === END ? log.highWatermark : offset;
         const request = { log: name, offset: before, partition: partitionIndex };
         const { lowest } = await call.services.control.ask("DeleteBefore", request, call.access());
         return { partitionIndex, lowWatermark: lowest, errorCode: KAFKA_ERROR.none };
       } catch (error) {
-        return refuse(adminErrorOf(ProglogError.from(error)));
+        return reject(adminErrorOf(ProglogError.from(error)));
       }
     },
   );
-  return { topics: answers };
+  return { topics: responses };
 }
 
 type Deletions = RequestOf<typeof DELETE_RECORDS>["topics"];

@@ -34,14 +34,14 @@ export async function initTransactions(
   request: RequestOf<typeof INIT_PRODUCER_ID> & ProducerRequest,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof INIT_PRODUCER_ID>> {
-  const refuse = (errorCode: number): ResponseOf<typeof INIT_PRODUCER_ID> => ({
+  const reject = (errorCode: number): ResponseOf<typeof INIT_PRODUCER_ID> => ({
     errorCode,
     producerEpoch: -1,
   });
   const isOperator = call.mayUseCluster("administerCluster");
-  if (!isOperator && !call.isAllowedSomewhere) return refuse(KAFKA_ERROR.transactionalIdDenied);
+  if (!isOperator && !call.isAllowedSomewhere) return reject(KAFKA_ERROR.transactionalIdDenied);
   const isNew = request.producerId === NO_PRODUCER;
-  if (isNew !== (request.producerEpoch === NO_PRODUCER)) return refuse(KAFKA_ERROR.invalidRequest);
+  if (isNew !== (request.producerEpoch === NO_PRODUCER)) return reject(KAFKA_ERROR.invalidRequest);
   const { producer, ...sender } = senderOf(request, call, false);
   try {
     const { id, epoch } = await call.coordinator.transactions.init(
@@ -56,7 +56,7 @@ export async function initTransactions(
     );
     return { errorCode: KAFKA_ERROR.none, producerId: id, producerEpoch: epoch };
   } catch (error) {
-    return refuse(errorCodeOf(error, call, INIT_FENCED_SINCE));
+    return reject(errorCodeOf(error, call, INIT_FENCED_SINCE));
   }
 }
 
@@ -78,8 +78,8 @@ export async function addPartitionsToTxn(
   const isComplete = topics.every((topic) =>
     topic.partitions.every(({ errorCode }) => errorCode === KAFKA_ERROR.none),
   );
-  const ofOthers = isComplete ? await add(request, partitions, call) : KAFKA_ERROR.notAttempted;
-  for (const topic of topics) for (const each of topic.partitions) each.errorCode ||= ofOthers;
+  const remainingCode = isComplete ? await add(request, partitions, call) : KAFKA_ERROR.notAttempted;
+  for (const topic of topics) for (const each of topic.partitions) each.errorCode ||= remainingCode;
   return { topics };
 }
 
@@ -101,8 +101,8 @@ export async function addOffsetsToTxn(
 ): Promise<ResponseOf<typeof ADD_OFFSETS_TO_TXN>> {
   if (!call.isAllowedSomewhere) return { errorCode: KAFKA_ERROR.transactionalIdDenied };
   const access = call.access("TxnOffsetCommit");
-  const refusal = access && (await call.coordinator.refusalToRead(request.groupId, access));
-  if (refusal !== undefined) return { errorCode: KAFKA_ERROR.groupDenied };
+  const rejection = access && (await call.coordinator.refusalToRead(request.groupId, access));
+  if (rejection !== undefined) return { errorCode: KAFKA_ERROR.groupDenied };
   return { errorCode: await add(request, [], call) };
 }
 
@@ -145,10 +145,10 @@ export async function txnOffsetCommit(
       coordinator.handle<"commit">(groupId, { kind: "commit", ...commit }, call.client),
     )
     .catch((error: unknown) => ({ errorCodes: offsets.map(() => KAFKA_ERROR.none), error }));
-  const ofLog = error === undefined ? KAFKA_ERROR.none : errorCodeOf(error, call, Infinity);
-  const isAbortable = ofLog === KAFKA_ERROR.invalidTransactionState && version >= ABORTABLE_SINCE;
-  const ofAccepted = isAbortable ? KAFKA_ERROR.transactionAbortable : ofLog;
-  const codes = errorCodes.map((code) => code || ofAccepted);
+  const logCode = error === undefined ? KAFKA_ERROR.none : errorCodeOf(error, call, Infinity);
+  const isAbortable = logCode === KAFKA_ERROR.invalidTransactionState && version >= ABORTABLE_SINCE;
+  const acceptedCode = isAbortable ? KAFKA_ERROR.transactionAbortable : logCode;
+  const codes = errorCodes.map((code) => code || acceptedCode);
   return { topics: [...withErrors(allowed, codes), ...denied] };
 }
 

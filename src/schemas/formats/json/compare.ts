@@ -45,13 +45,13 @@ class Comparison {
     return this.#results.once(reader, writer, [], () => {
       const reasons = isSame(reader, writer, this.#differences)
         ? []
-        : this.#ofWriter(reader, writer, path);
+        : this.#compareAlternatives(reader, writer, path);
       return [...new Set(reasons)].slice(0, limits.reasonsMax);
     });
   }
 
   /** Splits the writer schema recursively into its alternatives, and compares each one with the reader. */
-  #ofWriter(reader: Rules, writer: Rules, path: Path): string[] {
+  #compareAlternatives(reader: Rules, writer: Rules, path: Path): string[] {
     const { $ref, allOf = [], ...own } = writer;
     const parts = $ref === undefined ? allOf : [$ref, ...allOf];
     if (parts.length > 0) return this.of(reader, parts.reduce(both, own), path);
@@ -64,11 +64,11 @@ class Comparison {
     const { [key]: branches, ...rest } = writer;
     if (branches) return branches.flatMap((branch) => this.of(reader, both(rest, branch), path));
     const { type: types = TYPES } = writer;
-    if (types.length === 1) return [...this.#ofType(reader, writer, types[0] as string, path)];
+    if (types.length === 1) return [...this.#compareType(reader, writer, types[0] as string, path)];
     return types.flatMap((type) => this.of(reader, { ...writer, type: [type] }, path));
   }
 
-  *#ofType(reader: Rules, writer: Rules, type: string, path: Path): Generator<string> {
+  *#compareType(reader: Rules, writer: Rules, type: string, path: Path): Generator<string> {
     const kind = type === "integer" ? "number" : type;
     if (reader.type?.some((each) => each === type || each === kind) === false) {
       const reason = `${type} cannot be read as ${reader.type.join(" or ")}`;
@@ -80,7 +80,7 @@ class Comparison {
     }
     for (const part of [reader.$ref, ...(reader.allOf ?? [])]) yield* this.of(part, writer, path);
     for (const branches of [reader.anyOf, reader.oneOf]) {
-      if (branches !== undefined) yield* this.#ofUnion(branches, writer, kind, path);
+      if (branches !== undefined) yield* this.#compareUnion(branches, writer, kind, path);
     }
     const isStrict = this.#leniency === "none";
     if (!isStrict) writer = withImpliedLimits(writer, reader);
@@ -99,7 +99,7 @@ class Comparison {
     ) {
       yield reasonAt(path, `the reader's "not" may reject values that the writer allows`);
     }
-    if (type === "object") yield* this.#ofObjects(reader, writer, path);
+    if (type === "object") yield* this.#compareObjects(reader, writer, path);
     if (type !== "array") return;
     const count = Math.max(reader.prefixItems?.length ?? 0, writer.prefixItems?.length ?? 0);
     for (let at = 0; at <= count && at < (writer.maxItems ?? Infinity); at++) {
@@ -109,7 +109,7 @@ class Comparison {
   }
 
   /** Returns the incompatibilities of the reader's best-matching branch. */
-  #ofUnion(branches: readonly Rules[], writer: Rules, kind: string, path: Path): string[] {
+  #compareUnion(branches: readonly Rules[], writer: Rules, kind: string, path: Path): string[] {
     const union = Union.of(branches);
     // A branch must accept all constants of the writer, so any one of them selects the candidates.
     const constants = new Map<string, string | undefined>();
@@ -123,8 +123,8 @@ class Comparison {
       const { tag } = union;
       if (tag !== undefined && union.lacks(constants.get(tag)))
         return [reasonAt([...path, tag], `the reader does not accept ${constants.get(tag)}`)];
-      const ofKind = union.candidates(kind);
-      candidates = ofKind.length > 0 ? ofKind : branches;
+      const sameKindBranches = union.candidates(kind);
+      candidates = sameKindBranches.length > 0 ? sameKindBranches : branches;
     }
     // Schema versions usually keep their branch order. If no constants distinguish the branches, the one after the
     // previous match is the most likely, so try it first.
@@ -140,7 +140,7 @@ class Comparison {
     return best ?? [];
   }
 
-  *#ofObjects(reader: Rules, writer: Rules, path: Path): Generator<string> {
+  *#compareObjects(reader: Rules, writer: Rules, path: Path): Generator<string> {
     const written = new Set(writer.required);
     for (const name of reader.required ?? []) {
       if (written.has(name) || this.#withDefault.has(reader.properties?.get(name) ?? ANYTHING))

@@ -13,7 +13,7 @@ export class Pattern {
   readonly #text: string;
   readonly #expression: RegExp;
   readonly #format: unknown;
-  readonly #doubt: string | undefined;
+  readonly #ambiguity: string | undefined;
 
   /** Throws a `SyntaxError` if the text compiles neither with the flag `u`, nor translated, nor without the flag. */
   constructor(text: string, format?: unknown) {
@@ -23,7 +23,7 @@ export class Pattern {
       // Fall back to no flags: the registry may already store this pattern, and its records must stay readable.
       this.#expression = new RegExp(text);
       const reason = (caught as Error).message.split(": ").at(-1);
-      this.#doubt = `a pattern is ambiguous (${reason}); rewrite it as a JavaScript regular expression that is valid with the "u" flag: ${text}`;
+      this.#ambiguity = `a pattern is ambiguous (${reason}); rewrite it as a JavaScript regular expression that is valid with the "u" flag: ${text}`;
     }
     this.source = this.#expression.source;
     this.#text = text;
@@ -42,7 +42,7 @@ export class Pattern {
 
   /** Explains why `test` may interpret the pattern differently than its author intended. */
   get doubt(): string | undefined {
-    return this.#doubt;
+    return this.#ambiguity;
   }
 
   test(text: string): boolean {

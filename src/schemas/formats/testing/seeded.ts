@@ -24,7 +24,7 @@ export function agreeWithAvsc(seed: number): AvroCase {
 /** Mutates a valid payload. Each mutation must be rejected, or else decode. Returns the number of rejections. */
 function fuzz(reader: DirectReader, valid: Uint8Array, seed: number, count: number): number {
   const random = seededRandom(seed);
-  let refusals = 0;
+  let rejections = 0;
   reader.check(valid);
   for (let round = 0; round < count; round++) {
     const bytes = [...valid];
@@ -40,10 +40,10 @@ function fuzz(reader: DirectReader, valid: Uint8Array, seed: number, count: numb
       const isExpected = caught instanceof Refusal || String(caught).includes("Timestamp to JSON");
       if (!isExpected)
         assert.fail(`seed ${seed}, ${Buffer.from(bytes).toString("hex")}: ${String(caught)}`);
-      refusals += 1;
+      rejections += 1;
     }
   }
-  return refusals;
+  return rejections;
 }
 
 export function fuzzAvro(seed: number, count: number): number {

@@ -27,6 +27,6 @@ export function setThreadFlags(): () => void {
     for (const [own] of changed) setFlagsFromString(own);
   }
   return () => {
-    if (--startingCount === 0) for (const [, former] of changed) setFlagsFromString(former);
+    if (--startingCount === 0) for (const [, original] of changed) setFlagsFromString(original);
   };
 }

@@ -24,7 +24,7 @@ export const FORMATS: Readonly<Record<SchemaType, Format<unknown>>> = {
   },
   JSON: {
     parse: parseJsonSchema,
-    doubt: ({ doubt }: JsonSchema) => doubt,
+    doubt: ({ doubt: ambiguity }: JsonSchema) => ambiguity,
     print: ({ text }: { text: string }, isSorted) =>
       printJson(isSorted ? withSortedKeys(parseExactly(text)) : parseExactly(text)),
     compare: compareJson,
@@ -79,10 +79,10 @@ export interface ReadResult {
  */
 export function problemOf(caught: unknown, isNamed = (_name: string): boolean => true): Problem {
   const { message } = caught as Error;
-  const isRefusal = caught instanceof Refusal;
-  if (!isRefusal && /^(Array buffer allocation failed|Failed to allocate memory)/.test(message))
+  const isRejection = caught instanceof Refusal;
+  if (!isRejection && /^(Array buffer allocation failed|Failed to allocate memory)/.test(message))
     throw caught;
-  const path = isRefusal ? caught.path : [];
+  const path = isRejection ? caught.path : [];
   const masked = path.map((step) => (typeof step === "number" || isNamed(step) ? step : "*"));
   return {
     kind: "invalid",
@@ -176,8 +176,8 @@ export class Jobs {
       canonical: format.print(parsed, false),
       normalized: format.print(parsed, true),
     };
-    const doubt = format.doubt?.(parsed);
-    return doubt === undefined ? texts : { ...texts, doubt: shortened(doubt) };
+    const ambiguity = format.doubt?.(parsed);
+    return ambiguity === undefined ? texts : { ...texts, doubt: shortened(ambiguity) };
   }
 
   serialize(schema: Schema): string {

@@ -33,7 +33,7 @@ const collector = new Collector();
 let reportedBytes = 0;
 let measuredAtMs = -Infinity;
 
-function answerTo([name, given]: [keyof Jobs, unknown[]]): Answer {
+function runJob([name, given]: [keyof Jobs, unknown[]]): Answer {
   try {
     return { result: (jobs[name] as (...given: unknown[]) => unknown)(...given) };
   } catch (caught) {
@@ -57,7 +57,7 @@ function reportMemory(): void {
 }
 
 parentPort?.on("message", (job: [keyof Jobs, unknown[]]) => {
-  parentPort?.postMessage(answerTo(job));
+  parentPort?.postMessage(runJob(job));
   if (performance.now() - measuredAtMs < MEMORY_INTERVAL_MS) return;
   measuredAtMs = performance.now();
   // Defer the measurement until this handler has returned, so that the job's bytes can be collected.

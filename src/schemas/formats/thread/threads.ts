@@ -140,7 +140,7 @@ export class Thread {
       throw stopped(caught);
     }
     this.#worker
-      .on("message", (answer: Answer) => this.#onAnswer(answer))
+      .on("message", (response: Answer) => this.#onResponse(response))
       .on("error", (error: NodeJS.ErrnoException) => {
         const isFull = error.code === "ERR_WORKER_OUT_OF_MEMORY";
         const reason = `checking it needs more than ${limits.threadHeapMiBMax} MiB`;
@@ -151,7 +151,7 @@ export class Thread {
         this.#hold(0);
         void this.end().then(onExit);
       });
-    this.#ready = this.#answer()
+    this.#ready = this.#nextResponse()
       .finally(restoreFlags)
       .then((statFile) => {
         this.processorMs = processorClock(statFile as string | undefined);
@@ -208,13 +208,13 @@ export class Thread {
       void this.end(new TooCostly(`checking it takes more than ${deadlineMs} ms`));
     }, TICK_MS);
     try {
-      return (await this.#answer()) as ReturnType<Jobs[Name]>;
+      return (await this.#nextResponse()) as ReturnType<Jobs[Name]>;
     } finally {
       clearInterval(timer);
     }
   }
 
-  #onAnswer({ result, problem, memory }: Answer): void {
+  #onResponse({ result, problem, memory }: Answer): void {
     if (memory !== undefined) {
       this.#hold(memory.bytes);
       this.#hasTooManySchemas = memory.liveBytes > memoryPlan().schemaCacheBytes;
@@ -228,7 +228,7 @@ export class Thread {
     this.#heldBytes = bytes;
   }
 
-  #answer(): Promise<unknown> {
+  #nextResponse(): Promise<unknown> {
     return new Promise((resolve, reject) => (this.#caller = { resolve, reject }));
   }
 

@@ -28,16 +28,16 @@ export async function parseLines(text: string, model: PolicyModel): Promise<Poli
     // A spreadsheet saves an empty row as commas.
     if (/^[\s,]*$/.test(line) || line.startsWith("#")) continue;
     const position = { number: index + 1, text: line };
-    const refuse = (why: string): never => {
+    const reject = (why: string): never => {
       throw misconfigured(`${shownPosition(position)} ${why}`);
     };
     if (position.number % limits.policyLinesPerTurn === 0) await nextTurn();
-    if (lines.length >= limits.policyLinesMax) refuse(`exceeds the limit of ${limits.policyLinesMax} lines`);
+    if (lines.length >= limits.policyLinesMax) reject(`exceeds the limit of ${limits.policyLinesMax} lines`);
     const [section = "", ...fields] = splitFields(line);
     const checks = definitions.get(section);
     if (checks === undefined) {
       const isOtherwiseSeparated = /^\w+\s*[;\t]/.test(line) && !line.includes(",");
-      return refuse(
+      return reject(
         isOtherwiseSeparated
           ? "has no commas: save the file with commas between its cells"
           : `must begin with one of: ${[...definitions.keys()].join(", ")}`,
@@ -46,14 +46,14 @@ export async function parseLines(text: string, model: PolicyModel): Promise<Poli
     // Spreadsheets pad every row with empty cells to the length of the longest row.
     while (fields.length > checks.length && fields.at(-1) === "") fields.pop();
     if (fields.length !== checks.length) {
-      refuse(`has ${fields.length} fields after the first, but the model requires ${checks.length}`);
+      reject(`has ${fields.length} fields after the first, but the model requires ${checks.length}`);
     }
     if (!fields.every((field) => /^[ -~]+$/.test(field) && !/["\\]/.test(field))) {
-      refuse("has a field that is empty or invalid: use printable ASCII without double quotes or backslashes");
+      reject("has a field that is empty or invalid: use printable ASCII without double quotes or backslashes");
     }
     for (const [at, field] of fields.entries()) {
       const problem = checks[at]?.(field);
-      if (problem !== undefined) refuse(problem);
+      if (problem !== undefined) reject(problem);
     }
     lines.push({ ...position, section, fields });
   }

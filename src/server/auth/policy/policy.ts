@@ -160,7 +160,7 @@ class CasbinPolicy implements Policy {
     { readonly request: Request; readonly isAllowed: boolean }
   >();
   /** Cached results of the methods other than `allows`. They are not precomputed for the next version. */
-  readonly #answers = new Map<string, boolean>();
+  readonly #results = new Map<string, boolean>();
 
   constructor(enforcer: PolicyEnforcer, model: PolicyModel, lines: readonly PolicyLine[]) {
     const { isAllowOnly, matcher, request } = model;
@@ -192,30 +192,30 @@ class CasbinPolicy implements Policy {
 
   allowsSomewhere(subject: string, action: Action): boolean {
     const ask = (): boolean => this.#enforcer.allowsSomewhere(subject, action);
-    return this.#answer(`somewhere ${action} ${subject}`, ask);
+    return this.#cached(`somewhere ${action} ${subject}`, ask);
   }
 
   allowsByName(subject: string, object: string, action: Action): boolean {
     const ask = (): boolean =>
       namesOf(object, this).some((name) => this.#enforcer.allowsByName([subject, name, action]));
-    return this.#answer(`named ${action} ${subject}\n${object}`, ask);
+    return this.#cached(`named ${action} ${subject}\n${object}`, ask);
   }
 
   namesAction(subject: string, object: string, action: Action): boolean {
     const ask = (): boolean => this.#enforcer.namesAction([subject, object, action]);
-    return this.#answer(`action ${action} ${subject}\n${object}`, ask);
+    return this.#cached(`action ${action} ${subject}\n${object}`, ask);
   }
 
   deniesObject(subject: string, object: string, action: Action, derived?: string): boolean {
     const ask = (): boolean => this.#enforcer.deniesObject([subject, object, action], derived);
-    return this.#answer(`denied ${action} ${subject}\n${derived ?? ""}\n${object}`, ask);
+    return this.#cached(`denied ${action} ${subject}\n${derived ?? ""}\n${object}`, ask);
   }
 
-  #answer(key: string, ask: () => boolean): boolean {
-    if (this.#answers.size >= limits.policyDecisionsMax) this.#answers.clear();
-    const answer = this.#answers.get(key) ?? ask();
-    this.#answers.set(key, answer);
-    return answer;
+  #cached(key: string, ask: () => boolean): boolean {
+    if (this.#results.size >= limits.policyDecisionsMax) this.#results.clear();
+    const result = this.#results.get(key) ?? ask();
+    this.#results.set(key, result);
+    return result;
   }
 
   /** Precomputes decisions. Slow ones are skipped, because most clients of the previous version may be gone. */

@@ -90,10 +90,10 @@ async function conditionsOf(
   };
   const sides = splitMatcher(model);
   // Skip alternatives that use no policy field, such as a superuser check, because they do not depend on the lines.
-  const ofLines = sides.filter((side) =>
+  const sidesUsingLines = sides.filter((side) =>
     model.fields.some((field) => side.some((text) => text.includes(field))),
   );
-  return (ofLines.length === 0 ? [[]] : ofLines).map((side) =>
+  return (sidesUsingLines.length === 0 ? [[]] : sidesUsingLines).map((side) =>
     side.map(conditionOf).filter((condition) => condition !== undefined),
   );
 }

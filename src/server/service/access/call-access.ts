@@ -120,7 +120,7 @@ export class CallAccess {
   }
 
   get allowsSomething(): boolean {
-    return this.#refusalEverywhere() === undefined;
+    return this.#rejectionEverywhere() === undefined;
   }
 
   /**
@@ -128,7 +128,7 @@ export class CallAccess {
    * topics and groups in the request must still be checked.
    */
   refusalAtStart(): ProglogError | undefined {
-    const error = this.#refusalEverywhere();
+    const error = this.#rejectionEverywhere();
     // Log an allowed call here only for cluster operations: health checks are too frequent, and other calls are logged
     // once their topic or group is known.
     if (this.#permission?.scope === "cluster") this.#report("denied", DEFAULT_TOPIC, error);
@@ -144,7 +144,7 @@ export class CallAccess {
   /** Why the caller may not use the topic; undefined if it may. An empty name means `default`. */
   refusal(name: string): ProglogError | undefined {
     const topic = name || DEFAULT_TOPIC;
-    const error = this.#refusalFor(this.#permission, topic);
+    const error = this.#rejectionFor(this.#permission, topic);
     if (error !== undefined || topic !== this.#topic) this.#report("denied", topic, error);
     if (error === undefined) this.#topic = topic;
     return error;
@@ -152,12 +152,12 @@ export class CallAccess {
 
   /** Throws unless the caller may use the topic. */
   check(topic: string): void {
-    const refusal = this.refusal(topic);
-    if (refusal !== undefined) throw refusal;
+    const rejection = this.refusal(topic);
+    if (rejection !== undefined) throw rejection;
   }
 
   allows(topic: string): boolean {
-    return this.#refusalFor(this.#permission, topic) === undefined;
+    return this.#rejectionFor(this.#permission, topic) === undefined;
   }
 
   /** See `HiddenTopics.marksOf`. The marks are valid until the ACL changes. */
@@ -169,7 +169,7 @@ export class CallAccess {
   /** Rechecks a previously allowed topic (by default the last one), because the policy may have changed. */
   refusalAfterWait(topic: string | undefined = this.#topic): ProglogError | undefined {
     const error =
-      topic === undefined ? this.#refusalEverywhere() : this.#refusalFor(this.#permission, topic);
+      topic === undefined ? this.#rejectionEverywhere() : this.#rejectionFor(this.#permission, topic);
     if (error !== undefined) this.#report("revoked", topic ?? DEFAULT_TOPIC, error);
     return error;
   }
@@ -202,7 +202,7 @@ export class CallAccess {
         : "this requires permission to consume each topic that the group reads";
     const error =
       obstacle &&
-      (this.#refusalEverywhere() ??
+      (this.#rejectionEverywhere() ??
         denied(`${this.caller.subject} not permitted to use the consumer group ${name}: ${why}`));
     this.#report("denied", obstacle?.topic ?? ANY_TOPIC, error, group);
     return error;
@@ -240,11 +240,11 @@ export class CallAccess {
   shown(error: ProglogError): ProglogError {
     const similar = error.code === "UNKNOWN_LOG" ? error.details["similar"] : undefined;
     const isHidden =
-      similar !== undefined && this.#refusalFor(OPERATIONS.list, similar) !== undefined;
+      similar !== undefined && this.#rejectionFor(OPERATIONS.list, similar) !== undefined;
     return isHidden ? withoutHint(error) : error;
   }
 
-  #refusalEverywhere(): ProglogError | undefined {
+  #rejectionEverywhere(): ProglogError | undefined {
     const { caller } = this;
     if (this.#permission === undefined) return undefinedMethod();
     const { scope, actions, operators } = this.#permission;
@@ -256,12 +256,12 @@ export class CallAccess {
     return caller.refusalEverywhere(operators, DEFAULT_TOPIC) && error;
   }
 
-  #refusalFor(permission: Permission | undefined, topic: string): ProglogError | undefined {
+  #rejectionFor(permission: Permission | undefined, topic: string): ProglogError | undefined {
     const { caller } = this;
     if (permission === undefined) return undefinedMethod();
     const { scope, actions, operators } = permission;
     if (scope === "none") return undefined;
-    const error = this.#refusalOfActions(actions, scope === "cluster" ? DEFAULT_TOPIC : topic);
+    const error = this.#rejectionOfActions(actions, scope === "cluster" ? DEFAULT_TOPIC : topic);
     const isInternal = isInternalName(topic, this.#context.topics);
     // Deleting an internal topic deletes all groups, so this requires the permission for the cluster.
     if (isInternal && permission === OPERATIONS.administerTopic) {
@@ -277,7 +277,7 @@ export class CallAccess {
       if (permission !== OPERATIONS.consume) return undefined;
       const original = isDerivedName(topic) ? this.#context.sourcesOf(topic).at(-1) : topic;
       const hasAllGroups = isInternalName(original ?? topic, this.#context.topics);
-      return hasAllGroups ? this.#refusalOfAllGroups(topic) : undefined;
+      return hasAllGroups ? this.#rejectionOfAllGroups(topic) : undefined;
     }
     if (scope === "group") return this.#has(operators) ? undefined : error;
     const isOperator = this.#has(operators) || this.#has(operators, topic);
@@ -286,7 +286,7 @@ export class CallAccess {
   }
 
   /** A line that denies an action on a topic also denies it on derived topics, which hold copies of its records. */
-  #refusalOfActions(actions: readonly Action[], topic: string): ProglogError | undefined {
+  #rejectionOfActions(actions: readonly Action[], topic: string): ProglogError | undefined {
     const { caller } = this;
     const error = caller.refusal(actions, topic);
     if (error !== undefined || !this.#isSourceDenied(actions, topic)) return error;
@@ -310,7 +310,7 @@ export class CallAccess {
    * An internal topic holds the data of all groups, so an ACL pattern that happens to match its name does not grant
    * access.
    */
-  #refusalOfAllGroups(topic: string): ProglogError | undefined {
+  #rejectionOfAllGroups(topic: string): ProglogError | undefined {
     const { actions, operators } = OPERATIONS.describeGroup;
     if (this.#has(operators) || this.caller.isAllowedByName(actions, topic)) return undefined;
     return denied(
@@ -351,19 +351,19 @@ export class CallAccess {
   }
 
   #has(actions: readonly Action[], topic: string = DEFAULT_TOPIC): boolean {
-    return actions.length > 0 && this.#refusalOfActions(actions, topic) === undefined;
+    return actions.length > 0 && this.#rejectionOfActions(actions, topic) === undefined;
   }
 
   /** Logs an access decision. An undefined `error` means that the call was allowed. */
   #report(
-    refusal: "denied" | "revoked",
+    rejection: "denied" | "revoked",
     topic: string,
     error: ProglogError | undefined,
     group?: string,
   ): void {
     if (error === undefined ? !this.#context.auditAll : this.#hasReported) return;
     this.#hasReported ||= error !== undefined;
-    const outcome = error === undefined ? "allowed" : refusal;
+    const outcome = error === undefined ? "allowed" : rejection;
     const caller = this.caller === UNKNOWN_CALLER ? undefined : this.caller;
     this.#context.report({ outcome, caller, method: this.#method, topic, group, error });
   }

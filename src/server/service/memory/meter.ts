@@ -118,10 +118,10 @@ export class Meter {
   change(bytes: number): void {
     this.#changes += 1;
     this.#bytes += bytes;
-    if (bytes > 0 && this.#bytes > this.bytesMax) this.#makeRoom();
+    if (bytes > 0 && this.#bytes > this.bytesMax) this.#reclaimMemory();
   }
 
-  #makeRoom(): void {
+  #reclaimMemory(): void {
     const goal = GOAL_FRACTION * this.bytesMax;
     while (this.#bytes > goal && this.#accounts.size > 0) {
       const usage = new UsageBySubject();

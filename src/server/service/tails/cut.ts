@@ -50,9 +50,9 @@ export async function cutRun(
   subject?: string,
 ): Promise<Run> {
   const [first, ...later] = read;
-  const pieces = first === undefined ? [] : await cut(first, offset, subject);
-  const all = [...pieces, ...later];
-  const batches = sizeOf(all) <= baseLimits.batchBytesMax ? all : pieces;
+  const chunks = first === undefined ? [] : await cut(first, offset, subject);
+  const all = [...chunks, ...later];
+  const batches = sizeOf(all) <= baseLimits.batchBytesMax ? all : chunks;
   return { batches, inflated: undefined, isCut: true };
 }
 
@@ -63,13 +63,13 @@ export async function cutRun(
 async function cut(batch: Uint8Array, offset: number, subject?: string): Promise<Uint8Array[]> {
   if (isGapBatch(batch)) return [batch];
   if (batchEndOffset(batch) - batchBaseOffset(batch) === 1) return [marked(batch)];
-  if (!isCompressed(batch)) return piecesOf(batch, undefined, offset);
+  if (!isCompressed(batch)) return chunksOf(batch, undefined, offset);
   try {
     const small = await inflateSmallBatch(batch, subject);
-    const pieces = await (small === undefined
+    const chunks = await (small === undefined
       ? largeLock.run(() => cutLarge(batch, offset, subject), subject)
-      : piecesOf(batch, small.records, offset));
-    return sizeOf(pieces) <= baseLimits.batchBytesMax ? pieces : [marked(batch)];
+      : chunksOf(batch, small.records, offset));
+    return sizeOf(chunks) <= baseLimits.batchBytesMax ? chunks : [marked(batch)];
   } catch (caught) {
     if (isUnreadable(caught)) return [marked(batch)];
     throw caught;
@@ -82,21 +82,21 @@ async function cutLarge(
   subject?: string,
 ): Promise<Uint8Array[]> {
   const bytesMax = baseLimits.inflatedBatchBytesMax - BATCH_OVERHEAD_BYTES;
-  return piecesOf(batch, (await inflateBatch(batch, bytesMax, subject)).records, offset);
+  return chunksOf(batch, (await inflateBatch(batch, bytesMax, subject)).records, offset);
 }
 
-async function piecesOf(
+async function chunksOf(
   batch: Uint8Array,
   inflated: Uint8Array | undefined,
   offset: number,
 ): Promise<Uint8Array[]> {
   const end = batchEndOffset(batch);
-  const first = await pieceOf(batch, inflated, offset, offset + 1);
-  return end === offset + 1 ? [first] : [first, await pieceOf(batch, inflated, offset + 1, end)];
+  const first = await chunkOf(batch, inflated, offset, offset + 1);
+  return end === offset + 1 ? [first] : [first, await chunkOf(batch, inflated, offset + 1, end)];
 }
 
 /** The records of a batch from `from` to before `to`, as a batch of their own. */
-async function pieceOf(
+async function chunkOf(
   batch: Uint8Array,
   inflated: Uint8Array | undefined,
   from: number,

@@ -116,7 +116,7 @@ export class LargeBatches {
   readonly turns: Semaphore = new Semaphore(1);
   readonly #clock: Clock;
   readonly #meter: Meter;
-  readonly #onRefused: (subject: string) => void;
+  readonly #onRejected: (subject: string) => void;
   /** The most memory that one batch or response waits for. */
   readonly #batchBytesMax: number;
   readonly #known = new WeakMap<PartitionReader, Map<string, LargeBatch>>();
@@ -127,18 +127,18 @@ export class LargeBatches {
   #loading: LargeBatch | undefined;
   #account: Account | undefined;
   /** Readers that wait for memory for a response, with its size; and readers that were woken to produce theirs. */
-  readonly #answers = new Map<LargeReader, number>();
+  readonly #waitingResponses = new Map<LargeReader, number>();
   readonly #called = new Set<LargeReader>();
   /** The bytes of responses that were allowed since the last check, and that the meter may not count yet. */
   #promisedBytes = 0;
   /** Since when the first waiting batch, and the first waiting response, have been blocked by lack of memory. */
   #batchStuckAtMs: number | undefined;
-  #answerStuckAtMs: number | undefined;
+  #responseStuckAtMs: number | undefined;
   #next: { readonly inMs: number; readonly cancel: () => void } | undefined;
 
-  /** `onRefused` is called for each subject whose read fails for lack of memory. */
-  constructor(clock: Clock, meter: Meter, onRefused: (subject: string) => void = () => undefined) {
-    this.#onRefused = onRefused;
+  /** `onRejected` is called for each subject whose read fails for lack of memory. */
+  constructor(clock: Clock, meter: Meter, onRejected: (subject: string) => void = () => undefined) {
+    this.#onRejected = onRejected;
     this.#clock = clock;
     this.#meter = meter;
     this.#batchBytesMax = meter.largeBatchBytes;
@@ -167,7 +167,7 @@ export class LargeBatches {
   }
 
   leave(reader: LargeReader, large: LargeBatch | undefined): void {
-    this.#answers.delete(reader);
+    this.#waitingResponses.delete(reader);
     this.#called.delete(reader);
     if (large?.readers.delete(reader) !== true || large.readers.size > 0) return;
     if (this.#waiting.has(large)) this.#drop(large);
@@ -181,14 +181,14 @@ export class LargeBatches {
    * Whether a reader may build a response of this size now. If not, `reader.wake` is called later. The meter would
    * close connections if all readers of a large record received it at the same time.
    */
-  hasRoomFor(reader: LargeReader, answerBytes: number): boolean {
+  hasRoomFor(reader: LargeReader, responseBytes: number): boolean {
     if (this.#called.delete(reader)) return true;
-    const bytes = Math.min(answerBytes, this.#batchBytesMax);
-    const hasRoom = this.#answers.size === 0 && this.#freeBytes >= bytes;
-    if (hasRoom) this.#promisedBytes += bytes;
-    else this.#answers.set(reader, bytes);
+    const bytes = Math.min(responseBytes, this.#batchBytesMax);
+    const hasCapacity = this.#waitingResponses.size === 0 && this.#freeBytes >= bytes;
+    if (hasCapacity) this.#promisedBytes += bytes;
+    else this.#waitingResponses.set(reader, bytes);
     this.#schedule();
-    return hasRoom;
+    return hasCapacity;
   }
 
   get #freeBytes(): number {
@@ -200,26 +200,26 @@ export class LargeBatches {
     for (const large of this.#held) {
       if (nowMs - large.usedAtMs >= limits.largeBatchIdleMs) this.#drop(large);
     }
-    this.#callAnswers(nowMs);
+    this.#admitResponses(nowMs);
     this.#loadNext();
     this.#schedule();
   }
 
-  #callAnswers(nowMs: number): void {
+  #admitResponses(nowMs: number): void {
     // A reader that was woken but has not used its allowance since the last check must ask again.
     this.#called.clear();
     this.#promisedBytes = 0;
-    for (const [reader, bytes] of this.#answers) {
-      this.#answerStuckAtMs ??= nowMs;
-      const isPatient = nowMs - this.#answerStuckAtMs < limits.largeBatchPatienceMs;
+    for (const [reader, bytes] of this.#waitingResponses) {
+      this.#responseStuckAtMs ??= nowMs;
+      const isPatient = nowMs - this.#responseStuckAtMs < limits.largeBatchPatienceMs;
       if (this.#freeBytes < bytes && isPatient) return;
-      this.#answerStuckAtMs = undefined;
+      this.#responseStuckAtMs = undefined;
       this.#promisedBytes += bytes;
-      this.#answers.delete(reader);
+      this.#waitingResponses.delete(reader);
       this.#called.add(reader);
       reader.wake();
     }
-    this.#answerStuckAtMs = undefined;
+    this.#responseStuckAtMs = undefined;
   }
 
   #loadNext(): void {
@@ -227,7 +227,7 @@ export class LargeBatches {
     while (order.length > 0 && !this.#waiting.has(order.peek() as LargeBatch)) order.shift(0);
     const large = order.peek();
     if (large === undefined) this.#batchStuckAtMs = undefined;
-    if (large === undefined || this.#loading !== undefined || !this.#makeRoom()) return;
+    if (large === undefined || this.#loading !== undefined || !this.#ensureCapacity()) return;
     this.#batchStuckAtMs = undefined;
     order.shift();
     this.#waiting.delete(large);
@@ -235,19 +235,19 @@ export class LargeBatches {
   }
 
   /** The size of a batch is not known in advance, so it needs memory for the largest possible batch. */
-  #makeRoom(): boolean {
+  #ensureCapacity(): boolean {
     const nowMs = this.#clock.monotonic();
-    const hasRoom = (): boolean =>
+    const hasCapacity = (): boolean =>
       this.#freeBytes >= this.#batchBytesMax &&
       (this.#account?.held ?? 0) <= (limits.largeBatchesMax - 1) * this.#batchBytesMax;
-    for (const large of this.#held) if (large.readers.size === 0 && !hasRoom()) this.#drop(large);
+    for (const large of this.#held) if (large.readers.size === 0 && !hasCapacity()) this.#drop(large);
     for (const large of this.#held) {
       const endsAtMs = Math.min(large.stayEndsAtMs, large.usedAtMs + limits.largeBatchStayMs);
-      if (nowMs >= endsAtMs && !hasRoom()) this.#drop(large);
+      if (nowMs >= endsAtMs && !hasCapacity()) this.#drop(large);
     }
-    if (this.#held.size > 0) return hasRoom();
+    if (this.#held.size > 0) return hasCapacity();
     this.#batchStuckAtMs ??= nowMs;
-    return hasRoom() || nowMs - this.#batchStuckAtMs >= limits.largeBatchPatienceMs;
+    return hasCapacity() || nowMs - this.#batchStuckAtMs >= limits.largeBatchPatienceMs;
   }
 
   async #load(large: LargeBatch): Promise<void> {
@@ -259,7 +259,7 @@ export class LargeBatches {
       const content = await large.read();
       if (account.isClosed) {
         const subjects = new Set([...large.readers].map(({ subject }) => subject));
-        for (const subject of subjects) this.#onRefused(subject);
+        for (const subject of subjects) this.#onRejected(subject);
         throw noMemory();
       }
       if (content === undefined) this.#forget(large);
@@ -312,7 +312,7 @@ export class LargeBatches {
 
   /** The meter does not signal when memory becomes free, so it is polled. */
   #schedule(): void {
-    const isBusy = this.#waiting.size + this.#answers.size + this.#promisedBytes > 0;
+    const isBusy = this.#waiting.size + this.#waitingResponses.size + this.#promisedBytes > 0;
     if (this.#held.size === 0 && this.#loading === undefined) {
       this.#account?.close();
       this.#account = undefined;

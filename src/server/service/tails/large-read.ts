@@ -140,16 +140,16 @@ export class LargeRead<T> implements LargeReader {
   }
 
   #step(cursor: RecordCursor, offset: number, encoding: RecordEncoding<T>): Step<T> | undefined {
-    if (this.#unfinished !== undefined) return this.#nextPiece(this.#unfinished);
+    if (this.#unfinished !== undefined) return this.#nextChunk(this.#unfinished);
     // The cursor may already be at the record, if the previous attempt had to wait for memory.
     while (cursor.offset < offset) {
       if (!cursor.next()) return { chunk: undefined, nextOffset: this.endOffset, isPartial: false };
     }
     if (cursor.isOversized) {
-      const pieces = encoding.encodeInPieces?.(cursor, this.#bytes);
-      if (pieces !== undefined) {
-        const piece = pieces.next().value as T;
-        return this.#nextPiece({ pieces, piece, offset: cursor.offset, crc: this.#crc });
+      const chunks = encoding.encodeInPieces?.(cursor, this.#bytes);
+      if (chunks !== undefined) {
+        const nextChunk = chunks.next().value as T;
+        return this.#nextChunk({ pieces: chunks, piece: nextChunk, offset: cursor.offset, crc: this.#crc });
       }
       if (!this.#all.hasRoomFor(this, cursor.contentBytes)) return undefined;
     }
@@ -157,7 +157,7 @@ export class LargeRead<T> implements LargeReader {
     return { chunk, nextOffset: cursor.offset + 1, isPartial: false };
   }
 
-  #nextPiece(record: Unfinished<T>): Step<T> {
+  #nextChunk(record: Unfinished<T>): Step<T> {
     const { piece: chunk, offset } = record;
     if (record.crc !== this.#crc) throw changedWhileSent(offset);
     const next = record.pieces.next();

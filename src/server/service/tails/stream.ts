@@ -261,20 +261,20 @@ export class TailStream extends TailEntry implements TailReader {
     this.#sentRecords += records;
     this.#bytesLeft -= chunk.length;
     this.#offset = nextOffset;
-    const hasRoom = this.#sink.write(chunk, isPartial);
+    const hasCapacity = this.#sink.write(chunk, isPartial);
     if (this.#ended || (!isPartial && this.#endIfDone())) return false;
-    if (!hasRoom) this.#tails.hold(this);
-    return hasRoom;
+    if (!hasCapacity) this.#tails.hold(this);
+    return hasCapacity;
   }
 
   /** Returns false if the stream has to pause or has ended. */
   #skipTo(nextOffset: number): boolean {
     this.#offset = nextOffset;
     this.#sink.releaseRoom?.();
-    const hasRoom = this.#sink.skipped?.(nextOffset) ?? true;
+    const hasCapacity = this.#sink.skipped?.(nextOffset) ?? true;
     if (this.#ended || this.#endIfDone()) return false;
-    if (!hasRoom) this.#tails.hold(this);
-    return hasRoom;
+    if (!hasCapacity) this.#tails.hold(this);
+    return hasCapacity;
   }
 
   #endIfDone(): boolean {

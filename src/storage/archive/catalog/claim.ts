@@ -157,8 +157,8 @@ async function claimOnce(ports: CatalogPorts, request: ClaimRequest): Promise<Cl
   const catalog = new Catalog(ports, state, first.listing?.version);
   // A previous archive in this location may still have uploads and deletions in flight. Keys include the epoch, so a
   // higher epoch keeps those requests from touching the new archive's objects.
-  const formerEpoch = first.listing ? 0 : (request.beginsAnew?.former?.head.epoch ?? 0);
-  const epoch = Math.max(state.head.epoch, first.usedEpoch ?? 0, formerEpoch) + 1;
+  const previousEpoch = first.listing ? 0 : (request.beginsAnew?.former?.head.epoch ?? 0);
+  const epoch = Math.max(state.head.epoch, first.usedEpoch ?? 0, previousEpoch) + 1;
   const own = kind === "continuous" ? [{ epoch, end: Infinity }] : [];
   // A take-over for a restore has no log. It keeps the previous `goalIndex`, so that the restore still sees that the
   // previous owner had entries which the archive lacks.
@@ -372,17 +372,17 @@ export type FormerArchive = Pick<CatalogState, "head" | "packs">;
 async function epochOfRemains(
   { store, signal }: CatalogPorts,
   log: ComparedLog,
-  former: FormerArchive | undefined,
+  previous: FormerArchive | undefined,
   reliance: Reliance | undefined,
 ): Promise<number> {
   // Check the store too: followers may have cold segments even if the leader has none.
   const isOnlyCopy =
     (reliance?.archiveId ?? (await readOnlyCopyId({ store, signal }))) !== undefined;
-  const refusal = (what: string, advice: string): ProglogError =>
+  const rejection = (what: string, advice: string): ProglogError =>
     new ProglogError("DATA_LOSS", `${store.location} has ${what}, but no ${HEAD_KEY}. ${advice}`, {
       details: { key: HEAD_KEY, reason: "headless" },
     });
-  const listed = new Set(former?.packs.map(keyOf));
+  const listed = new Set(previous?.packs.map(keyOf));
   let epoch = 0;
   let newest: ListedTail | undefined;
   for await (const object of store.list("", { signal })) {
@@ -390,22 +390,22 @@ async function epochOfRemains(
     const tail = asTail(object);
     const name = tail ?? nameInKey(key);
     if (name === undefined) continue;
-    if (key.startsWith(PACK_PREFIX) && (name.epoch !== former?.head.epoch || listed.has(key))) {
+    if (key.startsWith(PACK_PREFIX) && (name.epoch !== previous?.head.epoch || listed.has(key))) {
       const rebuild = rebuildSteps(store, { hasHead: false });
       const advice = isOnlyCopy
         ? `They are the only copy of the older records, so delete nothing there, and ${rebuild}`
         : `To keep them, ${rebuild}. To start a new archive, delete all objects there`;
-      throw refusal("packs", advice);
+      throw rejection("packs", advice);
     }
     epoch = Math.max(epoch, name.epoch);
     if (key > (newest?.key ?? "")) newest = tail ?? newest;
   }
-  if (newest === undefined || newest.epoch === former?.head.epoch) return epoch;
+  if (newest === undefined || newest.epoch === previous?.head.epoch) return epoch;
   const { after } = await readRow({ store, signal }, newest);
   await log.barrier(signal);
   const cursor = await log.cursorAt(after.index, signal);
   if (cursor !== undefined && fitsLog(cursor, after)) return epoch;
-  throw refusal(
+  throw rejection(
     "tail objects that this log lacks",
     isOnlyCopy
       ? "Its packs were the only copy of the older records: put all objects back, or set --archive to their location"

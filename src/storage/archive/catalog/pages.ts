@@ -51,12 +51,12 @@ export function newPage(
  */
 export function paginate(
   all: readonly Row[],
-  former: readonly Page[],
+  previous: readonly Page[],
   rowsMax: number,
 ): { readonly pages: { rows: readonly Row[]; same?: Page }[]; readonly rest: readonly Row[] } {
   const pages: { rows: readonly Row[]; same?: Page }[] = [];
   let at = 0;
-  for (const page of former) {
+  for (const page of previous) {
     const end = page.rows.at(-1)?.after.index ?? 0;
     const from = at;
     while ((all[at]?.after.index ?? Infinity) <= end) at += 1;

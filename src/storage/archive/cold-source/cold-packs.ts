@@ -113,7 +113,7 @@ export class ColdPacks implements ColdSource {
     } catch (error) {
       // The whole store is failing, not just one pack. Drop the cached listing, so that the next call lists again and
       // that one failure applies to all segments. Otherwise each segment would wait for its own request to fail.
-      if (worldsError(error).code !== "DATA_LOSS" && !isFrozen(error))
+      if (operationalError(error).code !== "DATA_LOSS" && !isFrozen(error))
         this.#forEvictions = undefined;
       return false;
     }
@@ -234,7 +234,7 @@ export class ColdPacks implements ColdSource {
           yield { entries, row, memory };
         }
       } catch (caught) {
-        const error = worldsError(caught);
+        const error = operationalError(caught);
         if (row !== undefined) this.#sortedPacks.forget(row);
         if (isFrozen(caught) && row !== undefined) throw frozenAt(caught, row, next);
         const mayBeReplaced =
@@ -259,7 +259,7 @@ export class ColdPacks implements ColdSource {
     if (this.#forEvictions !== undefined && this.#clock.monotonic() < this.#forEvictions.untilMs)
       return this.#forEvictions.listed;
     const listed = this.#list()
-      .catch((error: unknown) => void worldsError(error))
+      .catch((error: unknown) => void operationalError(error))
       .finally(() => (recent.untilMs = this.#clock.monotonic() + limits.coldHeadAgeMsMax));
     const recent: { untilMs: number; listed: Promise<ListedPacks | undefined> } = {
       untilMs: Infinity,
@@ -280,22 +280,22 @@ export class ColdPacks implements ColdSource {
     const ports = this.#ports;
     const { store, signal } = ports;
     const { reliance } = this.#options;
-    const former = this.#listed;
-    if (former && former.head.token === (await readHeadSummary(store, { signal }))?.token)
-      return former;
+    const previous = this.#listed;
+    if (previous && previous.head.token === (await readHeadSummary(store, { signal }))?.token)
+      return previous;
     const head = (await readHead(store, { signal }))?.head;
     const wrong = wrongArchive(store, head, reliance.archiveId);
     if (head === undefined) throw await this.#withoutHead(wrong);
     // The packs under a rebuilt `head` can be this server's own, so their records must not be offered as lost.
     if (wrong !== undefined && head.owner === NO_OWNER) throw wrong;
     if (wrong !== undefined && head.owner !== this.#options.log.clusterId) throw absent(wrong);
-    const known = former?.head.archiveId === head.archiveId ? former.pages : [];
+    const known = previous?.head.archiveId === head.archiveId ? previous.pages : [];
     const pages = await inParallel(head.pages, async (link) => {
       return known.find((page) => pageKey(page.link) === pageKey(link)) ?? readPage(ports, link);
     });
     const listed = new ListedPacks(head, pages);
     if (wrong !== undefined) {
-      if (!(await this.#replacesFormer(listed))) throw absent(wrong);
+      if (!(await this.#replacesPreviousArchive(listed))) throw absent(wrong);
       await this.#options.storeArchiveId(String(head.archiveId));
     }
     return (this.#listed = listed);
@@ -306,7 +306,7 @@ export class ColdPacks implements ColdSource {
    * no cold segments left. Other servers may switch to it under the same conditions as for an eviction: verified packs
    * hold the entries, and end at a position that is in this log.
    */
-  async #replacesFormer({ head, rows, missing }: ListedPacks): Promise<boolean> {
+  async #replacesPreviousArchive({ head, rows, missing }: ListedPacks): Promise<boolean> {
     const { reliance, log } = this.#options;
     const end = rows.findLast(({ after }) => after.index <= head.verifiedEnd)?.after;
     // Only a local entry can be compared, because reading a cold entry would wait for this very call.
@@ -325,7 +325,7 @@ export class ColdPacks implements ColdSource {
         ? absent(error)
         : error;
     } catch (failure) {
-      return worldsError(failure);
+      return operationalError(failure);
     }
   }
 
@@ -392,13 +392,13 @@ function unlessAbsent(error: unknown): undefined {
 
 /** Wraps an error as `UNAVAILABLE`. Only the detail `absent` is kept, because others can tell clients not to retry. */
 function unavailable(cause: unknown): ProglogError {
-  const message = `cold records cannot be fetched now: ${worldsError(cause).message}`;
+  const message = `cold records cannot be fetched now: ${operationalError(cause).message}`;
   const details = isAbsent(cause) ? { absent: "true" } : {};
   return new ProglogError("UNAVAILABLE", message, { cause, details });
 }
 
 /** Returns an operational error. Anything other than a `ProglogError` is a bug, and is rethrown. */
-function worldsError(error: unknown): ProglogError {
+function operationalError(error: unknown): ProglogError {
   if (error instanceof ProglogError) return error;
   throw error;
 }

@@ -149,14 +149,14 @@ export async function resetCold(reading: Reading, history: ColdHistory): Promise
   // If a rebuild has left out the first pack, no object records the term and the time before that pack.
   const beginning = lacksFirst ? { index, offset, term: 0, appendedAt: 0 } : first;
   const unread: { readonly row: Row; readonly why: Unreadable }[] = [];
-  let former: Row | undefined;
+  let previous: Row | undefined;
   const sideOf = async ({ start, rows: [row] }: Stretch): Promise<PrefixMarker | undefined> => {
     if (start.index === 1) return log.entries.prefixMarker();
-    if (former?.after.index === start.index) return sideAfter(reading, former, newState());
+    if (previous?.after.index === start.index) return sideAfter(reading, previous, newState());
     return row?.before.index === start.index ? sideBefore(reading, row) : undefined;
   };
   async function* standIns(next: PrefixMarker): AsyncGenerator<LostPack> {
-    const from = former?.after ?? beginning;
+    const from = previous?.after ?? beginning;
     const stretches = stretchesOf(from, unread.splice(0), cursorOfMarker(next));
     for (const stretch of stretches) {
       const { start, end, rows } = stretch;
@@ -192,7 +192,7 @@ export async function resetCold(reading: Reading, history: ColdHistory): Promise
         else {
           yield* standIns(pack.side);
           yield pack;
-          former = row;
+          previous = row;
         }
       }
     }

@@ -17,18 +17,18 @@ export class ChunkReader {
   async *pieces(length: number): AsyncGenerator<Uint8Array, void, undefined> {
     for (let left = length; left > 0;) {
       if (await this.isAtEnd()) throw this.#cutOff();
-      const piece = this.#rest.subarray(0, left);
-      this.#rest = this.#rest.subarray(piece.length);
-      left -= piece.length;
-      yield piece;
+      const chunk = this.#rest.subarray(0, left);
+      this.#rest = this.#rest.subarray(chunk.length);
+      left -= chunk.length;
+      yield chunk;
     }
   }
 
   /** The next `length` bytes, as a copy. */
   async bytes(length: number): Promise<Uint8Array> {
-    const pieces: Uint8Array[] = [];
-    for await (const piece of this.pieces(length)) pieces.push(piece);
-    return pieces.length === 1 ? new Uint8Array(pieces[0] as Uint8Array) : concatBytes(pieces);
+    const chunks: Uint8Array[] = [];
+    for await (const chunk of this.pieces(length)) chunks.push(chunk);
+    return chunks.length === 1 ? new Uint8Array(chunks[0] as Uint8Array) : concatBytes(chunks);
   }
 
   async isAtEnd(): Promise<boolean> {

@@ -276,13 +276,13 @@ export async function* packsWithRemoved(
     if (next?.before.index !== row.after.index) continue;
     if (row.after.index <= state.control.logStart.index) continue;
     const removedFraction = fractionBelow(lowestOffset, row.before.offset, row.after.offset);
-    const goesAtMostBytes = row.batchBytes - row.defaultBytes * (1 - removedFraction);
+    const removableBytesMax = row.batchBytes - row.defaultBytes * (1 - removedFraction);
     const wantedBytes = row.sectionBytes.log * limits.rewrittenFractionMin;
-    if (goesAtMostBytes < wantedBytes) continue;
+    if (removableBytesMax < wantedBytes) continue;
     const [before, after] = [await topicsBefore(row), await topicsBefore(next)];
     if (before === undefined || after === undefined) continue;
     const { keptBytes } = await topicBytesBetween(before, after, topics);
-    if (goesAtMostBytes - keptBytes >= wantedBytes) yield row;
+    if (removableBytesMax - keptBytes >= wantedBytes) yield row;
   }
 }
 

@@ -101,8 +101,8 @@ export class IndexedPack {
     for (const range of ranges) wanted.add({ ...range, index: 0 });
     const lookups: Lookup[] = [];
     for (const [at, id] of wanted.all.entries()) {
-      const former = wanted.all[at - 1];
-      if (former !== undefined && comparePartitions(former, id) === 0) continue;
+      const previous = wanted.all[at - 1];
+      if (previous !== undefined && comparePartitions(previous, id) === 0) continue;
       const rows = await this.#rowsFrom(id, id.from);
       const key = partitionKey(id);
       for (const [number, { offset, position }] of rows.entries()) {

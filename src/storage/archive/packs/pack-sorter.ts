@@ -73,8 +73,8 @@ export class PackSorter {
     const bytes = this.#buffer?.subarray(0, this.#length);
     if (bytes === undefined || bytes.length === 0) return;
     // A directory is smaller than its chunk, so the chunk's size is a safe upper bound.
-    const hasRoom = this.#sectionBytes + CHUNK_ROW_BYTES + bytes.length < RUNS_BYTES_MAX - 4;
-    if (hasRoom && sortInPlace(bytes) === "sorted") {
+    const hasCapacity = this.#sectionBytes + CHUNK_ROW_BYTES + bytes.length < RUNS_BYTES_MAX - 4;
+    if (hasCapacity && sortInPlace(bytes) === "sorted") {
       const row = new Uint8Array(CHUNK_ROW_BYTES);
       putU32(row, 0, this.#position);
       putU64(row, 4, this.#fromIndex);
@@ -102,8 +102,8 @@ export async function* sortedAgain(
   let position = 0;
   let number = 0;
   let buffer: Buffer | undefined;
-  for await (const piece of frames) {
-    for (let rest = piece; rest.length > 0;) {
+  for await (const bytes of frames) {
+    for (let rest = bytes; rest.length > 0;) {
       const chunk = chunks[number];
       const isSorted = chunk !== undefined && position >= chunk.position;
       const end = (chunk?.position ?? Infinity) + (isSorted ? chunk.sizeBytes : 0);

@@ -309,13 +309,13 @@ export class PackBuilder {
   }
 
   async #encodeParts(logBytes: number): Promise<Uint8Array> {
-    const pieces: Uint8Array[] = [];
+    const chunks: Uint8Array[] = [];
     const write = (bytes: Uint8Array): Promise<void> => {
-      pieces.push(bytes);
-      return pieces.length > 2 ? nextTurn() : Promise.resolve();
+      chunks.push(bytes);
+      return chunks.length > 2 ? nextTurn() : Promise.resolve();
     };
     await this.#indexes.parts?.write({ write }, logBytes);
-    return concatBytes(pieces);
+    return concatBytes(chunks);
   }
 
   #hash(bytes: Uint8Array): void {

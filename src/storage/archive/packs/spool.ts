@@ -75,10 +75,10 @@ export class PackSpool {
     }
     const buffer = (this.#buffer ??= Buffer.allocUnsafeSlow(limits.spoolBlockBytes));
     for (let at = 0; at < bytes.length;) {
-      const piece = bytes.subarray(at, at + buffer.length - this.#bufferedBytes);
-      buffer.set(piece, this.#bufferedBytes);
-      at += piece.length;
-      this.#bufferedBytes = (this.#bufferedBytes + piece.length) % buffer.length;
+      const slice = bytes.subarray(at, at + buffer.length - this.#bufferedBytes);
+      buffer.set(slice, this.#bufferedBytes);
+      at += slice.length;
+      this.#bufferedBytes = (this.#bufferedBytes + slice.length) % buffer.length;
       if (this.#bufferedBytes === 0) this.#parts.push(await this.#write(file, buffer));
     }
   }

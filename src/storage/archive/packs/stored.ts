@@ -178,11 +178,11 @@ export async function readObject(
     }
     const decoder = new FrameReader(row.before, damaged);
     const decode = decoderOf(row, decoder);
-    for await (const piece of reader.pieces(log)) {
+    for await (const chunk of reader.pieces(log)) {
       // The digest covers the bytes as stored. An unsorted pack is hashed along with its frames, which keeps each step
       // short.
-      if (isSorted(row)) hash?.update(piece);
-      for await (const frames of inTurns(decode(piece), access.signal)) {
+      if (isSorted(row)) hash?.update(chunk);
+      for await (const frames of inTurns(decode(chunk), access.signal)) {
         if (!isSorted(row)) hash?.update(frames.bytes);
         await visitor.frames(frames);
       }
@@ -190,9 +190,9 @@ export async function readObject(
     const isSame = isSparse(row) ? isSamePlace : isSameCursor;
     if (!isSame(decoder.end() ?? row.before, row.after))
       throw damaged("its entries do not end where its row says");
-    for await (const piece of reader.pieces(index + time + parts + copies)) hash?.update(piece);
+    for await (const chunk of reader.pieces(index + time + parts + copies)) hash?.update(chunk);
     const end = isSparse(row) ? await nextSide("after", after) : undefined;
-    for await (const piece of reader.pieces(runs)) hash?.update(piece);
+    for await (const chunk of reader.pieces(runs)) hash?.update(chunk);
     if (!equalBytes(await reader.bytes(ROW_BYTES), encodeRow(row)))
       throw damaged("its row does not match the catalog");
     if (hash?.digest().equals(row.sha256) === false) throw damaged("its SHA-256 is wrong");
@@ -205,11 +205,11 @@ export async function readObject(
 }
 
 /** Decodes the section `log` of an object from its beginning, or any part of one that is not sorted. */
-function decoderOf(row: Row, decoder: FrameReader): (piece: Uint8Array) => Iterable<Frames> {
-  if (!isSorted(row)) return (piece) => decoder.take(piece);
+function decoderOf(row: Row, decoder: FrameReader): (chunk: Uint8Array) => Iterable<Frames> {
+  if (!isSorted(row)) return (chunk) => decoder.take(chunk);
   const chunks = new ChunkStream();
-  return function* (piece) {
-    for (const bytes of chunks.take(piece)) yield* decoder.take(bytes);
+  return function* (chunk) {
+    for (const bytes of chunks.take(chunk)) yield* decoder.take(bytes);
   };
 }
 
@@ -355,9 +355,9 @@ export async function* entriesAt(
   const reader = await open(access, objectOf(row), { from: to - leftBytes, to });
   const decode = decoderOf(row, decoder);
   try {
-    for await (const piece of reader.pieces(leftBytes)) {
-      leftBytes -= piece.length;
-      for await (const frames of inTurns(decode(piece), access.signal)) {
+    for await (const chunk of reader.pieces(leftBytes)) {
+      leftBytes -= chunk.length;
+      for await (const frames of inTurns(decode(chunk), access.signal)) {
         const entries = wantedIn(frames);
         if (entries.length === 0) continue;
         yield entries;
@@ -391,9 +391,9 @@ export const framesJob: Job<
     try {
       const reader = await open({ store: storeAt(store), signal: stop.signal }, object, range);
       try {
-        for await (const piece of reader.pieces(bytes.length)) {
-          bytes.set(piece, received);
-          received += piece.length;
+        for await (const chunk of reader.pieces(bytes.length)) {
+          bytes.set(chunk, received);
+          received += chunk.length;
         }
         // Reading to the end lets a store use the connection again.
         await reader.isAtEnd();

@@ -51,11 +51,11 @@ export function streamEnd(nextIndex: number, requiredCommitIndex: number): Uint8
   return bytes;
 }
 
-function withLength(pieces: readonly Uint8Array[]): Uint8Array[] {
+function withLength(chunks: readonly Uint8Array[]): Uint8Array[] {
   const length = new Uint8Array(LENGTH_BYTES);
-  const lengthBytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
+  const lengthBytes = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
   putU32(length, 0, lengthBytes);
-  return [length, ...pieces.flatMap((piece) => [...inSteps(piece)])];
+  return [length, ...chunks.flatMap((chunk) => [...inSteps(chunk)])];
 }
 
 /**
@@ -115,8 +115,8 @@ async function receiveFrames(
   for (;;) {
     const length = await nextLength(reader, bytesMax - builder.entries.logBytes);
     if (length === 0) return;
-    for await (const piece of reader.pieces(length)) {
-      for (const taken of decoder.take(piece)) {
+    for await (const chunk of reader.pieces(length)) {
+      for (const taken of decoder.take(chunk)) {
         const isFirst = builder.entries.logBytes === 0;
         const frames = isFirst ? continuing(taken, cursorOfMarker(start)) : taken;
         builder.add(frames);

@@ -215,14 +215,14 @@ async function contentsOf(
 ): Promise<Content[]> {
   const ids = await pack.topicIds();
   const known = new Map<number, Content>();
-  let former: TopicTable | undefined;
+  let previous: TopicTable | undefined;
   const learn = async (all: readonly number[]): Promise<void> => {
     const created = new Set<number>();
     for (const id of all) {
       let content = known.get(id) ?? contentIn(topics, id);
       if (content === undefined && (id < row.before.index || isSparse(row))) {
-        former ??= await formerTopics(access, row);
-        content = contentIn(former, id);
+        previous ??= await previousTopics(access, row);
+        content = contentIn(previous, id);
       }
       if (content !== undefined) known.set(id, content);
       else if (id >= row.before.index) created.add(id);
@@ -246,7 +246,7 @@ async function contentsOf(
   });
 }
 
-async function formerTopics(access: ReadAccess, row: Row): Promise<TopicTable> {
+async function previousTopics(access: ReadAccess, row: Row): Promise<TopicTable> {
   const table = new TopicTable();
   const side = await (isSparse(row) ? readSideAfter : readSide)(access, row);
   table.restore(topicsIn(side.state));

@@ -174,8 +174,8 @@ function canFollow(previous: Row | undefined, { kind, before }: Row): boolean {
   return (kind === "pack") === before.index > (previous?.after.index ?? 0);
 }
 
-function linkAfter(former: Link | undefined, row: Row): Link {
-  const previous = row.before.index <= (former?.row.after.index ?? 0) ? former : undefined;
+function linkAfter(previousLink: Link | undefined, row: Row): Link {
+  const previous = row.before.index <= (previousLink?.row.after.index ?? 0) ? previousLink : undefined;
   const firstIndex = previous?.row.after.index ?? row.before.index;
   const logStartBefore = row.logStartBefore || (previous?.logStartAfter ?? 0);
   const waiting = (previous?.waiting ?? []).filter(

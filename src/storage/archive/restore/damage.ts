@@ -64,7 +64,7 @@ export function passingAdvice({ view, store }: Reading): string {
  * `passingAdvice` for the object that an error names. Empty for a frozen last pack, because nothing can replace its
  * state.
  */
-function adviceToPass(reading: Reading, error: unknown): string {
+function adviceToSkip(reading: Reading, error: unknown): string {
   if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) return "";
   if (error === reading.view.damage) return passingAdvice(reading);
   const { key } = error.details;
@@ -81,11 +81,11 @@ export async function withAdvice<T>(reading: Reading, work: () => Promise<T>): P
     return await work();
   } catch (error) {
     const point = lastPointBefore(reading, error);
-    const passing = adviceToPass(reading, error);
-    if (point === undefined && passing === "") throw error;
+    const skipAdvice = adviceToSkip(reading, error);
+    if (point === undefined && skipAdvice === "") throw error;
     const { code, message, details } = error as ProglogError;
     if (point === undefined)
-      throw new ProglogError(code, `${message}. ${passing}`, { details, cause: error });
+      throw new ProglogError(code, `${message}. ${skipAdvice}`, { details, cause: error });
     const isRisky = reading.view.damage !== undefined;
     const flags = `--data-dir DIRECTORY --to-index ${point.index}${isRisky ? ` ${FLAG}` : ""}`;
     const command = commandText("restore", reading.store, flags);
@@ -96,7 +96,7 @@ export async function withAdvice<T>(reading: Reading, work: () => Promise<T>): P
       ? " A restore to the latest state does not need this object."
       : "";
     const isContinuous = reading.view.head.kind === "continuous";
-    const text = `${message}.${spared}${isContinuous ? ` ${REPAIR}.` : ""}${passing && ` ${passing}.`} The last restorable point before the damage is ${pointText(point)}. ${advice}${isContinuous ? `. ${NEEDS_NEW_ARCHIVE}` : ""}`;
+    const text = `${message}.${spared}${isContinuous ? ` ${REPAIR}.` : ""}${skipAdvice && ` ${skipAdvice}.`} The last restorable point before the damage is ${pointText(point)}. ${advice}${isContinuous ? `. ${NEEDS_NEW_ARCHIVE}` : ""}`;
     throw new ProglogError("DATA_LOSS", text, { details, cause: error });
   }
 }

@@ -29,7 +29,7 @@ export class Downloads extends ForwardingStore {
   readonly #kept = new Map<string, Kept>();
   /** The sizes of the listed tail objects. The first request for a part of one fetches all of it. */
   readonly #tailBytes = new Map<string, number>();
-  readonly #doubted = new Set<string>();
+  readonly #suspectKeys = new Set<string>();
   #keptBytes = 0;
 
   /** Wraps the store of the options, unless it is a `Downloads` already. */
@@ -93,8 +93,8 @@ export class Downloads extends ForwardingStore {
   doubts(error: unknown): boolean {
     if (!hasCode(error, "DATA_LOSS")) return false;
     const { key = "" } = error.details;
-    if (!this.#kept.has(key) || this.#doubted.has(key)) return false;
-    this.#doubted.add(key);
+    if (!this.#kept.has(key) || this.#suspectKeys.has(key)) return false;
+    this.#suspectKeys.add(key);
     this.#forget(key);
     return true;
   }

@@ -52,11 +52,11 @@ export async function appendLaterErasures(options: LaterErasuresOptions): Promis
     (erasure.topicId === DEFAULT_TOPIC_ID
       ? log.control.logStart.offset
       : (log.topics.partition(erasure)?.lowestOffset ?? 0));
-  const room = erasedRangesMax - log.topics.erasures.count;
+  const capacity = erasedRangesMax - log.topics.erasures.count;
   // If there are too many ranges, drop those of removed records first, because no consumer can read them.
-  if (erasures.length > room)
+  if (erasures.length > capacity)
     erasures.sort((a, b) => Number(isReadable(b)) - Number(isReadable(a)));
-  if (erasures.splice(room).some(isReadable)) {
+  if (erasures.splice(capacity).some(isReadable)) {
     const message = `more than ${erasedRangesMax} ranges of the restored records are erased`;
     warn(new ProglogError("RESOURCE_EXHAUSTED", message));
   }

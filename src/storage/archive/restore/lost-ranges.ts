@@ -32,9 +32,9 @@ export interface Unread {
 export function lostRangesOf(log: Log, { kind, start, side, next }: Unread): LostRange[] {
   const before = side && new ReplayedState(side).topics;
   const after = new ReplayedState(next).topics;
-  const ofDefault = { topic: DEFAULT_TOPIC, partition: 0, isInternal: false, kind };
+  const defaultTopicFields = { topic: DEFAULT_TOPIC, partition: 0, isInternal: false, kind };
   const ranges: LostRange[] = [
-    { ...ofDefault, from: Math.max(start.offset, log.records.lowestOffset), to: next.nextOffset },
+    { ...defaultTopicFields, from: Math.max(start.offset, log.records.lowestOffset), to: next.nextOffset },
   ];
   for (const topic of log.topics.sorted) {
     for (const own of topic.partitions) {

@@ -114,9 +114,9 @@ async function planIn(
   if (link === undefined) throw await rejected(whyOutside(chain, index, end));
   const logStart = await chain.logStartAt(link, index);
   if (logStart < link.runStart && !allowsGap) {
-    const passing = target.kind === "end" ? passingAdvice(reading) : "";
+    const skipAdvice = target.kind === "end" ? passingAdvice(reading) : "";
     const why = "at that point, the log contained older records that the archive does not have";
-    throw await rejected(passing === "" ? why : `${why}. ${passing}`);
+    throw await rejected(skipAdvice === "" ? why : `${why}. ${skipAdvice}`);
   }
   if (!chain.isExact(link, index, Math.max(logStart, link.runStart)))
     throw await rejected("at that point, the log contained records that were deleted later and are not archived");

@@ -121,22 +121,22 @@ export class Reading {
 }
 
 /**
- * The view with which to resume a read of `former`; undefined if `current` has a different history. A tail that has
+ * The view with which to resume a read of `previous`; undefined if `current` has a different history. A tail that has
  * lost an object merely looks shorter, so the old view's rows and erasures are kept. The loss then fails only a read
  * that needs the object, and the error names it.
  */
-function continuing(former: ArchiveView, current: ArchiveView): ArchiveView | undefined {
+function continuing(previous: ArchiveView, current: ArchiveView): ArchiveView | undefined {
   const { head, nextIndex } = current;
-  if (head.archiveId !== former.head.archiveId) return undefined;
-  if (nextIndex >= former.nextIndex) return current;
-  if (head.owner !== former.head.owner || nextIndex < former.head.packsEnd) return undefined;
+  if (head.archiveId !== previous.head.archiveId) return undefined;
+  if (nextIndex >= previous.nextIndex) return current;
+  if (head.owner !== previous.head.owner || nextIndex < previous.head.packsEnd) return undefined;
   const known = new Set(current.erasures.map(({ index }) => index));
   return {
     ...current,
-    tail: [...current.tail, ...former.tail.filter(({ after }) => after.index > nextIndex)],
-    erasures: [...current.erasures, ...former.erasures.filter(({ index }) => !known.has(index))],
-    nextIndex: former.nextIndex,
-    damage: former.damage,
+    tail: [...current.tail, ...previous.tail.filter(({ after }) => after.index > nextIndex)],
+    erasures: [...current.erasures, ...previous.erasures.filter(({ index }) => !known.has(index))],
+    nextIndex: previous.nextIndex,
+    damage: previous.damage,
   };
 }
 

@@ -130,7 +130,7 @@ export function appendRest(options: RestoreOptions, reading: Reading): Promise<v
 }
 
 /** A sparse snapshot costs several fsyncs and a segment, so consecutive sparse packs share one. */
-interface OpenPiece {
+interface OpenSparseSnapshot {
   readonly piece: Piece;
   /** The time at which it begins, in ms since 1970. */
   readonly fromMs: number;
@@ -139,10 +139,10 @@ interface OpenPiece {
   end?: PrefixMarker;
 }
 
-function endsBefore({ piece, fromMs, sizeBytes, end }: OpenPiece, row: Row): boolean {
+function endsBefore({ piece: snapshot, fromMs, sizeBytes, end }: OpenSparseSnapshot, row: Row): boolean {
   if (!isSparse(row)) return true;
   // After a failed download, the sparse snapshot already contains part of this pack, so it cannot end here.
-  if (end?.firstIndex !== piece.cursor.index) return false;
+  if (end?.firstIndex !== snapshot.cursor.index) return false;
   // Limit the time span, because retention treats a longer span within one segment as a clock error and ignores it.
   const isLong = row.after.appendedAt - fromMs > logLimits.clockErrorMsMin;
   return isLong || sizeBytes + row.sectionBytes.log > limits.packBytesMax;
@@ -159,7 +159,7 @@ class Restore {
   /** The index of the next entry to append; undefined until the log has its prefix. */
   #next: number | undefined;
   /** The sparse snapshot that is being written. It continues the log at `#next`. */
-  #open: OpenPiece | undefined;
+  #open: OpenSparseSnapshot | undefined;
   #doneBytes = 0;
   #unsyncedBytes = 0;
   /** The approximate size of the emptied entries appended since the segments were last rewritten. */
@@ -183,7 +183,7 @@ class Restore {
           (row) => this.#takeObject(row),
         ),
       );
-      await this.#installPiece();
+      await this.#installSparseSnapshot();
       await this.#startSync();
     } finally {
       await this.#open?.piece.drop();
@@ -210,7 +210,7 @@ class Restore {
     const after = (marker: PrefixMarker): void => {
       if (this.#open !== undefined) this.#open.end = marker;
     };
-    if (this.#open !== undefined && endsBefore(this.#open, row)) await this.#installPiece();
+    if (this.#open !== undefined && endsBefore(this.#open, row)) await this.#installSparseSnapshot();
     await readObject(this.#reading, row, { side, frames, after });
     this.#doneBytes += objectBytes(row);
     if (!isSparse(row)) await this.#reclaim();
@@ -225,9 +225,9 @@ class Restore {
     if (this.#open === undefined) {
       await this.#startSync();
       await this.#syncing;
-      const piece = await log.truncation.beginPiece(log.lastIndex + 1);
+      const snapshot = await log.truncation.beginPiece(log.lastIndex + 1);
       // A log's first pack has no preceding timestamp, so fall back to the pack's end time.
-      this.#open = { piece, fromMs: piece.cursor.appendedAt || row.after.appendedAt, sizeBytes: 0 };
+      this.#open = { piece: snapshot, fromMs: snapshot.cursor.appendedAt || row.after.appendedAt, sizeBytes: 0 };
     }
     const open = this.#open;
     const wanted = await this.#wantedOf(entries, open.piece.cursor.index);
@@ -235,17 +235,17 @@ class Restore {
     for (const { payload } of wanted) open.sizeBytes += ENTRY_HEADER_BYTES + payload.length;
   }
 
-  async #installPiece(): Promise<void> {
+  async #installSparseSnapshot(): Promise<void> {
     if (this.#open === undefined) return;
     const { log, store } = this.#options;
-    const { piece, end } = this.#open;
+    const { piece: snapshot, end } = this.#open;
     // The sparse snapshot can end inside a sparse pack if a repair has replaced that pack.
-    if (end?.firstIndex !== piece.cursor.index) throw overtaken(store);
-    await piece.finish(end);
-    await log.truncation.installPiece(piece);
+    if (end?.firstIndex !== snapshot.cursor.index) throw overtaken(store);
+    await snapshot.finish(end);
+    await log.truncation.installPiece(snapshot);
     this.#open = undefined;
     this.#next = end.firstIndex;
-    await piece.drop();
+    await snapshot.drop();
   }
 
   /** Collapses emptied entries into runs, as the original server did. They can make up most of a log's entries. */

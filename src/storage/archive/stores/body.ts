@@ -18,9 +18,9 @@ export async function md5Of(body: ObjectBody, signal: AbortSignal | undefined): 
       // Yield to the event loop. Otherwise hashing an in-memory body would block appends until its last chunk.
       if (stepBytes >= hashStepBytes) stepBytes = await nextTurn(0);
       throwIfAborted(signal);
-      const piece = chunk.subarray(at, at + hashStepBytes);
-      md5.update(piece);
-      stepBytes += piece.length;
+      const slice = chunk.subarray(at, at + hashStepBytes);
+      md5.update(slice);
+      stepBytes += slice.length;
     }
   }
   return md5.digest();

@@ -118,18 +118,18 @@ export class TarReader implements ObjectStore {
   }
 
   put(): Promise<never> {
-    return this.#refuseChange();
+    return this.#rejectChange();
   }
 
   swap(): Promise<never> {
-    return this.#refuseChange();
+    return this.#rejectChange();
   }
 
   delete(): Promise<never> {
-    return this.#refuseChange();
+    return this.#rejectChange();
   }
 
-  #refuseChange(): Promise<never> {
+  #rejectChange(): Promise<never> {
     const message = `the tar file ${this.location} cannot be changed. Unpack it into a directory, and use that`;
     return Promise.reject(misconfigured(message));
   }
@@ -227,8 +227,8 @@ export class TarWriter implements AsyncDisposable {
       } catch (cause) {
         const error = fileError(this.location, cause) as Error;
         // A part of the object is written, so a retry cannot succeed.
-        const isPassing = hasCode(error, "UNAVAILABLE");
-        this.#failure = isPassing ? new ProglogError("STORAGE_FAILED", error.message) : error;
+        const isRetryable = hasCode(error, "UNAVAILABLE");
+        this.#failure = isRetryable ? new ProglogError("STORAGE_FAILED", error.message) : error;
         throw this.#failure;
       }
     });
@@ -240,14 +240,14 @@ export async function tarFileOutput(path: string): Promise<TarOutput> {
   const whole = resolve(path);
   const location = printable(whole);
   const partial = `${whole}.${randomUUID().slice(0, 8)}.partial`;
-  const refuseExisting = async (): Promise<void> => {
+  const rejectExisting = async (): Promise<void> => {
     if ((await fs.lstat(whole).catch(unlessMissing)) === undefined) return;
     throw misconfigured(
       `${location} already exists, and a backup cannot be appended to a tar file. Use another name, or a directory for incremental backups`,
     );
   };
   try {
-    await refuseExisting();
+    await rejectExisting();
     const file = await fs.open(partial, "wx", FILE_MODE);
     return {
       location,
@@ -255,7 +255,7 @@ export async function tarFileOutput(path: string): Promise<TarOutput> {
       async commit() {
         await file.datasync();
         // Check and rename instead of using `link`, because removable disks often do not support hard links.
-        await refuseExisting();
+        await rejectExisting();
         await fs.rename(partial, whole);
         await syncDirectory(dirname(whole));
       },

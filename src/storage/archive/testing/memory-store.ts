@@ -137,9 +137,9 @@ export class MemoryStore implements ObjectStore {
     throwIfAborted(signal);
     this.requests += 1;
     if (this.intercept === undefined) return carryOut();
-    const answer = this.intercept({ method, key, signal }, carryOut);
+    const response = this.intercept({ method, key, signal }, carryOut);
     // As over a network, a cancelled request may still take effect.
-    return unlessAborted(answer, signal);
+    return unlessAborted(response, signal);
   }
 }
 

@@ -22,12 +22,12 @@ export async function startMockS3(
 ): Promise<MockS3> {
   const requests: IncomingMessage[] = [];
   let replies: Reply[] = [];
-  const answer = (request: IncomingMessage, response: ServerResponse): void => {
+  const respond = (request: IncomingMessage, response: ServerResponse): void => {
     requests.push(request);
     (replies.length > 1 ? replies.shift() : replies[0])?.(response, request);
   };
-  const server = tls === undefined ? createServer(answer) : https.createServer(tls, answer);
-  server.on("checkContinue", answer).listen(0, "127.0.0.1");
+  const server = tls === undefined ? createServer(respond) : https.createServer(tls, respond);
+  server.on("checkContinue", respond).listen(0, "127.0.0.1");
   t.after(() => {
     server.close();
     server.closeAllConnections();

@@ -92,9 +92,9 @@ async function isWritable(bucketUrl: string): Promise<boolean> {
   const client = new AwsClient({ ...KEYS, service: "s3", region: "us-east-1", retries: 0 });
   const succeeds = async (method: string, path: string, body?: string): Promise<boolean> => {
     const signal = AbortSignal.timeout(READY_MS_MAX);
-    const answer = await client.fetch(bucketUrl + path, { method, body: body ?? null, signal });
-    await answer.arrayBuffer();
-    return answer.ok;
+    const response = await client.fetch(bucketUrl + path, { method, body: body ?? null, signal });
+    await response.arrayBuffer();
+    return response.ok;
   };
   try {
     await succeeds("PUT", "");

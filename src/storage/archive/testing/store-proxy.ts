@@ -61,20 +61,20 @@ export class StoreProxy implements AsyncDisposable {
     if (handle !== undefined) {
       const body = await buffer(from);
       await handle(async () => {
-        const [answer] = (await once(request(this.#store, options).end(body), "response")) as [
+        const [response] = (await once(request(this.#store, options).end(body), "response")) as [
           IncomingMessage,
         ];
-        await buffer(answer);
+        await buffer(response);
       });
       to.destroy();
       return;
     }
     if (this.delayMs > 0) await sleep(this.delayMs);
     if (to.destroyed) return;
-    const sent = request(this.#store, options, (answer) => {
-      answer.on("error", () => to.destroy());
-      answer.on("data", ({ length }: Buffer) => (this.sentBytes += length));
-      answer.pipe(to.writeHead(answer.statusCode ?? 502, answer.headers));
+    const sent = request(this.#store, options, (response) => {
+      response.on("error", () => to.destroy());
+      response.on("data", ({ length }: Buffer) => (this.sentBytes += length));
+      response.pipe(to.writeHead(response.statusCode ?? 502, response.headers));
     });
     sent.on("error", () => to.destroy());
     to.on("close", () => {

@@ -95,7 +95,7 @@ export class ArchiveWriter implements AsyncDisposable {
   /** The last reading of `head` outside a session. */
   #polled: { packsEnd: number; commitIndex: number; atMs: number; pauseMs: number } | undefined;
   /** The archive of the last session. */
-  #former: FormerArchive | undefined;
+  #previous: FormerArchive | undefined;
   #hasCheckedStore = false;
   #hasDiverged = false;
 
@@ -254,7 +254,7 @@ export class ArchiveWriter implements AsyncDisposable {
     if (!needsOperator(problem)) return "retrying";
     // A cluster with cold segments cannot move to another location, and continues despite a lost pack.
     const continues =
-      this.#former?.head.isOnlyCopy === true &&
+      this.#previous?.head.isOnlyCopy === true &&
       problem.details["key"]?.startsWith(PACK_PREFIX) === true &&
       !UPLOADS.some((name) => this.#problems.has(name));
     return continues ? "archiving" : "stopped";
@@ -322,7 +322,7 @@ export class ArchiveWriter implements AsyncDisposable {
         .catch((error: unknown) => void problemOf(error));
       throwIfAborted(stop.signal);
       this.#waitingSinceMs = Math.min(this.#waitingSinceMs, waiting?.appendedAt || Infinity);
-      const { head } = (this.#former = claimed.catalog);
+      const { head } = (this.#previous = claimed.catalog);
       source.hold(head.packsEnd);
       this.#hasDiverged = false;
       this.#archivedIndex = Math.max(0, claimed.chain.nextIndex - 1);
@@ -392,7 +392,7 @@ export class ArchiveWriter implements AsyncDisposable {
     // After a gap, the comparison is weaker (`compare` in `claim.ts`). A log that has failed the exact comparison must
     // not pass later, when retention has deleted the entries that differ.
     const allowsGap = !this.#hasDiverged;
-    const beginsAnew = { former: this.#former };
+    const beginsAnew = { former: this.#previous };
     const { source: log, reliance, isReserved } = this.#options;
     return { kind: "continuous", owner, log, allowsGap, beginsAnew, reliance, isReserved };
   }
@@ -406,26 +406,26 @@ export class ArchiveWriter implements AsyncDisposable {
 
   /** Logs a task's failure when it first occurs or changes, and logs the recovery. */
   #note(task: TaskName, error: ProglogError | undefined): void {
-    const former = this.#problems.get(task);
+    const previous = this.#problems.get(task);
     if (error === undefined) {
       if (this.#problems.delete(task)) this.#observer.log("info", "archive.recovered", { task });
     } else {
       this.#problems.set(task, error);
       this.#observer.count("archive_failures_total", 1, byTask(task));
-      if (former?.code !== error.code || refusalOf(former) !== refusalOf(error))
+      if (previous?.code !== error.code || refusalOf(previous) !== refusalOf(error))
         this.#report(task, error);
     }
     this.#changed();
   }
 
   #report(task: TaskName, error: ProglogError): void {
-    const refusal = refusalOf(error);
+    const rejection = refusalOf(error);
     const fields = { task, code: error.code, reason: error.message };
-    if (refusal === undefined) {
+    if (rejection === undefined) {
       this.#observer.log(needsOperator(error) ? "error" : "warn", "archive.failed", fields);
       return;
     }
-    if (refusal === "diverged") {
+    if (rejection === "diverged") {
       this.#hasDiverged = true;
       this.#observer.log("error", "archive.diverged", fields);
     } else this.#observer.log("error", "archive.lost", fields);

@@ -174,9 +174,9 @@ class BackupRun {
         if (isCrowded && !isOneTime) await this.#newCleaner().erase();
       },
     };
-    const formerEnd = catalog.head.packsEnd;
+    const previousEnd = catalog.head.packsEnd;
     await PackRun.with(run, (packs) => this.#copy(packs));
-    const gaps = gapsAfter(catalog.packs, formerEnd);
+    const gaps = gapsAfter(catalog.packs, previousEnd);
     const end = catalog.packs.at(-1)?.after;
     if (end === undefined) {
       const message =
@@ -223,7 +223,7 @@ class BackupRun {
       ages: new PackAges(clock, this.#catalog.packs.at(-1)?.after.appendedAt ?? 0),
       // No throttling is needed: this limit and `pause` protect a server's appends, and a CLI command has no appends.
       examinedPacksMax: Infinity,
-      onRewritten: (_, formerCount) => (this.#counts.rewrittenPacks += formerCount),
+      onRewritten: (_, replacedCount) => (this.#counts.rewrittenPacks += replacedCount),
       onUnproven: (inputs, { missing: { topicId, partition, from, to } }) => {
         const message =
           `the replacement of the packs from ${keyOf(inputs[0] as Row)} onwards lacked the offsets ${from} to ${to - 1} of partition ${partition} of topic ${topicId}, so the original packs were kept. ` +

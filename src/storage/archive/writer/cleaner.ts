@@ -47,7 +47,7 @@ export interface CleanerOptions extends PackMergerOptions {
   /** Whether erasures or repairs may be waiting for `clean` to return. Default: retention runs to its end. */
   readonly isAwaited?: () => boolean;
   /** Called when a new pack is listed, with the number of packs that it replaces. */
-  readonly onRewritten: (row: Row, formerCount: number) => void;
+  readonly onRewritten: (row: Row, replacedCount: number) => void;
   /** Called when a replacement lacked live records, so that the input packs are kept. */
   readonly onUnproven: (inputs: readonly Row[], failure: ProofFailed) => void;
   /** Called with the number of erasures whose content is now gone from all objects. */
@@ -319,9 +319,9 @@ export class Cleaner {
       for (const each of all) {
         const row = await this.#upload(each).catch((error: unknown) => {
           if (!(error instanceof ProglogError)) throw error;
-          const isOfPack = error.code === "DATA_LOSS" || error.code === "UNSUPPORTED_COMPRESSION";
+          const isPackError = error.code === "DATA_LOSS" || error.code === "UNSUPPORTED_COMPRESSION";
           if (error instanceof ProofFailed) this.#options.onUnproven(each.former, error);
-          else if (!isOfPack && !isFrozen(error)) throw error;
+          else if (!isPackError && !isFrozen(error)) throw error;
           failures.set(each.former[0] as Row, error);
         });
         if (row === undefined) continue;
@@ -359,8 +359,8 @@ export class Cleaner {
     const results = [...uploaded];
     uploaded.clear();
     const replaced = new Map<Row, Row[]>();
-    for (const [row, former] of results)
-      for (const [at, each] of former.entries()) replaced.set(each, at === 0 ? [row] : []);
+    for (const [row, originals] of results)
+      for (const [at, each] of originals.entries()) replaced.set(each, at === 0 ? [row] : []);
     try {
       await catalog.update(({ packs }) => {
         const count = packs.filter((each) => replaced.has(each)).length;
@@ -371,7 +371,7 @@ export class Cleaner {
       catalog.hasGarbage = true;
       for (const [row] of results) catalog.release(row);
     }
-    for (const [row, former] of results) onRewritten(row, former.length);
+    for (const [row, originals] of results) onRewritten(row, originals.length);
   }
 }
 

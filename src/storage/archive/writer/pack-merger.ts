@@ -76,11 +76,11 @@ export class PackMerger {
 
   /** Whether the state after the entry `index` can lead to a merge. This needs no request. */
   hasWork(index: number): boolean {
-    const { index: formerIndex = 0 } = this.#estimated ?? {};
+    const { index: previousIndex = 0 } = this.#estimated ?? {};
     // A clock jump can move the retention boundary backwards, and the estimates are invalid for an earlier state.
-    if (index < formerIndex) return false;
+    if (index < previousIndex) return false;
     const packs = this.#mergeable(index);
-    if (index > formerIndex) return packs.length > 0;
+    if (index > previousIndex) return packs.length > 0;
     return packs.some(({ row }) => !this.#estimates.has(row.sha256)) || this.plan(index).length > 0;
   }
 
@@ -193,12 +193,12 @@ export class PackMerger {
   async #dropChanged(state: ReplayedState): Promise<void> {
     const { ports, packs } = this.#options.catalog;
     const { cursor, topics } = state;
-    const former = this.#estimated;
-    if (former?.index === cursor.index - 1) return;
-    const removed = (former?.live ?? []).flatMap((range): KnownErasure | [] => {
+    const previous = this.#estimated;
+    if (previous?.index === cursor.index - 1) return;
+    const removed = (previous?.live ?? []).flatMap((range): KnownErasure | [] => {
       const lowest = firstLiveOffset(removedIn(state), range);
       // The removed records precede the previous state, just as erased records precede the erasure's entry.
-      const index = (former?.index ?? 0) + 1;
+      const index = (previous?.index ?? 0) + 1;
       return lowest > range.from ? { ...range, to: Math.min(range.to, lowest), index } : [];
     });
     const live = packs.filter((row) => this.#estimates.get(row.sha256)?.mayHaveLive);

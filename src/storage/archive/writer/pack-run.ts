@@ -20,11 +20,11 @@ export interface Gap {
   readonly toIndex: number;
 }
 
-/** The gaps before the packs that were added since the packs ended at `formerEnd`. */
-export function gapsAfter(packs: readonly Row[], formerEnd: number): Gap[] {
-  const added = packs.slice(packs.findLastIndex(({ after }) => after.index <= formerEnd) + 1);
+/** The gaps before the packs that were added since the packs ended at `previousEnd`. */
+export function gapsAfter(packs: readonly Row[], previousEnd: number): Gap[] {
+  const added = packs.slice(packs.findLastIndex(({ after }) => after.index <= previousEnd) + 1);
   return added.flatMap(({ before }, at) => {
-    const fromIndex = added[at - 1]?.after.index ?? formerEnd;
+    const fromIndex = added[at - 1]?.after.index ?? previousEnd;
     return fromIndex > 0 && fromIndex < before.index
       ? { fromIndex, toIndex: before.index - 1 }
       : [];
@@ -192,10 +192,10 @@ export class PackRun {
     throw new ProglogError("UNAVAILABLE", message);
   }
 
-  async #upload(pack: Pack, formerEnd: number): Promise<Uploaded> {
+  async #upload(pack: Pack, previousEnd: number): Promise<Uploaded> {
     const { catalog, onUploaded } = this.#options;
     const first = pack.facts.before.index;
-    const isGap = formerEnd > 0 && first > formerEnd;
+    const isGap = previousEnd > 0 && first > previousEnd;
     // Erasures enter `head` with the pack that has their entry, and the entries of a gap get no
     // pack. So this pack brings those that are still known: from the log's state, and from the
     // tail.
@@ -205,7 +205,7 @@ export class PackRun {
     };
     const inTail = isGap ? await tailErasures(catalog).catch(giveUp) : undefined;
     const known = inTail === undefined ? [] : [...pack.earlierErasures, ...inTail.found];
-    const missed = known.filter(({ index }) => index >= formerEnd && index < first);
+    const missed = known.filter(({ index }) => index >= previousEnd && index < first);
     const row = await catalog.upload(pack);
     onUploaded(row);
     return { row, erasures: [...missed, ...pack.erasures] };
@@ -259,9 +259,9 @@ export async function stateInPacks(
   };
   const next = packs.find(({ before }) => before.index === index);
   const side = next && (await readSide(access, next).catch(unlessUnreadable));
-  const former = packs.find(({ after }) => after.index === index);
-  if (side !== undefined || former === undefined) return side;
-  const replay = stateAfter(access, [former], index - 1, source.newState());
+  const previous = packs.find(({ after }) => after.index === index);
+  if (side !== undefined || previous === undefined) return side;
+  const replay = stateAfter(access, [previous], index - 1, source.newState());
   return (await replay.catch(unlessUnreadable))?.marker();
 }
 

@@ -47,12 +47,12 @@ export function repairsOf(
 ): Repair[] {
   const repairs: Repair[] = [];
   const neededFrom = Math.max(firstIndex, logStartIndex);
-  let formerEnd = 0;
+  let previousEnd = 0;
   for (const row of packs) {
     const { before, after } = row;
-    if (before.index > Math.max(formerEnd, neededFrom))
-      repairs.push({ fromIndex: Math.max(formerEnd, firstIndex), end: before, key: keyOf(row) });
-    formerEnd = after.index;
+    if (before.index > Math.max(previousEnd, neededFrom))
+      repairs.push({ fromIndex: Math.max(previousEnd, firstIndex), end: before, key: keyOf(row) });
+    previousEnd = after.index;
     if (lost.size === 0 || !lost.has(keyOf(row))) continue;
     const fromIndex = Math.max(before.index, firstIndex);
     if (fromIndex === before.index || after.index > neededFrom)
@@ -142,16 +142,16 @@ async function rangeOf(
   }
   let { fromIndex } = due;
   while (fromIndex > source.firstIndex && !(await isKnown(fromIndex))) {
-    const former = packs.findLast(({ after }) => after.index <= fromIndex);
-    if (former?.after.index !== fromIndex) {
-      fromIndex = Math.max(former?.after.index ?? 0, source.segmentStart(fromIndex - 1));
+    const previous = packs.findLast(({ after }) => after.index <= fromIndex);
+    if (previous?.after.index !== fromIndex) {
+      fromIndex = Math.max(previous?.after.index ?? 0, source.segmentStart(fromIndex - 1));
       continue;
     }
     // This throws for a frozen pack too. If it succeeds, only the first download was bad, and the repair is retried.
-    const replay = stateAfter(ports, [former], fromIndex - 1, source.newState());
+    const replay = stateAfter(ports, [previous], fromIndex - 1, source.newState());
     if ((await replay.catch(undefinedIfDamaged)) !== undefined) break;
-    replaced.unshift(former);
-    fromIndex = Math.max(former.before.index, source.firstIndex);
+    replaced.unshift(previous);
+    fromIndex = Math.max(previous.before.index, source.firstIndex);
   }
   return { fromIndex, nextIndex, replaced };
 }

@@ -571,8 +571,8 @@ export class Session {
     const { source, limits, onArchived } = this.#options;
     const { packs, head } = this.#catalog;
     for (const gap of gapsAfter(packs, this.#handledPacksEnd)) this.#reportGap(gap, GAP_REASON);
-    const formerLast = packs.findLast(({ after }) => after.index <= this.#handledPacksEnd);
-    if (this.#merges(head.featureLevel) && !this.#merges(formerLast?.featureLevel ?? 0))
+    const previousLast = packs.findLast(({ after }) => after.index <= this.#handledPacksEnd);
+    if (this.#merges(head.featureLevel) && !this.#merges(previousLast?.featureLevel ?? 0))
       this.#tasks.maintenance.wake();
     const hasPassedTail = head.packsEnd >= this.#tailEnd;
     this.#tail = this.#tail.filter(({ nextIndex }) => nextIndex > head.packsEnd);
@@ -641,10 +641,10 @@ export class Session {
     // A previous leader has listed these packs as lost, or a server has failed to fetch their entries. `lostPacks` is
     // computed from this session's own reads, so they must be read first. Otherwise a new leader would clear losses
     // that it has not found yet.
-    const doubted = packs.filter(
+    const suspects = packs.filter(
       (row) => (listed.has(row.before.index) || isMissed(row)) && !known.has(row),
     );
-    await this.#scrubber.readBack(doubted.map(keyOf));
+    await this.#scrubber.readBack(suspects.map(keyOf));
     const untilMs = clock.monotonic() + limits.packIntervalMs;
     let { verifiedEnd } = head;
     for (const row of packs.filter(({ after }) => after.index > head.verifiedEnd)) {

@@ -130,7 +130,7 @@ export class Fetcher {
     const own = this.#chunks.filter(({ subject }) => subject === demand.subject);
     const others = this.#chunks.filter(({ subject }) => subject !== demand.subject);
     // Paused readers of the same subject still count toward the total, so that they do not evict each other's chunks.
-    let roomBytes = Math.min(
+    let availableBytes = Math.min(
       memoryPlan().coldCacheBytes * limits.aheadFraction -
         bytesOf(own.filter(isAwaited)) -
         bytesOf(others.filter(isClaimed)),
@@ -142,8 +142,8 @@ export class Fetcher {
         from < span.to;
         from = this.firstMissing(from)
       ) {
-        if (roomBytes < span.bytes || this.lostEnd(from) !== undefined) return;
-        roomBytes -= this.#begin(span, demand, from)?.bytes ?? Infinity;
+        if (availableBytes < span.bytes || this.lostEnd(from) !== undefined) return;
+        availableBytes -= this.#begin(span, demand, from)?.bytes ?? Infinity;
       }
     }
   }
@@ -387,7 +387,7 @@ export class Fetcher {
       chunk.to = Math.min(chunk.to, indexAfter(last));
     }
     bytes = Math.max(bytes, chunk.memory.bytes);
-    this.#makeRoom(bytes);
+    this.#evictToFit(bytes);
     chunk.entries = entries;
     chunk.bytes = bytes;
     chunk.usedAtMs = chunk.active.atMs = this.#options.clock.monotonic();
@@ -402,7 +402,7 @@ export class Fetcher {
   }
 
   /** Frees the least recently used chunks first. Unread chunks of active readers are freed last. */
-  #makeRoom(bytes: number): void {
+  #evictToFit(bytes: number): void {
     const loaded = this.#chunks.filter(({ entries }) => entries !== undefined);
     let excessBytes = bytesOf(loaded) + bytes - memoryPlan().coldCacheBytes;
     if (excessBytes <= 0) return;

@@ -93,13 +93,13 @@ async function standInFor({ start, side, next, sizeBytes }: LostPack): Promise<C
   });
   const parts = new PartsIndex();
   parts.aborted.noteDamage([{ fromIndex: start.index, toIndex: next.firstIndex - 1, position: 0 }]);
-  const pieces: Uint8Array[] = [];
-  await parts.write({ write: (piece) => Promise.resolve(void pieces.push(piece)) }, sizeBytes);
+  const chunks: Uint8Array[] = [];
+  await parts.write({ write: (chunk) => Promise.resolve(void chunks.push(chunk)) }, sizeBytes);
   return {
     side: side ?? markerAt(start, next, start.index - 1, next.state),
     sizeBytes,
     index: offsets.encode(sizeBytes),
     time: times.encode(sizeBytes),
-    parts: concatBytes(pieces),
+    parts: concatBytes(chunks),
   };
 }

@@ -186,16 +186,16 @@ export async function findColdFront(
   first: SideHead,
   logStartIndex: number,
 ): Promise<ChainLink[]> {
-  const front: ChainLink[] = [];
+  const leading: ChainLink[] = [];
   let next = first;
   for (const cold of [...((await readColdList(where))?.rows ?? [])].reverse()) {
     const { head, sizeBytes: fileBytes } = cold;
     const { firstIndex } = head;
     if (next.firstIndex <= logStartIndex || firstIndex !== next.previousFirstIndex) continue;
-    front.unshift({ firstIndex, head, guessed: false, fileBytes, cold });
+    leading.unshift({ firstIndex, head, guessed: false, fileBytes, cold });
     next = head;
   }
-  return front;
+  return leading;
 }
 
 /** Stores a list that `findCold` has rebuilt. Call this when recovery has accepted its segments. */

@@ -236,10 +236,10 @@ export class ColdReads {
     );
   }
 
-  async #readAhead(segment: Segment, reader: ColdWalk, former: Demand): Promise<void> {
-    const walk = { ...reader, limit: Math.min(reader.limit, former.limit ?? Infinity) };
+  async #readAhead(segment: Segment, reader: ColdWalk, previous: Demand): Promise<void> {
+    const walk = { ...reader, limit: Math.min(reader.limit, previous.limit ?? Infinity) };
     if (walk.next() >= walk.limit) return;
-    const demand = this.#widened(former);
+    const demand = this.#widened(previous);
     const spans = await this.#plan(segment, walk, demand);
     // Entries in sorted packs are not prefetched, because the reader switches to runs when its fetched entries end.
     const source = this.#usesRuns(walk.id) ? this.#deps.runs.source : undefined;
@@ -252,13 +252,13 @@ export class ColdReads {
   }
 
   /** Increases the read-ahead of a reader that has consumed its prefetched data. */
-  #widened(former: Demand): Demand {
+  #widened(previous: Demand): Demand {
     const aheadBytes = Math.min(
-      former.aheadBytes * AHEAD_FACTOR,
+      previous.aheadBytes * AHEAD_FACTOR,
       memoryPlan().coldCacheBytes * limits.readerAheadFraction,
       limits.fetchBytesMax * AHEAD_FACTOR,
     );
-    return { ...former, aheadBytes };
+    return { ...previous, aheadBytes };
   }
 
   /** Divides the read-ahead memory among the partitions being read, because each needs its own runs. */

@@ -90,10 +90,10 @@ export class ColdRuns {
       const first = firstIndexWhere(runs.length, (at) => (runs[at] as ArchivedRun).to > offset);
       for (const run of runs.slice(first)) {
         const isNeeded = isAwaited && offset === request.offset;
-        const hasRoom = this.#unreadBytes + run.sizeBytes <= this.#budget * limits.aheadFraction;
+        const hasCapacity = this.#unreadBytes + run.sizeBytes <= this.#budget * limits.aheadFraction;
         if (run.from > offset || (!isNeeded && (leftBytes <= 0 || offset >= limit))) return;
         const isKnown = this.#runWith(id, offset) !== undefined;
-        if (!isKnown && !((isNeeded || hasRoom) && this.#begin(run, demand))) return;
+        if (!isKnown && !((isNeeded || hasCapacity) && this.#begin(run, demand))) return;
         leftBytes -= Math.max(run.sizeBytes, limits.coldRunBytesMin);
         offset = run.to;
       }
@@ -217,7 +217,7 @@ export class ColdRuns {
   #keep(run: FetchedRun, downloaded: Uint8Array, at: number): void {
     const bytes = downloaded.subarray(at, at + run.sizeBytes);
     if (!isIntactRun(run, bytes)) return;
-    this.#makeRoom(memoryOf(run));
+    this.#evictToFit(memoryOf(run));
     run.bytes = bytes.length === downloaded.buffer.byteLength ? bytes : new Uint8Array(bytes);
     run.usedAtMs = this.#clock.monotonic();
     this.#loaded.add(run);
@@ -225,7 +225,7 @@ export class ColdRuns {
   }
 
   /** Evicts runs that were already read, and then unread runs, in least recently used order. */
-  #makeRoom(bytes: number): void {
+  #evictToFit(bytes: number): void {
     for (const sparesUnread of [true, false]) {
       for (const run of this.#loaded) {
         if (this.#loadedBytes + bytes <= this.#budget) return;

@@ -135,7 +135,7 @@ export class CommittedEntries {
   stateAfterSparse(index: number, entries: readonly Entry[]): Promise<PrefixMarker | undefined> {
     return retryAfterEdits(async () => {
       const { segments } = this.#deps;
-      this.#refuseDeleted(index);
+      this.#throwIfDeleted(index);
       const segment = segments.forIndex(index) as Segment;
       const next = segments.after(segment);
       if (next === undefined) return undefined;
@@ -148,7 +148,7 @@ export class CommittedEntries {
 
   /** The first index of the segment that contains the entry `index`. */
   segmentStart(index: number): number {
-    this.#refuseDeleted(index);
+    this.#throwIfDeleted(index);
     return (this.#deps.segments.forIndex(index) as Segment).firstIndex;
   }
 
@@ -224,29 +224,29 @@ export class CommittedEntries {
       const side = await segment.readSide().catch(asUnreadable);
       if (side !== undefined) return markerOf(side);
     }
-    this.#refuseDeleted(index);
+    this.#throwIfDeleted(index);
     throw damagedSide(segments.first);
   }
 
   async #read(from: number, toIndex: number, maxBytes = limits.copyStepBytes): Promise<Entry[]> {
     assert(from <= toIndex, "a copy reads at least one entry");
-    this.#refuseTruncated(toIndex);
-    this.#refuseDeleted(from);
+    this.#throwIfTruncated(toIndex);
+    this.#throwIfDeleted(from);
     let entries: Entry[];
     try {
       entries = await this.#reader.entries(from, { maxBytes, toIndex });
     } catch (error) {
-      this.#refuseDeleted(from);
+      this.#throwIfDeleted(from);
       return asUnreadable(error);
     }
     if (entries[0] !== undefined && entries[0].index <= from) return entries;
-    this.#refuseDeleted(from);
-    this.#refuseTruncated(toIndex);
+    this.#throwIfDeleted(from);
+    this.#throwIfTruncated(toIndex);
     throw new ProglogError("DATA_LOSS", `entry ${from} is damaged on this server's disk`);
   }
 
   /** A damaged follower can truncate committed entries during a copy (`LogTruncation.giveUpFrom`). */
-  #refuseTruncated(index: number): void {
+  #throwIfTruncated(index: number): void {
     // Also accept `committed.index`, because an embedded log commits only its topics, and replays entries to repair a
     // `.side` file.
     const { appender, committed } = this.#deps;
@@ -255,7 +255,7 @@ export class CommittedEntries {
     throw new ProglogError("UNAVAILABLE", message);
   }
 
-  #refuseDeleted(index: number): void {
+  #throwIfDeleted(index: number): void {
     const { firstIndex } = this.#deps.segments.first;
     if (index >= firstIndex) return;
     throw new ProglogError(

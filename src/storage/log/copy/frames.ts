@@ -102,8 +102,8 @@ export class FrameReader {
   readonly #damaged: (why: string) => ProglogError;
   #cursor: Cursor | undefined;
   /** The beginning of a frame that the last chunks did not complete. */
-  #pieces: Uint8Array[] = [];
-  #piecesBytes = 0;
+  #fragments: Uint8Array[] = [];
+  #fragmentBytes = 0;
   #wantedBytes = LENGTH_BYTES;
 
   /** Without `start`, any entry may be the first. `damaged` creates the error for an invalid frame. */
@@ -114,7 +114,7 @@ export class FrameReader {
 
   /** The position after the last entry. Throws if the last frame is incomplete. */
   end(): Cursor | undefined {
-    if (this.#piecesBytes > 0) throw this.#invalid("is incomplete");
+    if (this.#fragmentBytes > 0) throw this.#invalid("is incomplete");
     return this.#cursor;
   }
 
@@ -122,22 +122,22 @@ export class FrameReader {
   *take(chunk: Uint8Array): Generator<Frames, void, undefined> {
     let rest = chunk;
     while (rest.length > 0) {
-      if (this.#piecesBytes === 0 && this.#wholeBytesAt(rest, 0) > 0) {
+      if (this.#fragmentBytes === 0 && this.#wholeBytesAt(rest, 0) > 0) {
         const frames = this.#decode(rest);
         rest = rest.subarray(frames.bytes.length);
         yield frames;
         continue;
       }
-      const piece = rest.subarray(0, this.#wantedBytes - this.#piecesBytes);
-      rest = rest.subarray(piece.length);
-      const frame = this.#collect(piece);
+      const fragment = rest.subarray(0, this.#wantedBytes - this.#fragmentBytes);
+      rest = rest.subarray(fragment.length);
+      const frame = this.#collect(fragment);
       if (frame !== undefined) yield this.#decode(frame);
     }
   }
 
   /** Like `take`, but skips the checksums. All of `bytes` must have passed `intactFramesBytes`. */
   *takeChecked(bytes: Uint8Array): Generator<Frames, void, undefined> {
-    assert(this.#piecesBytes === 0, "checked frames do not follow a part of a frame");
+    assert(this.#fragmentBytes === 0, "checked frames do not follow a part of a frame");
     for (let rest = bytes; rest.length > 0;) {
       const frames = this.#decode(rest, true);
       assert(frames.bytes.length > 0, "checked frames are whole");
@@ -147,17 +147,17 @@ export class FrameReader {
   }
 
   /** Returns the frame if this chunk completes it. */
-  #collect(piece: Uint8Array): Uint8Array | undefined {
-    this.#pieces.push(piece);
-    this.#piecesBytes += piece.length;
-    if (this.#piecesBytes < this.#wantedBytes) return undefined;
-    const bytes = concatBytes(this.#pieces);
+  #collect(fragment: Uint8Array): Uint8Array | undefined {
+    this.#fragments.push(fragment);
+    this.#fragmentBytes += fragment.length;
+    if (this.#fragmentBytes < this.#wantedBytes) return undefined;
+    const bytes = concatBytes(this.#fragments);
     if (this.#wantedBytes === LENGTH_BYTES) {
       this.#wantedBytes = this.#claimedBytesAt(bytes, 0);
       return undefined;
     }
-    this.#pieces = [];
-    this.#piecesBytes = 0;
+    this.#fragments = [];
+    this.#fragmentBytes = 0;
     this.#wantedBytes = LENGTH_BYTES;
     return bytes;
   }

@@ -270,17 +270,17 @@ async function identify(
       throw new ProglogError("CONFIGURATION", text, { details: { directory } });
     }
     const meta = decodeMeta(bytes, path);
-    refuseOther(directory, meta, options);
+    rejectOtherIdentity(directory, meta, options);
     return { meta, fresh: false };
   }
   if (names.includes(UNFINISHED_META_FILE)) {
     const meta = await unfinishedMeta(disk, join(directory, UNFINISHED_META_FILE));
     if (meta !== undefined) {
-      refuseOther(directory, meta, options);
+      rejectOtherIdentity(directory, meta, options);
       return { meta, fresh: true };
     }
   }
-  if (names.includes(LOGS)) await refuseLogs(disk, directory);
+  if (names.includes(LOGS)) await rejectLogsWithoutMeta(disk, directory);
   return createIdentity(disk, directory, options);
 }
 
@@ -386,7 +386,7 @@ async function writeDurably(
 }
 
 /** Rejects a log without `meta.json`: with a new identity, its records would belong to another replica. */
-async function refuseLogs(disk: Disk, directory: string): Promise<void> {
+async function rejectLogsWithoutMeta(disk: Disk, directory: string): Promise<void> {
   for (const log of await disk.list(join(directory, LOGS))) {
     if (!LOG_NAME.test(log)) continue;
     const files = await disk.list(join(directory, LOGS, log)).catch(unlessAbsent);
@@ -396,7 +396,7 @@ async function refuseLogs(disk: Disk, directory: string): Promise<void> {
   }
 }
 
-function refuseOther(directory: string, meta: Meta, configured: DataDirectoryOptions): void {
+function rejectOtherIdentity(directory: string, meta: Meta, configured: DataDirectoryOptions): void {
   for (const [field, word] of [
     ["clusterName", "cluster name"],
     ["name", "node name"],

@@ -142,12 +142,12 @@ async function settle(claim: Claim, folder: LockFolder): Promise<void> {
  */
 async function ask(folder: LockFolder, name: string): Promise<Rival | undefined> {
   try {
-    return rivalFrom(name, await answerOf(folder.socketPath(name)));
+    return rivalFrom(name, await readResponse(folder.socketPath(name)));
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === "ENOENT") return undefined;
     if (code !== "ECONNREFUSED" || (await mayBeStopped(folder, name))) {
-      return rivalFrom(name, NO_ANSWER);
+      return rivalFrom(name, NO_RESPONSE);
     }
     await folder.remove(name);
     return undefined;
@@ -173,27 +173,27 @@ async function mayBeStopped(folder: LockFolder, name: string): Promise<boolean> 
 }
 
 /** The pid is taken from the response, or from the name of the claim. */
-function rivalFrom(name: string, answer: Answer): Rival {
-  const fields = /^proglog (\d+) (holds|asks) (.*)\n$/.exec(answer.text);
+function rivalFrom(name: string, response: ClaimResponse): Rival {
+  const fields = /^proglog (\d+) (holds|asks) (.*)\n$/.exec(response.text);
   const pid = Number(fields?.[1] ?? CLAIM_FILE.exec(name)?.[1] ?? NaN);
   const said = fields?.[2] === "asks" ? "asks" : "holds";
   return {
     name,
     pid: Number.isNaN(pid) ? undefined : pid,
     host: fields?.[3],
-    state: fields === null && answer.inTime ? "hung up" : said,
+    state: fields === null && response.inTime ? "hung up" : said,
   };
 }
 
-interface Answer {
+interface ClaimResponse {
   readonly text: string;
   /** False if the response was too late or too long; the process may be stopped or busy. */
   readonly inTime: boolean;
 }
 
-const NO_ANSWER: Answer = { text: "", inTime: true };
+const NO_RESPONSE: ClaimResponse = { text: "", inTime: true };
 
-function answerOf(socketPath: string): Promise<Answer> {
+function readResponse(socketPath: string): Promise<ClaimResponse> {
   return new Promise((resolve, reject) => {
     let text = "";
     let inTime = true;
@@ -229,7 +229,7 @@ class Claim {
   private constructor(name: string) {
     this.name = name;
     this.#server = createServer((socket) => {
-      this.#answer(socket);
+      this.#respond(socket);
     });
     this.#server.maxConnections = limits.lockConnectionsMax;
   }
@@ -266,7 +266,7 @@ class Claim {
     });
   }
 
-  #answer(socket: Socket): void {
+  #respond(socket: Socket): void {
     this.#sockets.add(socket);
     socket.on("close", () => this.#sockets.delete(socket));
     socket.on("error", () => undefined);
@@ -314,7 +314,7 @@ export async function lockByName(directory: string): Promise<DirectoryLock> {
     const path = await nameOutside(directory);
     const claim = await Claim.make(() => path).catch(async (error: unknown) => {
       if ((error as NodeJS.ErrnoException).code !== "EADDRINUSE") throw error;
-      throw locked(directory, rivalFrom(path, await answerOf(path).catch(() => NO_ANSWER)));
+      throw locked(directory, rivalFrom(path, await readResponse(path).catch(() => NO_RESPONSE)));
     });
     claim.holds = true;
     return lockOf(claim, () => Promise.resolve());
@@ -334,8 +334,8 @@ async function nameOutside(directory: string): Promise<string> {
 async function holderByName(directory: string): Promise<Rival | undefined> {
   if (process.platform !== "linux") return undefined;
   const path = await nameOutside(directory);
-  return answerOf(path).then(
-    (answer) => rivalFrom(path, answer),
+  return readResponse(path).then(
+    (response) => rivalFrom(path, response),
     (error: unknown) => (isShortage(error) ? Promise.reject(error as Error) : undefined),
   );
 }

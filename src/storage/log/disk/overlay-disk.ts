@@ -249,7 +249,7 @@ class OverlayFile implements DiskFile {
     if (count > 0) {
       assert(below !== undefined, "the underlying file is open");
       const read = await below.read(into.subarray(0, count), position);
-      if (read < count) throw cutMeanwhile(belowPath);
+      if (read < count) throw concurrentTruncation(belowPath);
     }
     into.fill(0, count);
   }
@@ -261,7 +261,7 @@ function pageAt(position: number, left: number): [page: number, offset: number, 
 }
 
 /** The error if a server changes the files while a reader without a lock uses them. */
-function cutMeanwhile(path: string | undefined): ProglogError {
+function concurrentTruncation(path: string | undefined): ProglogError {
   const message = `${path} became shorter during a read, because another process is using the data directory`;
   return new ProglogError("LOCKED", message);
 }

@@ -335,7 +335,7 @@ export async function syncDirectory(directory: string): Promise<boolean> {
     await fsync(descriptor);
     return true;
   } catch (error) {
-    return refusesToSync(error);
+    return ignoreUnsupportedSync(error);
   } finally {
     if (descriptor !== undefined) await close(descriptor);
   }
@@ -349,13 +349,13 @@ export function syncDirectorySync(directory: string): boolean {
     fs.fsyncSync(descriptor);
     return true;
   } catch (error) {
-    return refusesToSync(error);
+    return ignoreUnsupportedSync(error);
   } finally {
     if (descriptor !== undefined) fs.closeSync(descriptor);
   }
 }
 
-function refusesToSync(error: unknown): false {
+function ignoreUnsupportedSync(error: unknown): false {
   const { code } = error as NodeJS.ErrnoException;
   if (CANNOT_SYNC.includes(code)) return false;
   if (process.platform === "win32" && CANNOT_SYNC_ON_WINDOWS.includes(code)) return false;

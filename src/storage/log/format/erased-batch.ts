@@ -68,9 +68,9 @@ export async function eraseRecords(
 ): Promise<Uint8Array> {
   if (!isErasable(batch)) return batch;
   if (isCompressed(batch)) return (await eraseCompressed(batch, ranges)) ?? batch;
-  const pieces = await piecesWithout(batch, batch.subarray(BATCH_OVERHEAD_BYTES), ranges);
-  if (pieces === undefined) return batch;
-  return replaceRecords(batch, concatBytes(pieces), BATCH_ATTRIBUTES.erased | BATCH_CODEC.none);
+  const chunks = await chunksWithout(batch, batch.subarray(BATCH_OVERHEAD_BYTES), ranges);
+  if (chunks === undefined) return batch;
+  return replaceRecords(batch, concatBytes(chunks), BATCH_ATTRIBUTES.erased | BATCH_CODEC.none);
 }
 
 /**
@@ -95,7 +95,7 @@ export async function dropRecords(
   const to = batchEndOffset(batch);
   if (ranges.some((range) => range.from <= from && range.to >= to)) return [gapInPlaceOf(batch)];
   const dropIn = async (records: Uint8Array): Promise<Uint8Array[]> => {
-    const { pieces, count, endOffset } = await recordsOutside(batch, records, ranges, from);
+    const { pieces: chunks, count, endOffset } = await recordsOutside(batch, records, ranges, from);
     if (count === 0) return [gapInPlaceOf(batch)];
     const { baseOffset, leaderEpoch } = readBatchHeader(batch);
     const header = new Uint8Array(batch.subarray(0, BATCH_OVERHEAD_BYTES));
@@ -103,8 +103,8 @@ export async function dropRecords(
     view.setInt32(LAST_OFFSET_DELTA_AT, endOffset - 1 - baseOffset);
     view.setInt32(RECORD_COUNT_AT, count);
     const kept = isCompressed(batch)
-      ? await withGzip(header, pieces, baseLimits.largeBatchBytesMax)
-      : replaceRecords(header, concatBytes(pieces), BATCH_ATTRIBUTES.erased | BATCH_CODEC.none);
+      ? await withGzip(header, chunks, baseLimits.largeBatchBytesMax)
+      : replaceRecords(header, concatBytes(chunks), BATCH_ATTRIBUTES.erased | BATCH_CODEC.none);
     return endOffset === to ? [kept] : [kept, gapBatch(endOffset, to, leaderEpoch)];
   };
   if (!isCompressed(batch)) return dropIn(batch.subarray(BATCH_OVERHEAD_BYTES));
@@ -120,21 +120,21 @@ async function recordsOutside(
   ranges: readonly OffsetRange[],
   from: number,
 ): Promise<{ pieces: Uint8Array[]; count: number; endOffset: number }> {
-  const pieces: Uint8Array[] = [];
+  const chunks: Uint8Array[] = [];
   let copiedTo = 0;
   let count = 0;
   let endOffset = from;
   await visitRecords(batch, records, ranges, ({ offset }, isInRange, at, end) => {
     if (isInRange || offset < from) {
-      if (at > copiedTo) pieces.push(records.subarray(copiedTo, at));
+      if (at > copiedTo) chunks.push(records.subarray(copiedTo, at));
       copiedTo = end;
     } else {
       count += 1;
       endOffset = offset + 1;
     }
   });
-  pieces.push(records.subarray(copiedTo));
-  return { pieces, count, endOffset };
+  chunks.push(records.subarray(copiedTo));
+  return { pieces: chunks, count, endOffset };
 }
 
 /** `eraseRecords` for a compressed batch. Returns undefined if there is nothing to erase. */
@@ -143,8 +143,8 @@ async function eraseCompressed(
   ranges: readonly OffsetRange[],
 ): Promise<Uint8Array | undefined> {
   const erasedIn = async (records: Uint8Array): Promise<Uint8Array | undefined> => {
-    const pieces = await piecesWithout(batch, records, ranges);
-    return pieces && withGzip(batch, pieces);
+    const chunks = await chunksWithout(batch, records, ranges);
+    return chunks && withGzip(batch, chunks);
   };
   const erasedUnreadable = (caught: unknown): Promise<Uint8Array> => {
     const isWhole = ranges.some(
@@ -191,13 +191,13 @@ function storedBytesMax(batch: Uint8Array): number {
 /** Replaces the batch's records with the gzipped chunks. Throws as soon as the result exceeds `bytesMax`. */
 async function withGzip(
   batch: Uint8Array,
-  pieces: readonly Uint8Array[],
+  chunks: readonly Uint8Array[],
   bytesMax: number = storedBytesMax(batch),
 ): Promise<Uint8Array> {
   const block: Uint8Array[] = [];
   let bytes = BATCH_OVERHEAD_BYTES;
   const compress = (): Promise<void> =>
-    pipeline(joinShort(pieces), createGzip(), async (packed: AsyncIterable<Uint8Array>) => {
+    pipeline(joinShort(chunks), createGzip(), async (packed: AsyncIterable<Uint8Array>) => {
       for await (const part of packed) {
         bytes += part.length;
         if (bytes > bytesMax) return;
@@ -211,20 +211,20 @@ async function withGzip(
   return replaceRecords(batch, concatBytes(block), BATCH_ATTRIBUTES.erased | BATCH_CODEC.gzip);
 }
 
-function* joinShort(pieces: readonly Uint8Array[]): Generator<Uint8Array, void, undefined> {
+function* joinShort(chunks: readonly Uint8Array[]): Generator<Uint8Array, void, undefined> {
   let short: Uint8Array[] = [];
   let bytes = 0;
-  for (const piece of pieces) {
-    const isLong = piece.length >= WRITE_BYTES_MIN;
+  for (const chunk of chunks) {
+    const isLong = chunk.length >= WRITE_BYTES_MIN;
     if (bytes > 0 && (isLong || bytes >= WRITE_BYTES_MIN)) {
       yield concatBytes(short);
       short = [];
       bytes = 0;
     }
-    if (isLong) yield piece;
+    if (isLong) yield chunk;
     else {
-      short.push(piece);
-      bytes += piece.length;
+      short.push(chunk);
+      bytes += chunk.length;
     }
   }
   yield concatBytes(short);
@@ -246,21 +246,21 @@ function emptyRecords(count: number): Uint8Array {
 }
 
 /** The records with the erased ones replaced; undefined if there is nothing to erase. */
-async function piecesWithout(
+async function chunksWithout(
   batch: Uint8Array,
   records: Uint8Array,
   ranges: readonly OffsetRange[],
 ): Promise<Uint8Array[] | undefined> {
-  const pieces: Uint8Array[] = [];
+  const chunks: Uint8Array[] = [];
   let copiedTo = 0;
   await visitRecords(batch, records, ranges, (cursor, isErased, at, end) => {
     if (!isErased || !hasContent(cursor)) return;
-    pieces.push(records.subarray(copiedTo, at), withoutContent(records, at, end));
+    chunks.push(records.subarray(copiedTo, at), withoutContent(records, at, end));
     copiedTo = end;
   });
   if (copiedTo === 0) return undefined;
-  pieces.push(records.subarray(copiedTo));
-  return pieces;
+  chunks.push(records.subarray(copiedTo));
+  return chunks;
 }
 
 /** `visit` gets each record with its start and end in `records`. */

@@ -239,7 +239,7 @@ function decodeCopy(slot: Uint8Array): Omit<Found, "mark"> | undefined {
   const end = COPY_HEAD_BYTES + configurationBytes;
   if (getU32(slot, 0) !== COPY_MAGIC || end > SLOT_BYTES) return undefined;
   if (getU32(slot, 8) !== checksum(slot.subarray(0, end))) return undefined;
-  refuseOtherVersion(getU32(slot, 4));
+  rejectOtherVersion(getU32(slot, 4));
   const flags = lengthAndFlags - configurationBytes;
   if (flags !== 0 && flags !== DAMAGED_FLAG) {
     throw unsupportedFormat("raft.state has flags that this version of proglog does not support");
@@ -274,7 +274,7 @@ function encodeMark(mark: SyncedMark): Uint8Array {
 function decodeMark(bytes: Uint8Array): SyncedMark | undefined {
   if (getU32(bytes, 0) !== MARK_MAGIC) return undefined;
   if (getU32(bytes, 8) !== checksum(bytes)) return undefined;
-  refuseOtherVersion(getU32(bytes, 4));
+  rejectOtherVersion(getU32(bytes, 4));
   const flags = getU32(bytes, 12);
   return {
     index: getU64(bytes, 16),
@@ -292,7 +292,7 @@ function checksum(bytes: Uint8Array): number {
   return crc32(bytes.subarray(12), crc32(bytes.subarray(4, 8)));
 }
 
-function refuseOtherVersion(version: number): void {
+function rejectOtherVersion(version: number): void {
   if (version !== VERSION) {
     throw unsupportedFormat(
       `raft.state has version ${version}, which this version of proglog does not support`,

@@ -225,12 +225,12 @@ export function partsOf(payload: Uint8Array, start = 0): TopicPart[] {
 
 /** Splits a batch from its trailer, which has its original size and, in a copy, its origin. */
 export function withoutTrailer({ topicId, partition, batch: bytes }: TopicPart): TopicPart {
-  const formerAt = bytes.length - FORMER_BYTES;
-  const former = getU32(bytes, formerAt);
-  if (former < HAS_ORIGIN) {
-    return { topicId, partition, batch: bytes.subarray(0, formerAt), formerBytes: former };
+  const originalSizeAt = bytes.length - FORMER_BYTES;
+  const originalSize = getU32(bytes, originalSizeAt);
+  if (originalSize < HAS_ORIGIN) {
+    return { topicId, partition, batch: bytes.subarray(0, originalSizeAt), formerBytes: originalSize };
   }
-  const at = formerAt - ORIGIN_BYTES;
+  const at = originalSizeAt - ORIGIN_BYTES;
   if (at < BATCH_OVERHEAD_BYTES) throw unsupportedFormat("a compacted batch is truncated");
   const origin = {
     topicId: safe(getU64(bytes, at)),
@@ -238,7 +238,7 @@ export function withoutTrailer({ topicId, partition, batch: bytes }: TopicPart):
     appendedAt: safe(getU64(bytes, at + 12)),
   };
   const batch = bytes.subarray(0, at);
-  return { topicId, partition, batch, formerBytes: former - HAS_ORIGIN, origin };
+  return { topicId, partition, batch, formerBytes: originalSize - HAS_ORIGIN, origin };
 }
 
 /** The offsets of a batch: that of its first record, and the one after its last. */

@@ -120,11 +120,11 @@ function memoryOf({ rows }: Places): number {
 }
 
 /** The rows of the batches that fit into the read; at least one. */
-function wantedRows(chain: readonly Places[], { next, roomBytes }: FoundBatches): Float64Array {
+function wantedRows(chain: readonly Places[], { next, roomBytes: remainingBytes }: FoundBatches): Float64Array {
   const wanted = new Float64Array(chain.reduce((sum, { rows }) => sum + rows.length, 0));
   let [end, bytes, offset] = [0, 0, next];
   for (const { rows } of chain) {
-    for (let at = 0; at < rows.length && (end === 0 || bytes < roomBytes); at += BATCH_FIELDS) {
+    for (let at = 0; at < rows.length && (end === 0 || bytes < remainingBytes); at += BATCH_FIELDS) {
       const endOffset = rows[at + BATCH_FIELD.endOffset] as number;
       if (endOffset <= offset) continue;
       for (let field = 0; field < BATCH_FIELDS; field++) wanted[end++] = rows[at + field] as number;

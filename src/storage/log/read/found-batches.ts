@@ -166,8 +166,8 @@ export class FoundBatches {
     this.#bytes += length;
     this.next = batch.to;
     // Stop if another batch of the same large size would not fit, to avoid reading and verifying it for nothing.
-    const hasRoom = this.roomBytes >= Math.max(1, this.largeBytes);
-    this.#isFull = this.next >= this.limitOffset || !hasRoom;
+    const hasCapacity = this.roomBytes >= Math.max(1, this.largeBytes);
+    this.#isFull = this.next >= this.limitOffset || !hasCapacity;
     return !this.#isFull;
   }
 

@@ -76,9 +76,9 @@ export async function readRows(
  * large as those already read.
  */
 function wantedOf(rows: readonly PartRow[], found: FoundBatches): readonly PartRow[] {
-  const { roomBytes, expectedEnd, largeBytes } = found;
-  if (largeBytes > 0) return rows.slice(0, Math.max(1, Math.floor(roomBytes / largeBytes)));
-  const end = (rows[0] as PartRow).position + roomBytes;
+  const { roomBytes: remainingBytes, expectedEnd, largeBytes } = found;
+  if (largeBytes > 0) return rows.slice(0, Math.max(1, Math.floor(remainingBytes / largeBytes)));
+  const end = (rows[0] as PartRow).position + remainingBytes;
   const count = rows.findIndex(({ position, offset }) => position >= end && offset >= expectedEnd);
   return count < 0 ? rows : rows.slice(0, Math.max(1, count));
 }

@@ -280,7 +280,7 @@ export class Reader {
    * not silently skip its records.
    */
   #segmentWith(offset: number): Segment | undefined {
-    refuseBelow(this.#segments.first.head.nextOffset, offset);
+    rejectBelow(this.#segments.first.head.nextOffset, offset);
     return this.#segments.forOffset(offset);
   }
 
@@ -431,14 +431,14 @@ export async function readTwice<T>(
   lowestOffset: () => number,
   read: () => Promise<T>,
 ): Promise<T> {
-  refuseBelow(lowestOffset(), offset);
+  rejectBelow(lowestOffset(), offset);
   try {
     return await read();
   } catch (error) {
     // Check the offset again, because records that were removed and merged away during the read look like lost records.
-    if (hasCode(error, "DATA_LOSS")) refuseBelow(lowestOffset(), offset);
+    if (hasCode(error, "DATA_LOSS")) rejectBelow(lowestOffset(), offset);
     if (error instanceof ProglogError) throw error;
-    refuseBelow(lowestOffset(), offset);
+    rejectBelow(lowestOffset(), offset);
     try {
       return await read();
     } catch (again) {
@@ -447,6 +447,6 @@ export async function readTwice<T>(
   }
 }
 
-function refuseBelow(lowest: number, offset: number): void {
+function rejectBelow(lowest: number, offset: number): void {
   if (offset < lowest) throw offsetOutOfRange(offset, { lowestOffset: lowest });
 }

@@ -145,7 +145,7 @@ export class RunReads {
     const { next, limitOffset, batches, expectedBytes } = this.#found;
     const { position } = chunks[first] as SortedChunk;
     const plan: Plan = { loads: [], endPosition: position, isLast: false };
-    let { roomBytes } = this.#found;
+    let { roomBytes: remainingBytes } = this.#found;
     let isEmpty = batches.length === 0;
     for (const chunk of chunks.slice(first)) {
       const follows = chunk.position - plan.endPosition <= FENCE_BYTES;
@@ -157,14 +157,14 @@ export class RunReads {
       const runs: Run[] = [];
       const wasEmpty = isEmpty;
       for (const run of wanted) {
-        if (!isEmpty && (run.batchBytes > roomBytes || run.from >= limitOffset)) break;
+        if (!isEmpty && (run.batchBytes > remainingBytes || run.from >= limitOffset)) break;
         runs.push(run);
-        roomBytes -= run.batchBytes;
+        remainingBytes -= run.batchBytes;
         isEmpty = false;
       }
       const sizeBytes = runs.reduce((sum, run) => sum + run.sizeBytes, 0);
       const rest = wanted[runs.length];
-      plan.isLast = rest !== undefined || roomBytes <= 0;
+      plan.isLast = rest !== undefined || remainingBytes <= 0;
       // If only a small part of a chunk's runs fits, leave them to the next read, which loads all with one disk call.
       const isSplit = rest !== undefined && rest.from < limitOffset;
       if (isSplit && !wasEmpty && sizeBytes < expectedBytes * limits.sortedPostponedFraction) break;

@@ -173,8 +173,8 @@ export class Merger {
     const { options, segments, tiering, rewriter } = this.#deps;
     const newestMs = tiering().evicts ? segments.active.end.appendedAt : undefined;
     const { segmentBytesMax } = options;
-    const roomBytes = rewriter.roomBytes(kind);
-    const merges = planMerges(candidates, { segmentBytesMax, newestMs, roomBytes });
+    const availableBytes = rewriter.roomBytes(kind);
+    const merges = planMerges(candidates, { segmentBytesMax, newestMs, roomBytes: availableBytes });
     return merges.sort((a, b) => liveBytesOf(a) - liveBytesOf(b));
   }
 
@@ -295,7 +295,7 @@ export class Merger {
     );
     if (typeof result !== "object") return false;
     if (result.kind !== "merged") {
-      this.#refused(candidates, result);
+      this.#handleRejection(candidates, result);
       return false;
     }
     const { segment } = result;
@@ -318,7 +318,7 @@ export class Merger {
     return true;
   }
 
-  #refused(
+  #handleRejection(
     candidates: readonly Candidate<Input>[],
     result: Exclude<MergeResult, { kind: "merged" }>,
   ): void {

@@ -80,15 +80,15 @@ export async function sumBetween(
 ): Promise<{ readonly knownBytes: number; readonly keptBytes: number }> {
   let knownBytes = 0;
   let keptBytes = 0;
-  let former = 0;
+  let beforeRow = 0;
   for (let row = 0; row < after.count; row++) {
     if (row % limits.rowsPerSlice === limits.rowsPerSlice - 1) await nextTurn();
     const { nextOffset, appendedBytes, ...id } = after.at(row);
     // `before` and `after` are both sorted by partition.
-    while (former < before.count && comparePartitions(before.at(former), id) < 0) former += 1;
+    while (beforeRow < before.count && comparePartitions(before.at(beforeRow), id) < 0) beforeRow += 1;
     const partition = topics.partition(id);
     if (partition === undefined) continue;
-    const found = former < before.count ? before.at(former) : undefined;
+    const found = beforeRow < before.count ? before.at(beforeRow) : undefined;
     const isSame = found !== undefined && comparePartitions(found, id) === 0;
     const bytes = appendedBytes - (isSame ? found.appendedBytes : 0);
     knownBytes += bytes;

@@ -44,7 +44,7 @@ interface Look {
 type RemovedSegmentsDeps = Pick<LogParts, "appender" | "committed" | "segments" | "start">;
 
 /** A partition's head: where its live records began when it was last examined. */
-interface Front extends PartitionId, Pick<Partition, "ownLowestOffset" | "removedBytes"> {
+interface PartitionHead extends PartitionId, Pick<Partition, "ownLowestOffset" | "removedBytes"> {
   /** The first index of the first segment with such records. */
   index: number;
 }
@@ -60,9 +60,9 @@ interface Front extends PartitionId, Pick<Partition, "ownLowestOffset" | "remove
 export class RemovedSegments {
   readonly #deps: RemovedSegmentsDeps;
   #looks = new WeakMap<Segment, Look>();
-  readonly #fronts = new Map<string, Front>();
+  readonly #heads = new Map<string, PartitionHead>();
   /** The previous heads of partitions whose new head has not been found yet. */
-  readonly #moved = new Map<string, Front>();
+  readonly #moved = new Map<string, PartitionHead>();
   /** The `removals` of the committed topics when the partition heads were last compared. */
   #removals = -1;
   /** Whether the topic table was incomplete when `#looks` was filled; undefined if that cache must be discarded. */
@@ -150,18 +150,18 @@ export class RemovedSegments {
     if (this.#wasIncomplete !== table.isIncomplete) {
       this.#wasIncomplete = table.isIncomplete;
       this.#looks = new WeakMap();
-      this.#fronts.clear();
+      this.#heads.clear();
     }
     if (this.#removals === removals) return;
     this.#removals = removals;
     let looks = 0;
-    for (const [key, front] of this.#fronts) {
+    for (const [key, head] of this.#heads) {
       if (++looks % limits.looksPerTurn === 0) await nextTurn();
-      const { ownLowestOffset, removedBytes } = table.partition(front) ?? {};
-      if (ownLowestOffset === front.ownLowestOffset && removedBytes === front.removedBytes)
+      const { ownLowestOffset, removedBytes } = table.partition(head) ?? {};
+      if (ownLowestOffset === head.ownLowestOffset && removedBytes === head.removedBytes)
         continue;
-      this.#fronts.delete(key);
-      if (!this.#moved.has(key)) this.#moved.set(key, front);
+      this.#heads.delete(key);
+      if (!this.#moved.has(key)) this.#moved.set(key, head);
     }
   }
 
@@ -186,7 +186,7 @@ export class RemovedSegments {
     const sizes = await removedBytesIn(states, removed, (partition, hasRemoved) => {
       hasKept = true;
       isDivided ||= hasRemoved;
-      this.#noteFront(partition, firstIndex);
+      this.#noteHead(partition, firstIndex);
     });
     await this.#forgetEnded(next, after);
     const isComplete = [before, after].every(({ encoded }) => !flagsOfTable(encoded).isIncomplete);
@@ -195,14 +195,14 @@ export class RemovedSegments {
     return look;
   }
 
-  #noteFront(
+  #noteHead(
     { topicId, partition, ownLowestOffset, removedBytes }: Partition,
     index: number,
   ): void {
     const key = `${topicId} ${partition}`;
-    const front = this.#fronts.get(key);
-    if (front !== undefined) front.index = Math.min(front.index, index);
-    else this.#fronts.set(key, { topicId, partition, ownLowestOffset, removedBytes, index });
+    const head = this.#heads.get(key);
+    if (head !== undefined) head.index = Math.min(head.index, index);
+    else this.#heads.set(key, { topicId, partition, ownLowestOffset, removedBytes, index });
     this.#moved.delete(key);
   }
 
@@ -210,11 +210,11 @@ export class RemovedSegments {
   async #forgetEnded(next: Segment, after: TopicRows): Promise<void> {
     const { table } = this.#deps.committed;
     let looks = 0;
-    for (const [key, front] of this.#moved) {
+    for (const [key, head] of this.#moved) {
       if (++looks % limits.looksPerTurn === 0) await nextTurn();
-      if (front.index >= next.firstIndex) continue;
-      const row = after.find(front);
-      if (row === undefined || row.nextOffset === table.partition(front)?.nextOffset)
+      if (head.index >= next.firstIndex) continue;
+      const row = after.find(head);
+      if (row === undefined || row.nextOffset === table.partition(head)?.nextOffset)
         this.#moved.delete(key);
     }
   }

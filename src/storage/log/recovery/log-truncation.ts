@@ -113,13 +113,13 @@ export class LogTruncation {
    * Replaces the end of the log with a finished sparse snapshot, and commits its entries. The log continues after the
    * snapshot. After `UNAVAILABLE` or `RESOURCE_EXHAUSTED`, the log is unchanged.
    */
-  async installPiece(piece: Piece): Promise<void> {
+  async installPiece(snapshot: Piece): Promise<void> {
     const { segments, appender, reclaim } = this.#deps;
-    const { replaced, sideAfter } = piece.checked;
+    const { replaced, sideAfter } = snapshot.checked;
     assert(sideAfter.firstIndex > appender.commitIndex, "committed entries are never truncated");
     await this.#edit("piece", async (swap) => {
       if (!segments.has(replaced) || replaced.isCold) throw new SegmentChanged();
-      await this.#replaceEnd(swap, piece.checked);
+      await this.#replaceEnd(swap, snapshot.checked);
     });
     // The source may have sent records that are already removed or erased, so check for reclaimable space again.
     reclaim.lookAgain();

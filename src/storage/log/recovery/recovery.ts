@@ -122,9 +122,9 @@ async function recoverFrom(
     loseTail: (hole) => loseTail(stateFile, hole),
   });
   const [first] = chain as [ChainLink];
-  if (isFrontMissing(first, active))
+  if (isPredecessorMissing(first, active))
     chain.unshift(...(await findColdFront(options, first.head, active.control.logStart.index)));
-  if (isFrontMissing(chain[0] as ChainLink, active)) {
+  if (isPredecessorMissing(chain[0] as ChainLink, active)) {
     await active.file.close();
     const { firstIndex, previousFirstIndex } = (chain[0] as ChainLink).head;
     throw new MissingSegment(directory, firstIndex, previousFirstIndex);
@@ -160,7 +160,7 @@ async function recoverFrom(
   if (isActiveReplaced && active.clean)
     active.segment.noteDamage((await active.segment.scan({})).damage);
   if (!isShared(configuration, options))
-    await acceptFront(options, sealed[0] ?? active.segment, active);
+    await acceptMissingPredecessor(options, sealed[0] ?? active.segment, active);
   const known = Math.max(active.commitIndex, (afterCold?.firstIndex ?? 0) - 1);
   const maySkip =
     active.control.featureLevel >= SPARSE_LEVEL || sealed.some(({ head }) => head.followsSparse);
@@ -262,7 +262,7 @@ function precedes({ firstIndex, previousFirstIndex }: SideHead, next: SideHead):
  * Whether the first segment links to a missing predecessor that is not below the log start. Returns false if the active
  * segment has lost entries, because one of them may have advanced the log start.
  */
-function isFrontMissing({ head, guessed }: ChainLink, { control, damage }: Active): boolean {
+function isPredecessorMissing({ head, guessed }: ChainLink, { control, damage }: Active): boolean {
   if (guessed || head.previousFirstIndex === 0 || damage.length > 0) return false;
   return head.firstIndex > control.logStart.index;
 }
@@ -272,7 +272,7 @@ function isFrontMissing({ head, guessed }: ChainLink, { control, damage }: Activ
  * longer sees that damage, and would report the deleted segments as missing. So this clears the first segment's link to
  * its predecessor.
  */
-async function acceptFront(
+async function acceptMissingPredecessor(
   options: ResolvedLogOptions,
   first: Segment,
   { control, damage }: Active,

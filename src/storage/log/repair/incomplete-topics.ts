@@ -138,13 +138,13 @@ async function findOrphans(
    * The compacted copy that a lost entry may have switched to. In that case, the copy holds the only intact records of
    * its partition.
    */
-  let doubtedCopy: PartitionId | undefined;
+  let suspectCopy: PartitionId | undefined;
   let isSparse = false as boolean;
   const onEntry = (entry: Entry): boolean => {
     isSparse = isSkip(entry);
     if (isSparse) return true;
     for (const part of partsIn(entry)) {
-      if (part.topicId === doubtedCopy?.topicId) doubtedCopy = undefined;
+      if (part.topicId === suspectCopy?.topicId) suspectCopy = undefined;
       if (isEmptiedBatch(part.batch)) continue;
       const lacksProducer =
         part.origin === undefined &&
@@ -160,14 +160,14 @@ async function findOrphans(
     signal,
     onEntry,
     onDamage: ({ fence }) => {
-      if (fence === undefined) doubtedCopy = table.unfinishedCopy;
+      if (fence === undefined) suspectCopy = table.unfinishedCopy;
     },
   });
   // A sparse segment has no orphans, because only segments between complete states are merged.
   if (isSparse) return [];
   segment.noteDamage(damage);
-  if (doubtedCopy !== undefined && doubtedCopy === table.unfinishedCopy)
-    add(doubtedCopy, Infinity, true);
+  if (suspectCopy !== undefined && suspectCopy === table.unfinishedCopy)
+    add(suspectCopy, Infinity, true);
   if (after === undefined) return [...orphans];
   // The lost entries may have been repaired after the next state was stored without them.
   for (const { partitions } of table.all) {

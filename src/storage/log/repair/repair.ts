@@ -98,7 +98,7 @@ import { type EntrySource, Rebuild, type RebuildOptions } from "./rebuild.ts";
 export type Exclusively = (work: () => Promise<void>) => Promise<void>;
 
 /** For callers that do not append during a repair. */
-const atOnce: Exclusively = (work) => work();
+const runImmediately: Exclusively = (work) => work();
 
 export interface LogRepairDeps extends LogParts {
   readonly recovery: RecoveryReport;
@@ -235,7 +235,7 @@ export class LogRepair {
   async run(
     source: EntrySource,
     keepIndex: number,
-    exclusively: Exclusively = atOnce,
+    exclusively: Exclusively = runImmediately,
     fromIndex?: number,
   ): Promise<boolean> {
     const { segments, owners } = this.#deps;

@@ -44,7 +44,7 @@ interface Passed {
 }
 
 /** Cached facts about the oldest batches of a partition or a copy. Valid until its `ownLowestOffset` changes. */
-interface Front {
+interface PartitionHead {
   readonly lowestOffset: number;
   /** The end offset and size of the leading batches whose timestamps are too early to be trusted. */
   doubtful?: Passed | undefined;
@@ -86,7 +86,7 @@ export class BatchRetention {
   readonly #committed: CommittedTopics;
   readonly #finder: BatchFinder;
   readonly #random: Random;
-  readonly #fronts = new WeakMap<Partition, Front>();
+  readonly #heads = new WeakMap<Partition, PartitionHead>();
   /** The last partition of a pass that ended early. */
   #resumeAfter: PartitionId = DEFAULT_PARTITION;
   #hasEndedEarly = false;
@@ -116,13 +116,13 @@ export class BatchRetention {
       if (++looks % limits.looksPerTurn === 0) await nextTurn();
       const { settings } = topic;
       if (topic.id < resumeAfter.topicId || keepsAll(topic, finished)) continue;
-      const ofTopic = ruleOf(settings, pass);
-      if (ofTopic === undefined) continue;
+      const topicRule = ruleOf(settings, pass);
+      if (topicRule === undefined) continue;
       for (const partition of topic.partitions) {
         if (++looks % limits.looksPerTurn === 0) await nextTurn();
         if (comparePartitions(partition, resumeAfter) <= 0) continue;
         const endOffset = deletableEnd(partition, finished);
-        const rule = endOffset === Infinity ? ofTopic : { ...ofTopic, endOffset };
+        const rule = endOffset === Infinity ? topicRule : { ...topicRule, endOffset };
         const isDue = this.#isDue(partition, rule);
         const { copy } = partition;
         if (!isDue && copy === undefined) continue;
@@ -152,34 +152,34 @@ export class BatchRetention {
     return candidates[this.#random.u32() % candidates.length] ?? first;
   }
 
-  #frontOf(partition: Partition): Front {
+  #headOf(partition: Partition): PartitionHead {
     const { ownLowestOffset: lowestOffset } = partition;
-    const known = this.#fronts.get(partition);
+    const known = this.#heads.get(partition);
     if (known?.lowestOffset === lowestOffset) return known;
-    const front = { lowestOffset, removedBytes: lowestOffset === 0 ? 0 : undefined };
-    this.#fronts.set(partition, front);
-    return front;
+    const head = { lowestOffset, removedBytes: lowestOffset === 0 ? 0 : undefined };
+    this.#heads.set(partition, head);
+    return head;
   }
 
   #isDue(partition: Partition, rule: Rule): boolean {
     if (partition.ownLowestOffset >= Math.min(partition.stableOffset, rule.endOffset)) return false;
-    const front = this.#frontOf(partition);
-    if (this.#passes < (front.pausedUntil ?? 0)) return false;
-    if ((front.first?.to ?? 0) > rule.endOffset) return false;
-    if (isTooLarge(partition, front, rule)) return true;
+    const head = this.#headOf(partition);
+    if (this.#passes < (head.pausedUntil ?? 0)) return false;
+    if ((head.first?.to ?? 0) > rule.endOffset) return false;
+    if (isTooLarge(partition, head, rule)) return true;
     const { from, to } = rule.old;
-    if (front.first === undefined) return to > from;
-    return front.first.appendedAt < to - rule.slackMs;
+    if (head.first === undefined) return to > from;
+    return head.first.appendedAt < to - rule.slackMs;
   }
 
   async #plan(partition: Partition, rule: Rule, pass: Pass): Promise<Removal | undefined> {
-    const front = this.#frontOf(partition);
+    const head = this.#headOf(partition);
     try {
-      const mustCount = front.removedBytes === undefined && isTooLarge(partition, front, rule);
-      if (mustCount) await this.#countRemoved(partition, front, pass);
-      return await this.#walk(partition, front, rule, pass);
+      const mustCount = head.removedBytes === undefined && isTooLarge(partition, head, rule);
+      if (mustCount) await this.#countRemoved(partition, head, pass);
+      return await this.#walk(partition, head, rule, pass);
     } catch (error) {
-      this.#pause(front, error, pass);
+      this.#pause(head, error, pass);
       return undefined;
     }
   }
@@ -187,17 +187,17 @@ export class BatchRetention {
   async #planInCopy(origin: Partition, rule: Rule, pass: Pass): Promise<Removal | undefined> {
     const { copy } = origin;
     if (copy === undefined) return undefined;
-    const own = this.#frontOf(origin);
+    const own = this.#headOf(origin);
     const ruleWith = (removedBytes: number): Rule => ({
       ...rule,
       laterBytes: origin.appendedBytes - removedBytes,
     });
     const estimated = ruleWith(own.removedBytes ?? origin.removedBytes);
     if (!this.#isDue(copy, estimated)) return undefined;
-    const front = this.#frontOf(copy);
-    if (own.removedBytes === undefined && isTooLarge(copy, front, estimated)) {
+    const head = this.#headOf(copy);
+    if (own.removedBytes === undefined && isTooLarge(copy, head, estimated)) {
       await this.#countRemoved(origin, own, pass).catch((error: unknown) =>
-        this.#pause(front, error, pass),
+        this.#pause(head, error, pass),
       );
     }
     // The partition's own batches count only if their exact size is known. An estimate could remove too many records.
@@ -210,11 +210,11 @@ export class BatchRetention {
   }
 
   /** Backs off after a failed read. Damage is reported elsewhere, and must not stop retention in other partitions. */
-  #pause(front: Front, error: unknown, pass: Pass): void {
+  #pause(head: PartitionHead, error: unknown, pass: Pass): void {
     if (!(error instanceof ProglogError)) throw error;
     // After an edit, the next pass can read immediately.
     if (error instanceof SegmentChanged) return;
-    front.pausedUntil = this.#passes + limits.retentionFailedPasses;
+    head.pausedUntil = this.#passes + limits.retentionFailedPasses;
     pass.leftBytes -= limits.retentionReadBytesMin;
   }
 
@@ -224,47 +224,47 @@ export class BatchRetention {
    */
   async #walk(
     partition: Partition,
-    front: Front,
+    head: PartitionHead,
     rule: Rule,
     pass: Pass,
   ): Promise<Removal | undefined> {
     const { old, retentionBytes, laterBytes } = rule;
     const { topicId, nextOffset, stableOffset, appendedBytes } = partition;
-    const isExact = front.removedBytes !== undefined;
-    const bytesBefore = front.removedBytes ?? partition.removedBytes;
-    let removed: Passed = { offset: front.lowestOffset, bytes: 0 };
-    let passed = isTooLarge(partition, front, rule) ? removed : (front.doubtful ?? removed);
-    let first: Front["first"];
+    const isExact = head.removedBytes !== undefined;
+    const bytesBefore = head.removedBytes ?? partition.removedBytes;
+    let removed: Passed = { offset: head.lowestOffset, bytes: 0 };
+    let passed = isTooLarge(partition, head, rule) ? removed : (head.doubtful ?? removed);
+    let first: PartitionHead["first"];
     try {
       walk: for await (const batches of this.#read(partition, passed.offset, stableOffset, pass)) {
-        for (const { appendedAt, formerBytes, to } of batches) {
-          const keptBytes = appendedBytes + laterBytes - bytesBefore - passed.bytes - formerBytes;
+        for (const { appendedAt, formerBytes: originalBytes, to } of batches) {
+          const keptBytes = appendedBytes + laterBytes - bytesBefore - passed.bytes - originalBytes;
           const isExcess = isExact && retentionBytes >= 0 && keptBytes >= retentionBytes;
           const goes = isExcess || (appendedAt >= old.from && appendedAt < old.to);
           if (to > rule.endOffset || (!goes && appendedAt >= old.from)) {
-            first = { appendedAt, formerBytes, to };
+            first = { appendedAt, formerBytes: originalBytes, to };
             break walk;
           }
-          passed = { offset: to, bytes: passed.bytes + formerBytes };
+          passed = { offset: to, bytes: passed.bytes + originalBytes };
           if (goes) removed = passed;
         }
       }
     } catch (error) {
-      this.#pause(front, error, pass);
+      this.#pause(head, error, pass);
     }
     const { offset } = removed;
-    const doubtful = { offset: passed.offset, bytes: passed.bytes - removed.bytes };
-    if (offset === front.lowestOffset) {
-      front.first = first;
-      front.doubtful = doubtful;
+    const untrusted = { offset: passed.offset, bytes: passed.bytes - removed.bytes };
+    if (offset === head.lowestOffset) {
+      head.first = first;
+      head.doubtful = untrusted;
       return undefined;
     }
     const bytes = bytesBefore + removed.bytes;
     // This cache entry becomes valid once the removal is committed.
-    this.#fronts.set(partition, {
+    this.#heads.set(partition, {
       lowestOffset: offset,
       first,
-      doubtful,
+      doubtful: untrusted,
       removedBytes: isExact ? bytes : undefined,
     });
     const removedBytes = offset === nextOffset ? appendedBytes : Math.min(bytes, appendedBytes);
@@ -272,21 +272,21 @@ export class BatchRetention {
   }
 
   /** Determines `front.removedBytes`, in several passes if necessary. */
-  async #countRemoved(partition: Partition, front: Front, pass: Pass): Promise<void> {
-    const { lowestOffset } = front;
-    const count = (front.count ??= {
+  async #countRemoved(partition: Partition, head: PartitionHead, pass: Pass): Promise<void> {
+    const { lowestOffset } = head;
+    const count = (head.count ??= {
       end: await this.#knownPosition(partition, lowestOffset, pass),
       nextOffset: lowestOffset,
       bytes: 0,
     });
     const { end } = count;
     for await (const batches of this.#read(partition, count.nextOffset, end.nextOffset, pass)) {
-      for (const { formerBytes, to } of batches) {
-        count.bytes += formerBytes;
+      for (const { formerBytes: originalBytes, to } of batches) {
+        count.bytes += originalBytes;
         count.nextOffset = to;
       }
     }
-    if (count.nextOffset === end.nextOffset) front.removedBytes = end.appendedBytes - count.bytes;
+    if (count.nextOffset === end.nextOffset) head.removedBytes = end.appendedBytes - count.bytes;
   }
 
   /** The first position from `offset` on for which the size of all earlier batches is stored. */
@@ -363,11 +363,11 @@ function slackMsOf(retentionMs: number): number {
 }
 
 /** Whether the partition exceeds its size limit by enough to justify a read, and by at least its oldest batch. */
-function isTooLarge(partition: Partition, front: Front, rule: Rule): boolean {
+function isTooLarge(partition: Partition, head: PartitionHead, rule: Rule): boolean {
   if (rule.retentionBytes < 0) return false;
-  const removedBytes = front.removedBytes ?? partition.removedBytes;
+  const removedBytes = head.removedBytes ?? partition.removedBytes;
   const bytes = partition.appendedBytes - removedBytes + rule.laterBytes;
-  return bytes - rule.retentionBytes >= Math.max(rule.slackBytes, front.first?.formerBytes ?? 1);
+  return bytes - rule.retentionBytes >= Math.max(rule.slackBytes, head.first?.formerBytes ?? 1);
 }
 
 /** The reads of `Log` that `expiredEnd` needs. */

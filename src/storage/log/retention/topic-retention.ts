@@ -182,14 +182,14 @@ export class TopicRetention {
     this.#resumeIndex = 0;
     let leftBytes = limits.retentionReadBytesMax;
     let isComplete = true;
-    for (const [segment, ofSegment] of sorted) {
+    for (const [segment, segmentCuts] of sorted) {
       if (leftBytes <= 0) {
         this.#resumeIndex = segment.firstIndex;
         return false;
       }
       const before = await segment.topicsBefore();
       leftBytes -= readBytesOf(before);
-      for (const { partition, settings, keptBytesMin, endOffset } of ofSegment) {
+      for (const { partition, settings, keptBytesMin, endOffset } of segmentCuts) {
         const looked = this.#look();
         if (looked !== undefined) await looked;
         // The topic may have been deleted or changed during the reads.

@@ -166,9 +166,9 @@ export class TotalSize {
       const { head, end, sizeBytes, isCold, damage } = segment;
       const next = this.#segments[at + 1]?.head;
       const sizes = sizesOf(segment, next ?? { topicBytes: this.#endTopicBytes });
-      const { formerBytes, topicBytes: inTopics, defaultBytesLow, defaultBytesHigh } = sizes;
+      const { formerBytes: originalBytes, topicBytes: inTopics, defaultBytesLow, defaultBytesHigh } = sizes;
       sums.fileBytes += sizeBytes;
-      sums.formerBytes += formerBytes;
+      sums.formerBytes += originalBytes;
       sums.topicBytes += inTopics;
       sums.hasCold ||= isCold;
       if (damage.length > 0) sums.damagedBytes += sizeBytes;
@@ -177,7 +177,7 @@ export class TotalSize {
       const isSparse = next?.followsSparse === true;
       sums.hasSparse ||= isSparse;
       const savedBytesMax = isSparse ? inTopics + defaultBytesHigh : Infinity;
-      sums.savedBytes += Math.min(formerBytes - sizeBytes, savedBytesMax);
+      sums.savedBytes += Math.min(originalBytes - sizeBytes, savedBytesMax);
       const fraction = fractionBelow(lowestOffset, head.nextOffset, end.offset);
       sums.removedDefaultBytes += defaultBytesHigh * fraction;
       sums.keptDefaultBytes += defaultBytesLow * (1 - fraction);

@@ -382,7 +382,7 @@ export class OffsetIndex {
   }
 
   pieces(segmentBytes: number): Iterable<Uint8Array> {
-    return piecesOf(this.#rows, OFFSET_ROW_BYTES, segmentBytes, (bytes, at, i) => {
+    return chunksOf(this.#rows, OFFSET_ROW_BYTES, segmentBytes, (bytes, at, i) => {
       putU64(bytes, at, this.#index[i] as number);
       putU64(bytes, at + 8, this.#offset[i] as number);
       putU32(bytes, at + 16, this.#position[i] as number);
@@ -499,7 +499,7 @@ export class TimeIndex {
   }
 
   pieces(segmentBytes: number): Iterable<Uint8Array> {
-    return piecesOf(this.rows, TIME_ROW_BYTES, segmentBytes, (bytes, at, i) => {
+    return chunksOf(this.rows, TIME_ROW_BYTES, segmentBytes, (bytes, at, i) => {
       putU64(bytes, at, this.#appendedAt[i] as number);
       putU64(bytes, at + 8, this.#offset[i] as number);
     });
@@ -523,18 +523,18 @@ export class TimeIndex {
 const TRAILER_BYTES = 12;
 
 /** Rows that are encoded in one turn of the event loop. */
-const ROWS_PER_PIECE = 4_096;
+const ROWS_PER_CHUNK = 4_096;
 
 /** Encodes an index file in chunks. The last chunk includes the trailer. */
-function* piecesOf(
+function* chunksOf(
   rows: number,
   rowBytes: number,
   segmentBytes: number,
   putRow: (bytes: Uint8Array, at: number, row: number) => void,
 ): Generator<Uint8Array> {
   let checksum = 0;
-  for (let first = 0, isLast = false; !isLast; first += ROWS_PER_PIECE) {
-    const count = Math.min(ROWS_PER_PIECE, rows - first);
+  for (let first = 0, isLast = false; !isLast; first += ROWS_PER_CHUNK) {
+    const count = Math.min(ROWS_PER_CHUNK, rows - first);
     const end = count * rowBytes;
     isLast = first + count === rows;
     const bytes = new Uint8Array(end + (isLast ? TRAILER_BYTES : 0));
@@ -549,12 +549,12 @@ function* piecesOf(
 /** Other work runs during each write, so a large index does not stall the event loop. */
 export async function writePieces(
   file: Pick<DiskFile, "write">,
-  pieces: Iterable<Uint8Array>,
+  chunks: Iterable<Uint8Array>,
 ): Promise<void> {
   let position = 0;
-  for (const piece of pieces) {
-    await file.write(piece, position);
-    position += piece.length;
+  for (const chunk of chunks) {
+    await file.write(chunk, position);
+    position += chunk.length;
   }
 }
 

@@ -36,20 +36,20 @@ export function sizesOf(
 ): SegmentSizes {
   const { head, end, sizeBytes } = segment;
   const isLinked = after.previousFirstIndex === head.firstIndex;
-  const formerBytes = Math.max(sizeBytes, isLinked ? (after.previousBytes ?? 0) : 0);
+  const originalBytes = Math.max(sizeBytes, isLinked ? (after.previousBytes ?? 0) : 0);
   // Clamped, because each server counts `topicBytes` independently, and a join can use packs from several servers.
   const countedBytes = (after.topicBytes ?? 0) - (head.topicBytes ?? 0);
-  const topicBytes = Math.max(0, Math.min(formerBytes, countedBytes));
+  const topicBytes = Math.max(0, Math.min(originalBytes, countedBytes));
   const records = end.offset - head.nextOffset;
   const entries = end.index - head.firstIndex;
   const exactBytes = records === 0 ? 0 : segment.defaultBytes;
-  const restBytes = Math.max(0, formerBytes - topicBytes - entries * ENTRY_HEADER_BYTES);
+  const restBytes = Math.max(0, originalBytes - topicBytes - entries * ENTRY_HEADER_BYTES);
   const unfencedBytes = Math.max(
     restBytes - entries * FENCES_BYTES_MAX,
     records * BATCH_OVERHEAD_BYTES,
   );
   return {
-    formerBytes,
+    formerBytes: originalBytes,
     topicBytes,
     defaultBytesLow: exactBytes ?? Math.min(restBytes, unfencedBytes),
     defaultBytesHigh: exactBytes ?? restBytes,

@@ -16,8 +16,8 @@ export class ChunkStream {
   #buffer: Buffer | undefined;
   #length = 0;
 
-  *take(piece: Uint8Array): Generator<Uint8Array, void, undefined> {
-    for (let rest = piece; rest.length > 0;) {
+  *take(input: Uint8Array): Generator<Uint8Array, void, undefined> {
+    for (let rest = input; rest.length > 0;) {
       const plainBytes = this.#buffer === undefined ? this.#passPlain(rest) : 0;
       if (plainBytes > 0) yield rest.subarray(0, plainBytes);
       rest = rest.subarray(plainBytes);

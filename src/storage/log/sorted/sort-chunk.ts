@@ -54,7 +54,7 @@ interface OpenRun extends PartitionId {
   number: number;
 }
 
-type Piece =
+type SkeletonPiece =
   | { readonly run: OpenRun; readonly length: number }
   /** `checksumAt` is a position in the frames, and only a header has it. */
   | { readonly run?: undefined; readonly varints: readonly number[]; readonly checksumAt?: number };
@@ -64,7 +64,7 @@ class ChunkBuilder {
   readonly #view: DataView;
   readonly #runs: OpenRun[] = [];
   readonly #lastRuns = new PartitionMap<OpenRun>();
-  readonly #pieces: Piece[] = [];
+  readonly #pieces: SkeletonPiece[] = [];
   /** The start and the end of each literal in the frames. */
   readonly #literals: number[] = [];
   #literalBytes = 0;
@@ -254,7 +254,7 @@ function addPlace(into: number[], last: EntryPlace, entry: Entry, trailerBytes: 
   if (trailerBytes !== 0) into.push(trailerBytes);
 }
 
-function sizeOfPiece(piece: Piece): number {
+function sizeOfPiece(piece: SkeletonPiece): number {
   if (piece.run !== undefined)
     return varintSize(PIECE.firstRun + piece.run.number) + varintSize(piece.length);
   return (

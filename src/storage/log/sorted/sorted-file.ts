@@ -134,9 +134,9 @@ export class SortedFile {
   async check(file: Readable, chunk: SortedChunk): Promise<boolean> {
     const stored = storedBytesOf(file);
     const start = { position: chunk.position - FENCE_BYTES };
-    const front = await loadSlice(stored, start, { from: 0, to: FENCE_BYTES + piecesStart(chunk) });
-    const hasHead = isIntactFence(front, 0) && readChunkHead(front, FENCE_BYTES) !== undefined;
-    const runs = decodeDirectory(chunk, front.subarray(FENCE_BYTES + CHUNK_HEAD_BYTES));
+    const prefix = await loadSlice(stored, start, { from: 0, to: FENCE_BYTES + piecesStart(chunk) });
+    const hasHead = isIntactFence(prefix, 0) && readChunkHead(prefix, FENCE_BYTES) !== undefined;
+    const runs = decodeDirectory(chunk, prefix.subarray(FENCE_BYTES + CHUNK_HEAD_BYTES));
     if (!hasHead || runs === undefined) return false;
     let step = { from: runsStart(chunk), bytes: Buffer.alloc(0) as Buffer };
     for (const run of runs) {

@@ -54,8 +54,8 @@ export async function* liveReads(
   const isMissing = ({ id, end }: Wanted): boolean => id !== undefined && found.endOf(id) < end;
   for (const stretch of stretches) {
     yield stretch;
-    const { to, toAtMost, endPosition, doubted, next } = stretch;
-    if (!doubted.some(isMissing)) continue;
+    const { to, toAtMost, endPosition, doubted: uncertainBlocks, next } = stretch;
+    if (!uncertainBlocks.some(isMissing)) continue;
     const bytes = baseLimits.indexIntervalBytes;
     yield { from: to, to: toAtMost, bytes, position: endPosition, endPosition, toAtMost, next };
   }

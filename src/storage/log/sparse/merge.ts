@@ -240,7 +240,7 @@ export class Merge {
       const linked = followingSparse({
         ...side,
         previousFirstIndex: result.firstIndex,
-        previousBytes: Math.max(sizeBytes, this.#formerBytes),
+        previousBytes: Math.max(sizeBytes, this.#originalBytes),
       });
       const head = headOnly(linked);
       const staged = new Map([
@@ -264,7 +264,7 @@ export class Merge {
   }
 
   /** The size of the inputs before any rewrite. */
-  get #formerBytes(): number {
+  get #originalBytes(): number {
     return this.#inputs.reduce((sum, input, at) => {
       const { head } = this.#inputs[at + 1] ?? this.#next;
       return sum + sizesOf(input, head).formerBytes;

@@ -19,7 +19,7 @@ import { continues, type Cursor } from "../segment/scan.ts";
 import { defaultBytesOf } from "../segment/segment-sizes.ts";
 import { newSalt, type Segment } from "../segment/segment.ts";
 
-type PieceDeps = Pick<LogParts, "options" | "reader" | "segments">;
+type SparseSnapshotDeps = Pick<LogParts, "options" | "reader" | "segments">;
 
 /** A finished sparse snapshot, ready for `LogTruncation.installPiece`. */
 export interface CheckedPiece {
@@ -31,7 +31,7 @@ export interface CheckedPiece {
 
 /** A sparse snapshot that is being written. It does not modify the log. Always call `drop` when done. */
 export class Piece {
-  readonly #deps: PieceDeps;
+  readonly #deps: SparseSnapshotDeps;
   readonly #fromIndex: number;
   readonly #replaced: Segment;
   readonly #file: Replacement;
@@ -40,7 +40,7 @@ export class Piece {
   #defaultBytes = 0;
   #checked: CheckedPiece | undefined;
 
-  private constructor(deps: PieceDeps, fromIndex: number, replaced: Segment, file: Replacement) {
+  private constructor(deps: SparseSnapshotDeps, fromIndex: number, replaced: Segment, file: Replacement) {
     this.#deps = deps;
     this.#fromIndex = fromIndex;
     this.#replaced = replaced;
@@ -51,24 +51,24 @@ export class Piece {
    * A sparse snapshot replaces whole segments, because state is stored only at segment boundaries. So it begins with a
    * copy of this log's entries before `fromIndex` in the same segment.
    */
-  static async begin(deps: PieceDeps, fromIndex: number): Promise<Piece> {
+  static async begin(deps: SparseSnapshotDeps, fromIndex: number): Promise<Piece> {
     const { options, segments, reader } = deps;
     const replaced = segments.forIndex(fromIndex);
     if (replaced === undefined || fromIndex > replaced.end.index)
-      throw misfit("it does not continue the log");
+      throw unusableSnapshot("it does not continue the log");
     const file = await Replacement.open(replaced, { options, purpose: "piece" });
-    const piece = new Piece(deps, fromIndex, replaced, file);
+    const snapshot = new Piece(deps, fromIndex, replaced, file);
     try {
       await file.writeFences(replaced.start);
-      while (piece.cursor.index < fromIndex) {
+      while (snapshot.cursor.index < fromIndex) {
         const wanted = { maxBytes: limits.copyStepBytes, toIndex: fromIndex - 1 };
-        const entries = await reader.entries(piece.cursor.index, wanted);
-        if (entries.length === 0) throw misfit("the log was replaced while it was copied");
-        await piece.write(entries);
+        const entries = await reader.entries(snapshot.cursor.index, wanted);
+        if (entries.length === 0) throw unusableSnapshot("the log was replaced while it was copied");
+        await snapshot.write(entries);
       }
-      return piece;
+      return snapshot;
     } catch (error) {
-      await piece.drop();
+      await snapshot.drop();
       throw error;
     }
   }
@@ -98,7 +98,7 @@ export class Piece {
     for (const given of entries) {
       const entry = clipped(given, this.cursor, end);
       if (!continues(entry, this.cursor) || indexAfter(entry) > (end?.index ?? Infinity))
-        throw misfit(`entry ${given.index} is out of sequence`);
+        throw unusableSnapshot(`entry ${given.index} is out of sequence`);
       this.#file.copy(entry);
       if (entry.type !== ENTRY_TYPE.records) continue;
       this.#defaultRecords += entry.recordCount;
@@ -113,12 +113,12 @@ export class Piece {
     assert(marker.firstIndex > this.#fromIndex, "a piece has a new entry");
     await this.#file.writer.end();
     const file = await this.#file.prove(cursorOfMarker(marker));
-    if (file === undefined) throw misfit("its entries do not end at the position of its state");
+    if (file === undefined) throw unusableSnapshot("its entries do not end at the position of its state");
     const sideAfter = followingSparse({
       ...marker,
       salt: newSalt(this.#deps.options.random),
       previousFirstIndex: replaced.firstIndex,
-      previousBytes: Math.max(file.sizeBytes, this.#formerBytes(marker)),
+      previousBytes: Math.max(file.sizeBytes, this.#originalBytes(marker)),
     });
     this.#checked = { replaced, file, sideAfter };
   }
@@ -129,7 +129,7 @@ export class Piece {
   }
 
   /** The approximate size of all entries when they were appended. `sizesOf` derives its estimates from it. */
-  #formerBytes({ firstIndex, nextOffset, topicBytes = 0 }: PrefixMarker): number {
+  #originalBytes({ firstIndex, nextOffset, topicBytes = 0 }: PrefixMarker): number {
     const { head } = this.#replaced;
     const recordBytes = this.#defaultBytes / Math.max(1, this.#defaultRecords);
     const defaultBytes = Math.ceil(recordBytes * (nextOffset - head.nextOffset));
@@ -138,6 +138,6 @@ export class Piece {
   }
 }
 
-function misfit(why: string): ProglogError {
+function unusableSnapshot(why: string): ProglogError {
   return new ProglogError("UNAVAILABLE", `a sparse snapshot cannot be used: ${why}`);
 }

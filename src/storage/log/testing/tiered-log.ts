@@ -204,12 +204,12 @@ export class MemoryArchive implements ColdSource {
     const sizeBytes = bytes.length;
     const indexes = new Indexes(side.previousTerm);
     entries.forEach((entry, at) => indexes.note(entry, positions[at] as number));
-    const pieces: Uint8Array[] = [];
+    const chunks: Uint8Array[] = [];
     await indexes.parts?.write(
-      { write: (piece) => Promise.resolve(void pieces.push(piece)) },
+      { write: (chunk) => Promise.resolve(void chunks.push(chunk)) },
       sizeBytes,
     );
     const [index, time] = [indexes.offsets.encode(sizeBytes), indexes.times.encode(sizeBytes)];
-    return { side, sizeBytes, index, time, parts: concatBytes(pieces) };
+    return { side, sizeBytes, index, time, parts: concatBytes(chunks) };
   }
 }

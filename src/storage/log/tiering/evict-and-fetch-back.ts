@@ -157,7 +157,7 @@ export class Moves {
    *
    * The file has skips where the indexes or the packs have them. It is sparse then, like the result of a merge.
    */
-  async fetchBack(owner: Owner, { source, checkRoom, signal }: FetchBackOptions): Promise<void> {
+  async fetchBack(owner: Owner, { source, checkRoom: checkSpace, signal }: FetchBackOptions): Promise<void> {
     const { options, segments, editor, appender, committed } = this.#deps;
     const cold = owner.segments[0] as Segment;
     const start =
@@ -175,7 +175,7 @@ export class Moves {
     const rules = { removed: droppableIn(this.#deps), erasures: committed.table.erasures };
     const setup = { options, purpose: "fetch", rules, owner } as const;
     await Replacement.with(segment, setup, async (file) => {
-      await this.#download(segment, await skipsWithout(source, cold), file, checkRoom);
+      await this.#download(segment, await skipsWithout(source, cold), file, checkSpace);
       const proven = await file.prove(segment.end);
       if (proven === undefined) throw behindArchive();
       await editor.apply({ kind: "move", expects: owner }, async (swap) => {
@@ -208,7 +208,7 @@ export class Moves {
     { end, cold }: Segment,
     skips: readonly Entry[],
     file: Replacement,
-    checkRoom: FetchBackOptions["checkRoom"],
+    checkSpace: FetchBackOptions["checkRoom"],
   ): Promise<void> {
     const { fetcher, appender } = this.#deps;
     const { writer } = file;
@@ -217,7 +217,7 @@ export class Moves {
       // still offers the records, and its own file would have a hole that looks like damage.
       if (requiredCommitIndex > appender.syncedIndex) throw behindArchive(requiredCommitIndex);
       // This segment stands for lost packs, so its size was unknown when the download began.
-      if (cold?.indexBytes === 0) await checkRoom();
+      if (cold?.indexBytes === 0) await checkSpace();
       for (const entry of entries) file.copy(clippedToSegment(entry, writer.cursor, end));
       await writer.flush();
     };
@@ -395,9 +395,9 @@ function intact<T>(segment: Segment, fromSide: T | undefined): T {
 
 /** An entry with only this batch. Readers use its index and its time, and a salvage its base offset too. */
 function keptEntry({ topicId, partition }: Partition, found: FoundBatch): Entry {
-  const { index, baseOffset, appendedAt, batch, formerBytes } = found;
+  const { index, baseOffset, appendedAt, batch, formerBytes: originalBytes } = found;
   const origin = found.origin && { ...found.origin, appendedAt };
-  const payload = encodeParts([{ topicId, partition, batch, formerBytes, origin }]);
+  const payload = encodeParts([{ topicId, partition, batch, formerBytes: originalBytes, origin }]);
   const type = ENTRY_TYPE.topicRecords;
   return { index, term: 0, type, baseOffset, appendedAt, recordCount: 0, payload };
 }

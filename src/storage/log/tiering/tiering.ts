@@ -170,7 +170,7 @@ export class Tiering {
   #nextErasuresPollAtMs = -Infinity;
   #nextCopyAtMs = -Infinity;
   /** The indexes of entries that are suspected to be missing from the archive. See `doubt`. */
-  readonly #doubted = new Set<number>();
+  readonly #suspectIndexes = new Set<number>();
 
   constructor(deps: TieringDeps) {
     this.#deps = deps;
@@ -295,13 +295,13 @@ export class Tiering {
 
   /** Notes that a replica could not find this entry in the archive, so that the archive's writer checks its pack. */
   doubt(index: number): void {
-    if (this.#doubted.size < limits.doubtedEntriesMax) this.#doubted.add(index);
+    if (this.#suspectIndexes.size < limits.doubtedEntriesMax) this.#suspectIndexes.add(index);
   }
 
   /** Returns the indexes that `doubt` has recorded, and clears them. */
   takeDoubted(): number[] {
-    const indexes = [...this.#doubted];
-    this.#doubted.clear();
+    const indexes = [...this.#suspectIndexes];
+    this.#suspectIndexes.clear();
     return indexes;
   }
 
@@ -513,7 +513,7 @@ export class Tiering {
     }
     if (wanted !== undefined) {
       return this.#move([wanted], async (owner) => {
-        await this.#checkRoomForAll(wanted);
+        await this.#checkSpaceForAll(wanted);
         await this.#fetchBack(owner, source, wanted.cold?.indexBytes === 0);
       });
     }
@@ -536,7 +536,7 @@ export class Tiering {
         this.#deps.owners.clearDelay(segment, "salvage");
         if (!segment.isCold || !this.#mayFetch(segment)) continue;
         await this.#move([segment], async (owner) => {
-          await this.#checkRoom(segment, segment.sizeBytes + this.#spareBytes);
+          await this.#checkSpace(segment, segment.sizeBytes + this.#spareBytes);
           await this.#fetchBack(owner, source, true);
         });
       } catch (error) {
@@ -553,7 +553,7 @@ export class Tiering {
     const source = this.#source;
     if (source === undefined) throw new SegmentChanged();
     await this.#move(inputs, async (owner) => {
-      await this.#checkRoom(first, salvage.foundBytes);
+      await this.#checkSpace(first, salvage.foundBytes);
       // A damaged pack is replaced as a whole, so the leader needs the segments with its intact entries too.
       if (salvage.isWhole && inputs.length === 1) return this.#fetchBack(owner, source, true);
       const segment = await salvage.install(owner);
@@ -570,10 +570,10 @@ export class Tiering {
     const segment = owner.segments[0] as Segment;
     const { reclaim, owners, options } = this.#deps;
     const { signal } = this.#stop;
-    const checkRoom = (): Promise<number> => this.#checkRoom(segment, this.#spareBytes);
+    const checkSpace = (): Promise<number> => this.#checkSpace(segment, this.#spareBytes);
     this.#isListStale = true;
     // Records may be erased during the download, so `reclaim` must check the new file.
-    await this.#moves.fetchBack(owner, { source, checkRoom, signal }).finally(() => {
+    await this.#moves.fetchBack(owner, { source, checkRoom: checkSpace, signal }).finally(() => {
       if (!segment.isCold) reclaim.lookAgain();
     });
     // The leader needs time to read the pack and to list it as lost in `head`. Until then the
@@ -590,12 +590,12 @@ export class Tiering {
    * `coldBytes` includes removed records, which a fetch back leaves out, so it can be far too high. A log that seems
    * too large is therefore still fetched while the free space exceeds its local bytes.
    */
-  async #checkRoomForAll(segment: Segment): Promise<void> {
-    const roomBytes = await this.#checkRoom(segment, segment.needsFile ? segment.sizeBytes : 0);
+  async #checkSpaceForAll(segment: Segment): Promise<void> {
+    const availableBytes = await this.#checkSpace(segment, segment.needsFile ? segment.sizeBytes : 0);
     const { coldBytes, localBytes } = this.status;
     if (
       segment.needsFile ||
-      roomBytes >= Math.max(segment.sizeBytes, Math.min(coldBytes, localBytes))
+      availableBytes >= Math.max(segment.sizeBytes, Math.min(coldBytes, localBytes))
     )
       return;
     const message = `the disk does not have enough space for the ${coldBytes} bytes that are only in the archive: set --local-bytes, or use a larger disk`;
@@ -603,11 +603,11 @@ export class Tiering {
   }
 
   /** Returns the free bytes above the reserve. Throws if they are fewer than `bytes`. */
-  async #checkRoom(segment: Segment, bytes: number): Promise<number> {
+  async #checkSpace(segment: Segment, bytes: number): Promise<number> {
     const { space } = this.#deps;
     await space.refresh();
-    const roomBytes = Math.max(0, space.freeBytes - space.reserveBytes);
-    if (roomBytes >= bytes) return roomBytes;
+    const availableBytes = Math.max(0, space.freeBytes - space.reserveBytes);
+    if (availableBytes >= bytes) return availableBytes;
     const message = `fetching ${segment.path("log")} needs ${bytes} free bytes above the reserve: free some space`;
     throw new ProglogError("RESOURCE_EXHAUSTED", message);
   }

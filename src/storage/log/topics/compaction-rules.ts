@@ -15,34 +15,34 @@ export function checkCompaction(step: CompactionStep, topics: TopicTable): void 
     throw new ProglogError("DATA_LOSS", message, { notAppended: true });
   }
   const partition = topics.withId(step.topicId)?.partitions[step.partition];
-  if (partition === undefined) throw unfitting(step, "the partition does not exist");
+  if (partition === undefined) throw invalidStep(step, "the partition does not exist");
   if (step.kind === "begin") {
     const { lowestOffset } = partition;
-    if (step.offset !== lowestOffset) throw unfitting(step, `the lowest offset is ${lowestOffset}`);
-    checkRoom(partition, topics);
+    if (step.offset !== lowestOffset) throw invalidStep(step, `the lowest offset is ${lowestOffset}`);
+    checkCapacity(partition, topics);
     return;
   }
   const copy = topics.unfinishedCopy;
   if (copy?.topicId !== step.copyId || copy.origin !== partition) {
-    throw unfitting(step, `it has no unfinished copy with the id ${step.copyId}`);
+    throw invalidStep(step, `it has no unfinished copy with the id ${step.copyId}`);
   }
   if (step.kind === "switch") checkEnd(step, copy);
 }
 
 function checkEnd(step: CompactionSwitch, { origin, lowestOffset, nextOffset }: Copy): void {
   const { offset } = step;
-  if (offset !== nextOffset) throw unfitting(step, `the copy ends at ${nextOffset}, not ${offset}`);
-  if (offset === lowestOffset) throw unfitting(step, "the copy has no offsets");
+  if (offset !== nextOffset) throw invalidStep(step, `the copy ends at ${nextOffset}, not ${offset}`);
+  if (offset === lowestOffset) throw invalidStep(step, "the copy has no offsets");
   if (offset < origin.ownLowestOffset) {
-    throw unfitting(step, `the current copy ends at ${origin.ownLowestOffset}, after ${offset}`);
+    throw invalidStep(step, `the current copy ends at ${origin.ownLowestOffset}, after ${offset}`);
   }
   if (offset > origin.stableOffset) {
-    throw unfitting(step, `the stable offset is ${origin.stableOffset}, below ${offset}`);
+    throw invalidStep(step, `the stable offset is ${origin.stableOffset}, below ${offset}`);
   }
 }
 
 /** A later round replaces the partition's copy, so only the first round needs capacity in the topic table. */
-function checkRoom(partition: Partition, { encodedBytes }: TopicTable): void {
+function checkCapacity(partition: Partition, { encodedBytes }: TopicTable): void {
   if (partition.copy !== undefined || encodedBytes <= limits.copyingStateBytesMax) return;
   throw new ProglogError(
     "RESOURCE_EXHAUSTED",
@@ -51,7 +51,7 @@ function checkRoom(partition: Partition, { encodedBytes }: TopicTable): void {
   );
 }
 
-function unfitting({ kind, topicId, partition }: CompactionStep, why: string): ProglogError {
+function invalidStep({ kind, topicId, partition }: CompactionStep, why: string): ProglogError {
   const message = `the compaction of partition ${partition} of topic ${topicId} cannot ${kind}: ${why}`;
   return rejected(message);
 }

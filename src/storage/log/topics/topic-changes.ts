@@ -60,7 +60,7 @@ export function planChange(request: TopicRequest, topics: TopicTable): TopicChan
     const settings = checkTopicSettings(withCompactionState(request.settings ?? {}));
     checkNewTopicSettings(settings);
     checkUnfinished(settings, {});
-    checkRoom(topics, partitions);
+    checkCapacity(topics, partitions);
     return { kind: "create", name, partitions, settings };
   }
   const topic = topics.named(name);
@@ -90,7 +90,7 @@ function planSettings(
     const message = `the topic "${topic.name}" has ${count} partitions, and the partition count cannot be reduced to ${partitions}`;
     throw rejected(message);
   }
-  checkRoom(topics, partitions - count);
+  checkCapacity(topics, partitions - count);
   const all = Object.entries({ ...topic.settings, ...changed });
   // An empty `cleanup.policy` keeps all records, and must survive if a program writes back what it has read.
   const isRemoved = (name: string): boolean => changed[name] === "" && topic.settings[name] !== "";
@@ -120,7 +120,7 @@ function sorted(settings: TopicSettings): [string, string][] {
   return Object.entries(settings).sort(([a], [b]) => (a < b ? -1 : 1));
 }
 
-function checkRoom({ partitionCount, encodedBytes }: TopicTable, more: number): void {
+function checkCapacity({ partitionCount, encodedBytes }: TopicTable, more: number): void {
   const { partitionsMax, topicStateBytesMax } = baseLimits;
   // Reserved topics (`topicsReserved`) can exceed the limit, so apply it only if partitions are added.
   const fits = more === 0 || partitionCount + more <= partitionsMax;

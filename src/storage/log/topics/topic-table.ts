@@ -490,8 +490,8 @@ export class TopicTable implements SideState {
   #change(change: TopicChange, index: number): void {
     if (change.kind === "create") {
       const { name, settings, partitions } = change;
-      const former = this.#byName.get(name);
-      if (former !== undefined) this.#remove(former);
+      const previous = this.#byName.get(name);
+      if (previous !== undefined) this.#remove(previous);
       const text = this.#addText(index, name, encodeSettings(settings));
       const place = this.#addRows(index, 0, partitions);
       this.#add(this.#newTopic(index, name, settings, { place, text }));
@@ -605,14 +605,14 @@ export class TopicTable implements SideState {
       (this.erasures.encodedBytes > 0 ? FLAGS.erasures : 0) +
       (transactions.length > 0 ? FLAGS.transactions : 0);
     putU32(bytes, 12, flags);
-    const end = this.#rows.copyTo(bytes, HEAD_BYTES, this.#pieces("place"));
-    bytes.set(transactions, this.#texts.copyTo(bytes, end, this.#pieces("text")));
+    const end = this.#rows.copyTo(bytes, HEAD_BYTES, this.#arenaRanges("place"));
+    bytes.set(transactions, this.#texts.copyTo(bytes, end, this.#arenaRanges("text")));
     this.erasures.encodeInto(bytes, bytes.length - this.erasures.encodedBytes);
     return bytes;
   }
 
   /** The arena ranges of all topics and copies, in the order of their ids. */
-  *#pieces(kind: "place" | "text"): Generator<Piece> {
+  *#arenaRanges(kind: "place" | "text"): Generator<Piece> {
     const copies = [...this.copies].reverse();
     for (const topic of this.all) {
       while ((copies.at(-1)?.topicId ?? Infinity) < topic.id) {

@@ -157,9 +157,9 @@ export class Positions {
 
   #swap(a: number, b: number): void {
     for (let word = 0; word < WORDS; word++) {
-      const ofA = this.#word(a, word);
+      const wordOfA = this.#word(a, word);
       this.#words[a * WORDS + word] = this.#word(b, word);
-      this.#words[b * WORDS + word] = ofA;
+      this.#words[b * WORDS + word] = wordOfA;
     }
     this.#buckets[this.#word(a, BUCKET)] = a + 1;
     this.#buckets[this.#word(b, BUCKET)] = b + 1;

@@ -148,8 +148,8 @@ export class Model {
   #report(held: Held, outcome: WorkOutcome, offset: number): void {
     const { partition, lease } = held;
     const wasValid = held.validUntilMs > this.#fixture.nowMs;
-    const { isFirstDone, refusal } = this.#fixture.report(lease, outcome, offset);
-    assert.ok(!wasValid || refusal === undefined, "a valid lease is accepted");
+    const { isFirstDone, refusal: rejection } = this.#fixture.report(lease, outcome, offset);
+    assert.ok(!wasValid || rejection === undefined, "a valid lease is accepted");
     if (isFirstDone) {
       assert.ok(!this.#firstDone.has(`${partition} ${offset}`), "outputs are appended once");
       this.#firstDone.add(`${partition} ${offset}`);
@@ -159,7 +159,7 @@ export class Model {
       if (each.offset < to) this.#handled[partition]?.add(each.offset);
     held.next = offset;
     const continues = outcome === "extend" || (outcome === "done" && to < lease.to);
-    held.validUntilMs = continues && refusal === undefined ? this.#fixture.nowMs + POLL.leaseMs : 0;
+    held.validUntilMs = continues && rejection === undefined ? this.#fixture.nowMs + POLL.leaseMs : 0;
   }
 
   #commit(): void {
@@ -223,7 +223,7 @@ function pendingOf({ lanes }: Source): number {
 function textsOf(lanes: Iterable<LaneValue>): string[] {
   return Array.from(lanes, (lane) => {
     const { key, count, leasedTo, suspectTo, endedSerial, sinceMs, lease } = lane;
-    const front = [
+    const head = [
       lane.failures,
       lane.expiries,
       lane.expiredProbes,
@@ -231,6 +231,6 @@ function textsOf(lanes: Iterable<LaneValue>): string[] {
       lane.isDoomed,
     ];
     const leased = lease && [lease.serial, lease.from, lease.to, lease.isProbe, lease.grant.worker];
-    return JSON.stringify([key, count, leasedTo, suspectTo, endedSerial, sinceMs, front, leased]);
+    return JSON.stringify([key, count, leasedTo, suspectTo, endedSerial, sinceMs, head, leased]);
   }).sort();
 }

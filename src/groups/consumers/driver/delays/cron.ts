@@ -16,11 +16,11 @@ export async function loadCron(): Promise<void> {
 /** The first occurrence after a time. Throws `INVALID_ARGUMENT`. */
 export function occurrenceAfter(nowMs: number, cron: string, timeZone = "UTC"): number {
   assert(Library !== undefined, "loadCron was awaited");
-  const refusal = (reason: string): ProglogError =>
+  const rejection = (reason: string): ProglogError =>
     rejected(`cron ${JSON.stringify(cron)} is invalid: ${reason}`);
   const [forbidden] = FORBIDDEN.exec(cron) ?? [];
   if (forbidden !== undefined)
-    throw refusal(`its five fields cannot contain ${JSON.stringify(forbidden)}`);
+    throw rejection(`its five fields cannot contain ${JSON.stringify(forbidden)}`);
   try {
     // Named zones need `Intl`, which is slow.
     const zone = timeZone === "UTC" ? { utcOffset: 0 } : { timezone: timeZone };
@@ -30,9 +30,9 @@ export function occurrenceAfter(nowMs: number, cron: string, timeZone = "UTC"): 
     if (next !== null && next.getTime() > nowMs) return next.getTime();
   } catch (caught) {
     checkZone(timeZone);
-    throw refusal(ProglogError.from(caught).message.replace("CronPattern: ", ""));
+    throw rejection(ProglogError.from(caught).message.replace("CronPattern: ", ""));
   }
-  throw refusal("it has no future occurrence");
+  throw rejection("it has no future occurrence");
 }
 
 function checkZone(timeZone: string): void {

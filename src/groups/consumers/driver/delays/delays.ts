@@ -126,23 +126,23 @@ export class Delays implements PlanContext {
       if (topic === undefined)
         return changes.map(({ id = "" }) => ({ id, atMs, duplicate: false }));
       const { lookups } = topic.records;
-      const formers = new Map<ScheduleChange, Watch>();
+      const previousSchedules = new Map<ScheduleChange, Watch>();
       try {
         for (const change of changes) {
           if (change.overlap === undefined) continue;
           const watch = lookups.begin(keyOf(change.id ?? ""));
-          formers.set(change, watch);
+          previousSchedules.set(change, watch);
           await this.#before(subject, () =>
             lookups.locate(watch, "schedule", signal).then(() => watch.read("terms")),
           );
         }
         const steps = changes.reduce((sum, { cron }) => sum + stepsOf(cron), 0);
         const hasCron = changes.some(({ cron }) => cron !== undefined);
-        const plan = (): Plan => planChanges(this, topic, changes, { formers, subject });
+        const plan = (): Plan => planChanges(this, topic, changes, { formers: previousSchedules, subject });
         const results = await this.#submit({ topic, subject, steps, hasCron, plan });
-        return await withFirstAnswers(topic, results);
+        return await withOriginalResults(topic, results);
       } finally {
-        for (const watch of formers.values()) lookups.end(watch);
+        for (const watch of previousSchedules.values()) lookups.end(watch);
       }
     });
   }
@@ -205,7 +205,7 @@ export class Delays implements PlanContext {
         placeOutput(this.deps.topics, { topic, record: { value: null } }, 0);
         opened.set(topic, await this.topics.open({ topic, changes: [delay] }, caller));
       } catch (caught) {
-        const error = this.#refusal(caught, caller.subject);
+        const error = this.#rejection(caught, caller.subject);
         if (error.retryable || error.code === "UNAVAILABLE") throw error;
         opened.set(topic, error);
       }
@@ -252,9 +252,9 @@ export class Delays implements PlanContext {
   /** The entry with the decided calls has failed with `cause`. Call it after `close`. */
   failed(cause: ProglogError): void {
     const { code, message, details } = this.topics.closed ?? cause;
-    const isRefused = code === "NOT_LEADER" && cause.notAppended;
+    const isRejected = code === "NOT_LEADER" && cause.notAppended;
     // Otherwise the calls' outcome is unknown, and clients would take `NOT_LEADER` to mean that nothing was appended.
-    const error = isRefused
+    const error = isRejected
       ? new ProglogError(code, message, { details, notAppended: true })
       : new ProglogError(code === "NOT_LEADER" ? "UNAVAILABLE" : code, message, { details });
     for (const [call] of this.#decided.splice(0)) call.reject(error);
@@ -300,7 +300,7 @@ export class Delays implements PlanContext {
     try {
       if (this.#callQuota.admits(subject, 0)) return await call();
       const full = limitError("consumer_calls", "too many calls for delayed records are queued: try again");
-      throw this.#refusal(full, subject);
+      throw this.#rejection(full, subject);
     } finally {
       this.#callQuota.add(subject, -1);
     }
@@ -311,7 +311,7 @@ export class Delays implements PlanContext {
     try {
       return await steps();
     } catch (caught) {
-      throw this.#refusal(caught, subject);
+      throw this.#rejection(caught, subject);
     }
   }
 
@@ -407,7 +407,7 @@ export class Delays implements PlanContext {
       if (!topic.exists) throw topicDeleted(topic.source.name);
       plan = call.plan();
     } catch (caught) {
-      call.reject(this.#refusal(caught, call.subject));
+      call.reject(this.#rejection(caught, call.subject));
       // Charge a whole round: to reject a date such as 30 February, the cron library searches 400 years.
       return hasCron === true ? limits.delayRoundSteps : steps;
     }
@@ -439,7 +439,7 @@ export class Delays implements PlanContext {
     return steps + expired.length;
   }
 
-  #refusal(caught: unknown, subject: string): ProglogError {
+  #rejection(caught: unknown, subject: string): ProglogError {
     return reported(this.deps.observer, refusalOf(caught), subject);
   }
 }
@@ -449,7 +449,7 @@ function stepsOf(cron: string | undefined): number {
 }
 
 /** Reads the original results of duplicates from their markers. Duplicates are rare, so these are not cached. */
-async function withFirstAnswers(
+async function withOriginalResults(
   { markers }: DelayedTopic,
   results: readonly PlannedResult[],
 ): Promise<ScheduleResult[]> {

@@ -67,8 +67,8 @@ export function planChanges(
     const result = planChange(context, topic, change, nowMs, attachments, watch);
     firsts.set(dedupeId, result);
     // Erasures do not cover markers, so a marker must not contain text from the client.
-    const answer = [result.atMs, id === undefined ? result.id : ""] as const;
-    attachments.push(markers.attachment(encodeMarker(key, nowMs + dedupeMs, answer)));
+    const originalResult = [result.atMs, id === undefined ? result.id : ""] as const;
+    attachments.push(markers.attachment(encodeMarker(key, nowMs + dedupeMs, originalResult)));
     return result;
   });
   if (firsts.size > 0 && !host.markerQuota.admits(topic.owner, firsts.size)) {
@@ -139,10 +139,10 @@ function planChange(
   const id = change.id ?? context.newId();
   const key = keyOf(id);
   // Applications resend their schedules at startup. Doing so must not skip an occurrence that an outage left overdue.
-  const former = cron === undefined ? undefined : records.table.get(key);
+  const existing = cron === undefined ? undefined : records.table.get(key);
   const nextMs = timeOf(change, nowMs);
   if (change.atMs !== undefined) context.deps.onScheduledAt(source.name, nextMs);
-  const atMs = former !== undefined && former.atMs <= nowMs ? former.atMs : nextMs;
+  const atMs = existing !== undefined && existing.atMs <= nowMs ? existing.atMs : nextMs;
   // A replacement needs a tombstone too: otherwise erasing it would revive the previous record.
   if (change.id !== undefined) into.push(records.tombstone(key));
   if (record !== undefined) {

@@ -104,7 +104,7 @@ export class JobView {
     if (found === "unknown") return UNKNOWN;
     if (found === "none") return this.#withoutLetter(source, job);
     if (job.letter?.offset !== found) job.letter = { log: index.log, offset: found };
-    return this.#ofLetter(source.group, index, job.letter);
+    return this.#findingOfLetter(source.group, index, job.letter);
   }
 
   /** A job can be appended before the first worker has created its group, or has seen its partition. */
@@ -144,7 +144,7 @@ export class JobView {
     }
     const showsError =
       !log.isErased(offset) && (source !== group.dead || this.#caller.mayReadLetters());
-    return { ...ofFront(lane, isLeased), error: showsError ? lane.error : "", mayHaveEnded };
+    return { ...findingOfHead(lane, isLeased), error: showsError ? lane.error : "", mayHaveEnded };
   }
 
   #withoutLetter({ outcomes }: Source, record: Tracked): Finding | Read {
@@ -156,7 +156,7 @@ export class JobView {
     return content === "gone" ? UNKNOWN : FINISHED;
   }
 
-  #ofLetter(group: Group, index: LetterIndex, letter: Tracked): Finding | Read {
+  #findingOfLetter(group: Group, index: LetterIndex, letter: Tracked): Finding | Read {
     const { dead, choice } = group;
     const { log, offset, content } = letter;
     if (offset < log.lowestOffset || log.isErased(offset) || content === "gone") return UNKNOWN;
@@ -211,7 +211,7 @@ export class JobView {
   }
 }
 
-function ofFront(lane: Lane, isLeased: boolean): Finding {
+function findingOfHead(lane: Lane, isLeased: boolean): Finding {
   const attempts = lane.failures + lane.expiries;
   if (isLeased) return { state: "active", attempts: attempts + 1 };
   // The job stays active until its dead letter is written, which is imminent.

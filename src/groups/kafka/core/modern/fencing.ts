@@ -29,12 +29,12 @@ export function isRecent(member: ModernMember, epoch: number): boolean {
  * that connection. This function also records the connection.
  */
 export function mayBeDelayed({ connections }: ModernMember, connection = 0): boolean {
-  const isDoubted = connection < connections.last && connection !== connections.doubted;
+  const isSuspected = connection < connections.last && connection !== connections.doubted;
   Object.assign(
     connections,
-    isDoubted ? { doubted: connection } : { last: connection, doubted: 0 },
+    isSuspected ? { doubted: connection } : { last: connection, doubted: 0 },
   );
-  return isDoubted;
+  return isSuspected;
 }
 
 /**

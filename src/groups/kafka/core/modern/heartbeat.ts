@@ -32,14 +32,14 @@ const UNRELEASED = consumerError(
 
 export function consumerHeartbeat(group: GroupContext, event: Heartbeat): void {
   const modern = group.modern ?? new ModernGroup();
-  const refusal = refusalOfFields(event);
-  const body = refusal ?? answer(group, modern, event);
+  const rejection = refusalOfFields(event);
+  const body = rejection ?? respond(group, modern, event);
   // The response to a member that has left waits until its removal is committed.
   const change = modern.members.get(event.memberId)?.lastChange ?? modern.journal.last;
   replyAfter(group, body.errorCode === GROUP_ERROR.none ? change : 0, event.request, body);
 }
 
-function answer(group: GroupContext, modern: ModernGroup, event: Heartbeat): Reply {
+function respond(group: GroupContext, modern: ModernGroup, event: Heartbeat): Reply {
   const epoch = event.memberEpoch;
   const member = epoch === EPOCH.join ? joiner(group, modern, event) : senderIn(modern, event);
   if (typeof member === "number") return consumerError(member);
@@ -65,8 +65,8 @@ function joiner(group: GroupContext, modern: ModernGroup, event: Heartbeat): Mod
     const isSame = known.settings.instanceId === instanceId;
     return isSame ? known : consumerError(GROUP_ERROR.fencedInstance);
   }
-  const former = instanceId === null ? undefined : modern.instances.get(instanceId);
-  if (former !== undefined) return former.epoch === EPOCH.away ? former : UNRELEASED;
+  const previous = instanceId === null ? undefined : modern.instances.get(instanceId);
+  if (previous !== undefined) return previous.epoch === EPOCH.away ? previous : UNRELEASED;
   const count = modern.members.size + 1;
   if (!group.host.quota.admitsSize(group, count, limits.groupMembersMax)) return FULL;
   return newMember(memberId, {
@@ -109,10 +109,10 @@ function advance(
   event: Heartbeat,
   report: Report,
 ): Reply {
-  const formerId = member.id;
-  const isNew = !modern.members.has(formerId);
+  const previousId = member.id;
+  const isNew = !modern.members.has(previousId);
   const settings = settingsAfter(member.settings, event);
-  const isUpdated = settings !== member.settings || event.memberId !== formerId;
+  const isUpdated = settings !== member.settings || event.memberId !== previousId;
   if (isUpdated && !update(group, modern, member, event.memberId, settings)) return FULL;
   if (modern.computation === undefined) updateTargets(group, modern);
   const { owned } = report;
@@ -120,7 +120,7 @@ function advance(
   // The client has not yet acquired some assigned partitions. Resend the assignment in case they are revoked now.
   const isTaking = owned !== undefined && !isSubset(assigned.keys(), owned);
   const { hasChanged, isFull } = reconcile(group, modern, member, report);
-  if (isUpdated || hasChanged) storeMember(group, modern, member, formerId);
+  if (isUpdated || hasChanged) storeMember(group, modern, member, previousId);
   if (isFull || modern.isTooLarge) {
     // A new member is removed again, so that its subscription does not block the assignment of the others.
     if (isNew) endSession(group, modern, member);

@@ -12,15 +12,15 @@ import { NO_BYTES } from "../stored.ts";
 import type { ModernGroup, ModernMember } from "./group.ts";
 import { encodeMember } from "./member-codec.ts";
 
-/** `formerId` is removed in the same change, so that the table never lacks a static member. */
+/** `previousId` is removed in the same change, so that the table never lacks a static member. */
 export function storeMember(
   group: GroupContext,
   { journal }: ModernGroup,
   member: ModernMember,
-  formerId: string = member.id,
+  previousId: string = member.id,
 ): void {
   const bytes = encodeMember(member);
-  journal.add(encodeMemberChanges(new Map([[formerId, NO_BYTES]]).set(member.id, bytes)));
+  journal.add(encodeMemberChanges(new Map([[previousId, NO_BYTES]]).set(member.id, bytes)));
   group.reserve(Math.max(0, bytes.length - member.storedBytes));
   member.storedBytes = bytes.length;
   member.lastChange = journal.last;

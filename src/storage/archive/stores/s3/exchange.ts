@@ -145,11 +145,11 @@ class S3Exchange {
     for await (const chunk of body?.chunks() ?? []) {
       for (let at = 0; at < chunk.length; at += limits.uploadChunkBytes) {
         if (this.#isUploadOver()) return;
-        const piece = chunk.subarray(at, at + limits.uploadChunkBytes);
-        leftBytes -= piece.length;
+        const slice = chunk.subarray(at, at + limits.uploadChunkBytes);
+        leftBytes -= slice.length;
         if (leftBytes < 0) throw bodyChanged(url.pathname);
-        if (leftBytes === 0) last = piece;
-        else await this.#write(piece);
+        if (leftBytes === 0) last = slice;
+        else await this.#write(slice);
       }
     }
     if (this.#isUploadOver()) return;
@@ -158,11 +158,11 @@ class S3Exchange {
     this.#request.end(last);
   }
 
-  async #write(piece: Uint8Array): Promise<void> {
+  async #write(slice: Uint8Array): Promise<void> {
     this.#expectProgress();
     await new Promise<void>((resolve) => {
       this.#wake = resolve;
-      this.#request.write(piece, () => resolve());
+      this.#request.write(slice, () => resolve());
     });
     // Time spent waiting for the body's source does not count against the store's idle timeout.
     if (this.#response === undefined) this.#stopTimer();

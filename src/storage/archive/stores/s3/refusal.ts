@@ -55,20 +55,20 @@ const THROTTLING: ReadonlySet<string> = new Set([
 ]);
 
 /** Further codes below status 500 after which the same request can succeed. */
-const PASSING: ReadonlySet<string> = new Set([
+const RETRYABLE_CODES: ReadonlySet<string> = new Set([
   ...["RequestTimeout", "IncompleteBody", "BadDigest", "InternalError"],
   ...["RequestTimeoutException", "InternalFailure", "TooManyRequests"],
   ...["ConditionalRequestConflict", "OperationAborted", "ServiceUnavailable"],
 ]);
-const PASSING_STATUSES: ReadonlySet<number> = new Set([307, 408, 409]);
+const RETRYABLE_STATUSES: ReadonlySet<number> = new Set([307, 408, 409]);
 
 function codeOf({ status, code }: Refusal): ErrorCode {
   // S3 passes the throttling of its key service on as `KMS.ThrottlingException`.
   if (status === 429 || THROTTLING.has(code.replace(/^KMS\./, ""))) return "UNAVAILABLE";
   if (status === 507 || /Quota|StorageFull/.test(code)) return "RESOURCE_EXHAUSTED";
   if (status === 501) return "CONFIGURATION";
-  const passes = status >= 500 || PASSING_STATUSES.has(status) || PASSING.has(code);
-  return passes ? "UNAVAILABLE" : "CONFIGURATION";
+  const isRetryable = status >= 500 || RETRYABLE_STATUSES.has(status) || RETRYABLE_CODES.has(code);
+  return isRetryable ? "UNAVAILABLE" : "CONFIGURATION";
 }
 
 /** Whether other credentials may be accepted. A revoked session gets `AccessDenied`. */
@@ -84,18 +84,18 @@ function adviceFor({ code, message }: Refusal): string {
 }
 
 /** `action` is a phrase such as "reading s3://bucket/head". For a read, `key` is the object's key. */
-export function refusalError(action: string, refusal: Refusal, key = ""): ProglogError {
-  const { status, code, message } = refusal;
-  const errorCode = codeOf(refusal);
+export function refusalError(action: string, rejection: Refusal, key = ""): ProglogError {
+  const { status, code, message } = rejection;
+  const errorCode = codeOf(rejection);
   const advice =
     errorCode === "RESOURCE_EXHAUSTED"
       ? "Free up space in the store"
-      : errorCode === "CONFIGURATION" && adviceFor(refusal);
-  const answer = code === "" ? `status ${status}` : `${code}, status ${status}`;
+      : errorCode === "CONFIGURATION" && adviceFor(rejection);
+  const statusText = code === "" ? `status ${status}` : `${code}, status ${status}`;
   const quoted = message === "" ? "" : ` (${message})`;
   return new ProglogError(
     errorCode,
-    `${action} failed with ${answer}${quoted}${typeof advice === "string" ? `. ${advice}` : ""}`,
+    `${action} failed with ${statusText}${quoted}${typeof advice === "string" ? `. ${advice}` : ""}`,
     code === FROZEN
       ? { details: { frozen: "true", key } }
       : { ...(code === "NoSuchBucket" && { details: { absent: "true" } }) },

@@ -102,19 +102,19 @@ export class S3Client {
     let credentials = await this.#options.credentials();
     for (let corrections = 0; ; corrections++) {
       const { region } = this.#address;
-      const answer = await this.#sendOnce({ ...request, headers }, credentials);
-      if (answer.status >= 200 && answer.status < 300) {
-        return this.#confirmed(answer, encryption[ENCRYPTION_HEADER]);
+      const response = await this.#sendOnce({ ...request, headers }, credentials);
+      if (response.status >= 200 && response.status < 300) {
+        return this.#confirmed(response, encryption[ENCRYPTION_HEADER]);
       }
-      const error = errorIn(await readXml(answer));
-      const refusal = this.refusalOf(answer.status, error, credentials);
-      if (corrections === CORRECTIONS_MAX) return refusal;
-      if (refusal.code === "RequestTimeTooSkewed") {
-        if (!this.#correctTime(answer)) return refusal;
-      } else if (!this.#correctRegion(answer, error, region)) {
+      const error = errorIn(await readXml(response));
+      const rejection = this.refusalOf(response.status, error, credentials);
+      if (corrections === CORRECTIONS_MAX) return rejection;
+      if (rejection.code === "RequestTimeTooSkewed") {
+        if (!this.#correctTime(response)) return rejection;
+      } else if (!this.#correctRegion(response, error, region)) {
         const rejected = credentials;
-        if (rejectsCredentials(refusal)) credentials = await this.#options.credentials(rejected);
-        if (isSameCredentials(credentials, rejected)) return refusal;
+        if (rejectsCredentials(rejection)) credentials = await this.#options.credentials(rejected);
+        if (isSameCredentials(credentials, rejected)) return rejection;
       }
     }
   }
@@ -123,10 +123,10 @@ export class S3Client {
    * Checks that the response confirms the encryption, because a store may ignore unknown headers. The first upload is a
    * probe, so this fails before any records are stored.
    */
-  async #confirmed(answer: Answer, encryption: string | undefined): Promise<Answer | Refusal> {
-    if (encryption === undefined || answer.headers[ENCRYPTION_HEADER] === encryption) return answer;
-    const error = await readXml(answer);
-    if (error?.name === "Error") return this.refusalOf(answer.status, error);
+  async #confirmed(response: Answer, encryption: string | undefined): Promise<Answer | Refusal> {
+    if (encryption === undefined || response.headers[ENCRYPTION_HEADER] === encryption) return response;
+    const error = await readXml(response);
+    if (error?.name === "Error") return this.refusalOf(response.status, error);
     throw notEncrypted(encryption);
   }
 
@@ -174,8 +174,8 @@ export class S3Client {
     return this.#http.send({ method, url: signed.url, headers, body, signal });
   }
 
-  #correctTime(answer: Answer): boolean {
-    const serverMs = Date.parse(answer.headers.date ?? "");
+  #correctTime(response: Answer): boolean {
+    const serverMs = Date.parse(response.headers.date ?? "");
     if (Number.isNaN(serverMs)) return false;
     this.#skewMs = serverMs - this.#options.clock.now();
     this.#options.warn(
@@ -184,9 +184,9 @@ export class S3Client {
     return true;
   }
 
-  #correctRegion(answer: Answer, error: XmlElement | undefined, used: string): boolean {
-    if (![301, 307, 400].includes(answer.status)) return false;
-    const region = answer.headers["x-amz-bucket-region"] ?? textOf(error, "Region");
+  #correctRegion(response: Answer, error: XmlElement | undefined, used: string): boolean {
+    if (![301, 307, 400].includes(response.status)) return false;
+    const region = response.headers["x-amz-bucket-region"] ?? textOf(error, "Region");
     if (typeof region !== "string" || !REGION.test(region) || region === used) return false;
     this.#address = { ...this.#address, region };
     return true;
@@ -204,8 +204,8 @@ export function isRefusal(result: Answer | Refusal): result is Refusal {
 }
 
 /** The body as XML; undefined if it is something else. */
-export async function readXml(answer: Answer): Promise<XmlElement | undefined> {
-  const bytes = await bytesOf(answer, xmlBytesMax);
+export async function readXml(response: Answer): Promise<XmlElement | undefined> {
+  const bytes = await bytesOf(response, xmlBytesMax);
   if (bytes !== undefined) return parseXml(Buffer.from(bytes).toString());
   throw new ProglogError("UNAVAILABLE", `a response from S3 is longer than ${xmlBytesMax} bytes`);
 }

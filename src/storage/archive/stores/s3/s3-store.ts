@@ -49,25 +49,25 @@ export class S3Store implements ObjectStore {
       range === undefined || range.from >= range.to
         ? {}
         : { range: `bytes=${range.from}-${range.to - 1}` };
-    let answer = await this.#client.send({ ...request, headers });
+    let response = await this.#client.send({ ...request, headers });
     // The range begins after the end of the object. Request the whole object, and read only the response headers.
-    if (answer.status === 416) answer = await this.#client.send(request);
-    if (isRefusal(answer)) {
+    if (response.status === 416) response = await this.#client.send(request);
+    if (isRefusal(response)) {
       // Any other 404, such as that of a wrong endpoint, must not look like an empty archive.
-      if (answer.code === "NoSuchKey") return undefined;
-      throw refusalError(action, answer, key);
+      if (response.code === "NoSuchKey") return undefined;
+      throw refusalError(action, response, key);
     }
-    const [, first = "0", total = answer.status === 200 ? answer.headers["content-length"] : ""] =
-      /^bytes (\d+)-\d+\/(\d+)$/.exec(answer.headers["content-range"] ?? "") ?? [];
+    const [, first = "0", total = response.status === 200 ? response.headers["content-length"] : ""] =
+      /^bytes (\d+)-\d+\/(\d+)$/.exec(response.headers["content-range"] ?? "") ?? [];
     const sizeBytes = sizeOf(total);
-    const version = answer.headers.etag;
+    const version = response.headers.etag;
     const wanted = rangeIn(sizeBytes ?? 0, options);
     if (sizeBytes === undefined || version === undefined || Number(first) > wanted.from) {
-      answer.discard();
+      response.discard();
       throw unexpected(action, "the response has no ETag, no length, or the wrong range");
     }
-    this.#warnIfVersioned(answer);
-    const chunks = part(answer, wanted.from - Number(first), wanted.to - wanted.from, action);
+    this.#warnIfVersioned(response);
+    const chunks = part(response, wanted.from - Number(first), wanted.to - wanted.from, action);
     return { sizeBytes, version, chunks };
   }
 
@@ -164,17 +164,17 @@ export class S3Store implements ObjectStore {
     const action = `writing ${this.#nameOf(key)}`;
     const headers = { "content-type": "application/octet-stream", ...condition };
     const request = { key: this.#address.prefix + key, headers, body, signal };
-    const answer = await this.#client.send({ method: "PUT", ...request });
-    if (isRefusal(answer)) {
+    const response = await this.#client.send({ method: "PUT", ...request });
+    if (isRefusal(response)) {
       // `If-Match` on a missing object gives 404. A race gives 409, which does not show whether the condition holds.
-      const hasFailed = answer.status === 412 || answer.code === "NoSuchKey";
+      const hasFailed = response.status === 412 || response.code === "NoSuchKey";
       if (condition !== undefined && hasFailed) return undefined;
-      throw refusalError(action, answer);
+      throw refusalError(action, response);
     }
-    this.#throwIfError(action, await readXml(answer));
-    const { etag } = answer.headers;
+    this.#throwIfError(action, await readXml(response));
+    const { etag } = response.headers;
     if (etag === undefined) throw unexpected(action, "the response has no ETag");
-    this.#hasWrittenVersionId = hasVersionId(answer);
+    this.#hasWrittenVersionId = hasVersionId(response);
     return etag;
   }
 
@@ -192,9 +192,9 @@ export class S3Store implements ObjectStore {
   }
 
   async #callXml(action: string, request: S3Request, rootName: string): Promise<XmlElement> {
-    const answer = await this.#client.send(request);
-    if (isRefusal(answer)) throw refusalError(action, answer);
-    const root = await readXml(answer);
+    const response = await this.#client.send(request);
+    if (isRefusal(response)) throw refusalError(action, response);
+    const root = await readXml(response);
     this.#throwIfError(action, root);
     if (root?.name !== rootName) throw unexpected(action, `the response is not a complete ${rootName}`);
     return root;
@@ -236,7 +236,7 @@ function decodeKey(text: string | undefined): string | undefined {
  * object.
  */
 async function* part(
-  answer: Answer,
+  response: Answer,
   skipBytes: number,
   lengthBytes: number,
   action: string,
@@ -244,13 +244,13 @@ async function* part(
   const end = skipBytes + lengthBytes;
   let at = 0;
   if (lengthBytes === 0) {
-    answer.discard();
+    response.discard();
     return;
   }
-  for await (const chunk of answer.chunks) {
-    const piece = chunk.subarray(Math.max(0, skipBytes - at), end - at);
+  for await (const chunk of response.chunks) {
+    const slice = chunk.subarray(Math.max(0, skipBytes - at), end - at);
     at += chunk.length;
-    if (piece.length > 0) yield piece;
+    if (slice.length > 0) yield slice;
     if (at > end) return;
   }
   if (at < end) throw unexpected(action, "the response is truncated");
