@@ -26,8 +26,8 @@ export const SERVER_BUGS: readonly Mistake[] = [
   {
     name: "answer-before-commit",
     file: "src/cluster/replica/appends/appends.ts",
-    find: "    this.#answers.commit(commitIndex);\n",
-    replace: "    this.#answers.commit(this.#consensus.lastIndex);\n",
+    find: "    this.#responses.commit(commitIndex);\n",
+    replace: "    this.#responses.commit(this.#consensus.lastIndex);\n",
     why: "each commit acknowledges all appends, also uncommitted ones",
   },
   {
@@ -112,7 +112,7 @@ export const SERVER_BUGS: readonly Mistake[] = [
   {
     name: "refused-is-asked-for-at-once",
     file: "src/agent/cluster/reconciler.ts",
-    find: "if (!(await this.#do(step))) refused.add(step.member.replicaId);",
+    find: "if (!(await this.#do(step))) rejected.add(step.member.replicaId);",
     replace: "await this.#do(step);",
     why: "a leader retries a rejected join in an endless loop",
   },

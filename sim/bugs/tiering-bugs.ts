@@ -47,7 +47,7 @@ export const TIERING_BUGS: readonly Mistake[] = [
   {
     name: "silent-voter-lacks",
     file: "src/cluster/replica/peer-entries.ts",
-    find: "hasAllAnswers && hasWaitedForSilent",
+    find: "hasAllResponses && hasWaitedForSilent",
     replace: "true",
     why: "readers skip the records of a lost pack while the server with the last copy restarts",
   },

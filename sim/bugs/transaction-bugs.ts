@@ -115,8 +115,8 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   {
     name: "repeated-end-unconfirmed",
     file: DECIDER,
-    find: "if (round.confirmsRefusals) this.#refusals.add(proposal);\n    else this.#answerOrWait(proposal, round);",
-    replace: "this.#answerOrWait(proposal, round);",
+    find: "if (round.confirmsRefusals) this.#rejections.add(proposal);\n    else this.#respondOrWait(proposal, round);",
+    replace: "this.#respondOrWait(proposal, round);",
     why: "a deposed leader takes a new commit for the repetition of the last one",
   },
   {

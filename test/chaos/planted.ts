@@ -32,15 +32,15 @@ const OWN: readonly Mistake[] = [
   {
     name: "empty-server-answers",
     file: "src/agent/cluster/readiness.ts",
-    find: "const refuses = !isMember || (this.#isBehind && !isLastResort);",
-    replace: "const refuses = isMember && this.#isBehind && !isLastResort;",
+    find: "const rejects = !isMember || (this.#isBehind && !isLastResort);",
+    replace: "const rejects = isMember && this.#isBehind && !isLastResort;",
     why: "a server without a cluster answers reads from its empty log",
   },
   {
     name: "empty-server-answers-kafka",
     file: "src/protocols/kafka/connection.ts",
-    find: "const refusal = this.#refusalOf(header);",
-    replace: "const refusal = undefined;",
+    find: "const rejection = this.#rejectionOf(header);",
+    replace: "const rejection = undefined;",
     why: "a server without a cluster tells Kafka's clients that there are no topics",
   },
   {
