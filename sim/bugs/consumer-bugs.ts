@@ -51,7 +51,7 @@ export const CONSUMER_BUGS: readonly Mistake[] = [
   {
     name: "no-scan-after-failover",
     file: "src/groups/consumers/core/dispatcher.ts",
-    find: "    lane.scanFrom = (lane.later?.peekLast() ?? lane.from) + (lane.hasFront ? 1 : 0);",
+    find: "    lane.scanFrom = (lane.later?.peekLast() ?? lane.from) + (lane.hasHead ? 1 : 0);",
     replace: "    lane.scanFrom = source.cursor;",
     why: "a new leader loses the records behind the front of a lane",
   },
@@ -59,7 +59,7 @@ export const CONSUMER_BUGS: readonly Mistake[] = [
     name: "lane-closed-while-behind",
     file: "src/groups/consumers/core/lanes.ts",
     find: "  if (lane.count === 0) {",
-    replace: "  if (!lane.hasFront) {",
+    replace: "  if (!lane.hasHead) {",
     why: "records that a lane does not remember are never delivered",
   },
   {
@@ -87,8 +87,8 @@ export const CONSUMER_BUGS: readonly Mistake[] = [
   {
     name: "extension-without-barrier",
     file: "src/groups/consumers/driver/leadership.ts",
-    find: "round.answers.some(statesLeases)) this.#confirm(settle);",
-    replace: "round.answers.some(statesLeases)) settle();",
+    find: "round.responses.some(statesLeases)) this.#confirm(settle);",
+    replace: "round.responses.some(statesLeases)) settle();",
     why: "a former leader extends a lease that the next one lets expire",
   },
   {

@@ -51,7 +51,7 @@ export const GROUP_BUGS: readonly Mistake[] = [
   {
     name: "waiting-joins-forgotten",
     file: "src/groups/kafka/core/core.ts",
-    find: "    for (const member of group.members) refuseParked(group, member, errorCode);\n",
+    find: "    for (const member of group.members) rejectParked(group, member, errorCode);\n",
     replace: "",
     why: "clients wait for a server that does not lead any more",
   },

@@ -115,7 +115,7 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   {
     name: "repeated-end-unconfirmed",
     file: DECIDER,
-    find: "if (round.confirmsRefusals) this.#rejections.add(proposal);\n    else this.#respondOrWait(proposal, round);",
+    find: "if (round.confirmsRejections) this.#rejections.add(proposal);\n    else this.#respondOrWait(proposal, round);",
     replace: "this.#respondOrWait(proposal, round);",
     why: "a deposed leader takes a new commit for the repetition of the last one",
   },

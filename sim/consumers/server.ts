@@ -87,7 +87,7 @@ export class Server {
       get leader(): ConfigurationMember | undefined {
         return known()?.member;
       },
-      levels: { refusal: () => undefined },
+      levels: { rejection: () => undefined },
       appends: { notLeader },
       onChange,
     };

@@ -1,6 +1,6 @@
 import { below, chance, encodeBatch } from "../../src/base/index.ts";
 import type {
-  AppendAnswer,
+  AppendResponse,
   AppendTarget,
   ProducerIdentity,
   Random,
@@ -100,12 +100,12 @@ export class TopicClients implements Guests {
   }
 
   /** One value is a record, two are records that share a proposal, and more are a batch. */
-  async #send(replica: Replica, to: AppendTarget, values: string[]): Promise<AppendAnswer> {
+  async #send(replica: Replica, to: AppendTarget, values: string[]): Promise<AppendResponse> {
     if (values.length > 2) return replica.appends.appendBatch(batchOf(values), { to });
     const records = values.map((each) => ({ value: new TextEncoder().encode(each) }));
     if (records.length === 1) return replica.appends.append(records[0] as RecordInput, { to });
     const answers = await replica.appends.appendRecords(records, { to });
-    const [first, second] = answers as [AppendAnswer, AppendAnswer];
+    const [first, second] = answers as [AppendResponse, AppendResponse];
     if (second.baseOffset !== first.baseOffset + 1) {
       const offsets = `${first.baseOffset} and ${second.baseOffset}`;
       this.#cluster.report("S1", `two records of one proposal got the offsets ${offsets}`);

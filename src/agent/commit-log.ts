@@ -4,7 +4,7 @@
  */
 import { DEFAULT_TARGET, topicEpochOf, withFetches } from "#base";
 import type {
-  AppendAnswer,
+  AppendResponse,
   AppendedBatch,
   AppendOptions,
   AppendOrigin,
@@ -86,11 +86,11 @@ class PartitionLog implements CommitLog {
     return this.#reader.erasures;
   }
 
-  append(record: RecordInput, options: AppendOptions = {}): Promise<AppendAnswer> {
+  append(record: RecordInput, options: AppendOptions = {}): Promise<AppendResponse> {
     return this.#topics.append(record, this.#targeted(options));
   }
 
-  appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
+  appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendResponse> {
     return this.#topics.appendBatch(batch, this.#targeted(options));
   }
 

@@ -2,7 +2,7 @@ import { access } from "node:fs/promises";
 import * as path from "node:path";
 import { NO_MEMBERS, ProglogError, soleVoter } from "#base";
 import type { Observer } from "#base";
-import { inflateInPieces } from "#storage/compression";
+import { inflateInChunks } from "#storage/compression";
 import { directoryError, isDiskError, Log, openDataDirectory, syncDirectory } from "#storage/log";
 import type { DataDirectory, Disk } from "#storage/log";
 import { ProducerTable, Replica } from "#cluster/replica";
@@ -171,5 +171,5 @@ export function startReplica(
   options: Omit<ReplicaOptions, "log" | "producers" | "replicaId" | "name" | "inflate">,
 ): Promise<Replica> {
   const { replicaId } = directory.meta;
-  return Replica.start({ log, producers, replicaId, inflate: inflateInPieces, ...options });
+  return Replica.start({ log, producers, replicaId, inflate: inflateInChunks, ...options });
 }

@@ -57,10 +57,10 @@ export const forwardedCommandsMax = 32;
 export const forwardedCommandsWaitingMax = 1_024;
 /**
  * The number of calls about pending records that a follower may have in flight to the leader. A call whose response can
- * reach 1 MiB takes `largeAnswerSlots` slots, because the response shares a queue with Raft entries.
+ * reach 1 MiB takes `largeResponseSlots` slots, because the response shares a queue with Raft entries.
  */
 export const forwardedProgramCallsMax = 24;
-export const largeAnswerSlots = 4;
+export const largeResponseSlots = 4;
 /** The time that a removed server waits to learn of its removal from the peers it contacts. */
 export const ownRemovalToldMsMax = 3_000;
 /** The time that the leader waits for a server to confirm its departure before removing it. */
@@ -89,8 +89,8 @@ export const forwardedWorkCallsMax = 32;
 /** A forwarded request takes one slot per this many bytes. A response above this size is fetched in chunks. */
 export const forwardedWorkCallBytes: number = 128 * 1024;
 /** The size of a response chunk, and the number of chunks in flight. */
-export const forwardedWorkPieceBytes: number = 1024 * 1024;
-export const forwardedWorkPiecesMax = 2;
+export const forwardedWorkChunkBytes: number = 1024 * 1024;
+export const forwardedWorkChunksMax = 2;
 /** The total size of the responses that the leader keeps for one follower to fetch. Only large records reach this. */
 export const forwardedWorkKeptBytesMax: number = 50 * 1024 * 1024;
 /** The number of worker calls that may be queued on a follower, waiting to be forwarded. */

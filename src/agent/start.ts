@@ -29,7 +29,7 @@ import { TrustWatch } from "./cluster/trust-watch.ts";
 import { AgentCommitLog } from "./commit-log.ts";
 import { compactionOptionsOf } from "./compaction-options.ts";
 import { completeConfig } from "./config/config.ts";
-import { warnOfFormerDataDir } from "./config/default-data-dir.ts";
+import { warnOfLegacyDataDir } from "./config/default-data-dir.ts";
 import { defaultNodeName } from "./config/settings.ts";
 import type { AgentConfig } from "./config/settings.ts";
 import { openDataLog } from "./data-log.ts";
@@ -170,7 +170,7 @@ async function startMonitoring(
   const telemetry = startObservation(config, config.nodeName || defaultNodeName(), options);
   stops.started(() => telemetry.close());
   const { observer, metrics } = telemetry;
-  if (options.disk === undefined) warnOfFormerDataDir(config.dataDir, observer);
+  if (options.disk === undefined) warnOfLegacyDataDir(config.dataDir, observer);
   for (const reason of memoryProblems()) observer.log("warn", "memory.misconfigured", { reason });
   const state = new ServerState(options.onFailure);
   options.signal?.throwIfAborted();
@@ -217,8 +217,8 @@ async function openStorage(startup: Startup): Promise<Storage> {
   });
   stops.started(() => data.close());
   data.producers.idOffset = seam?.producerIdOffset ?? 0;
-  if (seam !== undefined && seam.formerTerm > data.log.hardState.term)
-    await data.log.saveHardState({ ...data.log.hardState, term: seam.formerTerm });
+  if (seam !== undefined && seam.previousTerm > data.log.hardState.term)
+    await data.log.saveHardState({ ...data.log.hardState, term: seam.previousTerm });
   await checkColdArchive(data, store, observer);
   const archiving = store && new Archiving(config, { store, data, observer, onFailure });
   stops.started(() => archiving?.close());
@@ -328,14 +328,14 @@ function startServices(
     trace: (call) => spans.begin(() => call.child("log.append")),
     resumeTrace: (traceparent) =>
       spans.begin(() => telemetry.resumeTrace(traceparent, "log.forwarded")),
-    readRefusal: () => cluster.readiness.readRefusal,
+    readRejection: () => cluster.readiness.readRejection,
   });
   const gate = security.openGate(topics);
   const registry = new SchemaRegistry({
     topics,
     observer,
     latestSettingsOf: (topic) => data.log.topics.named(topic)?.settings,
-    levelRefusal: () => replica.levels.refusal(SCHEMAS_LEVEL),
+    levelRejection: () => replica.levels.rejection(SCHEMAS_LEVEL),
     clusterId: () => data.directory.meta.clusterId,
   });
   // The registry reads its schemas from the log whose appends it checks, so it starts after the replica. Until the
@@ -363,7 +363,7 @@ function startServices(
   methods.register(deleteTopicMethod({ replica, methods, registry }));
   methods.register(archiveMethods(replica, data.log));
   methods.register(transactionMethods(replica, seam?.clock ?? clock));
-  methods.register({ ListRefusals: (request) => registry.refusalsOf(partitionOf(request).topic) });
+  methods.register({ ListRefusals: (request) => registry.rejectionsOf(partitionOf(request).topic) });
   return { topics, gate, registry, tails, methods };
 }
 

@@ -15,7 +15,7 @@ export interface TestSeam {
   /** See `ProducerTable.idOffset`. */
   readonly producerIdOffset: number;
   /** The first election uses a term above this one, because Kafka clients ignore a leader epoch that has decreased. */
-  readonly formerTerm: number;
+  readonly previousTerm: number;
   readonly interceptKafka: Interceptor | undefined;
   /** Called when a client schedules a record with `at`. */
   readonly onScheduledAt: (topic: string, atMs: number) => void;

@@ -1,5 +1,5 @@
 /** A chunk of an `Arena`'s bytes. Only the arena may modify these fields. */
-export interface Piece {
+export interface ArenaChunk {
   /** The position in the arena's bytes. */
   at: number;
   readonly length: number;
@@ -32,7 +32,7 @@ export class Arena {
   }
 
   /** Appends a zero-filled chunk. */
-  add(length: number): Piece {
+  add(length: number): ArenaChunk {
     const at = this.#end;
     this.#end += length;
     this.#usedBytes += length;
@@ -46,7 +46,7 @@ export class Arena {
     return { at, length };
   }
 
-  remove({ length }: Piece): void {
+  remove({ length }: ArenaChunk): void {
     this.#usedBytes -= length;
   }
 
@@ -54,14 +54,14 @@ export class Arena {
    * Copies all chunks to `at`, and returns the end position. `chunks` must list every live chunk, in creation order
    * unless some were removed.
    */
-  copyTo(into: Uint8Array, at: number, chunks: Iterable<Piece>): number {
+  copyTo(into: Uint8Array, at: number, chunks: Iterable<ArenaChunk>): number {
     if (this.removedBytes > 0) this.pack(chunks);
     into.set(this.bytes.subarray(0, this.#end), at);
     return at + this.#end;
   }
 
   /** Reclaims removed chunks, and lays out the live chunks in the given order. */
-  pack(chunks: Iterable<Piece>): void {
+  pack(chunks: Iterable<ArenaChunk>): void {
     const packed = new Uint8Array(this.#usedBytes);
     let end = 0;
     // Adjacent chunks are copied in one operation.

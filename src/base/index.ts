@@ -10,7 +10,7 @@
  */
 export type * from "./records/append.ts";
 export * from "./abort.ts";
-export { Arena, type Piece } from "./arena.ts";
+export { Arena, type ArenaChunk } from "./arena.ts";
 export * from "./assert.ts";
 export { BackgroundLoop } from "./background-loop.ts";
 export * from "./http/basic-auth.ts";
@@ -62,7 +62,7 @@ export { ALL_PARTITIONS, partitionOfKey, placementsMax } from "./partitioner.ts"
 export * from "./held-back.ts";
 export * from "./printable.ts";
 export { located, readable, type ValueReader } from "./records/record-methods.ts";
-export * from "./http/registry-answers.ts";
+export * from "./http/registry-responses.ts";
 export * from "./servers.ts";
 export { heldEntries } from "./sharing/held-entries.ts";
 export { Quota, shareRatio, usedRatio } from "./sharing/quota.ts";

@@ -44,8 +44,8 @@ export const firstContactMs = 5_000;
 /** After this time, `consume` checks whether an open transaction is blocking it, and prints a notice if so. */
 export const heldNoticeMs = 2_000;
 /** A mirror appends gaps together with the batches between them, up to this size and number per append. */
-export const mirrorPiecesBytesMax: number = 512 * 1024;
-export const mirrorPiecesMax = 512;
+export const mirrorRawBatchesBytesMax: number = 512 * 1024;
+export const mirrorRawBatchesMax = 512;
 /**
  * The maximum consecutive erased records that a mirror or import handles per call. A mirror of `default` rechecks this
  * many records when it resumes.

@@ -17,7 +17,7 @@ import {
 import { issueCertificate } from "../../src/server/auth/index.ts";
 import type { KeyPairPem } from "../../src/server/auth/index.ts";
 import { decodeBatch, encodeBatch, ProglogError } from "../../src/base/index.ts";
-import type { AppendAnswer, ProducerIdentity, ProducerStamp } from "../../src/base/index.ts";
+import type { AppendResponse, ProducerIdentity, ProducerStamp } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import * as limits from "../../src/cluster/replica/limits.ts";
 import { clusterCredentials } from "../support/cluster-credentials.ts";
@@ -44,7 +44,7 @@ class Caller {
     return decodeCreateProducerResponse(await this.#client.unary("CreateProducer", asked));
   }
 
-  async produce(value: string, stamp: ProducerStamp): Promise<AppendAnswer> {
+  async produce(value: string, stamp: ProducerStamp): Promise<AppendResponse> {
     const answer = await this.#client.unary("Produce", produceRequest(value, { stamp }));
     return decodeProduceResponse(answer);
   }

@@ -32,7 +32,7 @@ import type {
   SharedLimit,
   WorkRequest,
 } from "../../src/base/index.ts";
-import { compressBatch, inflateInPieces } from "../../src/storage/compression/index.ts";
+import { compressBatch, inflateInChunks } from "../../src/storage/compression/index.ts";
 import { RecordCache } from "../../src/groups/consumers/driver/record-cache.ts";
 import * as consumerLimits from "../../src/groups/consumers/driver/limits.ts";
 import type { Dependencies } from "../../src/groups/consumers/driver/options.ts";
@@ -49,7 +49,7 @@ import { CONSUME_RESPONSES } from "../../src/protocols/grpc/consume-stream.ts";
 import { InFlightBytes } from "../../src/protocols/grpc/produce-call.ts";
 import { Allocation, Pool } from "../../src/protocols/kafka/memory-pool.ts";
 import { kafkaElementsPerTurn } from "../../src/protocols/kafka/limits.ts";
-import { answerEach } from "../../src/protocols/kafka/requests/elements.ts";
+import { mapElements } from "../../src/protocols/kafka/requests/elements.ts";
 import { InflationBacklog } from "../../src/cluster/replica/appends/ordered-appends.ts";
 import { decodeForwardRequest } from "../../src/cluster/replica/forward/codec.ts";
 import { Forwarder } from "../../src/cluster/replica/forward/sender.ts";
@@ -210,7 +210,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
     run: async () => {
       const elements = times(kafkaElementsPerTurn + 1, Number);
       const order = await new Order().race(80, (subject) =>
-        answerEach({ subject }, elements, Number),
+        mapElements({ subject }, elements, Number),
       );
       order.bobFollowsAtMost(1);
     },
@@ -295,7 +295,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
     run: async () => {
       const block = gzipSync("x");
       const order = await new Order().race(20, (subject) =>
-        inflateInPieces(block, { bytesMax: 1, take: ignore, subject }),
+        inflateInChunks(block, { bytesMax: 1, take: ignore, subject }),
       );
       order.bobFollowsAtMost(10);
     },
@@ -344,7 +344,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
       const refused = new Set<string>();
       lab.groups = new Groups({
         initialDelayMs: 0,
-        onRefused: (limit, subject) => refused.add(`${limit} ${subject}`),
+        onRejected: (limit, subject) => refused.add(`${limit} ${subject}`),
       });
       lab.groups.elected(lab.table, 0);
       const metadata = "x".repeat(4_000);

@@ -284,12 +284,12 @@ const TABLES: Readonly<Partial<Record<SharedTable, Table>>> = {
   schemas: {
     needsAuthentication: PERMANENT,
     run: async ({ rig: { topics }, filler, bystander }) => {
-      const deps = { topics, observer: silentObserver, levelRefusal: () => undefined };
+      const deps = { topics, observer: silentObserver, levelRejection: () => undefined };
       const store = new RegistryStore({ ...deps, clusterId: () => "cluster" });
       const schema = { kind: "schema", type: "JSON", guid: "", references: [] } as const;
       const register = (id: number, client: string) =>
         store.change({ client, signal: undefined, title: "" }, () => ({
-          answer: id,
+          response: id,
           rows: [{ ...schema, id, hash: `${id}`, text: "{}".padEnd(900 * KiB) }],
         }));
       await fill("schemas", (at) => register(at + 1, filler));

@@ -11,7 +11,7 @@ import { restoreDataDirectory } from "../../src/agent/index.ts";
 import { inParallel, readArchive } from "../../src/storage/archive/catalog/view.ts";
 import { openStore } from "../../src/storage/archive/index.ts";
 import { EntryFacts, tailObject } from "../../src/storage/archive/packs/pack.ts";
-import { refuse, reply } from "../../src/storage/archive/testing/mock-s3.ts";
+import { errorReply, reply } from "../../src/storage/archive/testing/mock-s3.ts";
 import type { Reply } from "../../src/storage/archive/testing/mock-s3.ts";
 import { MemoryStore } from "../../src/storage/archive/testing/memory-store.ts";
 import { chance, seededRandom } from "../../src/base/index.ts";
@@ -105,7 +105,7 @@ async function timed(work: () => Promise<unknown>): Promise<number> {
 /** The reads of S3. It ignores ranges, which a server may do. */
 async function serve(archive: MemoryStore, fails: () => boolean): Promise<HttpServer> {
   const answerTo = ({ pathname, searchParams: query }: URL): Reply => {
-    if (fails()) return refuse(503, "SlowDown");
+    if (fails()) return errorReply(503, "SlowDown");
     if (query.has("list-type")) {
       const from = Number(query.get("continuation-token"));
       const keys = archive.keys(query.get("prefix") ?? "").slice(from);
@@ -119,7 +119,7 @@ async function serve(archive: MemoryStore, fails: () => boolean): Promise<HttpSe
       return reply(200, `<ListBucketResult>${contents.join("")}${rest}</ListBucketResult>`);
     }
     const bytes = archive.objects.get(pathname.slice("/bucket/".length));
-    if (bytes === undefined) return refuse(404, "NoSuchKey");
+    if (bytes === undefined) return errorReply(404, "NoSuchKey");
     return (response) => {
       response.writeHead(200, { etag: '"same"', "content-length": bytes.length }).end(bytes);
     };

@@ -8,7 +8,7 @@ import { connect } from "../../src/clients/node/index.ts";
 import type { Agent, AgentConfig } from "../../src/agent/index.ts";
 import { readArchive, rebuildHead } from "../../src/storage/archive/index.ts";
 import { DirectoryStore } from "../../src/storage/archive/stores/directory-store.ts";
-import { refusalError } from "../../src/storage/archive/stores/s3/refusal.ts";
+import { rejectionError } from "../../src/storage/archive/stores/s3/rejection.ts";
 import { append, ArchivedServers, untilArchived } from "../support/archived-server.ts";
 import { runCli, succeeds } from "../support/server.ts";
 import { until } from "../support/until.ts";
@@ -211,7 +211,7 @@ test("a frozen pack is named, stays, and blocks no new server", async (t) => {
     "get",
     function (this: DirectoryStore, ...args: Parameters<typeof get>) {
       return args[0] === key
-        ? Promise.reject(refusalError("reading", refusal, key))
+        ? Promise.reject(rejectionError("reading", refusal, key))
         : get.apply(this, args);
     },
   );

@@ -15,7 +15,7 @@ function known(name: string, mistake: string): Mistake[] {
 const OWN: readonly Mistake[] = [
   {
     name: "answer-before-commit",
-    file: "src/cluster/replica/appends/answers.ts",
+    file: "src/cluster/replica/appends/pending-responses.ts",
     find: "  add(proposal: Proposal): void {\n    this.#waiting.push(proposal);",
     replace:
       "  add(proposal: Proposal): void {\n    this.#waiting.push(proposal);\n    setImmediate(() => {\n      if (this.#heldCount === 0) this.commit(Number.MAX_SAFE_INTEGER);\n    });",

@@ -1,7 +1,7 @@
 /** The commands of `confchange/*.txt`, which change a configuration step by step. */
 import type { Configuration } from "../../src/base/index.ts";
 import {
-  type ConfigurationRefusal,
+  type ConfigurationRejection,
   type ConfigurationResult,
   enterJoint,
   leaveJoint,
@@ -13,7 +13,7 @@ import type { Directive } from "./datadriven.ts";
 import { formatConfiguration } from "./format.ts";
 import { parseOperations } from "./interaction.ts";
 
-const REFUSALS: Readonly<Record<ConfigurationRefusal, string>> = {
+const REFUSALS: Readonly<Record<ConfigurationRejection, string>> = {
   alreadyJoint: "config is already joint",
   noVotersToJoin: "can't make a zero-voter config joint",
   notJoint: "can't leave a non-joint config",

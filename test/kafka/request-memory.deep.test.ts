@@ -146,9 +146,9 @@ test("requests wait for each pool, and then get their answer", async (t) => {
   await using server = await startWithLongFetches();
   using client = await withBatches(server, [[1e5]]);
   const asked: readonly (readonly [Pool, () => Promise<unknown>, unknown])[] = [
-    [memory.answers, () => fetched(client, fetchOf(1, MiB)), [1]],
+    [memory.responses, () => fetched(client, fetchOf(1, MiB)), [1]],
     [
-      memory.answers,
+      memory.responses,
       async () => (await client.ask(METADATA, 9, { topics: null })).topics.length,
       1,
     ],
@@ -239,7 +239,7 @@ test("connections that stall are closed while others wait, and return all memory
     unread.write(requestFrame(FETCH, 12, fetchOf(1, 8 * MiB)));
   await until(() => requestBytes() > 4e6);
   crowd(t, memory.requests);
-  crowd(t, memory.answers);
+  crowd(t, memory.responses);
   await once(unsent, "close");
   // A client that does not read notices the end only when it writes.
   const timer = setInterval(() => unread.write(Buffer.alloc(1)), limits.kafkaCrowdedCheckMs);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import { ENTRY_TYPE, seededRandom, SPARSE_LEVEL } from "../../src/base/index.ts";
 import { cursorOfMarker, isSkip } from "../../src/storage/log/index.ts";
-import type { Log, LogOptions, Piece } from "../../src/storage/log/index.ts";
+import type { Log, LogOptions, SparseSnapshot } from "../../src/storage/log/index.ts";
 import { TransactionRig } from "./transaction-rig.ts";
 import { openOn, prepare } from "./workload.ts";
 
@@ -61,11 +61,11 @@ export async function pieceOf(
   source: Log,
   log: Log,
   fromIndex: number,
-): Promise<Piece | undefined> {
+): Promise<SparseSnapshot | undefined> {
   if (!source.entries.isSparseAt(fromIndex)) return undefined;
   const marker = (await source.entries.markerAfter(fromIndex)) ?? assert.fail();
   const end = cursorOfMarker(marker);
-  const piece = await log.truncation.beginPiece(fromIndex);
+  const piece = await log.truncation.beginSparseSnapshot(fromIndex);
   while (piece.cursor.index < end.index) {
     const options = { maxBytes: 1_000, toIndex: end.index - 1 };
     await piece.write(await source.entries.read(piece.cursor.index, options), end);
@@ -91,7 +91,7 @@ export async function catchUp(
       await log.sync();
       log.setCommitIndex(next);
     } else {
-      await log.truncation.installPiece(piece).finally(() => piece.drop());
+      await log.truncation.installSparseSnapshot(piece).finally(() => piece.drop());
       pieces += 1;
     }
   }

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { ofSlowness } from "../../src/agent/report/warnings.ts";
+import { slownessWarnings } from "../../src/agent/report/warnings.ts";
 import { decodeProduceRequest, explainOverlap } from "../../src/api/codecs/index.ts";
 import {
   invalid,
@@ -15,7 +15,7 @@ import {
   unknownTopic,
 } from "../../src/base/index.ts";
 import { OLD_SERVER } from "../../src/clients/core/worker/exchange.ts";
-import { wasRefused } from "../../src/clients/node/connection/connection.ts";
+import { wasRejected } from "../../src/clients/node/connection/connection.ts";
 import { isUnsupported } from "../../src/clients/node/plain/registration.ts";
 import { COUNT_IN_MESSAGE } from "../../src/clients/node/topics/partition-counts.ts";
 
@@ -54,7 +54,7 @@ describe("texts that released versions match", () => {
       slowFsyncsMs: 900_000,
     };
     const texts = [0, 50_000]
-      .flatMap((writeWaitMs) => [...ofSlowness("b", { ...speed, writeWaitMs }, "member-")])
+      .flatMap((writeWaitMs) => [...slownessWarnings("b", { ...speed, writeWaitMs }, "member-")])
       .map(({ message }) => message.replaceAll(/\d+/g, "N"));
     assert.deepEqual([...new Set(texts)].sort(), [
       "A write of b has waited N seconds for the disk.",
@@ -68,7 +68,7 @@ describe("texts that released versions match", () => {
 describe("texts of released servers that this version matches", () => {
   test("a shutdown is recognised by its reason or, up to 0.6.0, by its text", () => {
     const isRetried = (message: string, details = {}, notAppended = true) =>
-      wasRefused(new ProglogError("UNAVAILABLE", message, { details, notAppended }));
+      wasRejected(new ProglogError("UNAVAILABLE", message, { details, notAppended }));
     assert.ok(isRetried(SHUTDOWN));
     assert.ok(isRetried("any text", shutdownError().details));
     assert.ok(!isRetried("any text"));

@@ -1,10 +1,10 @@
 import { seededRandom } from "../../src/base/index.ts";
 import type {
-  AppendAnswer,
+  AppendResponse,
   Clock,
   Configuration,
   ConfigurationMember,
-  InflateInPieces,
+  InflateInChunks,
   ProglogError,
   Random,
 } from "../../src/base/index.ts";
@@ -86,7 +86,7 @@ export interface ClusterOptions {
   readonly members?: number;
   readonly seed?: number;
   readonly log?: Partial<LogOptions>;
-  readonly inflate?: InflateInPieces;
+  readonly inflate?: InflateInChunks;
   readonly compaction?: ReplicaOptions["compaction"];
   readonly replica?: Partial<ReplicaOptions>;
 }
@@ -277,7 +277,7 @@ export class Cluster implements AsyncDisposable {
     );
   }
 
-  async append(server: Server, value: string): Promise<AppendAnswer> {
+  async append(server: Server, value: string): Promise<AppendResponse> {
     return this.wait(server.running.appends.append({ value: bytesOf(value) }));
   }
 

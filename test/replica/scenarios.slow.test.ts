@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { DEFAULT_TARGET } from "../../src/base/index.ts";
-import type { AppendAnswer } from "../../src/base/index.ts";
+import type { AppendResponse } from "../../src/base/index.ts";
 import { ENTRY_TYPE } from "../../src/storage/log/index.ts";
 import { bytesOf, Cluster } from "./cluster.ts";
 import type { Server } from "./cluster.ts";
@@ -26,7 +26,7 @@ async function assertHeld(cluster: Cluster, values: readonly string[]): Promise<
   }
 }
 
-function appendAll(server: Server, values: readonly string[]): Promise<AppendAnswer>[] {
+function appendAll(server: Server, values: readonly string[]): Promise<AppendResponse>[] {
   return values.map((value) => server.running.appends.append({ value: bytesOf(value) }));
 }
 
@@ -76,7 +76,7 @@ describe("acknowledged records", () => {
       const leader = await cluster.leader();
       const values = numbered(keep, 20);
       const answers = appendAll(leader, values).map((answer) => answer.catch(() => undefined));
-      const answered = await cluster.wait(answers[9] as Promise<AppendAnswer | undefined>);
+      const answered = await cluster.wait(answers[9] as Promise<AppendResponse | undefined>);
       assert.ok(answered !== undefined);
       for (const server of cluster.servers) cluster.crash(server, { keep });
       for (const server of cluster.servers) await cluster.open(server);
@@ -280,7 +280,7 @@ describe("offsets", () => {
     const asked: Promise<unknown>[] = [];
     for (const [i, value] of values.entries()) {
       const answer = leader.running.appends.append({ value: bytesOf(value) });
-      const note = ({ baseOffset }: AppendAnswer): void => void told.set(baseOffset, value);
+      const note = ({ baseOffset }: AppendResponse): void => void told.set(baseOffset, value);
       asked.push(answer.then(note, () => undefined));
       if (i % 10 === 9) await cluster.run(1);
       if (i === 30)
@@ -327,7 +327,7 @@ describe("offsets", () => {
     const leader = await cluster.leader();
     const { running } = leader;
     const values = numbered("v", 240);
-    const answers: Promise<AppendAnswer>[] = [];
+    const answers: Promise<AppendResponse>[] = [];
     const deletions: Promise<void>[] = [];
     for (const [i, value] of values.entries()) {
       answers.push(running.appends.append({ value: bytesOf(`${value} ${"x".repeat(100)}`) }));

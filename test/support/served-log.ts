@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { DEFAULT_TARGET } from "../../src/base/index.ts";
 import type {
-  AppendAnswer,
+  AppendResponse,
   AppendOptions,
   AppendOutcome,
   Clock,
@@ -11,7 +11,7 @@ import { ClusterLog } from "../../src/cluster/replica/index.ts";
 import { fixtureOptions, startFixture } from "../../src/cluster/replica/testing/harness.ts";
 import type { Fixture } from "../../src/cluster/replica/testing/harness.ts";
 import type { PartitionReader } from "../../src/server/service/index.ts";
-import { inflateInPieces } from "../../src/storage/compression/index.ts";
+import { inflateInChunks } from "../../src/storage/compression/index.ts";
 
 export interface ServedLogOptions {
   /** True: fsyncs wait for `commit()`, so appends stay unanswered until then. */
@@ -53,7 +53,7 @@ export class ServedLog extends ClusterLog {
       rpcAddress: served?.rpcAddress ?? "",
     });
     const logOptions = cached ? {} : { tailCacheBytesMax: 0 };
-    const fixture = await startFixture(logOptions, { clock, describe, inflate: inflateInPieces });
+    const fixture = await startFixture(logOptions, { clock, describe, inflate: inflateInChunks });
     if (holdsCommits) fixture.disk.holds = "sync";
     served = new ServedLog(fixture);
     return served;
@@ -95,7 +95,7 @@ export class ServedLog extends ClusterLog {
     };
   }
 
-  override append(record: RecordInput, options?: AppendOptions): Promise<AppendAnswer> {
+  override append(record: RecordInput, options?: AppendOptions): Promise<AppendResponse> {
     this.onAppend?.(1);
     return super.append(record, options);
   }

@@ -51,7 +51,7 @@ export async function writeArchive(
     random: seededRandom(1),
     intervalMs: 1_000,
     retentionMs,
-    reliance: { archiveId: undefined, isCold: () => false, takeDoubted: () => [] },
+    reliance: { archiveId: undefined, isCold: () => false, takeSuspectIndexes: () => [] },
     beginsTiering: () => true,
     limits: { maintenanceIntervalMs: 1_000, checkIntervalMs: 1_000 },
   });
@@ -94,7 +94,7 @@ export function startTiering({ log, machine }: ModelledLog, archive: Archive): v
     reliance: {
       archiveId: id,
       isCold: (from, to) => log.tiering.isCold(from, to),
-      takeDoubted: () => [],
+      takeSuspectIndexes: () => [],
     },
     storeArchiveId: () => machine.request("archive", "bind", () => undefined),
     foundLost: () => (lost === undefined ? [] : [lost]),

@@ -82,20 +82,20 @@ export function installMarker(replica: Replica): Promise<void> {
   return installUpTo(replica, marker, () => replica.log.truncation.reset(marker));
 }
 
-export function installPiece(replica: Replica): Promise<void> {
+export function installSparseSnapshot(replica: Replica): Promise<void> {
   const { log, machine, setup } = replica;
   const { fromIndex, piece: sent } = setup.leader ?? assert.fail();
   const { entries, marker } = sent ?? assert.fail();
   return replica.as("receiver", async () => {
     if (replica.commitIndex >= fromIndex) return;
-    const piece = await log.truncation.beginPiece(fromIndex);
+    const piece = await log.truncation.beginSparseSnapshot(fromIndex);
     try {
       await piece.write(
         await machine.request("peer", "piece", () => entries),
         cursorOfMarker(marker),
       );
       await piece.finish(marker);
-      await installUpTo(replica, marker, () => log.truncation.installPiece(piece));
+      await installUpTo(replica, marker, () => log.truncation.installSparseSnapshot(piece));
     } finally {
       await piece.drop();
     }

@@ -28,7 +28,7 @@ import {
   PRICES,
   produce,
 } from "./entries.ts";
-import { installMarker, installPiece } from "./leader.ts";
+import { installMarker, installSparseSnapshot } from "./leader.ts";
 import { sortInBackground } from "./recipes.ts";
 import type { Replica } from "./replica.ts";
 
@@ -96,7 +96,7 @@ export const REPLICA_OPERATIONS: Readonly<Record<string, Operation<Replica>>> = 
   },
   piece: {
     appliesTo: ({ setup }) => setup.leader?.piece !== undefined,
-    run: installPiece,
+    run: installSparseSnapshot,
     covers: ["edit piece"],
     evidence: /^rename \S+piece to/m,
     mayReject: ["UNAVAILABLE"],

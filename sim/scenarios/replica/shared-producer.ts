@@ -1,4 +1,4 @@
-import type { AppendAnswer, ProducerStamp } from "../../../src/base/index.ts";
+import type { AppendResponse, ProducerStamp } from "../../../src/base/index.ts";
 import type { Violation } from "../../checkers/index.ts";
 import { recordsIn } from "../../harness/index.ts";
 import { ReplicaLab } from "./replica-lab.ts";
@@ -22,7 +22,7 @@ export async function sharedProducer(): Promise<readonly Violation[]> {
     value: string,
     stamp: ProducerStamp,
     subject = "alice",
-  ): Promise<AppendAnswer | undefined> => {
+  ): Promise<AppendResponse | undefined> => {
     const { replica } = await lab.leader();
     const bytes = new TextEncoder().encode(value);
     const origin = { subject, deadlineMs: undefined };

@@ -91,7 +91,7 @@ export class Archiving {
       signal: this.#closing.signal,
       foundLost: () => this.#writer.lostEntries,
     });
-    const isSupported = (): boolean => this.#replica?.levels.refusal(TIERING_LEVEL) === undefined;
+    const isSupported = (): boolean => this.#replica?.levels.rejection(TIERING_LEVEL) === undefined;
     this.#writer = new ArchiveWriter({
       store,
       observer,

@@ -28,7 +28,7 @@ export function relianceOf({ log, directory }: TieredLog): Reliance {
       return log.tiering.isCold(0, Infinity) ? directory.meta.coldArchive : undefined;
     },
     isCold: (fromIndex, toIndex) => log.tiering.isCold(fromIndex, toIndex),
-    takeDoubted: () => log.tiering.takeDoubted(),
+    takeSuspectIndexes: () => log.tiering.takeDoubted(),
   };
 }
 

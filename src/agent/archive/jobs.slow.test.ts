@@ -21,7 +21,7 @@ import type { NamedPack } from "../../storage/archive/packs/pack.ts";
 import { rangeOf, type Row } from "../../storage/archive/packs/row.ts";
 import { checkInThread, entriesAt, readSide } from "../../storage/archive/packs/stored.ts";
 import { putObject } from "../../storage/archive/packs/upload-jobs.ts";
-import { refuse, type Reply, startMockS3 } from "../../storage/archive/testing/mock-s3.ts";
+import { errorReply, type Reply, startMockS3 } from "../../storage/archive/testing/mock-s3.ts";
 import { segmentPath } from "../../storage/log/segment/segment-files.ts";
 import { ThreadPool } from "../threads/pool.ts";
 
@@ -199,11 +199,11 @@ describe("the jobs of an archive", () => {
   test("leave every failed upload to the event loop, which reports its own failure", async (t) => {
     const { objects, s3, bucket, store, pack } = await rig(t);
     const built = await pack(1, 40);
-    s3.replyWith(refuse(503, "SlowDown"));
+    s3.replyWith(errorReply(503, "SlowDown"));
     await assert.rejects(putObject(store, built, undefined), { code: "UNAVAILABLE" });
     // As if only the event loop had the application's proxy.
     const unreachable: Reply = (response) => response.destroy();
-    for (const failure of [unreachable, refuse(400, "ExpiredToken")]) {
+    for (const failure of [unreachable, errorReply(400, "ExpiredToken")]) {
       objects.clear();
       s3.requests.length = 0;
       s3.replyWith(failure, bucket);
@@ -270,7 +270,7 @@ describe("the jobs of an archive", () => {
       [own.pack.facts, own.states.map(({ state }) => [...state])],
     );
     const [named, expected] = [built.pack.named(NAME), await contentOf(own.pack.named(NAME))];
-    s3.replyWith(refuse(503, "SlowDown"), refuse(503, "SlowDown"), bucket);
+    s3.replyWith(errorReply(503, "SlowDown"), errorReply(503, "SlowDown"), bucket);
     await assert.rejects(putObject(store, named, undefined), { code: "UNAVAILABLE" });
     await putObject(store, named, undefined);
     assert.ok(objects.get(named.key)?.equals(expected));
@@ -279,7 +279,7 @@ describe("the jobs of an archive", () => {
       ["archive.merge", "archive.read-merged", "archive.put-merged"],
     );
     objects.delete(named.key);
-    s3.replyWith(refuse(503, "SlowDown"), bucket);
+    s3.replyWith(errorReply(503, "SlowDown"), bucket);
     await putObject(store, named, undefined);
     assert.ok(objects.get(named.key)?.equals(expected), "the event loop uploads the same bytes");
     await built.pack.release?.();

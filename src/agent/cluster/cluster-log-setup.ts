@@ -21,8 +21,8 @@ export function openClusterLog(
     schedule,
     trace,
     resumeTrace,
-    readRefusal: readRejection,
-  }: AgentPorts & Pick<ClusterLogOptions, "trace" | "resumeTrace" | "readRefusal"> = {},
+    readRejection,
+  }: AgentPorts & Pick<ClusterLogOptions, "trace" | "resumeTrace" | "readRejection"> = {},
 ): ClusterLog {
   const log = new ClusterLog(replica, {
     clock,
@@ -30,14 +30,14 @@ export function openClusterLog(
     schedule,
     trace,
     resumeTrace,
-    readRefusal: readRejection,
+    readRejection,
     gate: appendDrain,
     ask: (leader, payload, timeoutMs) =>
       calls.call(leader, "forwardAppends", payload, { timeoutMs }),
     observer,
   });
   calls.handle("forwardAppends", (payload, { replicaId }) =>
-    log.forwarded.answer(payload, replicaId),
+    log.forwarded.respond(payload, replicaId),
   );
   return log;
 }

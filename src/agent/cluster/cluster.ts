@@ -132,12 +132,12 @@ export class Cluster {
         onRemoved(error);
       },
     });
-    links.onAnswer((member, response) => removals.answered(member, response));
+    links.onResponse((member, response) => removals.responded(member, response));
     links.deliverTo(replica);
     try {
       const bootstrapper = await openBootstrapper(data.directory, started, options);
       links.admitBy({
-        refuses: (hello) => removals.refuses(hello),
+        rejects: (hello) => removals.rejects(hello),
         whenFree: (join) => bootstrapper.whenFree(join),
       });
       return new Cluster(

@@ -47,7 +47,7 @@ test("a server without a cluster joins that of the first leader, and ignores ano
     },
   } as unknown as Replica);
   links.admitBy({
-    refuses: () => undefined,
+    rejects: () => undefined,
     whenFree: async (join) => {
       await join();
       return true;
@@ -72,7 +72,7 @@ test("a server without a cluster joins that of the first leader, and ignores ano
   second.append(server, []);
   await new Promise((resolve) => setTimeout(resolve, 50));
   joined?.();
-  await until(() => second.answers.some(({ kind }) => kind === "refused"));
+  await until(() => second.responses.some(({ kind }) => kind === "refused"));
   first.heartbeat(server, 3);
   await until(() => received.length === 2);
   assert.deepEqual(

@@ -7,12 +7,12 @@ import type { OlderServer, Replica } from "#cluster/replica";
 import { PeerCalls, PeerLinks, PeerListener } from "#cluster/transport";
 import type {
   Hello,
-  HelloAnswer,
+  HelloResponse,
   PeerIdentity,
   PeerMessage,
   PeerRole,
   Protocol,
-  Refused,
+  Rejected,
 } from "#cluster/transport";
 import { PREPARED_FOR_FILE } from "../data-log.ts";
 import type { AgentPorts } from "../environment.ts";
@@ -36,7 +36,7 @@ interface LinksOptions {
 }
 
 /** Called when another server has accepted our hello, or rejected it with a reason. */
-type ResponseListener = (member: ConfigurationMember, response: HelloAnswer) => void;
+type ResponseListener = (member: ConfigurationMember, response: HelloResponse) => void;
 
 /** Decides whether to admit the servers that connect to this one. */
 interface PeerAdmission {
@@ -45,7 +45,7 @@ interface PeerAdmission {
    */
   readonly whenFree: (join: () => Promise<void>) => Promise<boolean>;
   /** The reason to reject a hello; undefined to accept it. */
-  refuses(hello: Hello): Refused | undefined;
+  rejects(hello: Hello): Rejected | undefined;
 }
 
 /**
@@ -89,7 +89,7 @@ export class Links {
       random,
       onUnreachable: ({ replicaId }) => this.#replica?.consensus.unreachable(replicaId),
       onHung: ({ replicaId }) => this.#replica?.consensus.hung(replicaId),
-      onAnswer: (member, response) => {
+      onResponse: (member, response) => {
         if (response.kind === "welcome") {
           this.#noteRelease(response.from);
           this.calls.connected(member.replicaId);
@@ -103,7 +103,7 @@ export class Links {
       members: () =>
         this.#replica === undefined ? [] : membersOf(this.#replica.status.configuration),
       identify: (socket) => this.#identify(socket),
-      refuses: (hello) => this.#tooOld(hello) ?? this.#admission?.refuses(hello),
+      rejects: (hello) => this.#tooOld(hello) ?? this.#admission?.rejects(hello),
       // A server that connects to us is reachable now and needs our responses, so connect back to it.
       onHello: ({ from }) => {
         this.#noteRelease(from);
@@ -188,7 +188,7 @@ export class Links {
     this.#admission = admission;
   }
 
-  onAnswer(listener: ResponseListener): void {
+  onResponse(listener: ResponseListener): void {
     this.#responseListeners.push(listener);
   }
 
@@ -219,11 +219,11 @@ export class Links {
   }
 
   /** Rejects a server whose version cannot read this log, because it would stop at the first unknown entry. */
-  #tooOld({ from }: Hello): Refused | undefined {
+  #tooOld({ from }: Hello): Rejected | undefined {
     const level = this.#replica?.levels.current ?? 0;
     if (from.featureLevelMax >= level) return undefined;
     const text = `the log has feature level ${level}, but your version supports only level ${from.featureLevelMax}: upgrade proglog`;
-    return { refusal: "featureLevel", text };
+    return { rejection: "featureLevel", text };
   }
 
   #identify(socket: Socket): PeerRole {

@@ -27,7 +27,7 @@ export function startMemberChanges(
 ): MemberChanges {
   void firstJoin.then(() => bootstrapper.begin());
   const reconciler = new Reconciler({ replica, membership, links, observer, clock });
-  links.onAnswer((member, response) => reconciler.answered(member, response));
+  links.onResponse((member, response) => reconciler.responded(member, response));
   const autopilot = rules && new Autopilot({ ...rules, replica, membership, observer, clock });
   return {
     close: async () => {

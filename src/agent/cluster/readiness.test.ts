@@ -49,7 +49,7 @@ function watched(configuration = membersWith([OWN, OTHER, THIRD])) {
   return {
     dismissed,
     readiness,
-    state: () => [reason ?? "ready", readiness.readRefusal === undefined ? "answers" : "refuses"],
+    state: () => [reason ?? "ready", readiness.readRejection === undefined ? "answers" : "refuses"],
     set(changes: Partial<typeof status>) {
       Object.assign(status, changes);
       changed();
@@ -87,7 +87,7 @@ test("a server without a cluster refuses reads for as long as it has none", () =
   const server = watched(membersWith([]));
   server.pass(2 * limits.leaderlessWaitMsMax);
   assert.deepEqual(server.state(), ["the server has not joined a cluster yet", "refuses"]);
-  const { code, notAppended } = server.readiness.readRefusal ?? {};
+  const { code, notAppended } = server.readiness.readRejection ?? {};
   assert.deepEqual({ code, notAppended }, { code: "UNAVAILABLE", notAppended: true });
 });
 

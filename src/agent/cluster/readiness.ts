@@ -75,7 +75,7 @@ export class ClusterReadiness {
    * The error with which this server currently rejects reads of records, offsets and topics; undefined if it serves
    * them.
    */
-  get readRefusal(): ProglogError | undefined {
+  get readRejection(): ProglogError | undefined {
     if (this.#rejection === undefined) return undefined;
     // With `notAppended`, the clients of all releases avoid this server for a while.
     return new ProglogError("UNAVAILABLE", `${this.#rejection}: read from another server`, {
@@ -171,7 +171,7 @@ export class ClusterReadiness {
     const follows = (reason === undefined || reason === INCOMPLETE) && !isLeader;
     if (reason === CATCHING_UP || follows) void this.#passBarrier();
     // Dismiss reads at every tick, because streams that were reading old records reach the end of the log later.
-    const rejection = this.readRefusal;
+    const rejection = this.readRejection;
     if (rejection !== undefined) this.#dismissReads(rejection);
     else if (leader === 0 && this.#leaderlessMs % limits.leaderlessWaitMsMax === 0) {
       const message =

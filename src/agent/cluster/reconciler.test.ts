@@ -46,7 +46,7 @@ class World implements AsyncDisposable {
   comes(member: ConfigurationMember): void {
     this.seen = [...this.seen, member];
     const from = { ...member, clusterId: "" };
-    this.reconciler.answered(member, { kind: "welcome", from } as never);
+    this.reconciler.responded(member, { kind: "welcome", from } as never);
   }
 
   goes({ replicaId }: ConfigurationMember): void {

@@ -3,7 +3,7 @@ import type { Clock, ConfigurationMember, Observer } from "#base";
 import { candidates, nextStep } from "#cluster/membership";
 import type { ReconcileStep } from "#cluster/membership";
 import type { Replica } from "#cluster/replica";
-import type { HelloAnswer } from "#cluster/transport";
+import type { HelloResponse } from "#cluster/transport";
 import * as limits from "../limits.ts";
 import { replicasSeen } from "./known-servers.ts";
 import type { MembersSeen } from "./known-servers.ts";
@@ -44,7 +44,7 @@ export class Reconciler {
   }
 
   /** Called when a server has accepted or rejected our hello. */
-  answered({ replicaId }: ConfigurationMember, response: HelloAnswer): void {
+  responded({ replicaId }: ConfigurationMember, response: HelloResponse): void {
     const isNew = response.kind === "welcome" && response.from.clusterId === "";
     if (!isNew) this.#new.delete(replicaId);
     else if (!this.#new.has(replicaId)) {

@@ -31,7 +31,7 @@ function believes(from: ConfigurationMember, leader: number, silentMs: number): 
     onRemoved: (error: ProglogError) => told.push(error),
   };
   const removals = new Removals(parts as unknown as RemovalsDeps);
-  removals.answered(from, { kind: "refused", refusal: "removed", text: "" });
+  removals.responded(from, { kind: "refused", rejection: "removed", text: "" });
   return told.length > 0;
 }
 
@@ -50,7 +50,7 @@ test("a server is accepted although another one used its replica id before it wa
   const removals = new Removals(parts as unknown as RemovalsDeps);
   const refusalOf = (member: ConfigurationMember): string | undefined => {
     const from = { ...member, clusterId: "c", committedIndex: 0 };
-    return removals.refuses({ from } as Hello)?.refusal;
+    return removals.rejects({ from } as Hello)?.rejection;
   };
   const impostor = { ...OTHER, name: "x" };
   assert.equal(refusalOf(impostor), "busy");
@@ -83,7 +83,7 @@ test("a new leader closes the connections of servers that are still no members",
   const parts = { replica, cut: (replicaId: number) => cut.push(replicaId) };
   const removals = new Removals(parts as unknown as RemovalsDeps);
   for (const member of [OTHER, memberOf(4)]) {
-    assert.equal(removals.refuses({ from: { ...member, clusterId: "c" } } as Hello), undefined);
+    assert.equal(removals.rejects({ from: { ...member, clusterId: "c" } } as Hello), undefined);
   }
   configuration.voters.push(memberOf(4));
   changed();

@@ -1,7 +1,7 @@
 import { Deferred, LAST_COPY_ADVICE, membersOf, ProglogError, sleep } from "#base";
 import type { Clock, ConfigurationMember } from "#base";
 import type { Replica } from "#cluster/replica";
-import type { Hello, HelloAnswer, Refused } from "#cluster/transport";
+import type { Hello, HelloResponse, Rejected } from "#cluster/transport";
 import * as transportLimits from "../../cluster/transport/limits.ts";
 import * as limits from "../limits.ts";
 
@@ -42,12 +42,12 @@ export class Removals {
   }
 
   /** Why a hello is rejected; undefined if it is accepted. */
-  refuses({ from }: Hello): Refused | undefined {
+  rejects({ from }: Hello): Rejected | undefined {
     const { clusterId, replicaId, name } = from;
     // The id can be in #removed although it is a member, if another server used it before it was added.
     if (clusterId === "" || this.#members.has(replicaId)) return undefined;
     if (this.#removed.has(replicaId)) {
-      return { refusal: "removed", text: `${name} was removed from the cluster` };
+      return { rejection: "removed", text: `${name} was removed from the cluster` };
     }
     if (!this.#deps.replica.isLeading) {
       remember(this.#unchecked, replicaId);
@@ -55,12 +55,12 @@ export class Removals {
     }
     if (this.#isOldDisk(from.committedIndex)) this.#reportOwnRemoval(OLD_DISK);
     else void this.#ask(replicaId);
-    return { refusal: "busy", text: `the leader is checking whether ${name} is a member: try again` };
+    return { rejection: "busy", text: `the leader is checking whether ${name} is a member: try again` };
   }
 
   /** Called when another server has responded to our hello. */
-  answered({ replicaId }: ConfigurationMember, response: HelloAnswer): void {
-    const isTold = response.kind === "refused" && response.refusal === "removed";
+  responded({ replicaId }: ConfigurationMember, response: HelloResponse): void {
+    const isTold = response.kind === "refused" && response.rejection === "removed";
     if (isTold && !this.#isMemberDespite(replicaId)) this.#reportOwnRemoval(REMOVED);
   }
 

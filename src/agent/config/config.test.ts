@@ -8,7 +8,7 @@ import { makeFolder } from "../../../test/support/program.ts";
 import { ProglogError } from "#base";
 import { completeConfig, loadConfig } from "./config.ts";
 import type { ConfigSources } from "./config.ts";
-import { warnOfFormerDataDir } from "./default-data-dir.ts";
+import { warnOfLegacyDataDir } from "./default-data-dir.ts";
 import { defaultNodeName, keyOf, labelOf, SETTINGS, variableOf } from "./settings.ts";
 import type { AgentConfig } from "./settings.ts";
 
@@ -140,7 +140,7 @@ describe("typed values", () => {
     const config = await loadConfig({ env: { PROGLOG_DATA_DIR: dataDir } });
     assert.equal(config.dataDir, dataDir);
     const heard = hearing();
-    warnOfFormerDataDir(config.dataDir, heard.observer);
+    warnOfLegacyDataDir(config.dataDir, heard.observer);
     assert.deepEqual(
       heard.events.map(({ event }) => event),
       ["data.odd-name"],

@@ -16,7 +16,7 @@ import { hearing } from "../../../test/support/heard.ts";
 import { makeFolder } from "../../../test/support/program.ts";
 import { exceptOnWindows, isRoot, skipUnless } from "../../../test/support/require.ts";
 import { loadConfig } from "./config.ts";
-import { defaultDataDir, warnOfFormerDataDir } from "./default-data-dir.ts";
+import { defaultDataDir, warnOfLegacyDataDir } from "./default-data-dir.ts";
 
 interface Directories {
   /** Under the home directory. */
@@ -38,7 +38,7 @@ function directoriesFor(t: TestContext): Directories {
     try {
       const heard = hearing();
       const chosen = defaultDataDir();
-      warnOfFormerDataDir(chosen, heard.observer);
+      warnOfLegacyDataDir(chosen, heard.observer);
       return { chosen, events: heard.events.map(({ event }) => event) };
     } finally {
       for (const [name, value] of Object.entries(before)) {

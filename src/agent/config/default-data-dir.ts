@@ -33,7 +33,7 @@ export function defaultDataDir(): string {
  * Warns if a reboot may delete the data, if data in the 0.1.0 default directory is being ignored, or if the directory
  * name contains quotes, spaces or `~`, which version 0.1.0 took literally.
  */
-export function warnOfFormerDataDir(dataDir: string, observer: Observer): void {
+export function warnOfLegacyDataDir(dataDir: string, observer: Observer): void {
   if (asMeant(dataDir) !== dataDir || dataDir.startsWith("~")) {
     const reason =
       "the name of the directory has quotes, spaces or ~, probably by mistake. Stop the server and rename it";

@@ -158,7 +158,7 @@ export class Eraser {
 
   constructor(deps: EraserDeps) {
     this.#deps = { ...deps, signal: this.#closing.signal, errorless: new Erasures() };
-    deps.calls.handle("findRemoved", (payload) => this.#track(Search.answer(this.#deps, payload)));
+    deps.calls.handle("findRemoved", (payload) => this.#track(Search.respond(this.#deps, payload)));
   }
 
   /** Erases the records in a range. Rejects like `RangeEraser.eraseRecords`. */
@@ -169,7 +169,7 @@ export class Eraser {
   ): Promise<ControlResponse<"EraseRecords">> {
     const { replica } = this.#deps;
     const partition = replica.topicTable.named(of.topic)?.partitions[of.partition];
-    await replica.forgetter.makeRoom(() =>
+    await replica.forgetter.ensureCapacity(() =>
       this.#checkShare(partition?.topicId ?? DEFAULT_TOPIC_ID, 1, administers),
     );
     const incomplete: string[] = [];
@@ -358,8 +358,8 @@ export class Eraser {
   /** Rejects with `RESOURCE_EXHAUSTED` unless the log and the share of a topic can take more ranges. */
   #ensureCapacity(topicId: number, more: number, administers?: Administers): Promise<void> {
     const { eraser, forgetter } = this.#deps.replica;
-    return forgetter.makeRoom(() => {
-      eraser.checkRoom(more);
+    return forgetter.ensureCapacity(() => {
+      eraser.checkCapacity(more);
       this.#checkShare(topicId, more, administers);
     });
   }

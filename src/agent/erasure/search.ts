@@ -83,7 +83,7 @@ export class Search {
   }
 
   /** The handler of the call `findRemoved`. */
-  static async answer(deps: SearchDeps, payload: Uint8Array): Promise<Uint8Array> {
+  static async respond(deps: SearchDeps, payload: Uint8Array): Promise<Uint8Array> {
     const sought = parseBoundedJson(Buffer.from(payload).toString()) as { readonly kind: string };
     if (sought.kind !== "key" && sought.kind !== "errors")
       throw new ProglogError("UNKNOWN_METHOD", "this version does not support that kind of search");

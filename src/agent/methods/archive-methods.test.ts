@@ -24,7 +24,7 @@ async function givesUp(
     ...loss,
     isGivenUp: await decide(loss),
   });
-  const levels = { raise: () => Promise.resolve(!levelRefusal), refusal: () => levelRefusal };
+  const levels = { raise: () => Promise.resolve(!levelRefusal), rejection: () => levelRefusal };
   const replica = { levels, status: { configuration: { voters: [] } } } as unknown as Replica;
   const isDeniedFor = (_: unknown, topic: string): boolean => topic === deniedTopic;
   const access = { caller: { subject: "ops", isDeniedFor } } as unknown as CallAccess;

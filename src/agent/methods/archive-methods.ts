@@ -26,7 +26,7 @@ export function archiveMethods(replica: Replica, log: Log): SomeHandlers {
       );
     }
     if (await replica.levels.raise(SPARSE_LEVEL)) return true;
-    throw replica.levels.refusal(SPARSE_LEVEL) ?? replica.appends.notLeader();
+    throw replica.levels.rejection(SPARSE_LEVEL) ?? replica.appends.notLeader();
   };
   return {
     GiveUpRecords: async (request, access) => {

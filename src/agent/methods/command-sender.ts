@@ -49,7 +49,7 @@ export class CommandSender {
         if (!isRejected) resolve(await this.#calls.call(leader, "control", payload, { timeoutMs }));
       };
       slots
-        .run(exchange, subject, applicationCall === "large" ? limits.largeAnswerSlots : 1)
+        .run(exchange, subject, applicationCall === "large" ? limits.largeResponseSlots : 1)
         .catch(reject);
     });
   }

@@ -34,9 +34,9 @@ test("each method needs exactly one handler", async () => {
 });
 
 test("commands for a topic are not forwarded to a leader of an earlier version", async () => {
-  const topicsRefusal = new ProglogError("UNAVAILABLE", "topics need a newer version on b");
+  const topicsRejection = new ProglogError("UNAVAILABLE", "topics need a newer version on b");
   const deps = {
-    replica: { decides: false, leader: { name: "b", replicaId: 2 }, levels: { topicsRefusal } },
+    replica: { decides: false, leader: { name: "b", replicaId: 2 }, levels: { topicsRejection } },
     calls: { handle: () => undefined, call: () => assert.fail("the leader was called") },
   };
   const control = new LeaderMethods(deps as unknown as LeaderMethodsDeps);
@@ -46,7 +46,7 @@ test("commands for a topic are not forwarded to a leader of an earlier version",
     control.ask("DeleteBefore", { offset: 1, log: "orders" }),
     control.ask("SetRetention", { retentionBytes: 1, retentionMs: 1, log: "orders" }),
   ];
-  for (const answer of asked) await assert.rejects(answer, { message: topicsRefusal.message });
+  for (const answer of asked) await assert.rejects(answer, { message: topicsRejection.message });
 });
 
 test("an error about an unknown command names the leader that has an earlier version", async () => {

@@ -174,8 +174,8 @@ export class LeaderMethods implements ClusterControl {
   ): Promise<ControlResponse<Name>> {
     // Throws for any partition of `default` other than 0, because a 0.2.0 leader would silently use partition 0.
     partitionOf(request);
-    const { topicsRefusal: topicsRejection } = this.#deps.replica.levels;
-    const { scope, slow = false, ofPrograms: applicationCall, longPoll = false } = METHODS[name];
+    const { topicsRejection } = this.#deps.replica.levels;
+    const { scope, slow = false, applicationCall, longPoll = false } = METHODS[name];
     const { encodeRequest, decodeResponse } = CONTROL_METHODS[name];
     const targetsTopic = scope === "topic" || topicOf(request) !== undefined;
     // A leader of an earlier version would ignore the topic, and for example delete records of `default`.
@@ -184,7 +184,7 @@ export class LeaderMethods implements ClusterControl {
     const { creator = "", settings, waitMs = 0 }: CommonFields = request;
     // An older leader would store the setting but keep deleting unfinished records.
     const tooEarly =
-      keepsUnfinished(settings) && this.#deps.replica.levels.refusal(KEEP_UNFINISHED_LEVEL);
+      keepsUnfinished(settings) && this.#deps.replica.levels.rejection(KEEP_UNFINISHED_LEVEL);
     if (tooEarly) throw tooEarly;
     const named = creator === "" ? undefined : { subject: creator, peer: "" };
     // Only the leader can determine which topics these methods affect, so it needs the caller to check permissions.
@@ -290,7 +290,7 @@ export class LeaderMethods implements ClusterControl {
     if (METHODS[name].yieldsToTransfer === true) return handler(request, access, signal);
     return transfers.admit(async () => {
       if (!replica.isLeading) throw replica.appends.notLeader();
-      if (METHODS[name].changes && METHODS[name].ofPrograms === undefined) {
+      if (METHODS[name].changes && METHODS[name].applicationCall === undefined) {
         observer.log("info", "cluster.control", {
           method: name,
           subject: access?.caller.subject,

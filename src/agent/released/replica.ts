@@ -4,7 +4,7 @@
  */
 import { DEFAULT_TARGET, DEFAULT_TOPIC } from "#base";
 import type {
-  AppendAnswer,
+  AppendResponse,
   AppendedBatch,
   AppendOptions,
   AppendOrigin,
@@ -218,12 +218,12 @@ export class ReleasedReplica implements AsyncDisposable {
   // --- appends -----------------------------------------------------------------------------------
 
   /** See `Appends.append`. */
-  append(record: RecordInput, options?: AppendOptions): Promise<AppendAnswer> {
+  append(record: RecordInput, options?: AppendOptions): Promise<AppendResponse> {
     return this.appends.append(record, options);
   }
 
   /** See `Appends.appendBatch`. */
-  appendBatch(batch: Uint8Array, options?: AppendOptions): Promise<AppendAnswer> {
+  appendBatch(batch: Uint8Array, options?: AppendOptions): Promise<AppendResponse> {
     return this.appends.appendBatch(batch, options);
   }
 
@@ -327,12 +327,12 @@ export class ReleasedReplica implements AsyncDisposable {
 
   /** Why the log cannot be raised to a feature level yet; undefined if it can, or is already at that level. */
   levelRefusal(level: number): ProglogError | undefined {
-    return this.#replica.levels.refusal(level);
+    return this.#replica.levels.rejection(level);
   }
 
   /** Why this cluster cannot have topics yet; undefined if it can. */
   get topicsRefusal(): ProglogError | undefined {
-    return this.#replica.levels.topicsRefusal;
+    return this.#replica.levels.topicsRejection;
   }
 
   /** Whether the leader is known, and has said that it checks `partitionCount` of appends. */
@@ -422,7 +422,7 @@ export class ReleasedReplica implements AsyncDisposable {
 
   /** Throws `RESOURCE_EXHAUSTED` unless the log can remember `count` more ranges of erased records. */
   checkRoomForErasures(count: number): void {
-    this.#replica.eraser.checkRoom(count);
+    this.#replica.eraser.checkCapacity(count);
   }
 
   /** Rejects new appends, completes the accepted ones, and removes all listeners. */

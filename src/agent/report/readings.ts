@@ -6,7 +6,7 @@ import * as limits from "../limits.ts";
 export interface Recent {
   readonly appends: number;
   readonly slowAppends: number;
-  readonly refusedAppends: number;
+  readonly rejectedAppends: number;
   readonly fsyncs: number;
   readonly slowFsyncs: number;
   /** A lower bound for the total duration of the slow fsyncs. */
@@ -64,7 +64,7 @@ export class Readings {
     return {
       appends: countAbove(appends, -1),
       slowAppends: countAbove(appends, limits.slowAppendMs),
-      refusedAppends:
+      rejectedAppends:
         failures.find(({ labels }) => labels["code"] === "RESOURCE_EXHAUSTED")?.value ?? 0,
       fsyncs: countAbove(fsyncs, -1),
       slowFsyncs: countAbove(fsyncs, limits.slowFsyncMs),

@@ -27,7 +27,7 @@ export interface ServerReportDeps {
   /** The status of this server without warnings. */
   readonly clusterStatus: () => ClusterStatus;
   readonly readings: Readings;
-  readonly speed: Pick<SpeedWatch, "ofFollowers">;
+  readonly speed: Pick<SpeedWatch, "followerSpeeds">;
   readonly peers?: Pick<PeerReports, "statuses"> | undefined;
   readonly system?: (() => Promise<SystemResources>) | undefined;
   readonly withoutListener?: ServerFacts["withoutListener"];
@@ -95,13 +95,13 @@ export class ServerReport {
       divergedIndex: replica.status.divergedIndex,
       system,
       withoutListener: this.#deps.withoutListener,
-      ofLeader: this.#leader.of(own),
+      leaderStatus: this.#leader.of(own),
       space: log.space,
       damage: log.repairs,
       reclaim: log.retention.reclaim.outlook,
-      levelRefusal: replica.levels.refusal(replica.levels.wanted)?.message,
+      levelRejection: replica.levels.rejection(replica.levels.wanted)?.message,
       readings,
-      followers: speed.ofFollowers(),
+      followers: speed.followerSpeeds(),
       reached: this.#deps.reached(),
       nowMs,
     });

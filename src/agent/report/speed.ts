@@ -89,7 +89,7 @@ export class SpeedWatch {
   }
 
   /** The recent measurements of slow followers, keyed by name. */
-  ofFollowers(): ReadonlyMap<string, Speed> {
+  followerSpeeds(): ReadonlyMap<string, Speed> {
     return new Map([...this.#reports].map(([name, { speed }]) => [name, speed]));
   }
 

@@ -24,7 +24,7 @@ export function isTiered({ own, leader }: Views): boolean {
  * The advice for a full disk. With `mayReclaim`, reclaiming deleted records may still free space, so the advice does
  * not suggest deleting live records.
  */
-export function roomAdvice(views: Views, { mayReclaim }: { readonly mayReclaim: boolean }): string {
+export function diskSpaceAdvice(views: Views, { mayReclaim }: { readonly mayReclaim: boolean }): string {
   const { tiering } = views.own.storage ?? {};
   if (tiering === undefined) {
     if (isTiered(views)) return "Set --local-bytes as on the leader, or enlarge the disk.";

@@ -257,7 +257,7 @@ describe("warnings", () => {
       ] as const) {
         const facts = { ...server().facts, space: { freeBytes, reserveBytes: GiB / 8 } };
         for (const [status, ofLeader, expected] of cases) {
-          const advice = adviceOf(code, status, { ...facts, ofLeader });
+          const advice = adviceOf(code, status, { ...facts, leaderStatus: ofLeader });
           assert.match(advice, expected);
           assert.doesNotMatch(advice, /retention|fewer records/);
         }
@@ -464,7 +464,7 @@ describe("warnings", () => {
     };
     const ofLeader = watch(leader, true);
     watch(follower, false);
-    const said = (): string => leader.said({}, { followers: ofLeader.ofFollowers() });
+    const said = (): string => leader.said({}, { followers: ofLeader.followerSpeeds() });
     const pass = ({ clock }: typeof leader, ms: number): void => {
       for (let left = ms; left > 0; left -= limits.speedBeatMs) clock.advance(limits.speedBeatMs);
     };
@@ -492,9 +492,9 @@ describe("warnings", () => {
   test("of the feature level, and of a merge that has failed its proof", () => {
     const { said, facts, observer } = server();
     const levelRefusal = "merges need more";
-    assert.match(said({ featureLevel: 5 }, { levelRefusal }), /^warning level-too-low: .* 5,/);
-    assert.match(said({ featureLevel: 6 }, { levelRefusal }), /6, so backlogs .* idle producers/);
-    assert.equal(said({ featureLevel: 5, leader: "b" }, { levelRefusal }), "");
+    assert.match(said({ featureLevel: 5 }, { levelRejection: levelRefusal }), /^warning level-too-low: .* 5,/);
+    assert.match(said({ featureLevel: 6 }, { levelRejection: levelRefusal }), /6, so backlogs .* idle producers/);
+    assert.equal(said({ featureLevel: 5, leader: "b" }, { levelRejection: levelRefusal }), "");
     const config = { ...facts.config, featureLevelMax: 5 };
     assert.equal(said({ featureLevel: 5 }, { config }), "");
     assert.match(said({ featureLevel: 6 }, { config }), /^warning level-above-setting: /);
@@ -568,7 +568,7 @@ describe("the report of a server", () => {
       topicTable: { appliedRecords: 5 },
       appends: { reportTables: () => undefined },
       compaction: { collect: () => undefined },
-      levels: { refusal: () => undefined },
+      levels: { rejection: () => undefined },
     };
     const ofLeader = { ...HEALTHY, archive: ARCHIVE, members: [member("a"), member("b", 19_990)] };
     const deps = {
@@ -584,7 +584,7 @@ describe("the report of a server", () => {
       clusterStatus: () => own,
       updateGroups: () => updateGroups(observer),
       readings: facts.readings,
-      speed: { ofFollowers: () => new Map() },
+      speed: { followerSpeeds: () => new Map() },
       reached: () => [],
       clock,
     };

@@ -14,7 +14,7 @@ import type { Readings } from "./readings.ts";
 import { isOften, slownessOf, speedOf } from "./speed.ts";
 import type { Slowness, Speed } from "./speed.ts";
 import type { SystemResources } from "./system-resources.ts";
-import { evictionAdvice, isAboveLimit, isTiered, roomAdvice } from "./tiering-advice.ts";
+import { evictionAdvice, isAboveLimit, isTiered, diskSpaceAdvice } from "./tiering-advice.ts";
 import type { Views } from "./tiering-advice.ts";
 
 /** What a server knows besides its response to `GetStatus`. */
@@ -30,13 +30,13 @@ export interface ServerFacts {
   /** The members that lack a listener which others have. */
   readonly withoutListener?: ((flag: ListenerFlag) => readonly string[]) | undefined;
   /** On a follower: a recent response of the leader to `GetStatus`, if there is one. */
-  readonly ofLeader?: ClusterStatus | undefined;
+  readonly leaderStatus?: ClusterStatus | undefined;
   readonly space: { readonly freeBytes: number; readonly reserveBytes: number };
   readonly damage?: Pick<Log["repairs"], "damagedFiles" | "orphanedFile"> | undefined;
   /** Undefined until the server has searched its full disk for deleted records. */
   readonly reclaim: ReclaimOutlook | undefined;
   /** Why the log cannot be raised to the feature level that pending work needs. */
-  readonly levelRefusal?: string | undefined;
+  readonly levelRejection?: string | undefined;
   readonly readings: Pick<Readings, "series" | "sum" | "recent">;
   /** The measurements that slow followers have sent, keyed by name. */
   readonly followers?: ReadonlyMap<string, Speed> | undefined;
@@ -69,7 +69,7 @@ const RELOADED: Readonly<Record<string, string>> = {
 export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWarning[] {
   const name = status.answeredBy;
   const leads = status.leader === name;
-  const views = { own: status, leader: leads ? status : facts.ofLeader };
+  const views = { own: status, leader: leads ? status : facts.leaderStatus };
   return [
     ...memberWarnings(status, facts),
     ...diskWarnings(status, facts, views),
@@ -196,7 +196,7 @@ function* diskWarnings(status: ClusterStatus, facts: ServerFacts, views: Views):
   const { freeBytes, reserveBytes } = facts.space;
   const free = `The disk of ${name} has ${size(freeBytes)} free.`;
   const { reclaim } = facts;
-  const spaceAdvice = roomAdvice(views, { mayReclaim: mayReclaim(reclaim) });
+  const spaceAdvice = diskSpaceAdvice(views, { mayReclaim: mayReclaim(reclaim) });
   const held = heldText(facts.readings);
   if (freeBytes < reserveBytes) {
     const missing = size(reserveBytes - freeBytes, Math.ceil);
@@ -313,7 +313,7 @@ function reclaimText(outlook: ReclaimOutlook | undefined): string {
   return `The server cannot reclaim ${deleted}, because ${reasons[obstacle]}.`;
 }
 
-function* levelWarnings(status: ClusterStatus, { config, levelRefusal: levelRejection }: ServerFacts): Warnings {
+function* levelWarnings(status: ClusterStatus, { config, levelRejection }: ServerFacts): Warnings {
   const { answeredBy: name, leader, featureLevel = 0 } = status;
   if (featureLevel > config.featureLevelMax) {
     yield warning(
@@ -352,7 +352,7 @@ function* tieringWarnings({ answeredBy: name, storage }: ClusterStatus, views: V
   }
 }
 
-function* progressWarnings(status: ClusterStatus, { readings, ofLeader: leaderStatus }: ServerFacts): Warnings {
+function* progressWarnings(status: ClusterStatus, { readings, leaderStatus }: ServerFacts): Warnings {
   const { answeredBy: name, leader, commitIndex, lastIndex, members } = status;
   const stalledMs = readings.sum("commit_stalled_seconds") * 1_000;
   if (leader === name && stalledMs >= limits.commitStalledMs && lastIndex > commitIndex) {
@@ -378,7 +378,7 @@ function* progressWarnings(status: ClusterStatus, { readings, ofLeader: leaderSt
 }
 
 function* speedWarnings(name: string, leads: boolean, { readings, followers }: ServerFacts): Warnings {
-  const { appends, slowAppends, refusedAppends: rejectedAppends } = readings.recent();
+  const { appends, slowAppends, rejectedAppends } = readings.recent();
   if (rejectedAppends > 0) {
     yield warning(
       "appends-refused",
@@ -386,7 +386,7 @@ function* speedWarnings(name: string, leads: boolean, { readings, followers }: S
       "Check the free space of all servers, or append more slowly. No acknowledged record is lost.",
     );
   }
-  const causes = [...ofSlowness(name, speedOf(readings), "")];
+  const causes = [...slownessWarnings(name, speedOf(readings), "")];
   yield* causes;
   if (causes.length === 0 && isOften(slowAppends, appends)) {
     yield warning(
@@ -396,11 +396,11 @@ function* speedWarnings(name: string, leads: boolean, { readings, followers }: S
     );
   }
   if (leads)
-    for (const [other, speed] of followers ?? []) yield* ofSlowness(other, speed, "member-");
+    for (const [other, speed] of followers ?? []) yield* slownessWarnings(other, speed, "member-");
 }
 
 /** These messages must not change: a follower of any release compares them with its own (`repeats`). */
-export function* ofSlowness(name: string, speed: Speed, prefix: string): Warnings {
+export function* slownessWarnings(name: string, speed: Speed, prefix: string): Warnings {
   const { fsyncs, slowFsyncs, blocks, blockedMs, writeWaitMs } = speed;
   const texts: Record<Slowness, [message: string, advice: string]> = {
     "disk-hangs": [

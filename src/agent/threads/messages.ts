@@ -9,7 +9,7 @@ export interface Request {
   readonly input?: unknown;
 }
 
-export interface Answer {
+export interface JobResponse {
   readonly id: number;
   readonly output?: unknown;
   readonly failure?: Failure;

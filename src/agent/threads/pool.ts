@@ -17,7 +17,7 @@ import { memoryPlan } from "#memory";
 import { acquireThread, grantLeases, startThread } from "#threads";
 import * as limits from "../limits.ts";
 import { errorOf } from "./messages.ts";
-import type { Answer, Request } from "./messages.ts";
+import type { JobResponse, Request } from "./messages.ts";
 import { threadProgram } from "./program.ts";
 
 export interface ThreadPoolOptions {
@@ -101,7 +101,7 @@ class Thread implements JobRunner {
   readonly #onEnd: (error: unknown) => void;
   /** Undefined if the thread could not start. */
   readonly #worker: Promise<Worker | undefined>;
-  readonly #callers = new Map<number, (response: Answer | undefined) => void>();
+  readonly #callers = new Map<number, (response: JobResponse | undefined) => void>();
   /** The ids of the sessions that have sent a job, and have not ended. */
   readonly #sessions = new Map<JobSession, number>();
   #lastId = 0;
@@ -136,7 +136,7 @@ class Thread implements JobRunner {
       void this.end(new Error(`the thread has exited with code ${code}`));
     });
     await once(worker, "message", { signal: exit.signal });
-    return worker.on("message", (response: Answer) => this.#callers.get(response.id)?.(response));
+    return worker.on("message", (response: JobResponse) => this.#callers.get(response.id)?.(response));
   }
 
   async run<Input, Output>(
@@ -187,7 +187,7 @@ class Thread implements JobRunner {
     worker.postMessage({ id, sessionId, name, input } satisfies Request, transfer);
     worker.ref();
     const release = onAbort(signal, () => worker.postMessage({ id } satisfies Request));
-    const response = await new Promise<Answer | undefined>((done) => this.#callers.set(id, done));
+    const response = await new Promise<JobResponse | undefined>((done) => this.#callers.set(id, done));
     release();
     this.#callers.delete(id);
     if (response === undefined) throw threadEnded(name);

@@ -3,7 +3,7 @@ import { assert, JobSession } from "#base";
 import type { Job } from "#base";
 import { delegateScheduling, requestLeases } from "#threads";
 import { failureOf } from "./messages.ts";
-import type { Answer, Request } from "./messages.ts";
+import type { JobResponse, Request } from "./messages.ts";
 
 /** Runs the jobs that the pool sends to this thread. The first message says that the thread is ready. */
 export function serve(jobs: readonly Job<never, unknown>[]): void {
@@ -28,9 +28,9 @@ export function serve(jobs: readonly Job<never, unknown>[]): void {
       assert(job !== undefined, `the job ${name} is not in the list of jobs`);
       const session = sessionId === undefined ? undefined : sessionOf(sessionId);
       const output = await job.run(input as never, abort.signal, session);
-      port.postMessage({ id, output } satisfies Answer, [...addBuffers(output, new Set())]);
+      port.postMessage({ id, output } satisfies JobResponse, [...addBuffers(output, new Set())]);
     } catch (caught) {
-      port.postMessage({ id, failure: failureOf(caught) } satisfies Answer);
+      port.postMessage({ id, failure: failureOf(caught) } satisfies JobResponse);
     } finally {
       running.delete(id);
     }

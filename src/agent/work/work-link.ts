@@ -54,7 +54,7 @@ export class WorkSender {
   readonly #calls: Pick<PeerCalls, "call">;
   readonly #observer: Observer;
   readonly #requests = new Semaphore(limits.forwardedWorkCallsMax);
-  readonly #chunkSlots = new Semaphore(limits.forwardedWorkPiecesMax);
+  readonly #chunkSlots = new Semaphore(limits.forwardedWorkChunksMax);
 
   constructor(calls: Pick<PeerCalls, "call">, observer: Observer) {
     this.#observer = observer;
@@ -121,7 +121,7 @@ export class WorkSender {
       const ticket = reply.readUInt32LE(1);
       const length = reply.readUInt32LE(5);
       const chunks: Buffer[] = [];
-      for (let at = 0; at < length; at += limits.forwardedWorkPieceBytes) {
+      for (let at = 0; at < length; at += limits.forwardedWorkChunkBytes) {
         const asked = Buffer.alloc(8);
         asked.writeUInt32LE(ticket, 0);
         asked.writeUInt32LE(at, 4);
@@ -230,7 +230,7 @@ export class WorkReceiver {
     if (bytes === undefined) {
       throw new ProglogError("UNAVAILABLE", "the leader no longer has the response: retry the call");
     }
-    const end = start + limits.forwardedWorkPieceBytes;
+    const end = start + limits.forwardedWorkChunkBytes;
     if (end >= bytes.length) this.#drop(from, ticket);
     return bytes.subarray(start, end);
   }

@@ -53,7 +53,7 @@ function setUp({ isLeaderOld = false, hasUsersTopic = false } = {}) {
       replica: {
         decides,
         leader: { name: "a", replicaId: 1 },
-        levels: { refusal: () => undefined },
+        levels: { rejection: () => undefined },
         onChange: () => () => undefined,
       },
       topics: {
@@ -74,7 +74,7 @@ function setUp({ isLeaderOld = false, hasUsersTopic = false } = {}) {
           const handler = isLeaderOld ? undefined : handlers.get(method);
           if (handler === undefined) throw new ProglogError("UNKNOWN_METHOD", "no such method");
           const reply = await handler(payload, { clusterId: "c", replicaId: 2 } as PeerIdentity);
-          assert.ok(reply.length <= limits.forwardedWorkPieceBytes);
+          assert.ok(reply.length <= limits.forwardedWorkChunkBytes);
           return reply;
         },
       },
@@ -148,7 +148,7 @@ test("few calls are at the leader at a time, and a long answer arrives in pieces
   const { follower, leader, after } = setUp();
   let answer = (): void => undefined;
   leader.held = new Promise((resolve) => (answer = resolve));
-  const value = Buffer.alloc(2.5 * limits.forwardedWorkPieceBytes, "abc");
+  const value = Buffer.alloc(2.5 * limits.forwardedWorkChunkBytes, "abc");
   leader.values.push(value);
   const calls = Array.from({ length: 100 }, () => follower.work({ ...POLL, waitMs: 0 }, ALICE));
   await after(0);

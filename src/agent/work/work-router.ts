@@ -31,7 +31,7 @@ import type { WorkLeader } from "./work-link.ts";
 export interface WorkRouterDeps {
   readonly replica: Pick<Replica, "decides" | "leader" | "onChange"> & {
     readonly appends: Pick<Replica["appends"], "notLeader">;
-    readonly levels: Pick<Replica["levels"], "refusal">;
+    readonly levels: Pick<Replica["levels"], "rejection">;
   };
   readonly topics: Pick<Topics, "named" | "partition">;
   readonly calls: Pick<PeerCalls, "call" | "handle">;
@@ -158,7 +158,7 @@ export class WorkRouter implements WorkControl {
   #local(level: number = CONSUMERS_LEVEL): WorkControl {
     const { replica, topics, consumers } = this.#deps;
     if (!replica.decides) throw replica.appends.notLeader();
-    const rejection = replica.levels.refusal(level);
+    const rejection = replica.levels.rejection(level);
     if (rejection !== undefined) throw rejection;
     if (!isInternalName(CONSUMERS_TOPIC, topics)) throw nameTaken();
     return consumers;

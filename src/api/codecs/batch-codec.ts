@@ -1,6 +1,6 @@
 /** Codecs of ProduceBatches and ConsumeBatches. The batches are not decoded. */
 import { ElementBudget, invalid, type ProglogError } from "#base";
-import type { AppendAnswer, ElementLimit } from "#base";
+import type { AppendResponse, ElementLimit } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import {
   lengthDelimitedSize,
@@ -129,13 +129,13 @@ export function acceptingSeveral(response: Buffer): Buffer {
 }
 
 /** A message that the server sends on a ProduceBatches stream. */
-export interface BatchAnswers {
-  readonly answers: readonly CountedAnswer[];
+export interface BatchResponses {
+  readonly responses: readonly CountedResponse[];
   readonly acceptsSeveral: boolean;
 }
 
-export function decodeBatchAnswers(bytes: Uint8Array): BatchAnswers {
-  const responses: CountedAnswer[] = [];
+export function decodeBatchResponses(bytes: Uint8Array): BatchResponses {
+  const responses: CountedResponse[] = [];
   let acceptsSeveral = false;
   const reader = new ProtoReader(bytes);
   while (reader.next()) {
@@ -144,7 +144,7 @@ export function decodeBatchAnswers(bytes: Uint8Array): BatchAnswers {
     else reader.skip();
   }
   if (responses.length === 0) responses.push(decodeProduceBatchResponse(bytes));
-  return { answers: responses, acceptsSeveral };
+  return { responses, acceptsSeveral };
 }
 
 /** The requests in a ProduceAllRequest; batches are views. Throws `INVALID_ARGUMENT`. */
@@ -156,11 +156,11 @@ export function encodeProduceAllRequest(requests: readonly ProduceBatchRequest[]
   return repeated(requests.map(encodeProduceBatchRequest));
 }
 
-export function encodeProduceAllResponse(responses: readonly BatchAnswer[]): Buffer {
+export function encodeProduceAllResponse(responses: readonly BatchResponse[]): Buffer {
   return repeated(responses.map((response) => encodeProduceBatchResponse(response)));
 }
 
-export function decodeProduceAllResponse(bytes: Uint8Array): BatchAnswer[] {
+export function decodeProduceAllResponse(bytes: Uint8Array): BatchResponse[] {
   return decodeRepeated(bytes, decodeProduceBatchResponse);
 }
 
@@ -186,15 +186,15 @@ function repeated(messages: readonly Uint8Array[], field = 1): Buffer {
 }
 
 /** The result of appending a batch. It has no timestamp, because each record in a batch has its own. */
-export type BatchAnswer = Omit<AppendAnswer, "timestampMs">;
+export type BatchResponse = Omit<AppendResponse, "timestampMs">;
 
-export interface CountedAnswer extends BatchAnswer {
+export interface CountedResponse extends BatchResponse {
   /** The topic's number of partitions, if the server reported it. */
   readonly partitionCount?: number;
 }
 
 export function encodeProduceBatchResponse(
-  response: BatchAnswer,
+  response: BatchResponse,
   partitionCount: number = 0,
 ): Buffer {
   const { baseOffset, recordCount, term, duplicate, topicEpoch = 0 } = response;
@@ -215,7 +215,7 @@ export function encodeProduceBatchResponse(
   return writer.finish();
 }
 
-export function decodeProduceBatchResponse(bytes: Uint8Array): CountedAnswer {
+export function decodeProduceBatchResponse(bytes: Uint8Array): CountedResponse {
   let partitionCount = 0;
   let baseOffset = 0;
   let recordCount = 0;

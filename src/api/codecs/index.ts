@@ -26,7 +26,7 @@ export { decodeBase64, encodeBase64 } from "./base64.ts";
 export * from "./backup-codec.ts";
 export * from "./batch-codec.ts";
 export { defaultRetentionOf } from "./default-retention.ts";
-export { recordToJsonPieces } from "./record-json-pieces.ts";
+export { recordToJsonChunks } from "./record-json-chunks.ts";
 export * from "./log-info-codec.ts";
 export * from "./consume-codec.ts";
 export * from "./error-details.ts";

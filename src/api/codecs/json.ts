@@ -211,7 +211,7 @@ export function fieldOf(object: JsonObject, name: string): unknown {
 }
 
 /** Rejects unknown fields, because they are probably misspelled and their values would be lost silently. */
-export function refuseUnknownFields(
+export function rejectUnknownFields(
   object: JsonObject,
   known: ReadonlySet<string>,
   name: string,

@@ -18,7 +18,7 @@ export const jsonWarningsMax = 10;
 export const errorHeaderCharsMax = 1_536;
 
 /** The chunk size in which an oversized record is converted to JSON. */
-export const jsonPieceBytes: number = 64 * KiB;
+export const jsonChunkBytes: number = 64 * KiB;
 
 /** The timeout of an erasure, which can read a whole topic and the archive. Other `slow` methods use it too. */
 export const erasureTimeoutMs: number = 60 * 60_000;

@@ -1,6 +1,6 @@
 /** Codecs of Produce and ProduceStream: one append per message. */
 import { BatchBuilder, ElementBudget, invalid, ProglogError, tooManyHeaders } from "#base";
-import type { AppendAnswer, ElementLimit, ProducerStamp, RecordInput } from "#base";
+import type { AppendResponse, ElementLimit, ProducerStamp, RecordInput } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import {
@@ -170,13 +170,13 @@ function measureStamp(stamp: ProducerStamp): number {
   );
 }
 
-export function encodeProduceResponse(response: AppendAnswer): Buffer {
+export function encodeProduceResponse(response: AppendResponse): Buffer {
   const writer = new ProtoWriter(produceResponseSize(response));
   writeProduceResponse(writer, response);
   return writer.finish();
 }
 
-export function produceResponseSize(response: AppendAnswer): number {
+export function produceResponseSize(response: AppendResponse): number {
   const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0 } = response;
   return (
     varintFieldSize(1, baseOffset) +
@@ -188,7 +188,7 @@ export function produceResponseSize(response: AppendAnswer): number {
   );
 }
 
-export function writeProduceResponse(writer: ProtoWriter, response: AppendAnswer): void {
+export function writeProduceResponse(writer: ProtoWriter, response: AppendResponse): void {
   const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0 } = response;
   writer.varintField(1, baseOffset);
   writer.varintField(10, term);
@@ -198,11 +198,11 @@ export function writeProduceResponse(writer: ProtoWriter, response: AppendAnswer
   writer.varintField(TOPIC_EPOCH_FIELD, topicEpoch);
 }
 
-export function decodeProduceResponse(bytes: Uint8Array): AppendAnswer {
+export function decodeProduceResponse(bytes: Uint8Array): AppendResponse {
   return readProduceResponse(new ProtoReader(bytes));
 }
 
-export function readProduceResponse(reader: ProtoReader): AppendAnswer {
+export function readProduceResponse(reader: ProtoReader): AppendResponse {
   let baseOffset = 0;
   let term = 0;
   let timestampMs = 0;

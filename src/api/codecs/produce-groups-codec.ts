@@ -1,7 +1,7 @@
 /** Codecs of ProduceGroups: several Produce requests in one message, and their results. */
 import { Metadata } from "@grpc/grpc-js";
 import { ElementBudget, invalid } from "#base";
-import type { AppendAnswer, AppendOutcome, ElementLimit, ProglogError } from "#base";
+import type { AppendResponse, AppendOutcome, ElementLimit, ProglogError } from "#base";
 import { fromServiceError, NOT_APPENDED_HEADER, STATUS_DETAILS_HEADER } from "./error-details.ts";
 import type { ServiceStatus } from "./error-details.ts";
 import * as limits from "./limits.ts";
@@ -39,7 +39,7 @@ export function decodeProduceGroup(bytes: Uint8Array): Group<Uint8Array> {
 }
 
 /** The result of a request: its response, or the status of its error. */
-export type ProduceResult = AppendAnswer | ServiceStatus;
+export type ProduceResult = AppendResponse | ServiceStatus;
 
 export function encodeProduceGroupResult({ id, parts }: Group<ProduceResult>): Buffer {
   let size = varintFieldSize(1, id);

@@ -21,7 +21,7 @@ import {
   isList,
   parseJson,
   quote,
-  refuseUnknownFields,
+  rejectUnknownFields,
 } from "./json.ts";
 import type { JsonObject } from "./json.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -68,7 +68,7 @@ export function readRecordLine(
   if (fieldOf(object, "erased") !== true || object["value"] !== null) {
     return readRecord(object, path, headersMax);
   }
-  refuseUnknownFields(object, ERASED_FIELDS, path);
+  rejectUnknownFields(object, ERASED_FIELDS, path);
   return { value: null, timestampMs: readTimestamp(object, path), isErased: true };
 }
 
@@ -95,7 +95,7 @@ export function startOfRecord(bytes: Buffer, at: number): number {
 /** Reads a record. Unknown fields are rejected. Throws `INVALID_ARGUMENT`. */
 export function readRecord(value: unknown, path: string, headersMax?: number): RecordInput {
   const object = asObject(value, path);
-  refuseUnknownFields(object, RECORD, path);
+  rejectUnknownFields(object, RECORD, path);
   return readRecordFields(object, path, headersMax);
 }
 
@@ -183,7 +183,7 @@ function readHeaders(value: unknown, path: string, headersMax: number): RecordHe
     const entry: unknown = value.at(index);
     const name = `${path}: headers[${index}]`;
     const header = asObject(entry, name);
-    refuseUnknownFields(header, HEADER_FIELDS, name);
+    rejectUnknownFields(header, HEADER_FIELDS, name);
     const key = readHeaderKey(header, name);
     const bytes = readBytes(header, "value", name);
     if (bytes === undefined) throw invalid(`${name} has neither "value" nor "value_base64"`);

@@ -49,7 +49,7 @@ export interface Method<Name extends ControlMethodName> {
    * Applications call the method for individual records, so it is not logged. The value says how large its response can
    * be.
    */
-  readonly ofPrograms?: "small" | "large";
+  readonly applicationCall?: "small" | "large";
   /** The call blocks for up to the request's `waitMs`, so no other operation may wait for the call. */
   readonly longPoll?: true;
   /**
@@ -86,13 +86,13 @@ const READS_PENDING = {
   ...PENDING_METHOD,
   permission: "consume",
   changes: false,
-  ofPrograms: "large",
+  applicationCall: "large",
 } as const;
 const CHANGES_PENDING = {
   ...PENDING_METHOD,
   permission: "produce",
   changes: true,
-  ofPrograms: "small",
+  applicationCall: "small",
   anyOrigin: true,
 } as const;
 const READS_JOBS = {
@@ -100,7 +100,7 @@ const READS_JOBS = {
   permission: "consume",
   changes: false,
   yieldsToTransfer: true,
-  ofPrograms: "small",
+  applicationCall: "small",
   errors: [404, 429],
 } as const;
 const SERVER_METHOD = { scope: "server", changes: false } as const;

@@ -17,23 +17,23 @@ export type GroupKind = "kafka" | "consumer";
 
 export type GroupLaneState = "running" | "postponed" | "failing";
 
-/** Which records wait for each other: those of one key, those of one partition, or none. */
+/** Which records are handled in order: those of one key, those of one partition, or none. */
 export type GroupOrder = "key" | "partition" | "none";
 
 export type JobState = "waiting" | "active" | "retrying" | "finished" | "dead" | "unknown";
 
-/** What happened to the record at `offset`. The records of the lease below it are done. */
+/** What happened to the record at `offset`. All earlier records of the lease count as done. */
 export type WorkOutcome = "done" | "fail" | "reject" | "release" | "extend";
 
-/** Which records wait for each other: those of one key, those of one partition, or none. */
+/** Which records are handled in order: those of one key, those of one partition, or none. */
 export type ConsumerOrder = "key" | "partition" | "none";
 
 export type GetStatusRequest = object;
 
 export interface RetentionSettings {
-  /** The approximate maximum size of the topic; 0: unlimited. */
+  /** The approximate maximum size of the topic, or 0 for no limit. */
   readonly retentionBytes: number;
-  /** The maximum age of records; 0: unlimited. */
+  /** The maximum age of records, or 0 for no limit. */
   readonly retentionMs: number;
 }
 
@@ -67,21 +67,21 @@ export interface ClusterMember {
   readonly silentMs: number | undefined;
   /** Absent if the member has not connected to the responding server since that server started. */
   readonly release?: ServerRelease;
-  /** Only in a status. Absent if the member has not reported it, as with release 0.6.0 and earlier. */
+  /** Set only in status responses. Absent if the member has not reported it, as with release 0.6.0 and earlier. */
   readonly memory?: MemoryStatus;
 }
 
 /** The continuous archive, as the responding server sees it. */
 export interface ArchiveStatus {
-  /** Without credentials. */
+  /** The archive's location, without credentials. */
   readonly location: string;
   /** `standby`: the server is not the leader. `stopped`: only an operator can resolve `problem`. */
   readonly state: ArchiveState;
-  /** The last index that is known to be in the archive; 0: none. */
+  /** The last index that is known to be in the archive, or 0 if there is none. */
   readonly archivedIndex: number;
   /** The age of the oldest committed entry that is not archived. Only the leader knows it. */
   readonly lagMs: number | null;
-  /** The last failure, unless a success has followed it. */
+  /** The last failure. A later success clears it. */
   readonly problem: string | null;
 }
 
@@ -102,7 +102,7 @@ export interface Tiering {
   readonly limitBytes: number;
   /** The size of the log on the local disk. */
   readonly localBytes: number;
-  /** The segments whose records are only in the archive. */
+  /** The size of the segments whose records are only in the archive. */
   readonly coldBytes: number;
   /** The number of cold segments in which a download found missing or corrupt records. */
   readonly lostSegments: number;
@@ -116,15 +116,15 @@ export interface Tiering {
   readonly fetchMs: number;
 }
 
-/** All topics together, `default` included, on the responding server. */
+/** Totals for all topics, including `default`, on the responding server. */
 export interface Storage {
   readonly topics: number;
   readonly partitions: number;
-  /** The size of its segments. */
+  /** The total size of the server's segments. */
   readonly sizeBytes: number;
   /** The server's `retention-total-bytes` setting, or 0 for no limit. */
   readonly retentionTotalBytes: number;
-  /** Only with the setting `local-bytes`, or while segments are cold. */
+  /** Present only if `local-bytes` is set, or while cold segments exist. */
   readonly tiering?: Tiering;
 }
 
@@ -147,7 +147,7 @@ export interface ClusterStatus {
   readonly members: readonly ClusterMember[];
   /** Absent if the responding server has no continuous archive. */
   readonly archive?: ArchiveStatus;
-  /** What needs attention on the responding server and, if it is the leader, in the cluster. */
+  /** Problems that need attention on the responding server and, if it is the leader, in the cluster. */
   readonly warnings?: readonly StatusWarning[];
   /** Absent if the responding server runs release 0.2.0 or earlier. */
   readonly storage?: Storage;
@@ -170,7 +170,7 @@ export interface MemberStatus {
   readonly behindEntries: number | null;
   /** The time since the leader last heard from this member, if the leader responded. */
   readonly silentMs: number | null;
-  /** Absent if neither this server nor the leader knows it. */
+  /** The member's release. Absent if neither this server nor the leader knows it. */
   readonly release?: ServerRelease;
 }
 
@@ -242,7 +242,7 @@ export interface ServerStatus {
 }
 
 export interface GetPermissionsRequest {
-  /** At most 50. They need not exist. */
+  /** At most 50 topic names. They need not exist. */
   readonly topics?: readonly string[] | undefined;
 }
 
@@ -255,7 +255,7 @@ export interface TopicPermissions {
   readonly consume: boolean;
   /** Whether the caller may change, truncate and delete the topic. */
   readonly administer: boolean;
-  /** Whether it may reset, redrive and delete groups of this topic. */
+  /** Whether the caller may reset, redrive and delete groups of this topic. */
   readonly changeGroups: boolean;
 }
 
@@ -263,32 +263,32 @@ export interface TopicPermissions {
 export interface ClientPermissions {
   /** The authenticated client's name. Empty without authentication. */
   readonly subject: string;
-  /** Whether it may read the status. */
+  /** Whether the caller may read the status. */
   readonly monitor: boolean;
   /** Whether the caller may create a topic under at least one name. */
   readonly createTopics: boolean;
-  /** For each topic that the request names, in that order. */
+  /** The permissions for each requested topic, in request order. */
   readonly topics: readonly TopicPermissions[];
 }
 
 export interface CallSchemaRegistryRequest {
   /** GET, POST, PUT or DELETE. */
   readonly method?: string | undefined;
-  /** With its query, such as `/subjects?deleted=true`. */
+  /** The path and query string, such as `/subjects?deleted=true`. */
   readonly path?: string | undefined;
-  /** JSON, or empty. */
+  /** The JSON request body. Can be empty. */
   readonly body?: string | undefined;
 }
 
 export interface CallSchemaRegistryResponse {
-  /** The status of HTTP. Errors that the REST API does not define are those of the call. */
+  /** The HTTP status code. An error that the REST API does not define fails the call itself instead. */
   readonly status: number;
-  /** JSON, but the text of a schema if the path ends with `/schema`. */
+  /** The JSON response body, or the schema's text if the path ends with `/schema`. */
   readonly body: string;
 }
 
 export interface TransferLeadershipRequest {
-  /** The new leader. Empty: any voter that has caught up. */
+  /** The new leader. Default: any voter that has caught up. */
   readonly to?: string | undefined;
 }
 
@@ -315,15 +315,15 @@ export interface RemoveMemberRequest {
 export type RemoveMemberResponse = object;
 
 export interface GetTopicTotalsRequest {
-  /** Only topics whose names begin with this. */
+  /** Only topics whose names begin with this prefix. */
   readonly prefix?: string | undefined;
   /** Only topics whose names come after this one, to continue a list. */
   readonly after?: string | undefined;
-  /** 0: as many as the server allows. */
+  /** The maximum number of results. 0 means the server's maximum. */
   readonly limit?: number | undefined;
-  /** Only topics whose names contain this, in upper or lower case. */
+  /** Only topics whose names contain this text, ignoring case. */
   readonly contains?: string | undefined;
-  /** What all topics are sorted by. Default: the name, which also orders equal numbers. */
+  /** The sort field of the whole list. Default: the name, which also breaks ties. */
   readonly sort?: TopicSort | undefined;
   /** Sort in descending order. */
   readonly descending?: boolean | undefined;
@@ -339,9 +339,9 @@ export interface TopicTotals {
   readonly id: string;
   /** The settings that were set on the topic, by their Kafka names, such as `retention.ms`. */
   readonly settings: Readonly<Record<string, string>>;
-  /** Present if `cleanup.policy` has `compact`. `disabled`: no records are removed by key until the topic gets `compaction.enabled=true`. That value is reported here, and not in `settings`. */
+  /** Present if `cleanup.policy` includes `compact`. If it is `disabled`, no records are removed by key until you set `compaction.enabled=true`. That setting is reported here, and not in `settings`. */
   readonly compaction?: CompactionState;
-  /** The server stores its own state there, and clients cannot change it. */
+  /** Whether the server stores its own state in this topic. Clients cannot change an internal topic. */
   readonly isInternal: boolean;
   /** The number of partitions. */
   readonly partitions: number;
@@ -349,7 +349,7 @@ export interface TopicTotals {
   readonly records: number;
   /** The number of offsets ever assigned. Subtract two samples to compute the append rate. */
   readonly appendedRecords: number;
-  /** The approximate size of its records. The log does not count it for `default`. */
+  /** The approximate size of the topic's records. It is not tracked for `default`. */
   readonly sizeBytes: number | null;
 }
 
@@ -365,9 +365,9 @@ export interface TopicTotalsPage {
 export interface CreateTopicRequest {
   /** Required. The topic name. */
   readonly name: string;
-  /** 0 means 1. */
+  /** The number of partitions. 0 means 1. */
   readonly partitions?: number | undefined;
-  /** With the names of Kafka's settings, such as retention.ms. */
+  /** Topic settings by their Kafka names, such as retention.ms. */
   readonly settings?: Readonly<Record<string, string>> | undefined;
 }
 
@@ -376,9 +376,9 @@ export type CreateTopicResponse = object;
 export interface SetTopicRequest {
   /** Required. The topic name. */
   readonly name: string;
-  /** The new number of partitions; 0 keeps it. It cannot decrease. */
+  /** The new number of partitions; 0 leaves it unchanged. It cannot decrease. */
   readonly partitions?: number | undefined;
-  /** An empty value removes a setting. Others keep their values. */
+  /** An empty value removes a setting. Omitted settings keep their values. */
   readonly settings?: Readonly<Record<string, string>> | undefined;
 }
 
@@ -387,9 +387,9 @@ export type SetTopicResponse = object;
 export interface DeleteTopicRequest {
   /** Required. The topic name. */
   readonly name: string;
-  /** If not 0, the call fails unless the topic has this epoch, so a later topic with the name stays. 0.2.0 ignores it. */
+  /** If not 0, the call fails unless the topic has this epoch, which protects a topic that was recreated under the same name. Release 0.2.0 ignores this field. */
   readonly topicEpoch?: number | undefined;
-  /** Fail if the server stores its own state in the topic, unless that state is damaged. 0.4.0 ignores it. */
+  /** Fail if the server stores its own state in the topic, unless that state is damaged. Release 0.4.0 ignores this field. */
   readonly spareInternal?: boolean | undefined;
 }
 
@@ -434,61 +434,61 @@ export interface DeleteBeforeResponse {
 export interface EraseRecordsRequest {
   /** Required. The first offset. */
   readonly from: number;
-  /** The offset after the last one; 0: only one record. */
+  /** The exclusive end offset. 0 erases only the record at `from`. */
   readonly to?: number | undefined;
   readonly partition?: number | undefined;
 }
 
 export interface EraseRecordsResponse {
-  /** The tombstones that were appended, so that no former value of a key in a compacted topic is current again. They have the keys of erased records. Servers up to version 0.3.0 append none. */
+  /** The number of tombstones that were appended to keep a key in a compacted topic from reverting to its previous value. They have the keys of erased records. Servers up to version 0.3.0 append none. */
   readonly tombstones?: number;
-  /** The topic is not compacted, and a record had a key. A table of the topic shows the key's former value, if there is one. */
+  /** True if the topic is not compacted and an erased record had a key. A table of the topic then shows the key's previous value, if there is one. */
   readonly mayRevive?: boolean;
-  /** The records are erased, but these sentences name a tombstone that is missing, or errors of consumers that may still quote them. */
+  /** Describes any problems that remain after the records were erased: a missing tombstone, or consumer errors that may still quote the records. */
   readonly incomplete?: readonly string[];
 }
 
 export interface EraseKeyRequest {
-  /** Required. The empty key is a key too; records without a key are never erased. */
+  /** Required. The key to erase. The empty key is valid; records without a key are never erased. */
   readonly key: Uint8Array | string;
 }
 
 /** The counts exclude previously erased records. */
 export interface ErasedKey {
-  /** The erased records of the topic, with tombstones, delayed records, and those of open and aborted transactions. */
+  /** The number of records erased in the topic, including tombstones, delayed records, and records in open and aborted transactions. */
   readonly records: number;
   /** The number of dead letters that were erased. */
   readonly deadLetters: number;
-  /** Erased records and dead letters that were deleted or compacted away before, and still stored. */
+  /** The number of erased records and dead letters that had already been deleted or compacted away, but were still stored. */
   readonly removedRecords: number;
-  /** Empty if the erasure is complete. Otherwise, the places that may still have records of the key, as sentences. Remove the cause, and repeat the call. */
+  /** Empty if the erasure is complete. Otherwise, describes each place that may still hold records with the key. Remove the cause, and repeat the call. */
   readonly incomplete: readonly string[];
 }
 
 export interface GiveUpRecordsRequest {
-  /** The call fails if more records than this are lost. 0 changes nothing, and only names them. */
+  /** The call fails if more records than this are lost. 0 is a dry run, which only lists the lost records. */
   readonly recordsMax?: number | undefined;
-  /** Required if the answer has `archive_is_absent`. */
-  readonly archiveIsGone: boolean;
+  /** Must be true if the response has `archive_is_absent`. */
+  readonly archiveIsGone?: boolean | undefined;
 }
 
 export interface LostRecords {
   readonly topic: string;
   readonly partition: number;
   readonly from: number;
-  /** The first offset after them. */
+  /** The exclusive end offset. */
   readonly to: number;
 }
 
 export interface GiveUpRecordsResponse {
-  /** At most 10,000, by topic, partition and offset. */
+  /** At most 10,000 ranges, sorted by topic, partition and offset. */
   readonly ranges: readonly LostRecords[];
-  /** The number of all lost offsets. */
+  /** The total number of lost offsets. */
   readonly records: number;
   readonly givenUp: boolean;
-  /** The leader's location has no archive, or another one. With a wrong setting, the records are not lost. */
+  /** The leader's archive location holds no archive, or a different one. If the location is merely misconfigured, the records are not lost. */
   readonly archiveIsAbsent: boolean;
-  /** Voters that do not answer. Their disks may have some of the records. */
+  /** Voters that do not respond. Their disks may have some of the records. */
   readonly silentServers: readonly string[];
 }
 
@@ -497,7 +497,7 @@ export type ListDelayedRequest = object;
 export interface DelayedRecord {
   /** The id of the pending record or schedule. */
   readonly id: string;
-  /** When it is due, in milliseconds since 1970. */
+  /** When the record is due, in milliseconds since 1970. */
   readonly atMs: number;
   /** The first 256 bytes of the key, read as UTF-8. */
   readonly key: string | null;
@@ -509,40 +509,40 @@ export interface DelayedRecord {
   readonly cron: string;
   /** The IANA time zone in which `cron` is evaluated. */
   readonly timeZone: string;
-  /** Why the leader could not append it on time. Usually empty; otherwise the leader retries at `at_ms`. */
+  /** Why the leader could not append the record on time. Usually empty; otherwise the leader retries at `at_ms`. */
   readonly problem: string;
-  /** "skip" for a schedule that leaves out occurrences while the previous one is unfinished. */
+  /** "skip" for a schedule that skips occurrences while the previous one is unfinished. */
   readonly overlap?: string;
 }
 
 export interface DelayedRecords {
-  /** The pending records and schedules. */
+  /** The number of pending records and schedules. */
   readonly count: number;
-  /** `count` is an estimate, because the leader does not have all of them in memory. */
+  /** `count` is an estimate, because the leader does not have all pending records in memory. */
   readonly approximate: boolean;
-  /** The earliest first. */
+  /** The pending records, earliest first. */
   readonly records: readonly DelayedRecord[];
 }
 
 export interface ListPendingRequest {
   /** The `next` of the previous page. */
   readonly after?: string | undefined;
-  /** Default: 100. At most 500 are returned. */
+  /** The page size. Default: 100. At most 500 records are returned. */
   readonly limit?: number | undefined;
-  /** Only the schedules. */
+  /** List only schedules. */
   readonly schedules?: boolean | undefined;
 }
 
 export interface PendingPage {
-  /** All pending records and schedules of the topic. */
+  /** The total number of pending records and schedules in the topic. */
   readonly count: number;
   /** The number of schedules in the topic. */
   readonly scheduleCount: number;
-  /** The counts may be estimates, because the leader does not have all of them in memory. */
+  /** The counts may be estimates, because the leader does not have all pending records in memory. */
   readonly approximate: boolean;
-  /** The earliest first. */
+  /** The pending records, earliest first. */
   readonly records: readonly DelayedRecord[];
-  /** Empty on the last page. */
+  /** The cursor to pass as `after` for the next page. Empty on the last page. */
   readonly next: string;
 }
 
@@ -561,7 +561,7 @@ export interface PendingHeader {
 export interface PendingMessage {
   /** The id of the pending record or schedule. */
   readonly id: string;
-  /** When it is due, in milliseconds since 1970. */
+  /** When the record is due, in milliseconds since 1970. */
   readonly atMs: number;
   /** The record key, if it has one. */
   readonly key: Uint8Array | null;
@@ -569,9 +569,9 @@ export interface PendingMessage {
   readonly value: Uint8Array | null;
   /** The record headers, in order. */
   readonly headers: readonly PendingHeader[];
-  /** 0 if it gets the time of its release. */
+  /** The record's timestamp, or 0 if it will be timestamped on release. */
   readonly timestampMs: number;
-  /** It has no value if the key chooses the partition. */
+  /** The target partition. Not set if the key determines the partition. */
   readonly partition: number | null;
   /** The cron expression. Empty unless it is a schedule. */
   readonly cron: string;
@@ -584,22 +584,22 @@ export interface PendingMessage {
 }
 
 export interface GetPendingResponse {
-  /** It has no value unless the record is pending. */
+  /** The pending record. Not set if no pending record has this id. */
   readonly record: PendingMessage | null;
 }
 
-/** It needs either `delay_ms` or `at_ms`. */
+/** Set either `delay_ms` or `at_ms`. */
 export interface RescheduleRequest {
   /** Required. The id of the pending record or schedule. */
   readonly id: string;
-  /** From now on. With 0, the record is in the topic before the answer. */
+  /** The new delay, measured from now. With 0, the record is appended before the response is sent. */
   readonly delayMs?: number | undefined;
-  /** In milliseconds since 1970. */
+  /** The new due time, in milliseconds since 1970. */
   readonly atMs?: number | undefined;
 }
 
 export interface PendingChange {
-  /** If false, nothing was changed: the record was released or cancelled before, or has never existed. */
+  /** If false, nothing was changed: the record was already released or cancelled, or never existed. */
   readonly wasPending: boolean;
 }
 
@@ -615,25 +615,25 @@ export interface Refusal {
   readonly reason: string;
   /** The number of appends rejected for this reason. */
   readonly count: number;
-  /** The time of the last one, in milliseconds since 1970. */
+  /** The time of the last rejection, in milliseconds since 1970. */
   readonly lastAtMs: number;
 }
 
 export interface Refusals {
-  /** The newest first. */
+  /** The validation errors, newest first. */
   readonly refusals: readonly Refusal[];
 }
 
 export interface ListGroupsRequest {
-  /** Only groups whose names begin with this. */
+  /** Only groups whose names begin with this prefix. */
   readonly prefix?: string | undefined;
   /** Only groups whose names come after this one, to continue a list. A name can be empty. */
   readonly after?: string | undefined;
-  /** 0: as many as the server allows. */
+  /** The maximum number of results. 0 means the server's maximum. */
   readonly limit?: number | undefined;
-  /** Only groups whose names contain this, in upper or lower case. */
+  /** Only groups whose names contain this text, ignoring case. */
   readonly contains?: string | undefined;
-  /** What all groups are sorted by. Default: the name, which also orders equal numbers. */
+  /** The sort field of the whole list. Default: the name, which also breaks ties. */
   readonly sort?: GroupSort | undefined;
   /** Sort in descending order. */
   readonly descending?: boolean | undefined;
@@ -651,11 +651,11 @@ export interface GroupSummary {
   readonly state: string;
   /** The number of Kafka members or proglog workers. */
   readonly members: number;
-  /** The sum over all partitions with a committed offset or a member. */
+  /** The total lag of all partitions with a committed offset or a member. */
   readonly lagRecords: number;
-  /** The subject whose group quota it counts against. Empty without authentication, or if it is not known yet. */
+  /** The subject whose group quota this group counts against. Empty without authentication, or if it is not known yet. */
   readonly owner: string;
-  /** The size that counts against that quota. */
+  /** The size that counts against the owner's group quota. */
   readonly sizeBytes: number;
   /** The number of keys whose first record is waiting for its next attempt; 0 for Kafka groups. */
   readonly waitingLanes: number;
@@ -663,7 +663,7 @@ export interface GroupSummary {
   readonly deadRecords: number;
   /** How many of `waiting_lanes` a handler has postponed. The others are stuck keys. */
   readonly postponedLanes?: number;
-  /** It is paused in at least one topic. */
+  /** Whether the group is paused in at least one topic. */
   readonly paused?: boolean;
 }
 
@@ -679,11 +679,11 @@ export interface GroupPage {
 }
 
 export interface ListReadersRequest {
-  /** At most 50. They need not exist. */
+  /** At most 50 topic names. They need not exist. */
   readonly topics?: readonly string[] | undefined;
 }
 
-/** A group of consumers, or a group of Kafka clients that has committed an offset in the topic. */
+/** A worker group, or a Kafka group that has committed an offset in the topic. */
 export interface TopicReader {
   /** The topic name. */
   readonly topic: string;
@@ -710,13 +710,13 @@ export interface RetentionHold {
 }
 
 export interface TopicReaders {
-  /** By topic, in the order of the request, and then by group. */
+  /** Sorted by topic in request order, and then by group. */
   readonly readers: readonly TopicReader[];
   /** The topics whose group lists are truncated. */
   readonly incomplete: readonly string[];
   /** Set if worker groups are missing from the list because their state is corrupt. Describes the problem. */
   readonly problem?: string;
-  /** For each topic that keeps unfinished records beyond a retention limit: the oldest of them. */
+  /** The oldest unfinished record of each topic that keeps such records beyond a retention limit. */
   readonly holds?: readonly RetentionHold[];
 }
 
@@ -742,9 +742,9 @@ export interface GroupLane {
   readonly partition: number;
   /** The record's offset. */
   readonly offset: number;
-  /** The record is a dead letter that is handled again: `partition` and `offset` are those in `dead_topic`. */
+  /** The record is a redriven dead letter, so `partition` and `offset` refer to `dead_topic`. */
   readonly redriven: boolean;
-  /** The worker that has the lease. Without one, the lane waits. */
+  /** The worker that holds the lease. Not set while the lane is waiting. */
   readonly worker: string | null;
   /** The number of failed attempts. */
   readonly failures: number;
@@ -756,7 +756,7 @@ export interface GroupLane {
   readonly ageMs: number;
   /** The beginning of the last error, as the worker reported it. */
   readonly error: string;
-  /** Servers up to release 0.3.0 omit it. */
+  /** The lane's state. Servers up to release 0.3.0 omit it. */
   readonly state?: GroupLaneState;
   /** How long the worker has held the record. A leader change resets it. */
   readonly runningMs?: number;
@@ -766,7 +766,7 @@ export interface GroupLane {
 
 /** Why records of a group are not delivered. */
 export interface GroupWait {
-  /** `paused`, `keys-full`, `slow-handler`, `open-transaction`, `unreadable` or `redrive-behind`. Later versions can have more. */
+  /** `paused`, `keys-full`, `slow-handler`, `open-transaction`, `unreadable` or `redrive-behind`. Later versions may add reasons. */
   readonly reason: string;
   /** A sentence with the details and the remedy. */
   readonly message: string;
@@ -776,11 +776,11 @@ export interface GroupWait {
 export interface GroupRange {
   /** The first offset. */
   readonly from: number;
-  /** The offset after the last one. */
+  /** The exclusive end offset. */
   readonly to: number;
 }
 
-/** The leader keeps these in memory. Subtract two responses only if they have the same `since_ms`. */
+/** The leader keeps these counters in memory. Subtract two responses only if they have the same `since_ms`. */
 export interface GroupCounters {
   /** When counting began, in milliseconds since 1970. The counters start from 0 again after a leader change or a restart, and when the group is recreated. */
   readonly sinceMs: number;
@@ -790,7 +790,7 @@ export interface GroupCounters {
   readonly failedAttempts: number;
 }
 
-/** The state of consumers in one topic. A lane is the unfinished records that must keep their order. */
+/** The state of a worker group in one topic. A lane is a sequence of unfinished records that must keep their order. */
 export interface GroupTopic {
   /** The topic name. */
   readonly topic: string;
@@ -802,19 +802,19 @@ export interface GroupTopic {
   readonly lagRecords: number;
   /** The number of records that are currently leased to workers. */
   readonly leasedRecords: number;
-  /** Lanes whose first record waits for its next attempt. */
+  /** The number of lanes whose first record is waiting for its next attempt. */
   readonly waitingLanes: number;
   /** The topic that is the group's dead-letter queue. It may not exist yet. */
   readonly deadTopic: string;
-  /** Dead letters that are neither redriven nor discarded. */
+  /** The number of dead letters that are neither redriven nor discarded. */
   readonly deadRecords: number;
   /** How long `dead_topic` is kept after the group is deleted. Absent if deleting the group does not affect it. */
   readonly deadKeptMs?: number;
-  /** Records that were erased, or removed by retention, before the group had finished them. */
+  /** The number of records that were erased, or removed by retention, before the group had finished them. */
   readonly skippedRecords: number;
   /** The leased and waiting lanes, oldest first. Slow handlers come before all others, and postponed records last. */
   readonly lanes: readonly GroupLane[];
-  /** Workers get no new leases. */
+  /** Whether the group is paused in this topic, so that workers get no new leases. */
   readonly paused?: boolean;
   /** How many of `waiting_lanes` a handler has postponed. The others are failing. */
   readonly postponedLanes?: number;
@@ -835,7 +835,7 @@ export interface GroupPartition {
   readonly committed: number | null;
   /** One past the highest committed record of the partition. */
   readonly end: number;
-  /** The records from `committed`, or from the lowest offset, to `end`. Deleted records do not count. Only a 0.2.0 server omits it, if no offset is committed. */
+  /** The number of records from `committed`, or from the lowest offset, to `end`. Deleted records do not count. Only a 0.2.0 server omits it, if no offset is committed. */
   readonly lagRecords: number | null;
   /** The id of the member that the partition is assigned to, if any. */
   readonly member: string | null;
@@ -850,7 +850,7 @@ export interface GroupDetails {
   readonly kind: GroupKind;
   /** The membership state by its Kafka name, such as Stable or Empty. A Stable group can have stuck keys. */
   readonly state: string;
-  /** "consumer" for consumers. Empty for a group that has only committed offsets. */
+  /** The Kafka protocol type, which is "consumer" for consumers. Empty for a group that has only committed offsets. */
   readonly protocolType: string;
   /** Only for Kafka groups with members: their `group.protocol`, "classic" or "consumer". */
   readonly groupProtocol?: string;
@@ -869,13 +869,13 @@ export interface GroupDetails {
 export interface ResetGroupRequest {
   /** Required. The group name. */
   readonly group: string;
-  /** Can be empty if consumers use the name for only one topic. */
+  /** The topic name. Can be empty if a worker group consumes only one topic. */
   readonly topic?: string | undefined;
-  /** Absent: all partitions of the topic. */
+  /** The partition to reset. Default: all partitions of the topic. */
   readonly partition?: number | undefined;
   /** `start`, `end`, an offset or a time. `none` deletes the committed offsets. Can be absent with `order`: each partition then continues at its lowest unfinished offset. */
   readonly to?: GroupPosition | "none" | undefined;
-  /** The new order of a group of consumers. By default it stays. */
+  /** The new order of a worker group. Default: unchanged. */
   readonly order?: GroupOrder | undefined;
 }
 
@@ -920,9 +920,9 @@ export interface RedriveGroupResponse {
 export interface SkipRecordRequest {
   /** Required. The group name. */
   readonly group: string;
-  /** The topic of the group. Can be empty if the name has only one. */
+  /** The topic of the group. Can be empty if the group consumes only one topic. */
   readonly topic?: string | undefined;
-  /** Can be absent if there is only one. */
+  /** The record's partition. Optional if the topic has only one partition. */
   readonly partition?: number | undefined;
   /** Required. The record's offset. */
   readonly offset: number;
@@ -937,7 +937,7 @@ export interface SkipRecordResponse {
 
 /** Identifies a record by the fields of its GroupLane. */
 export interface GroupRecord {
-  /** Can be absent if there is only one. */
+  /** The record's partition. Optional if the topic has only one partition. */
   readonly partition?: number | undefined;
   /** Required. The record's offset. */
   readonly offset: number;
@@ -945,7 +945,7 @@ export interface GroupRecord {
   readonly redriven?: boolean | undefined;
 }
 
-/** If one of its changes is refused, none is made. */
+/** The changes are atomic: if one is rejected, none is applied. */
 export interface ChangeGroupRequest {
   /** Required. The group name. */
   readonly group: string;
@@ -979,15 +979,15 @@ export interface ChangeGroupResponse {
 export interface GetJobStateRequest {
   /** Required. The group name. */
   readonly group: string;
-  /** Can be absent if the topic has only one. */
+  /** The record's partition. Optional if the topic has only one partition. */
   readonly partition?: number | undefined;
   /** Required. The record's offset. */
   readonly offset: number;
 }
 
-/** What has become of a record in a worker group. */
+/** The state of a record in a worker group. */
 export interface JobReport {
-  /** `unknown` if there is no such record, if the group has skipped it, or if the evidence has been deleted. */
+  /** `unknown` if there is no such record, if the group has skipped it, or if the data that would show its outcome has been deleted. */
   readonly state: JobState;
   /** The record's partition. */
   readonly partition: number;
@@ -995,7 +995,7 @@ export interface JobReport {
   readonly offset: number;
   /** The attempts so far, including a running one. Absent for a finished record. */
   readonly attempts?: number;
-  /** The last error. That of a dead letter needs the permission `consume` for the dead-letter queue. */
+  /** The last error. To see a dead letter's error, you need the permission `consume` for the dead-letter queue. */
   readonly error?: string;
   /** For a retrying or postponed record: when its next attempt is due, in milliseconds since 1970. */
   readonly nextAttemptAtMs?: number;
@@ -1003,7 +1003,7 @@ export interface JobReport {
 
 /** Where a record was appended. */
 export interface JobPosition {
-  /** Can be absent if the topic has only one. */
+  /** The record's partition. Optional if the topic has only one partition. */
   readonly partition?: number | undefined;
   /** Required. The record's offset. */
   readonly offset: number;
@@ -1014,7 +1014,7 @@ export interface WaitForJobsRequest {
   readonly group: string;
   /** From 1 to 500 records. */
   readonly jobs?: readonly JobPosition[] | undefined;
-  /** The longest wait, at most 30,000. Default: no wait. */
+  /** The maximum time to wait, up to 30,000 ms. Default: no wait. */
   readonly waitMs?: number | undefined;
 }
 
@@ -1024,9 +1024,9 @@ export interface EndedJobs {
 }
 
 export interface ListTransactionsRequest {
-  /** Only transactions with records in this topic, and only its partitions. Empty: all. */
+  /** Only transactions with records in this topic, and only that topic's partitions. Empty means all topics. */
   readonly inTopic?: string | undefined;
-  /** 0: as many as the server allows. */
+  /** The maximum number of results. 0 means the server's maximum. */
   readonly limit?: number | undefined;
 }
 
@@ -1056,9 +1056,9 @@ export interface ListedTransaction {
   readonly timeoutMs: number;
   /** Whether the transaction includes consumer group offsets. */
   readonly hasOffsets: boolean;
-  /** The number of partitions in which it has records. */
+  /** The number of partitions in which the transaction has records. */
   readonly partitionCount: number;
-  /** The first few partitions in which it has records. */
+  /** The first few partitions in which the transaction has records. */
   readonly partitions: readonly TransactionPartition[];
 }
 
@@ -1072,7 +1072,7 @@ export interface OpenTransactions {
 export interface AbortTransactionRequest {
   /** Required. The producer's `transactional.id`. */
   readonly transactionalId: string;
-  /** Aborts only this transaction of the id. 0: whichever is open. */
+  /** Aborts only the transaction with this `first_index`. 0 aborts whichever transaction the producer has open. */
   readonly firstIndex?: number | undefined;
 }
 
@@ -1108,9 +1108,9 @@ export interface ServersInfo {
   readonly term: number;
 }
 
-/** A finished round of compaction in one partition. */
+/** A finished compaction round in one partition. */
 export interface CompactionRound {
-  /** When it took effect, in milliseconds since 1970. */
+  /** When the round took effect, in milliseconds since 1970. */
   readonly timeMs: number;
   /** The number of records that the round kept. */
   readonly keptRecords: number;
@@ -1123,9 +1123,9 @@ export interface CompactionRound {
 export interface PartitionCompaction {
   /** The current number of records in the partition, partly estimated. */
   readonly records: number;
-  /** The first offset that no round of compaction has covered. */
+  /** The first offset that no compaction round has covered. */
   readonly waitingFrom: number;
-  /** The approximate size of the records from there on. */
+  /** The approximate size of the records from `waiting_from` onwards. */
   readonly waitingBytes: number;
   readonly lastRound?: CompactionRound;
   /** Set if the waiting records cannot be compacted within `max.compaction.lag.ms`, because the topic has used its compaction budget. It is the time of the next round, in milliseconds since 1970, unless clients append more. */
@@ -1137,7 +1137,7 @@ export interface PartitionInfo {
   readonly lowest: number;
   /** One past the highest committed offset. */
   readonly next: number;
-  /** The approximate size of its records. */
+  /** The approximate size of the partition's records. */
   readonly sizeBytes: number;
   /** The first offset of the oldest open transaction, at which reads wait; absent if there is none. */
   readonly stable?: number;
@@ -1163,7 +1163,7 @@ export interface TopicInfo {
 export interface ScheduleChange {
   /** The record to append. */
   readonly record?: RecordInput | undefined;
-  /** In place of `record`: removes the pending record with `id`. */
+  /** Removes the pending record with `id`. Set it instead of `record`. */
   readonly cancel?: boolean | undefined;
   /** Replaces the pending record with this id. Default: a new id. */
   readonly id?: string | undefined;
@@ -1171,17 +1171,17 @@ export interface ScheduleChange {
   readonly delayMs?: number | undefined;
   /** When the record is due, in milliseconds since 1970. */
   readonly atMs?: number | undefined;
-  /** Five fields. The record is appended at each of these times. It needs `id`. */
+  /** A five-field cron expression. The record is appended at each matching time. Requires `id`. */
   readonly cron?: string | undefined;
-  /** For `cron`. Default: "UTC". */
+  /** The time zone of `cron`. Default: "UTC". */
   readonly timeZone?: string | undefined;
   /** Further changes with this value are dropped for `dedupe_ms`; by default, for an hour. */
   readonly dedupeId?: string | undefined;
   /** The deduplication window for `dedupe_id`. Default: one hour. */
   readonly dedupeMs?: number | undefined;
-  /** For `cron`. With "skip", an occurrence is left out while a consumer group has not finished the previous one. Over gRPC, servers up to version 0.4.0 ignore it. They refuse the change if you also append ";skip" to `cron`. */
+  /** With "skip", an occurrence of `cron` is skipped while a consumer group has not finished the previous one. Over gRPC, servers up to version 0.4.0 ignore it. They reject the change if you also append ";skip" to `cron`. */
   readonly overlap?: string | undefined;
-  /** Default: the partition of the key when the record is due; for a record without a key, any. */
+  /** Default: the partition of the key when the record is due, or any partition if the record has no key. */
   readonly partition?: number | undefined;
 }
 
@@ -1190,21 +1190,21 @@ export interface WorkResult {
   readonly lease: string;
   /** The offset of the record to which `outcome` applies. */
   readonly offset: number;
-  /** What happened to the record at `offset`. The records of the lease below it are done. `done`: It is finished. The lease ends if this is its last record. `fail`: It used an attempt. The lease ends, and the record waits for `delay_ms` or the backoff. `reject`: It becomes a dead letter. The lease ends. `release`: It used no attempt. The lease ends, and the record waits for `delay_ms`, if there is one. `extend`: Its handler still runs. The time of the lease begins again. */
+  /** What happened to the record at `offset`. All earlier records of the lease count as done. `done`: The record is finished. The lease ends if this is its last record. `fail`: The record failed, which counts as an attempt. The lease ends, and the record waits for `delay_ms` or the backoff. `reject`: The record becomes a dead letter. The lease ends. `release`: The record is released without counting an attempt. The lease ends, and the record waits for `delay_ms`, if there is one. `extend`: The handler is still running. The lease is renewed. */
   readonly outcome: WorkOutcome;
-  /** With `fail` and `release`. At most 7 days. */
+  /** The delay before redelivery, for `fail` and `release`. At most 7 days. */
   readonly delayMs?: number | undefined;
   /** Why the record failed or is rejected. */
   readonly error?: string | undefined;
-  /** Only with `done`. At most 10,000, and 1 MiB, in one call. */
+  /** Records to append, allowed only with `done`. At most 10,000 records and 1 MiB per call. */
   readonly outputs?: readonly WorkOutput[] | undefined;
 }
 
-/** `from` and `order` are stored with a new group. The others apply to the leases and results of the call. Attempts and delays that the call with a result does not state are those of its lease. */
+/** `from` and `order` are stored with a new group. The other settings apply to the leases and results of this call. If a call reports a result but omits the attempts or delays, the values of the result's lease apply. */
 export interface WorkSettings {
   /** Where a new group begins. Default: the start. */
   readonly from?: ConsumerStart | undefined;
-  /** Which records wait for each other. Default: that of the group, and `key` for a new one. Another one than the group's is refused. */
+  /** Which records are handled in order. Default: the group's order, or `key` for a new group. An order that differs from the group's is rejected. */
   readonly order?: ConsumerOrder | undefined;
   readonly attempts?: number | undefined;
   /** The delay after the first failure. Default: 1 s. */
@@ -1213,46 +1213,46 @@ export interface WorkSettings {
   readonly delayMsMax?: number | undefined;
   /** The duration of a lease, from 1 s to 1 h. Default: 30 s. */
   readonly leaseMs?: number | undefined;
-  /** The records that all calls with this setting lease in a second, from 0.001. Servers up to version 0.3.0 ignore it. */
+  /** The rate limit in leased records per second, shared by all calls with this setting. At least 0.001. Servers up to version 0.3.0 ignore it. */
   readonly ratePerSecond?: number | undefined;
-  /** The call gets no lease while the group has so many; with `max_records`, so many calls with leases. Servers up to version 0.3.0 ignore it. */
+  /** The call gets no lease while the group holds this many leases. With `max_records`, all leases of one call count as one. Servers up to version 0.3.0 ignore it. */
   readonly groupConcurrency?: number | undefined;
 }
 
 export interface WorkRequest {
   /** The name of the group. The first call creates it. */
   readonly group: string;
-  /** The same in all calls of a worker, and unique in its group. Empty: each call is a worker of its own. Workers whose names are equal up to their last "#" share a process. */
+  /** The worker's name, which must be the same in all its calls and unique in its group. If it is empty, each call counts as a separate worker. Workers whose names are equal up to their last "#" share a process. */
   readonly worker: string;
-  /** A repeated call returns the leases of the first one, and ends it if it still waits. Empty: the call is never repeated. */
+  /** Identifies the call across retries. A retry returns the leases of the original call, and ends that call if it is still waiting. Leave it empty if you never retry the call. */
   readonly requestId: string;
-  /** At most 1,000. They are applied in this order, before leases are chosen. */
+  /** At most 1,000 results. They are applied in this order, before leases are chosen. */
   readonly results: readonly WorkResult[];
-  /** At most 1,000. Default: 0, which takes no lease. */
+  /** The maximum number of leases to acquire, up to 1,000. Default: 0, which takes no lease. */
   readonly maxLeases: number;
-  /** The most records in one lease, up to 1,000; 0 means 1. Only one in the order `none`. With more in the order `key`, a record can be handled again after later ones of its key. */
+  /** The maximum number of records per lease, up to 1,000; 0 means 1. `none` allows only one. With `key` and more than one, a record can be redelivered after later records with its key were handled. */
   readonly runRecords: number;
-  /** The most records in all leases, which the worker handles as one batch. From 1 to 1,000. Servers up to version 0.3.0 ignore it. */
+  /** The maximum number of records across all leases, which the worker handles as one batch. From 1 to 1,000. Servers up to version 0.3.0 ignore it. */
   readonly maxRecords?: number | undefined;
-  /** How long to wait for a lease, up to 30,000. A call with results does not wait. */
+  /** How long to wait for a lease, up to 30,000 ms. A call with results does not wait. */
   readonly waitMs: number;
   readonly settings: WorkSettings;
   /** The name of the topic. Empty means "default". */
   readonly topic: string;
-  /** Only the topic with this epoch. If another one has its name now, the request fails. */
+  /** The expected topic epoch. The request fails if the topic has since been recreated. */
   readonly topicEpoch?: number | undefined;
 }
 
 export interface Lease {
-  /** The token for results. */
+  /** The token that identifies this lease in results. */
   readonly lease: string;
-  /** The group's topic, or that of its dead letters after a redrive. */
+  /** The group's topic, or its dead-letter topic for redriven records. */
   readonly topic: string;
   /** The partition of `topic` that has the records. */
   readonly partition: number;
-  /** Of the first record, from 1. The other records are at their first attempt. */
+  /** The attempt number of the first record, starting at 1. The other records are at their first attempt. */
   readonly attempt: number;
-  /** At least one, by offset. Erased records leave gaps. */
+  /** At least one record, in offset order. Erased records leave gaps. */
   readonly records: readonly LeasedRecord[];
 }
 
@@ -1268,7 +1268,7 @@ export interface HeldRange {
 
 /** Why records of the group are not delivered. Servers up to version 0.3.0 never send it. */
 export interface WorkWait {
-  /** "paused", "keys-full", "slow-handler", "open-transaction", "unreadable" or "records-deleted". Later versions can have more. */
+  /** "paused", "keys-full", "slow-handler", "open-transaction", "unreadable" or "records-deleted". Later versions may add reasons. */
   readonly reason: string;
   /** A sentence with the details and the remedy. */
   readonly message: string;
@@ -1278,11 +1278,11 @@ export interface WorkWait {
 export interface WorkResponse {
   /** The leases that this call acquired. Empty if no record was available. */
   readonly leases: readonly Lease[];
-  /** Results that were not applied as they were sent: the error is LEASE_LOST, or says why an output cannot be appended. In that case, the record has failed. */
+  /** Results that were not applied as they were sent: the error is LEASE_LOST, or says why an output cannot be appended. In the latter case, the record has failed. */
   readonly refused: readonly WorkRefusal[];
-  /** The unfinished records of the group. */
+  /** The number of records that the group has not finished. */
   readonly lagRecords: number;
-  /** Present if there is no lag: what the group gets after the end of open transactions. */
+  /** The records that the group will receive once open transactions end. Present only if there is no lag. */
   readonly heldBack?: readonly HeldRange[] | undefined;
   /** Why records of the group are not delivered. */
   readonly waits?: readonly WorkWait[] | undefined;
@@ -1291,7 +1291,7 @@ export interface WorkResponse {
 }
 
 export interface ScheduleRequest {
-  /** Applied in this order, all or none. */
+  /** The changes are applied atomically, in this order. */
   readonly changes: readonly ScheduleChange[];
   /** The name of the topic. It cannot be "default". */
   readonly topic: string;
@@ -1300,9 +1300,9 @@ export interface ScheduleRequest {
 }
 
 export interface ScheduleResult {
-  /** Empty if the record has no delay. */
+  /** The id of the pending record. Empty if the record has no delay. */
   readonly id: string;
-  /** When the record is due; for a duplicate, when the first one is or was. */
+  /** When the record is due. For a duplicate, the due time of the original record. */
   readonly atMs: number;
   /** The change was dropped, because its `dedupe_id` was already used within the deduplication window. */
   readonly duplicate: boolean;
@@ -1310,17 +1310,17 @@ export interface ScheduleResult {
 
 /** The request and the response of each method. */
 export interface ControlMethods {
-  /** The status of the cluster as the leader knows it; without a leader, as the called server knows it. */
+  /** Returns the leader's view of the cluster, or the called server's view if there is no leader. */
   GetStatus: { readonly request: GetStatusRequest; readonly response: ClusterStatus };
   /** Returns the members of the cluster, the activity of the called server, and warnings. */
   GetServerStatus: { readonly request: GetServerStatusRequest; readonly response: ServerStatus };
   /** Returns the caller's ACL permissions. It needs no permission. */
   GetPermissions: { readonly request: GetPermissionsRequest; readonly response: ClientPermissions };
-  /** Carries one request of the schema registry's REST API, with the same permissions. */
+  /** Executes one schema registry REST request, with the same permissions. */
   CallSchemaRegistry: { readonly request: CallSchemaRegistryRequest; readonly response: CallSchemaRegistryResponse };
-  /** Transfers the leadership to another voter. Answers when that voter is the leader. */
+  /** Transfers the leadership to another voter. Responds once that voter is the leader. */
   TransferLeadership: { readonly request: TransferLeadershipRequest; readonly response: TransferLeadershipResponse };
-  /** Adds a server that gossip knows. It joins as a learner, and becomes a voter once it has caught up. */
+  /** Adds a server that gossip has discovered. It joins as a learner, and becomes a voter once it has caught up. */
   AddMember: { readonly request: AddMemberRequest; readonly response: AddMemberResponse };
   /** Removes a server from the cluster permanently. The removed server is notified and shuts down. */
   RemoveMember: { readonly request: RemoveMemberRequest; readonly response: RemoveMemberResponse };
@@ -1328,43 +1328,43 @@ export interface ControlMethods {
   GetTopicTotals: { readonly request: GetTopicTotalsRequest; readonly response: TopicTotalsPage };
   /** Creates a topic. Fails if it exists. */
   CreateTopic: { readonly request: CreateTopicRequest; readonly response: CreateTopicResponse };
-  /** Changes the settings of a topic, or gives it more partitions. */
+  /** Changes the settings of a topic, or adds partitions. */
   SetTopic: { readonly request: SetTopicRequest; readonly response: SetTopicResponse };
   /** Deletes a topic with all its records. */
   DeleteTopic: { readonly request: DeleteTopicRequest; readonly response: DeleteTopicResponse };
-  /** Deletes all records of a topic, and keeps the topic. All partitions are emptied at once, also of the records of open transactions. New records get the next offsets. */
+  /** Deletes all records of a topic, and keeps the topic. All partitions are emptied atomically, including the records of open transactions. New records get the next offsets. */
   TruncateTopic: { readonly request: TruncateTopicRequest; readonly response: TruncatedTopic };
   /** Changes the retention of a topic on all servers. */
   SetRetention: { readonly request: SetRetentionRequest; readonly response: SetRetentionResponse };
   /** Deletes all records below an offset on all servers. */
   DeleteBefore: { readonly request: DeleteBeforeRequest; readonly response: DeleteBeforeResponse };
-  /** Erases the content of records on all servers. They keep their offsets and times, and have neither key nor value nor headers. */
+  /** Erases the content of records on all servers. They keep their offsets and timestamps, but lose their keys, values and headers. */
   EraseRecords: { readonly request: EraseRecordsRequest; readonly response: EraseRecordsResponse };
   /** Erases all records of a key in all partitions of a topic, with their dead letters. It reads the whole topic, so allow for a long deadline. After a failure, repeat the call. */
   EraseKey: { readonly request: EraseKeyRequest; readonly response: ErasedKey };
-  /** Names the cold records that neither the archive nor a voter has, and gives them up if the request confirms it. It reads what is left of their segments, so allow for a long deadline. After a failure, repeat the call. */
+  /** Lists the cold records that are missing from the archive and from all voters, and abandons them if the request confirms the loss. It reads the remains of their segments, so allow for a long deadline. After a failure, repeat the call. */
   GiveUpRecords: { readonly request: GiveUpRecordsRequest; readonly response: GiveUpRecordsResponse };
   /** Returns a topic's next 100 delayed records, and the total count. It needs the permission `consume`. */
   ListDelayed: { readonly request: ListDelayedRequest; readonly response: DelayedRecords };
-  /** Lists the pending records or the schedules of a topic, in pages. It needs the permission `consume`. This and the next three methods can read all pending records of the topic, so allow for a long deadline. */
+  /** Lists the pending records or the schedules of a topic, in pages. It needs the permission `consume`. ListPending, GetPending, Reschedule and TryCancel may read all pending records of the topic, so allow for a long deadline. */
   ListPending: { readonly request: ListPendingRequest; readonly response: PendingPage };
-  /** Returns the whole pending record or schedule with an id. It needs the permission `consume`. */
+  /** Returns the complete pending record or schedule with the given id. It needs the permission `consume`. */
   GetPending: { readonly request: GetPendingRequest; readonly response: GetPendingResponse };
   /** Reschedules a pending record, or the next occurrence of a schedule. It needs the permission `produce`. */
   Reschedule: { readonly request: RescheduleRequest; readonly response: PendingChange };
-  /** Removes a pending record or a schedule, and says whether there was one. It needs the permission `produce`. */
+  /** Removes a pending record or a schedule, and reports whether it was pending. It needs the permission `produce`. */
   TryCancel: { readonly request: TryCancelRequest; readonly response: PendingChange };
   /** Returns a topic's last 10 schema validation errors on the leader. They contain no record content. Each server keeps its own list, in memory. */
   ListRefusals: { readonly request: ListRefusalsRequest; readonly response: Refusals };
   /** Lists proglog and Kafka consumer groups, by name. */
   ListGroups: { readonly request: ListGroupsRequest; readonly response: GroupPage };
-  /** Lists the groups that read some topics, with their lag in each. */
+  /** Lists the groups that read the given topics, with their lag in each. */
   ListReaders: { readonly request: ListReadersRequest; readonly response: TopicReaders };
   /** Returns the members of a consumer group, its committed offsets, its lag and its stuck keys. */
   DescribeGroup: { readonly request: DescribeGroupRequest; readonly response: GroupDetails };
   /** Changes the committed offsets of a consumer group without members, so that its next consumers continue there. */
   ResetGroup: { readonly request: ResetGroupRequest; readonly response: ResetGroupResponse };
-  /** Deletes a consumer group without members, with its committed offsets. If consumers use the name for several topics, delete each by ResetGroup with GROUP_POSITION_NONE. */
+  /** Deletes a consumer group without members, with its committed offsets. If a worker group consumes several topics, delete it from each topic by calling ResetGroup with GROUP_POSITION_NONE. */
   DeleteGroup: { readonly request: DeleteGroupRequest; readonly response: DeleteGroupResponse };
   /** Redrives all records that are now in a group's dead-letter queue. */
   RedriveGroup: { readonly request: RedriveGroupRequest; readonly response: RedriveGroupResponse };
@@ -1374,7 +1374,7 @@ export interface ControlMethods {
   ChangeGroup: { readonly request: ChangeGroupRequest; readonly response: ChangeGroupResponse };
   /** Returns the state of a record in a worker group. It needs the permission `consume`. */
   GetJobState: { readonly request: GetJobStateRequest; readonly response: JobReport };
-  /** Waits until at least one of some records is finished, dead or unknown. It needs the permission `consume`. */
+  /** Waits until at least one of the given records is finished, dead or unknown. It needs the permission `consume`. */
   WaitForJobs: { readonly request: WaitForJobsRequest; readonly response: EndedJobs };
   /** Lists open Kafka transactions, oldest first. */
   ListTransactions: { readonly request: ListTransactionsRequest; readonly response: OpenTransactions };

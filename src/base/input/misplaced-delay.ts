@@ -12,7 +12,7 @@ const FIELD = /^(delay(_?ms)?|cron)$/i;
 const ADVICE = "produce(record, { delayMs }) delays a record, and so do the options at and cron";
 
 /** Throws `INVALID_ARGUMENT` if an unknown option looks like a delay, in a call that appends immediately. */
-export function refuseDelayOption(call: string, name: string, value: unknown): void {
+export function rejectDelayOption(call: string, name: string, value: unknown): void {
   if (!value || !(OPTION.test(name) || (typeof value === "number" && isMistyped(name)))) return;
   throw rejected(`${call} would ignore the option "${name}" and append immediately: ${ADVICE}`);
 }
@@ -29,7 +29,7 @@ export function isDelayField(name: string, value: unknown): boolean {
 }
 
 /** Throws `INVALID_ARGUMENT` if a record field looks like a misplaced delay. */
-export function refuseDelayField(name: string, value: unknown): void {
+export function rejectDelayField(name: string, value: unknown): void {
   if (!isDelayField(name, value)) return;
   throw rejected(
     `the field "${name}" of a record would be ignored instead of delaying it: ${ADVICE}`,

@@ -1,5 +1,5 @@
 import { warningsMax } from "../limits.ts";
-import { refuseDelayField, refuseDelayOption } from "./misplaced-delay.ts";
+import { rejectDelayField, rejectDelayOption } from "./misplaced-delay.ts";
 import { nearest } from "./nearest.ts";
 import { unknownOptions } from "./unknown-options.ts";
 
@@ -51,7 +51,7 @@ export class Warnings {
   ofAppendOptions(call: string, options: object, known: Readonly<Record<string, true>>): void {
     for (const name in options) {
       if (known[name] === true) continue;
-      refuseDelayOption(call, name, (options as Record<string, unknown>)[name]);
+      rejectDelayOption(call, name, (options as Record<string, unknown>)[name]);
     }
     this.ofOptions(call, options, known);
   }
@@ -70,7 +70,7 @@ export class Warnings {
   }
 
   #checkField(record: Record<string, unknown>, name: string, topicCall: string): void {
-    refuseDelayField(name, record[name]);
+    rejectDelayField(name, record[name]);
     const isRead = "offset" in record && "timestampMs" in record && FIELDS_OF_READ.includes(name);
     if (isRead || record[name] === undefined || !this.#isNew(`field ${name}`)) return;
     if (!Object.hasOwn(record, name)) return;

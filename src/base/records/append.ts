@@ -114,7 +114,7 @@ export interface RecordValidator {
   ): Promise<ReadonlyMap<number, ProglogError>>;
 }
 
-export interface AppendAnswer {
+export interface AppendResponse {
   readonly baseOffset: number;
   readonly recordCount: number;
   readonly term: number;
@@ -132,7 +132,7 @@ export interface AppendAnswer {
 }
 
 /** The result of one of several appends that succeed or fail separately. */
-export type AppendOutcome = AppendAnswer | ProglogError;
+export type AppendOutcome = AppendResponse | ProglogError;
 
 /** A batch of an append to several topics. */
 export interface AppendedBatch {

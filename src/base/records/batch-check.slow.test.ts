@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { compressed } from "../../../test/support/compressed.ts";
-import { inflatedPieceBytes } from "../../storage/compression/limits.ts";
+import { inflatedChunkBytes } from "../../storage/compression/limits.ts";
 import * as baseLimits from "../limits.ts";
 import { inflateBounded } from "#storage/compression";
 import {
@@ -11,7 +11,7 @@ import {
   crc32c,
   decodeBatch,
   encodeBatch,
-  PiecewiseCheck,
+  StreamingBatchCheck,
   ProglogError,
   validateBatch,
   validateBatchHeader,
@@ -269,7 +269,7 @@ function codeOf(check: () => void): string {
 
 /** Validates the records of a batch as if they were decompressed in pieces of this size. */
 function checkInPieces(batch: Uint8Array, records: Uint8Array, pieceBytes: number): void {
-  const check = new PiecewiseCheck(validateBatchHeader(compressed(batch)));
+  const check = new StreamingBatchCheck(validateBatchHeader(compressed(batch)));
   for (let at = 0; at < records.length; at += pieceBytes) {
     check.add(records.subarray(at, at + pieceBytes));
   }
@@ -316,7 +316,7 @@ test("a record of maximum size is accepted, and a larger one is refused as soon 
   const batch = encodeBatch([{ value: null }], { nowMs: 1 });
   const { recordBytesMax } = baseLimits;
   const judged = (records: Uint8Array): string =>
-    codeOf(() => checkInPieces(batch, records, inflatedPieceBytes));
+    codeOf(() => checkInPieces(batch, records, inflatedChunkBytes));
   assert.equal(judged(recordOf(recordBytesMax)), "");
   assert.equal(judged(recordOf(recordBytesMax + 1)), "RECORD_TOO_LARGE");
   const large = recordOf(5 * recordBytesMax);

@@ -175,7 +175,7 @@ const RECORD_OVERHEAD_BYTES_MAX = VARINT_BYTES_MAX * (2 * recordHeadersMax + 8);
  * Validates a compressed batch's records during decompression, like `validateBatch`. It holds only one record and one
  * chunk in memory, and an invalid record stops the decompression early.
  */
-export class PiecewiseCheck {
+export class StreamingBatchCheck {
   readonly #cursor: RecordCursor = new RecordCursor();
   readonly #visit: (cursor: RecordCursor) => void;
   readonly #recordLimit: number;
@@ -197,7 +197,7 @@ export class PiecewiseCheck {
   ) {
     this.#recordLimit = recordLimit;
     this.#visit = visit;
-    this.#cursor.openInPieces(header);
+    this.#cursor.openInChunks(header);
   }
 
   /** Validates all records that end in this chunk. Throws the same errors as `validateBatch`. */

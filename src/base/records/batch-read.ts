@@ -99,7 +99,7 @@ export class RecordCursor {
   }
 
   /** Opens a batch whose records are passed to `continueIn`. */
-  openInPieces(header: BatchHeader): void {
+  openInChunks(header: BatchHeader): void {
     this.continueIn(NO_BYTES);
     this.#begin(header);
   }

@@ -13,7 +13,7 @@ import {
   decodeBatch,
   encodeBatch,
   type ErrorCode,
-  PiecewiseCheck,
+  StreamingBatchCheck,
   ProglogError,
   readBatchHeader,
   RecordCursor,
@@ -239,7 +239,7 @@ test("a batch may have offsets without a record, or no record at all", () => {
       assert.deepEqual(seen, expected);
 
       const inPieces: number[] = [];
-      const check = new PiecewiseCheck(readBatchHeader(batch), ({ offset }) => {
+      const check = new StreamingBatchCheck(readBatchHeader(batch), ({ offset }) => {
         inPieces.push(offset);
       });
       check.add(batch.subarray(BATCH_OVERHEAD_BYTES));

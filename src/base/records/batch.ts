@@ -79,7 +79,7 @@ export interface BatchHeader {
  */
 export type Inflate = (bytes: Uint8Array, bytesMax: number, codec: number) => Uint8Array;
 
-export interface InflateInPiecesOptions {
+export interface InflateInChunksOptions {
   /** One of `BATCH_CODEC`. Default: gzip. */
   readonly codec?: number | undefined;
   /** Rejects with `BATCH_TOO_LARGE` if the result is larger. */
@@ -94,7 +94,7 @@ export interface InflateInPiecesOptions {
  * Decompresses the records of a batch without blocking the event loop. Resolves after the last call
  * of `take`.
  */
-export type InflateInPieces = (block: Uint8Array, options: InflateInPiecesOptions) => Promise<void>;
+export type InflateInChunks = (block: Uint8Array, options: InflateInChunksOptions) => Promise<void>;
 
 /** How the records of a batch are compressed: one of `BATCH_CODEC`, or a higher number. */
 export function batchCodec(batch: Uint8Array): number {
@@ -272,7 +272,7 @@ export function isCompactedAway(batch: Uint8Array): boolean {
 }
 
 /** The size of a batch before its records were removed. */
-export function formerBatchBytes(batch: Uint8Array): number {
+export function originalBatchBytes(batch: Uint8Array): number {
   return isEmptiedBatch(batch) ? getUint32(batch, CRC_AT) : batch.length;
 }
 

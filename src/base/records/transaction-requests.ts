@@ -7,7 +7,7 @@ import type { ProducerIdentity } from "./append.ts";
  * Why the leader rejected a transactional request or batch. It is sent as the error's `details.reason`, and the error
  * has `notAppended` set. The numbers are Kafka's error codes.
  */
-export type TransactionRefusal =
+export type TransactionRejection =
   /** A server of the cluster has a version without transactions (53). */
   | "older-servers"
   /** The transactional id belongs to another subject (53). */
@@ -33,8 +33,8 @@ export type TransactionRefusal =
   | "old-connection";
 
 /** Undefined for other errors, such as `NOT_LEADER`, `UNKNOWN_LOG` and `SEQUENCE_GAP`. */
-export function transactionRefusalOf(error: ProglogError): TransactionRefusal | undefined {
-  return error.details["reason"] as TransactionRefusal | undefined;
+export function transactionRejectionOf(error: ProglogError): TransactionRejection | undefined {
+  return error.details["reason"] as TransactionRejection | undefined;
 }
 
 /** A producer's connection. `isConnected` becomes false when it closes. */

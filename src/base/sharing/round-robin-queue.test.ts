@@ -44,7 +44,7 @@ test("a subject leaves room for the next one, in a quota and in a queue", () => 
   const [quota, queue] = [new Quota(1_000), new RoundRobinQueue<number>()];
   const filled = ["ann", "bob", ""].map((subject) => {
     while (quota.admits(subject, 1)) quota.add(subject, 1);
-    while (queue.hasRoomFor(subject, 1_000)) queue.push(subject, 0);
+    while (queue.hasCapacityFor(subject, 1_000)) queue.push(subject, 0);
     assert.equal(queue.lengthOf(subject), quota.of(subject));
     return quota.of(subject);
   });

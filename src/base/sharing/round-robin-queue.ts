@@ -32,7 +32,7 @@ export class RoundRobinQueue<T> {
   }
 
   /** Whether a further item is within the subject's share of a queue for `lengthMax` items. */
-  hasRoomFor(subject: string, lengthMax: number): boolean {
+  hasCapacityFor(subject: string, lengthMax: number): boolean {
     return usedRatio(subject, this.lengthOf(subject) + 1, lengthMax, this.#length + 1) <= 1;
   }
 

@@ -37,7 +37,7 @@ export class Semaphore {
 
   /** Whether one more task fits into the subject's share of `waitingMax`. If not, the caller must reject the task. */
   mayWait(subject: string, waitingMax: number): boolean {
-    return this.#waiters.hasRoomFor(subject, waitingMax);
+    return this.#waiters.hasCapacityFor(subject, waitingMax);
   }
 
   /** Runs `work` when it has its slots, and settles like it. */

@@ -9,7 +9,7 @@ import { credentials } from "../../../test/support/credentials.ts";
 import { startGuarded } from "../../../test/support/guarded-cluster.ts";
 import { cleanEnvironment, makeFolder } from "../../../test/support/program.ts";
 import { CLI, runCli, succeeds } from "../../../test/support/server.ts";
-import { refuse, startMockS3 } from "../../storage/archive/testing/mock-s3.ts";
+import { errorReply, startMockS3 } from "../../storage/archive/testing/mock-s3.ts";
 import { startTestServer } from "#clients/test-server";
 
 const countIn = async (dataDir: string): Promise<number> =>
@@ -46,7 +46,7 @@ describe("backups of a cluster", () => {
   test("an HTTPS endpoint gets a request only if its authority is trusted", async (t) => {
     const { authority, server } = await credentials();
     const s3 = await startMockS3(t, server);
-    s3.replyWith(refuse(404, "NoSuchBucket"));
+    s3.replyWith(errorReply(404, "NoSuchBucket"));
     const args = ["archive", "status", "s3://bucket/a"];
     const untrusted = await runCli(args, { env: s3.env });
     assert.match(untrusted.stderr, /TLS with .* failed: .*NODE_EXTRA_CA_CERTS/);

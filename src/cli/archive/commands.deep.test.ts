@@ -10,7 +10,7 @@ import { KafkaClient } from "../../../test/support/kafka-client.ts";
 import { makeFolder } from "../../../test/support/program.ts";
 import { isRoot, skipUnless } from "../../../test/support/require.ts";
 import { runCli, succeeds } from "../../../test/support/server.ts";
-import { refuse, reply, startMockS3 } from "../../storage/archive/testing/mock-s3.ts";
+import { errorReply, reply, startMockS3 } from "../../storage/archive/testing/mock-s3.ts";
 import { PRODUCE } from "../../protocols/kafka/messages/index.ts";
 import { startTestServer, type TestServer, type TestServerOptions } from "#clients/test-server";
 import type { Host } from "../host.ts";
@@ -341,7 +341,7 @@ describe("backup and restore", () => {
     const s3 = await startMockS3(t);
     const empty = "<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>";
     s3.replyWith(
-      refuse(503, "SlowDown"),
+      errorReply(503, "SlowDown"),
       reply(200, empty),
       reply(200, empty),
       reply(200, "", { etag: '"1"' }),

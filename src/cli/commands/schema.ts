@@ -238,7 +238,7 @@ async function importAll(
   else for await (const line of exportOf(sourceOf(context, options))) lines.push(line);
   if (lines.length === 0) throw invalid("the input is empty");
   if (options.allContexts !== true) lines = inDefaultContext(context, lines);
-  const { versions, refused: rejected } = await importLines(context, lines);
+  const { versions, rejected } = await importLines(context, lines);
   context.print({ versions }, `imported ${counted(versions, "version")}`);
   if (rejected === 0) return;
   throw invalid(

@@ -22,7 +22,7 @@ import { isOversized, oversizedBatch, splitAtGaps, toAppend } from "../copied-re
 import { erasedOffsets, erasureCheckIn } from "../erased-records.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
-import { Pieces } from "./pieces.ts";
+import { RawBatches } from "./raw-batches.ts";
 import { Placeholders } from "./placeholders.ts";
 import { startOf } from "./resume.ts";
 import type { PartitionPair } from "./resume.ts";
@@ -91,7 +91,7 @@ export class PartitionMirror {
   async #send(producer: Producer, options: RecordsOptions, stop: AbortController): Promise<void> {
     const { source, target, shift } = this.pair;
     const recordLimit = this.pair.recordLimit?.bind(undefined, stop.signal);
-    const rawBatches = new Pieces(target, stop.signal);
+    const rawBatches = new RawBatches(target, stop.signal);
     const isErased = erasureCheckIn(source, stop.signal);
     const placeholders = new Placeholders(this.pair, () => producer.flush());
     await placeholders.recover(this.next, isErased, stop.signal);
@@ -179,7 +179,7 @@ export class PartitionMirror {
 
 /** Whether a batch can be copied as a whole. */
 function canCopyRaw(batch: Uint8Array, from: number): boolean {
-  const isSmall = batch.length <= limits.mirrorPiecesBytesMax;
+  const isSmall = batch.length <= limits.mirrorRawBatchesBytesMax;
   if (!isSmall || batchHasGaps(batch) || batchBaseOffset(batch) !== from) return false;
   if (isCompressed(batch)) return true;
   // A dead letter can have more headers than the target accepts in a plain batch.

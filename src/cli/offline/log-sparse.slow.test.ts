@@ -107,7 +107,7 @@ test("verify takes no record for lost whose removal a follower has yet to get, o
     const follower = await openLog(dataDir, OPTIONS);
     const log = realLogOf(follower.engine);
     const piece = isLost
-      ? await log.truncation.beginPiece(1)
+      ? await log.truncation.beginSparseSnapshot(1)
       : ((await pieceOf(from, log, 1)) ?? assert.fail());
     if (isLost) {
       await piece.write([
@@ -115,7 +115,7 @@ test("verify takes no record for lost whose removal a follower has yet to get, o
       ]);
       await piece.finish(marker);
     }
-    await log.truncation.installPiece(piece).finally(() => piece.drop());
+    await log.truncation.installSparseSnapshot(piece).finally(() => piece.drop());
     await follower.close();
     const { code, stdout } = await runCli(["log", "verify", dataDir]);
     assert.equal(code, 0, stdout);

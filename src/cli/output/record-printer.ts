@@ -1,4 +1,4 @@
-import { encodeBase64, recordToJson, recordToJsonPieces } from "#api/codecs";
+import { encodeBase64, recordToJson, recordToJsonChunks } from "#api/codecs";
 import { printable } from "#base";
 import type { RecordCursor } from "#base";
 import type { LogRecord } from "#clients/node";
@@ -63,7 +63,7 @@ export function writeRecord(
 }
 
 async function writeChunks(out: Output, cursor: RecordCursor, suffix: string): Promise<void> {
-  for (const chunk of recordToJsonPieces(cursor, () => cursor.bytes)) {
+  for (const chunk of recordToJsonChunks(cursor, () => cursor.bytes)) {
     out.text(chunk);
     if (out.isFull) await out.flush();
   }

@@ -81,7 +81,7 @@ export function inDefaultContext(context: Context, lines: readonly ExportLine[])
 export interface Imported {
   readonly versions: number;
   /** The number of versions, deletions and configurations that were skipped. A warning was printed for each. */
-  readonly refused: number;
+  readonly rejected: number;
 }
 
 /** Skips what the registry rejects. After any other failure, the same import can be repeated. */
@@ -138,7 +138,7 @@ export async function importLines(
         registry(pathOf("config", subject), "PUT", config),
       );
     }
-    return { versions: imported.length, refused: rejected.size };
+    return { versions: imported.length, rejected: rejected.size };
   } finally {
     // Restore the modes even after Ctrl-C, because producers cannot register schemas in the mode `IMPORT`.
     const lasting = ownRegistry({ ...context, signal: new AbortController().signal });

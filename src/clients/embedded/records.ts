@@ -219,7 +219,7 @@ export abstract class EmbeddedRecords {
     offset: number,
     options: ReadBatchesOptions,
   ): Promise<Uint8Array[]> {
-    this.#writer.refuseClosed();
+    this.#writer.throwIfClosed();
     const { lowestOffset, highWatermark } = found;
     if (offset < lowestOffset) throw offsetOutOfRange(offset, { lowestOffset, highWatermark });
     const isCached = found.readCached(offset, options) !== undefined;
@@ -228,7 +228,7 @@ export abstract class EmbeddedRecords {
   }
 
   async #offsetOf(from: number | Date | undefined): Promise<number> {
-    this.#writer.refuseClosed();
+    this.#writer.throwIfClosed();
     if (from === undefined) return this.lowestOffset;
     if (typeof from === "number") return from;
     if (Number.isNaN(from.getTime())) {

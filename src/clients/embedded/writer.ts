@@ -63,7 +63,7 @@ export class EmbeddedWriter {
     };
   }
 
-  refuseClosed(): void {
+  throwIfClosed(): void {
     if (this.#isClosed)
       throw new ProglogError("CLOSED", "the log is closed", { notAppended: true });
     if (this.#failure !== undefined) throw this.#failure;
@@ -98,7 +98,7 @@ export class EmbeddedWriter {
   /** Waits until appends are possible, runs `work` to add entries, and resolves once they are durable. */
   async write<T>(work: () => T): Promise<T> {
     while (this.#cutting !== undefined) await this.#cutting;
-    this.refuseClosed();
+    this.throwIfClosed();
     if (this.log.failure !== undefined) throw this.log.failure;
     // During a truncation the topic table is incomplete, so `work` could report an existing topic as unknown.
     if (this.log.truncation.isRunning) throw diskFull("appended");
@@ -164,7 +164,7 @@ export class EmbeddedWriter {
     const done = this.#changed.then(async () => {
       // After the disk fills up, the topic table is incomplete until the failed appends are rejected.
       if (this.log.truncation.isRunning) await this.log.sync().catch(() => undefined);
-      this.refuseClosed();
+      this.throwIfClosed();
       // Do not run `work` on a failed log, because its topic table reflects entries that were never written.
       if (this.log.failure !== undefined) throw this.log.failure;
       return work();

@@ -16,7 +16,7 @@ import {
 } from "#base";
 import {
   type Connection,
-  decodeAnswer,
+  decodeServerResponse,
   type DuplexCall,
   type OpenCall,
   serverOf,
@@ -123,7 +123,7 @@ export class BackupReader {
       throwIfAborted(signal);
       const next = await session.messages.next();
       if (next.done === true) throw new ProglogError("UNAVAILABLE", "the server ended the backup");
-      const response = decodeAnswer(decodeBackupResponse, next.value);
+      const response = decodeServerResponse(decodeBackupResponse, next.value);
       if (kinds.includes(response.kind as Kind)) return response as BackupResponse & { kind: Kind };
       throw new ProglogError("INTERNAL", `the server sent an unexpected ${response.kind} message`);
     } catch (caught) {

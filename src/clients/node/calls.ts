@@ -1,5 +1,5 @@
 import {
-  type BatchAnswer,
+  type BatchResponse,
   type LogMethodName,
   partitionKey,
   type RequestedTopic,
@@ -136,7 +136,7 @@ export class Calls {
 
   acknowledged(
     target: RequestedTopic,
-    response: Pick<BatchAnswer, "baseOffset" | "recordCount" | "topicEpoch">,
+    response: Pick<BatchResponse, "baseOffset" | "recordCount" | "topicEpoch">,
   ): void {
     const { baseOffset, recordCount, topicEpoch } = response;
     this.#followReset();

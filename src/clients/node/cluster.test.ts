@@ -4,7 +4,7 @@ import { constants, createServer } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { ClusterClient } from "./cluster.ts";
-import { refusedAttemptsMax } from "./limits.ts";
+import { rejectedAttemptsMax } from "./limits.ts";
 
 const { NGHTTP2_REFUSED_STREAM: REFUSED, NGHTTP2_INTERNAL_ERROR: BROKEN } = constants;
 
@@ -33,5 +33,5 @@ test("an operator's call is repeated only if it has not begun, and a limited num
   await removeAfter([REFUSED, REFUSED]);
   assert.deepEqual(resets, []);
   await assert.rejects(removeAfter([BROKEN]), { code: "UNAVAILABLE" });
-  await assert.rejects(removeAfter(Array<number>(refusedAttemptsMax).fill(REFUSED)), /refused/);
+  await assert.rejects(removeAfter(Array<number>(rejectedAttemptsMax).fill(REFUSED)), /refused/);
 });

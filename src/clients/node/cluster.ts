@@ -3,7 +3,7 @@ import { ProglogError, reading, unknownOptions, withFields } from "#base";
 import type { ControlMethodName, ControlRequest, ControlResponse } from "#api/methods";
 import { ownTopic } from "./arguments.ts";
 import { BackupReader } from "./backup-reader.ts";
-import { Connection, wasRefused } from "./connection/connection.ts";
+import { Connection, wasRejected } from "./connection/connection.ts";
 import type { CallOptions } from "./connection/connection.ts";
 import * as apiLimits from "../../api/codecs/limits.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -75,7 +75,7 @@ export class ClusterClient implements AsyncDisposable {
         try {
           return await this.#connection.unary(name, bytes, decodeResponse, { signal, timeoutMs });
         } catch (error) {
-          if (attempt === limits.refusedAttemptsMax || !wasRefused(ProglogError.from(error)))
+          if (attempt === limits.rejectedAttemptsMax || !wasRejected(ProglogError.from(error)))
             throw error;
         }
       }

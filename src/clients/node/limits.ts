@@ -59,7 +59,7 @@ export const leaseChecksPerLease = 12;
 /** The size of the request that the lease thread repeats: `workLeasesMax` of the longest tokens, plus the settings. */
 export const leasePlanBytesMax = 262_144;
 /** The maximum size of a gRPC response: the largest record of a compressed batch, with the tags of its headers. */
-export const grpcAnswerBytesMax: number = readableBatchBytesMax + 8 * readableHeadersMax;
+export const grpcResponseBytesMax: number = readableBatchBytesMax + 8 * readableHeadersMax;
 /** The default timeout of a unary call, including all attempts. */
 export const callTimeoutMs = 30_000;
 /**
@@ -95,7 +95,7 @@ export const leavingPassedOverMs = 2_000;
 /**
  * The maximum number of attempts for a `ClusterClient` call, which is retried only if it was rejected before it began.
  */
-export const refusedAttemptsMax = 5;
+export const rejectedAttemptsMax = 5;
 /** The timeout of a server list request. */
 export const serversTimeoutMs = 2_000;
 /**

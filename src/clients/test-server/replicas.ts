@@ -182,7 +182,7 @@ export class Replicas {
           portOpener: (name) => (options, open) => replica.ports.open(name, options, open),
           producerIdOffset: (this.#starts - 1) * limits.producerIdsPerReset,
           // The other replicas get the term from the first one.
-          formerTerm: this.up.length === 0 ? this.#previousTerm : 0,
+          previousTerm: this.up.length === 0 ? this.#previousTerm : 0,
           interceptKafka: this.#options.interceptsKafka ? this.kafka.intercept : undefined,
           onScheduledAt: (topic, atMs) => this.onScheduledAt?.(topic, atMs),
           onRest: () => this.wake(),

@@ -249,7 +249,7 @@ export class Gossip {
   #replyTo(message: StreamMessage): StreamMessage | undefined {
     switch (message.kind) {
       case "push-pull":
-        return this.#pushPuller.answer(message);
+        return this.#pushPuller.respond(message);
       case "ping": {
         const { name, sequence } = message;
         if (name !== "" && name !== this.#context.name) return undefined;

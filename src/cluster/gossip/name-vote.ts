@@ -62,7 +62,7 @@ export class NameVote {
   }
 
   /** Responds to another member's name conflict query. The owner of the disputed name does not vote. */
-  answer(query: IncomingQuery): void {
+  respond(query: IncomingQuery): void {
     const name = new TextDecoder().decode(query.payload);
     if (name === this.#context.name) return;
     const entry = this.#roster.get(name);

@@ -17,7 +17,7 @@ const PINGS_PER_TIMEOUT = 4;
 /** A ping outside the regular probe rounds, sent on behalf of another member or to resolve a name conflict. */
 interface Call {
   readonly kind: "call";
-  readonly answered: () => void;
+  readonly onAck: () => void;
 }
 
 interface Probe {
@@ -27,7 +27,7 @@ interface Probe {
   readonly endTick: number;
   nacksExpected: number;
   nacks: number;
-  tcpAnswered: boolean;
+  tcpAcked: boolean;
   readonly tasks: Task[];
 }
 
@@ -98,7 +98,7 @@ export class Prober {
       this.#relaysCount -= 1;
       respond(ackOf(request.sequence));
     };
-    this.#waiting.set(sequence, { kind: "call", answered: onAck });
+    this.#waiting.set(sequence, { kind: "call", onAck });
     this.#sender.send(target, name, this.#ping(sequence, name));
   }
 
@@ -107,7 +107,7 @@ export class Prober {
     if (probe === undefined) return;
     this.#waiting.delete(ack.sequence);
     if (probe.kind === "probe") this.#succeed(probe);
-    else probe.answered();
+    else probe.onAck();
   }
 
   nack(nack: Nack): void {
@@ -124,7 +124,7 @@ export class Prober {
     const sequence = this.#nextSequence();
     const endTick = now + this.#context.ticks(ms);
     const pause = this.#context.ticks(profile.probeTimeoutMs);
-    this.#waiting.set(sequence, { kind: "call", answered: onAck });
+    this.#waiting.set(sequence, { kind: "call", onAck });
     const ask = (): void => {
       if (!this.#waiting.has(sequence)) return;
       if (this.#context.now >= endTick) {
@@ -164,7 +164,7 @@ export class Prober {
       endTick: now + lasts,
       nacksExpected: 0,
       nacks: 0,
-      tcpAnswered: false,
+      tcpAcked: false,
       tasks: [],
     };
     this.#busy = true;
@@ -240,7 +240,7 @@ export class Prober {
     const timeoutMs = this.#context.ms(Math.max(1, probe.endTick - now));
     this.#streams.open(member.address, this.#ping(sequence, member.name), timeoutMs, {
       replied: (reply) => {
-        if (reply.kind === "ack" && reply.sequence === sequence) probe.tcpAnswered = true;
+        if (reply.kind === "ack" && reply.sequence === sequence) probe.tcpAcked = true;
       },
       failed: () => undefined,
     });
@@ -258,7 +258,7 @@ export class Prober {
     const { awareness, outbox } = this.#context;
     this.#waiting.delete(sequence);
     const { member } = probe;
-    if (probe.tcpAnswered) {
+    if (probe.tcpAcked) {
       outbox.event({ kind: "tcp-only", name: member.name });
       this.#end(probe);
       return;

@@ -49,7 +49,7 @@ export class PushPuller {
   }
 
   /** Responds to a peer's push. As in memberlist, a response is sent even if the peer's state is rejected. */
-  answer(push: PushPull): PushPull {
+  respond(push: PushPull): PushPull {
     // Respond with the state from before the merge, so that the peer does not receive its own data.
     const local = this.#local(false);
     this.#merge(push, push.join, false);

@@ -207,7 +207,7 @@ export type MembershipEvent =
   /** `count` events were dropped because the reader was slow. `members()` has the current state. */
   | { readonly kind: "lost"; readonly count: number };
 
-export type QueryAnswer =
+export type QueryReply =
   | { readonly kind: "ack"; readonly from: string }
   | { readonly kind: "response"; readonly from: string; readonly payload: Uint8Array };
 

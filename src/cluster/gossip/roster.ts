@@ -74,7 +74,7 @@ export class Roster {
    * Whether another member can be stored. If the list is full, the members that have been gone
    * longest are removed.
    */
-  hasRoomFor(name: string): boolean {
+  hasCapacityFor(name: string): boolean {
     const isThere = this.#entries.has(name) || this.#entries.size < limits.gossipMembersMax;
     if (isThere || this.#sweptTick === this.#context.now) return isThere;
     this.#sweptTick = this.#context.now;

@@ -241,7 +241,7 @@ export class Serf implements StatesListener {
       return;
     }
     if (query.name === CONFLICT_QUERY) {
-      this.#vote.answer(query);
+      this.#vote.respond(query);
       return;
     }
     const operation = KEY_OPERATIONS.find((each) => keyQueryName(each) === query.name);

@@ -119,7 +119,7 @@ export class MemberStates {
     const member = this.#context.members.get(claim.name);
     if (member === undefined) return;
     if (claim.incarnation < member.incarnation) {
-      this.self.answerOldDeath(claim);
+      this.self.refuteStaleDeath(claim);
       return;
     }
     if (!this.#acceptsIncarnation(claim.incarnation, member)) return;
@@ -253,7 +253,7 @@ export class MemberStates {
 
   #hasCapacityFor(name: string): boolean {
     const { members } = this.#context;
-    return members.size < limits.gossipMembersMax && this.#listener.roster.hasRoomFor(name);
+    return members.size < limits.gossipMembersMax && this.#listener.roster.hasCapacityFor(name);
   }
 
   #acceptsIncarnation(incarnation: number, member: SwimMember | undefined): boolean {
@@ -413,7 +413,7 @@ class Self {
   }
 
   /** Rebroadcasts the refutation, because the sender of a `dead` message with an old incarnation has missed it. */
-  answerOldDeath(claim: Dead): void {
+  refuteStaleDeath(claim: Dead): void {
     if (claim.name !== this.#context.name || this.leaving) return;
     if (this.#sender.hasBroadcast(claim.name)) return;
     this.#sender.broadcastMember(this.alive(), claim.name);

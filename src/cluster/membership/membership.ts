@@ -24,7 +24,7 @@ import type {
   Member,
   MembershipEvent,
   Profile,
-  QueryAnswer,
+  QueryReply,
   QueryOptions,
   Tags,
 } from "#cluster/gossip";
@@ -242,7 +242,7 @@ export class Membership implements AsyncDisposable {
   }
 
   /** Sends a query to members, and yields their responses until its timeout. */
-  query(options: QueryOptions, signal?: AbortSignal): AsyncIterable<QueryAnswer> {
+  query(options: QueryOptions, signal?: AbortSignal): AsyncIterable<QueryReply> {
     this.#checkOpen();
     return this.#queries.run(() => this.#drive(() => this.#gossip.query(options)), signal);
   }

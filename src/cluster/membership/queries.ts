@@ -6,7 +6,7 @@ import type {
   KeyOperation,
   KeyReport,
   KeyResponse,
-  QueryAnswer,
+  QueryReply,
   QueryOptions,
 } from "#cluster/gossip";
 import type { GossipKeys } from "./dependencies.ts";
@@ -15,7 +15,7 @@ import { Inbox } from "./inbox.ts";
 type QueryEvent = Extract<GossipEvent, { kind: "query-ack" | "query-response" | "query-done" }>;
 
 /** Unread responses. The queue is bounded, because each member sends at most an ack and a response per query. */
-type Replies = Inbox<QueryAnswer>;
+type Replies = Inbox<QueryReply>;
 
 /** The running queries of this member, by their numbers in the core. */
 export class RunningQueries {
@@ -24,11 +24,11 @@ export class RunningQueries {
   #early: QueryEvent[] | undefined;
 
   /** Starts a query immediately. Its responses are buffered until they are read. */
-  run(begin: () => number, signal?: AbortSignal): AsyncIterable<QueryAnswer> {
+  run(begin: () => number, signal?: AbortSignal): AsyncIterable<QueryReply> {
     const early: QueryEvent[] = (this.#early = []);
     try {
       const query = begin();
-      const replies = new Inbox<QueryAnswer>();
+      const replies = new Inbox<QueryReply>();
       this.#running.set(query, replies);
       for (const event of early) this.take(event);
       return this.#read(query, replies, signal);
@@ -61,7 +61,7 @@ export class RunningQueries {
     query: number,
     replies: Replies,
     signal: AbortSignal | undefined,
-  ): AsyncGenerator<QueryAnswer, void, undefined> {
+  ): AsyncGenerator<QueryReply, void, undefined> {
     try {
       for await (const some of replies.read(signal)) yield* some;
     } finally {
@@ -70,14 +70,14 @@ export class RunningQueries {
   }
 }
 
-export type AnswerTo = (query: QueryOptions, signal?: AbortSignal) => AsyncIterable<QueryAnswer>;
+export type RunQuery = (query: QueryOptions, signal?: AbortSignal) => AsyncIterable<QueryReply>;
 
 /** Changes the keys of all members with queries, which each member executes on its own keys. */
 export class KeyQueries {
   readonly #codec: Codec;
-  readonly #query: AnswerTo;
+  readonly #query: RunQuery;
 
-  constructor(codec: Codec, query: AnswerTo) {
+  constructor(codec: Codec, query: RunQuery) {
     this.#codec = codec;
     this.#query = query;
   }

@@ -15,7 +15,7 @@ export function acceptAppend(core: Core, message: AppendEntries): StepResult {
   const { log } = core;
   const { from, previousIndex, previousTerm, entries } = message;
   core.divergedIndex ||= contradictedIndex(core, message);
-  if (core.divergedIndex > 0) return core.refuse(message.kind, from, "diverged");
+  if (core.divergedIndex > 0) return core.reject(message.kind, from, "diverged");
   if (previousIndex < log.committed) {
     cureBy(core, message, log.committed);
     core.acknowledgeAppend(from, log.committed);
@@ -91,7 +91,7 @@ function rejectAppend(core: Core, message: AppendEntries): void {
 export function acceptHeartbeat(core: Core, message: Heartbeat): StepResult {
   if (core.damage === undefined && core.divergedIndex === 0) {
     if (message.commit > core.log.lastIndex) {
-      return core.refuse(message.kind, message.from, "commitBeyondLog");
+      return core.reject(message.kind, message.from, "commitBeyondLog");
     }
     core.log.commitTo(message.commit);
   }
@@ -113,7 +113,7 @@ export function acceptHeartbeat(core: Core, message: Heartbeat): StepResult {
 export function acceptSnapshot(core: Core, message: InstallSnapshot): StepResult {
   const { index, term } = message.snapshot;
   // The snapshot would replace entries of which this replica may have the last copy.
-  if (core.divergedIndex > 0) return core.refuse(message.kind, message.from, "diverged");
+  if (core.divergedIndex > 0) return core.reject(message.kind, message.from, "diverged");
   if (restore(core, message)) {
     if (message.snapshot.pieceAfter === undefined)
       core.emit({ kind: "snapshotRestored", index, term });

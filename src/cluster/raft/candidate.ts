@@ -1,11 +1,11 @@
 import { acceptAppend, acceptHeartbeat, acceptSnapshot } from "./accept.ts";
 import { ACCEPTED } from "./core.ts";
 import { campaign, poll } from "./election.ts";
-import { accepted, preVote, refusedAs, vote } from "./handlers.ts";
+import { accepted, preVote, rejectedAs, vote } from "./handlers.ts";
 import type { Handlers } from "./handlers.ts";
 import { broadcastAppend } from "./replication.ts";
 import type { CandidateState, PreCandidateState, RoleState } from "./role.ts";
-import { noteAnswer } from "./timing.ts";
+import { noteResponseTime } from "./timing.ts";
 import { becomeFollower, becomeLeader } from "./transitions.ts";
 
 /** Handlers shared by pre-candidates and candidates. Both follow any leader of the current term. */
@@ -29,10 +29,10 @@ const CHALLENGER: Omit<Handlers<RoleState>, "requestVoteResponse" | "requestPreV
   },
   // This replica is already campaigning.
   timeoutNow: accepted,
-  propose: refusedAs("noLeader"),
-  readIndex: refusedAs("noLeader"),
+  propose: rejectedAs("noLeader"),
+  readIndex: rejectedAs("noLeader"),
   readIndexResponse: accepted,
-  transferLeadership: refusedAs("noLeader"),
+  transferLeadership: rejectedAs("noLeader"),
 };
 
 /** A candidate has voted for itself and counts the votes of the others (paper 5.2). */
@@ -42,7 +42,7 @@ export const CANDIDATE: Handlers<CandidateState> = {
   // A delayed pre-vote is not a vote.
   requestPreVoteResponse: accepted,
   requestVoteResponse: (core, role, message) => {
-    if (message.from !== core.id) noteAnswer(core, role.askedTicks);
+    if (message.from !== core.id) noteResponseTime(core, role.askedTicks);
     const result = poll(core, role.votes, message.from, !message.rejected);
     if (result === "won") broadcastAppend(core, becomeLeader(core));
     else if (result === "lost") becomeFollower(core, core.term, 0);

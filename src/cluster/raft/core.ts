@@ -1,7 +1,7 @@
 import { assert, below, randomId, withFields } from "#base";
 import type { EntryType } from "#base";
 import type { Entry, NewEntry, ReplicaId } from "./entry.ts";
-import type { RaftEvent, RefusalReason } from "./event.ts";
+import type { RaftEvent, RejectionReason } from "./event.ts";
 import { RaftLog } from "./log/raft-log.ts";
 import type { HardState, InitialState, Storage } from "./log/storage.ts";
 import { SortedConfiguration } from "./members/membership.ts";
@@ -48,7 +48,7 @@ export class Core {
   electionElapsedTicks = 0;
   randomizedTimeoutTicks = 0;
   /** How long the latest votes or commits took (`timing.ts`). A message from the leader resets it to 0. */
-  answerTicks = 0;
+  responseTicks = 0;
   /** The term and the vote that storage has acknowledged. */
   stored: Pick<HardState, "term" | "vote">;
   /** Ticks since the oldest unacknowledged storage task began; 0 if there is none. */
@@ -201,7 +201,7 @@ export class Core {
     this.settings.observe(event);
   }
 
-  refuse(what: string, from: ReplicaId, reason: RefusalReason): StepResult {
+  reject(what: string, from: ReplicaId, reason: RejectionReason): StepResult {
     this.emit({ kind: "refused", what, from, reason });
     return { kind: "refused", reason };
   }

@@ -94,7 +94,7 @@ export function rejectVote(core: Core, message: RequestVote | RequestPreVote): v
  * Learners vote too: the candidate may have a newer configuration in which they are voters (thesis
  * 4.2.2).
  */
-export function answerVote(core: Core, message: RequestVote): StepResult {
+export function handleVoteRequest(core: Core, message: RequestVote): StepResult {
   const free = core.vote === message.from || (core.vote === 0 && core.leader === 0);
   if (free && isElectable(core, message)) {
     core.sendAfterAppend(voteResponse("requestVoteResponse", core.id, message.from, message.term, false));
@@ -110,7 +110,7 @@ export function answerVote(core: Core, message: RequestVote): StepResult {
  * A grant carries the candidate's planned term. It records no vote and resets no timer (thesis
  * 9.6).
  */
-export function answerPreVote(core: Core, message: RequestPreVote): StepResult {
+export function handlePreVoteRequest(core: Core, message: RequestPreVote): StepResult {
   const free =
     message.term > core.term ||
     core.vote === message.from ||

@@ -2,7 +2,7 @@ import type { Configuration } from "#base";
 import type { ReplicaId } from "./entry.ts";
 
 /** Why a message or call was rejected. None of these reasons indicates a bug in this replica. */
-export type RefusalReason =
+export type RejectionReason =
   /**
    * A field has the wrong type or range, the kind is unknown, or the message is for another
    * replica.
@@ -64,7 +64,7 @@ export type RaftEvent =
       /** The kind of the message, or the name of the method. */
       readonly what: string;
       readonly from: ReplicaId;
-      readonly reason: RefusalReason;
+      readonly reason: RejectionReason;
     };
 
 export type RaftObserver = (event: RaftEvent) => void;

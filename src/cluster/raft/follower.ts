@@ -7,7 +7,7 @@ import { acceptAppend, acceptHeartbeat, acceptSnapshot } from "./accept.ts";
 import { ACCEPTED, type Core } from "./core.ts";
 import { maybeCampaign } from "./election.ts";
 import type { NewEntry, ReplicaId } from "./entry.ts";
-import { accepted, type Handlers, refusedAs, vote, preVote } from "./handlers.ts";
+import { accepted, type Handlers, rejectedAs, vote, preVote } from "./handlers.ts";
 import * as limits from "./limits.ts";
 import type { ProposeResult, StepResult } from "./result.ts";
 import { campaignOf, type FollowerState } from "./role.ts";
@@ -40,9 +40,9 @@ export const FOLLOWER: Handlers<FollowerState> = {
   },
   // Forwarded requests are not forwarded again: two followers that each take the other for the
   // leader would pass them back and forth.
-  propose: refusedAs("notLeader"),
-  readIndex: refusedAs("notLeader"),
-  transferLeadership: refusedAs("notLeader"),
+  propose: rejectedAs("notLeader"),
+  readIndex: rejectedAs("notLeader"),
+  transferLeadership: rejectedAs("notLeader"),
   readIndexResponse: (core, _role, { readId, index }) => {
     core.readStates.push({ readId, index });
     return ACCEPTED;
@@ -51,7 +51,7 @@ export const FOLLOWER: Handlers<FollowerState> = {
 
 function hearLeader(core: Core, leader: ReplicaId): void {
   core.electionElapsedTicks = 0;
-  core.answerTicks = 0;
+  core.responseTicks = 0;
   core.leader = leader;
 }
 
@@ -72,7 +72,7 @@ export function forwardRead(core: Core, readId: number): StepResult {
 
 export function forwardTransfer(core: Core, target: ReplicaId): StepResult {
   const { id: from, leader: to, term } = core;
-  if (to === 0) return core.refuse("transferLeadership", from, "noLeader");
+  if (to === 0) return core.reject("transferLeadership", from, "noLeader");
   core.send({ kind: "transferLeadership", from, to, term, target });
   return ACCEPTED;
 }
@@ -83,7 +83,7 @@ export function forwardTransfer(core: Core, target: ReplicaId): StepResult {
  */
 export function forgetLeader(core: Core): StepResult {
   if (core.settings.reads === "lease") {
-    return core.refuse("forgetLeader", core.id, "leaseBasedReads");
+    return core.reject("forgetLeader", core.id, "leaseBasedReads");
   }
   if (core.leader !== 0) {
     core.leader = 0;

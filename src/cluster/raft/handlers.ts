@@ -1,7 +1,7 @@
 /** Message handlers of a role. The type requires one for every message kind. */
 import { ACCEPTED, type Core } from "./core.ts";
-import { answerPreVote, answerVote } from "./election.ts";
-import type { RefusalReason } from "./event.ts";
+import { handlePreVoteRequest, handleVoteRequest } from "./election.ts";
+import type { RejectionReason } from "./event.ts";
 import type { Message, MessageKind, RequestPreVote, RequestVote } from "./message.ts";
 import type { StepResult } from "./result.ts";
 
@@ -17,16 +17,16 @@ export function accepted(): StepResult {
   return ACCEPTED;
 }
 
-export function refusedAs(
-  reason: RefusalReason,
+export function rejectedAs(
+  reason: RejectionReason,
 ): (core: Core, role: unknown, message: Message) => StepResult {
-  return (core, _role, message) => core.refuse(message.kind, message.from, reason);
+  return (core, _role, message) => core.reject(message.kind, message.from, reason);
 }
 
 export function vote(core: Core, _role: unknown, message: RequestVote): StepResult {
-  return answerVote(core, message);
+  return handleVoteRequest(core, message);
 }
 
 export function preVote(core: Core, _role: unknown, message: RequestPreVote): StepResult {
-  return answerPreVote(core, message);
+  return handlePreVoteRequest(core, message);
 }

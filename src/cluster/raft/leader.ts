@@ -5,11 +5,11 @@
 import { ACCEPTED, type Core } from "./core.ts";
 import { noteCure, noteDamage } from "./damage.ts";
 import type { ReplicaId } from "./entry.ts";
-import { accepted, type Handlers, preVote, refusedAs, vote } from "./handlers.ts";
+import { accepted, type Handlers, preVote, rejectedAs, vote } from "./handlers.ts";
 import type { AppendEntriesResponse, HeartbeatResponse } from "./message.ts";
 import type { Progress } from "./progress.ts";
 import { proposeAsLeader } from "./proposals.ts";
-import { answerConfirmed, requestRead, startEarlyReads } from "./reads.ts";
+import { respondToConfirmedReads, requestRead, startEarlyReads } from "./reads.ts";
 import {
   broadcastAppend,
   broadcastHeartbeat,
@@ -20,7 +20,7 @@ import {
 import { isCommitStalled, isCutOff, isStorageBehind, watchCommits } from "./resign.ts";
 import type { StepResult } from "./result.ts";
 import type { LeaderState } from "./role.ts";
-import { noteAnswer, timeoutTicksOf } from "./timing.ts";
+import { noteResponseTime, timeoutTicksOf } from "./timing.ts";
 import { becomeFollower } from "./transitions.ts";
 
 export const LEADER: Handlers<LeaderState> = {
@@ -30,9 +30,9 @@ export const LEADER: Handlers<LeaderState> = {
   requestVoteResponse: accepted,
   requestPreVoteResponse: accepted,
   // There is at most one leader per term (election safety), so the sender does not lead this term.
-  appendEntries: refusedAs("notLeader"),
-  heartbeat: refusedAs("notLeader"),
-  installSnapshot: refusedAs("notLeader"),
+  appendEntries: rejectedAs("notLeader"),
+  heartbeat: rejectedAs("notLeader"),
+  installSnapshot: rejectedAs("notLeader"),
   timeoutNow: accepted,
   readIndexResponse: accepted,
   appendEntriesResponse: onAppendResponse,
@@ -40,7 +40,7 @@ export const LEADER: Handlers<LeaderState> = {
   propose: (core, role, message) => {
     const result = proposeAsLeader(core, role, message.entries);
     if (result.kind !== "refused") return ACCEPTED;
-    return core.refuse(message.kind, message.from, result.reason);
+    return core.reject(message.kind, message.from, result.reason);
   },
   readIndex: (core, role, { readId, from }) => requestRead(core, role, { readId, from }),
   transferLeadership: (core, role, { target }) => startTransfer(core, role, target),
@@ -64,7 +64,7 @@ function onAppendResponse(
     return ACCEPTED;
   }
   // A follower cannot hold entries that the leader lacks; the response is about another log.
-  if (message.index > core.log.lastIndex) return core.refuse(message.kind, from, "brokenChain");
+  if (message.index > core.log.lastIndex) return core.reject(message.kind, from, "brokenChain");
   noteCure(core, progress, message);
   // Progress of a voter that is catching up counts as commit progress, however long the catch-up takes.
   const isAwaited = progress.match <= core.log.committed && core.membership.isVoter(from);
@@ -150,7 +150,7 @@ function onHeartbeatResponse(
   // reads.
   if (message.readRound > 0 && progress.damageId === 0) {
     role.reads.acknowledge(from, message.readRound);
-    answerConfirmed(core, role);
+    respondToConfirmedReads(core, role);
   }
   return ACCEPTED;
 }
@@ -184,7 +184,7 @@ export function tickLeader(core: Core, role: LeaderState): void {
  */
 function resign(core: Core, kind: "storageStalled" | "commitStalled", waitedTicks: number): void {
   core.emit({ kind, term: core.term });
-  noteAnswer(core, waitedTicks);
+  noteResponseTime(core, waitedTicks);
   becomeFollower(core, core.term, 0);
 }
 
@@ -206,7 +206,7 @@ function checkQuorum(core: Core, role: LeaderState): boolean {
 export function startTransfer(core: Core, role: LeaderState, target: ReplicaId): StepResult {
   const progress = role.progress.get(target);
   if (progress === undefined || core.membership.isLearner(target)) {
-    return core.refuse("transferLeadership", target, "notMember");
+    return core.reject("transferLeadership", target, "notMember");
   }
   if (target === role.transferTarget) return ACCEPTED;
   abortTransfer(core, role);

@@ -7,9 +7,9 @@ export const electionTimeoutTicks = 25;
  * The adaptive election timeout, as a multiple of the measured response time. A leadership transfer needs two commits,
  * and two fsyncs for a vote.
  */
-export const timeoutPerAnswer = 4;
+export const timeoutPerResponseTime = 4;
 /** The decay of the measured response time: this fraction of it still counts after each further response. */
-export const answerKeptFraction = 0.75;
+export const responseTimeKeptFraction = 0.75;
 /** A leader's timeout is at most this multiple of the configured one: 10 s by default. */
 export const leaderStretchMax = 40;
 /**

@@ -2,7 +2,7 @@
 import { ENTRY_TYPE, withFields } from "#base";
 import type { Core } from "./core.ts";
 import type { ConfigurationChange, NewEntry } from "./entry.ts";
-import type { RefusalReason } from "./event.ts";
+import type { RejectionReason } from "./event.ts";
 import { bytesOf } from "./log/raft-log.ts";
 import {
   decodeConfigurationEntry,
@@ -35,7 +35,7 @@ export function proposeAsLeader(
     return { kind: "refused", reason: "uncommittedLimit" };
   }
   const next = core.log.lastIndex + 1;
-  let rejection: RefusalReason | undefined;
+  let rejection: RejectionReason | undefined;
   const allowed = proposals.map((proposal, at) => {
     if (proposal.type !== ENTRY_TYPE.configuration) return proposal;
     const checked = checkChange(core, role, decodeConfigurationEntry(proposal.payload));
@@ -62,7 +62,7 @@ function checkChange(
   core: Core,
   role: LeaderState,
   change: ConfigurationChange,
-): ConfigurationChange | RefusalReason {
+): ConfigurationChange | RejectionReason {
   if (!core.settings.validateConfigurationChanges) return change;
   const { configuration } = core.membership;
   if (role.pendingConfigurationIndex > core.log.applied) return "unappliedChange";

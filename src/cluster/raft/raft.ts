@@ -22,7 +22,7 @@ import { sendAppend } from "./replication.ts";
 import type { ProposeResult, ReadIndexResult, StepResult } from "./result.ts";
 import { stepMessage } from "./step.ts";
 import { patienceTicksOf } from "./timing.ts";
-import { reasonToRefuse } from "./validate.ts";
+import { reasonToReject } from "./validate.ts";
 
 /**
  * One replica of one log, as a deterministic state machine: inputs are method arguments, outputs
@@ -143,8 +143,8 @@ export class Raft {
 
   /** Handles a message from a link, which has verified `from`. A rejected message changes nothing. */
   step(message: Message): StepResult {
-    const reason = reasonToRefuse(this.#core, message);
-    if (reason !== undefined) return this.#core.refuse(message.kind, message.from, reason);
+    const reason = reasonToReject(this.#core, message);
+    if (reason !== undefined) return this.#core.reject(message.kind, message.from, reason);
     return stepMessage(this.#core, message);
   }
 
@@ -201,7 +201,7 @@ export class Raft {
     if (role.name === "leader") result = proposeAsLeader(core, role, proposals);
     else if (role.name === "follower") result = follower.forwardProposals(core, proposals);
     else result = { kind: "refused", reason: "noLeader" };
-    if (result.kind === "refused") core.refuse(what, core.id, result.reason);
+    if (result.kind === "refused") core.reject(what, core.id, result.reason);
     return result;
   }
 
@@ -243,7 +243,7 @@ export class Raft {
     const core = this.#core;
     if (core.role.name === "leader") return leader.startTransfer(core, core.role, target);
     if (core.role.name === "follower") return follower.forwardTransfer(core, target);
-    return core.refuse("transferLeadership", core.id, "noLeader");
+    return core.reject("transferLeadership", core.id, "noLeader");
   }
 
   /** Makes a follower forget its leader, without changing the term. */
@@ -273,7 +273,7 @@ export class Raft {
   /** Storage has loaded entries that it had reported as `unavailable`. */
   reportEntriesAvailable(): void {
     const core = this.#core;
-    core.log.storageAnswers();
+    core.log.markEntriesAvailable();
     if (core.role.name !== "leader") return;
     for (const id of core.role.progress.keys()) {
       if (id !== core.id) while (sendAppend(core, core.role, id, false));

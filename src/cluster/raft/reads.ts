@@ -11,7 +11,7 @@ import type { LeaderState } from "./role.ts";
 
 export function requestRead(core: Core, role: LeaderState, request: ReadRequest): StepResult {
   if (role.reads.count >= limits.raftReadsMax) {
-    return core.refuse("readIndex", request.from, "readsLimit");
+    return core.reject("readIndex", request.from, "readsLimit");
   }
   // Before the first commit of the term, the commit index may lag behind the previous leader's, so the read must wait.
   if (!core.committedInTerm) role.reads.addEarly(request);
@@ -27,7 +27,7 @@ function startRead(core: Core, role: LeaderState, request: ReadRequest): void {
   role.reads.add(request, core.log.committed);
   if (core.membership.isSole && core.membership.isVoter(core.id)) {
     role.reads.beginRound();
-    answerConfirmed(core, role);
+    respondToConfirmedReads(core, role);
   } else if (role.reads.wantsRound) {
     broadcastHeartbeat(core, role);
   }
@@ -40,7 +40,7 @@ export function startEarlyReads(core: Core, role: LeaderState): void {
 }
 
 /** Responds to the reads that a quorum has confirmed. Reads that arrived later get a new round. */
-export function answerConfirmed(core: Core, role: LeaderState): void {
+export function respondToConfirmedReads(core: Core, role: LeaderState): void {
   for (const read of role.reads.takeConfirmed(core.membership, core.id)) {
     respondToRead(core, read, read.index);
   }

@@ -35,7 +35,7 @@ export function sendAppend(
   if (entries === "unavailable") return false;
   if (entries === "compacted") return sendSnapshot(core, progress, to);
   if (entries === "sparse") {
-    const sparseSnapshot = core.log.piece({ index: previousIndex, term: previousTerm });
+    const sparseSnapshot = core.log.sparseSnapshot({ index: previousIndex, term: previousTerm });
     // A sparse snapshot extends the follower's log, so probe with an empty append until that log is known to match.
     if (progress.match === previousIndex) return sendSnapshot(core, progress, to, sparseSnapshot);
     entries = [];

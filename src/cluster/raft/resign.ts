@@ -8,7 +8,7 @@ import * as limits from "./limits.ts";
 import { bytesOf } from "./log/raft-log.ts";
 import { isQuorumActive } from "./replication.ts";
 import type { LeaderState } from "./role.ts";
-import { noteAnswer, timeoutTicksOf } from "./timing.ts";
+import { noteResponseTime, timeoutTicksOf } from "./timing.ts";
 
 /**
  * Measures commit latency and stalls. It runs on each tick, so that appends and acknowledgements pay nothing for the
@@ -23,7 +23,7 @@ export function watchCommits(core: Core, { commits }: LeaderState): void {
   if (committed < commits.timedIndex) {
     commits.timedTicks += 1;
   } else {
-    if (commits.timedIndex > commits.measuredIndex) noteAnswer(core, commits.timedTicks);
+    if (commits.timedIndex > commits.measuredIndex) noteResponseTime(core, commits.timedTicks);
     commits.measuredIndex = commits.timedIndex;
     commits.timedIndex = lastIndex;
     commits.timedTicks = 0;
@@ -62,7 +62,7 @@ export function isCommitStalled(core: Core, role: LeaderState): boolean {
   const bytes = typeof next === "string" ? 0 : bytesOf(next);
   const explainedTicks = Math.max(
     limits.resignAfterTimeouts * timeoutTicksOf(core),
-    limits.timeoutPerAnswer * storingTicks,
+    limits.timeoutPerResponseTime * storingTicks,
     commitTimeoutTicks * (bytes / limits.commitTimeoutBytes),
   );
   return stalledTicks >= explainedTicks && areOthersQuorum(core, role);

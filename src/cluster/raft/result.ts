@@ -1,5 +1,5 @@
 import type { ReplicaId } from "./entry.ts";
-import type { RefusalReason } from "./event.ts";
+import type { RejectionReason } from "./event.ts";
 
 /** The result of a proposal. */
 export type ProposeResult =
@@ -7,18 +7,18 @@ export type ProposeResult =
   | { readonly kind: "appended"; readonly index: number; readonly term: number }
   /** Sent to the leader; no confirmation follows. */
   | { readonly kind: "forwarded"; readonly to: ReplicaId }
-  | { readonly kind: "refused"; readonly reason: RefusalReason };
+  | { readonly kind: "refused"; readonly reason: RejectionReason };
 
 /**
  * The result of a read request. Its id is returned in `Ready.readStates`, unless the leader fails.
  */
 export type ReadIndexResult =
   | { readonly kind: "started"; readonly readId: number }
-  | { readonly kind: "refused"; readonly reason: RefusalReason };
+  | { readonly kind: "refused"; readonly reason: RejectionReason };
 
 /**
  * Whether a message was accepted. A rejected message changes nothing and is reported to the
  * observer.
  */
 export type StepResult =
-  { readonly kind: "accepted" } | { readonly kind: "refused"; readonly reason: RefusalReason };
+  { readonly kind: "accepted" } | { readonly kind: "refused"; readonly reason: RejectionReason };

@@ -23,14 +23,14 @@ import type { Core } from "./core.ts";
 import * as limits from "./limits.ts";
 
 /** Records a response time. A slow response takes effect immediately, and decays with each later response. */
-export function noteAnswer(core: Core, ticks: number): void {
+export function noteResponseTime(core: Core, ticks: number): void {
   if (!core.settings.adaptiveTimeout) return;
-  core.answerTicks = Math.max(ticks, Math.floor(core.answerTicks * limits.answerKeptFraction));
+  core.responseTicks = Math.max(ticks, Math.floor(core.responseTicks * limits.responseTimeKeptFraction));
 }
 
 /** The factor by which the configured election timeout is stretched; 1 while responses are fast. */
 export function stretchOf(core: Core): number {
-  const wanted = (limits.timeoutPerAnswer * core.answerTicks) / core.settings.electionTimeoutTicks;
+  const wanted = (limits.timeoutPerResponseTime * core.responseTicks) / core.settings.electionTimeoutTicks;
   const max = core.role.name === "leader" ? limits.leaderStretchMax : limits.campaignStretchMax;
   return Math.min(Math.max(1, wanted), max);
 }
@@ -44,7 +44,7 @@ export function timeoutTicksOf(core: Core): number {
 export function patienceTicksOf(core: Core): number {
   const storageTicks = Math.max(core.storageElapsedTicks, core.lastStorageTicks);
   const ticksMax = limits.leaderStretchMax * core.settings.electionTimeoutTicks;
-  return Math.max(timeoutTicksOf(core), Math.min(limits.timeoutPerAnswer * storageTicks, ticksMax));
+  return Math.max(timeoutTicksOf(core), Math.min(limits.timeoutPerResponseTime * storageTicks, ticksMax));
 }
 
 export function isStoringVote({ settings, stored, term, vote }: Core): boolean {

@@ -6,7 +6,7 @@ import { ENTRY_TYPE, FILE_ONLY_TYPES, ProglogError } from "#base";
 import type { Configuration, ConfigurationMember } from "#base";
 import type { Core } from "./core.ts";
 import type { Entry } from "./entry.ts";
-import type { RefusalReason } from "./event.ts";
+import type { RejectionReason } from "./event.ts";
 import * as limits from "./limits.ts";
 import type { Snapshot } from "./log/storage.ts";
 import { decodeConfigurationEntry } from "./members/configuration-entry.ts";
@@ -14,7 +14,7 @@ import type { AppendEntries, Message, MessageKind } from "./message.ts";
 
 type Check<K extends MessageKind> = (
   message: Extract<Message, { kind: K }>,
-) => RefusalReason | undefined;
+) => RejectionReason | undefined;
 
 /** The entry types that may appear in messages. */
 const TYPES: ReadonlySet<unknown> = new Set(
@@ -77,12 +77,12 @@ const RESPONSES: ReadonlySet<MessageKind> = new Set([
 ]);
 
 /** The reason to reject a message from a link; undefined if it is valid. */
-export function reasonToRefuse(core: Core, message: Message): RefusalReason | undefined {
+export function reasonToReject(core: Core, message: Message): RejectionReason | undefined {
   if (!Object.hasOwn(CHECKS, message.kind)) return "malformed";
   const { from, to, term } = message;
   if (!isIndex(from) || from === 0 || from === core.id || to !== core.id) return "malformed";
   if (!isIndex(term) || (term === 0) !== TERMLESS.has(message.kind)) return "malformed";
-  const reason = (CHECKS[message.kind] as (message: Message) => RefusalReason | undefined)(message);
+  const reason = (CHECKS[message.kind] as (message: Message) => RejectionReason | undefined)(message);
   if (reason !== undefined) return reason;
   if (RESPONSES.has(message.kind) && !core.membership.has(from)) return "unknownPeer";
   // Terms grow in small steps. A large jump could exhaust the range of safe integers.
@@ -94,7 +94,7 @@ function checkChain({
   previousIndex,
   previousTerm,
   entries,
-}: AppendEntries): RefusalReason | undefined {
+}: AppendEntries): RejectionReason | undefined {
   if (!Array.isArray(entries)) return "malformed";
   if ((previousIndex === 0) !== (previousTerm === 0)) return "brokenChain";
   let index = previousIndex;
@@ -109,12 +109,12 @@ function checkChain({
   return atLeast > term ? "brokenChain" : undefined;
 }
 
-function checkEntry(entry: Entry): RefusalReason | undefined {
+function checkEntry(entry: Entry): RejectionReason | undefined {
   const whole = isIndex(entry.index) && entry.index > 0 && isIndex(entry.term) && entry.term > 0;
   return whole ? checkContent(entry) : "malformed";
 }
 
-function checkContent(entry: Entry): RefusalReason | undefined {
+function checkContent(entry: Entry): RejectionReason | undefined {
   const { type, payload } = entry;
   if (!TYPES.has(type) || !(payload instanceof Uint8Array)) return "malformed";
   return type !== ENTRY_TYPE.configuration || isChange(payload) ? undefined : "badConfiguration";
@@ -138,7 +138,7 @@ function isChange(payload: Uint8Array): boolean {
   }
 }
 
-function checkProposed(entries: readonly Entry[]): RefusalReason | undefined {
+function checkProposed(entries: readonly Entry[]): RejectionReason | undefined {
   if (!Array.isArray(entries) || entries.length === 0) return "malformed";
   for (const entry of entries as readonly Entry[]) {
     if (entry.type === ENTRY_TYPE.noop) return "malformed";
@@ -148,7 +148,7 @@ function checkProposed(entries: readonly Entry[]): RefusalReason | undefined {
   return undefined;
 }
 
-function checkSnapshot(snapshot: Snapshot, term: number): RefusalReason | undefined {
+function checkSnapshot(snapshot: Snapshot, term: number): RejectionReason | undefined {
   if (!isIndex(snapshot.index) || !isIndex(snapshot.term)) return "malformed";
   if (snapshot.index === 0 || snapshot.term === 0 || snapshot.term > term) return "brokenChain";
   const { configuration, pieceAfter: snapshotAfter } = snapshot;

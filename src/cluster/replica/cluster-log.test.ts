@@ -91,7 +91,7 @@ for (const role of ["leader", "follower"]) {
       const gate = new Gate();
       const log = new ClusterLog(role === "leader" ? replica : follower, {
         gate,
-        ask: (_, payload) => leader.forwarded.answer(payload, 8),
+        ask: (_, payload) => leader.forwarded.respond(payload, 8),
         observer: { ...silentObserver, count, measure: (name) => count(name) },
       });
       const settings = { "message.timestamp.type": "LogAppendTime" };

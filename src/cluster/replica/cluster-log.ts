@@ -12,7 +12,7 @@ import {
   withFields,
 } from "#base";
 import type {
-  AppendAnswer,
+  AppendResponse,
   AppendedBatch,
   AppendOptions,
   AppendOrigin,
@@ -32,7 +32,7 @@ import type {
 } from "#base";
 import { partitionNamed, topicNamed, topicWithId } from "#storage/log";
 import type { PartitionId, TopicTable } from "#storage/log";
-import { leaderTarget, refuseEarly } from "./appends/checks.ts";
+import { leaderTarget, rejectEarly } from "./appends/checks.ts";
 import { LeaderWait } from "./forward/leader-wait.ts";
 import { ForwardedAppends } from "./forward/receiver.ts";
 import type { ResumeTrace } from "./forward/receiver.ts";
@@ -66,8 +66,8 @@ export interface ClusterLogOptions {
    */
   readonly trace?: ((call: Span) => Span | undefined) | undefined;
   readonly resumeTrace?: ResumeTrace | undefined;
-  /** See `Topics.readRefusal`. Default: reads are never rejected. */
-  readonly readRefusal?: (() => ProglogError | undefined) | undefined;
+  /** See `Topics.readRejection`. Default: reads are never rejected. */
+  readonly readRejection?: (() => ProglogError | undefined) | undefined;
   /** Default: `setImmediate`. */
   readonly schedule?: ((task: () => void) => void) | undefined;
 }
@@ -82,7 +82,7 @@ export interface ClusterLogOptions {
 export class ClusterLog {
   /** Transaction requests are never forwarded, because transactional producers connect only to the leader. */
   readonly transactions: ReplicaTransactions;
-  readonly readRefusal: () => ProglogError | undefined;
+  readonly readRejection: () => ProglogError | undefined;
   /** Handles the appends that other servers have forwarded. */
   readonly forwarded: ForwardedAppends;
   readonly #replica: Replica;
@@ -103,7 +103,7 @@ export class ClusterLog {
     } = options;
     this.#replica = replica;
     this.#gate = gate;
-    this.readRefusal = options.readRefusal ?? (() => undefined);
+    this.readRejection = options.readRejection ?? (() => undefined);
     this.#clock = clock;
     this.#observer = observer;
     this.#trace = options.trace ?? (() => undefined);
@@ -116,7 +116,7 @@ export class ClusterLog {
     });
     this.transactions = replica.transactions.through((propose) => (asked, call) => {
       const rejection = gate.enter();
-      if (rejection !== undefined) return Promise.reject(refuseEarly(rejection, {}));
+      if (rejection !== undefined) return Promise.reject(rejectEarly(rejection, {}));
       return propose(asked, call).finally(() => gate.leave());
     });
     this.#wait = new LeaderWait(replica, clock);
@@ -130,7 +130,7 @@ export class ClusterLog {
     return this.#replica.appends.isChanging(topic);
   }
 
-  append(record: RecordInput, options: AppendOptions = {}): Promise<AppendAnswer> {
+  append(record: RecordInput, options: AppendOptions = {}): Promise<AppendResponse> {
     return this.#append(bytesOf(record), options, (traced) => this.#attempt(record, traced));
   }
 
@@ -163,7 +163,7 @@ export class ClusterLog {
     return outcomes;
   }
 
-  appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
+  appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendResponse> {
     return this.#append(batch.length, options, (traced) =>
       traced.adoptsProducer !== true &&
       traced.transaction === undefined &&
@@ -181,10 +181,10 @@ export class ClusterLog {
     batches: readonly TargetedBatch[],
     options: AppendAllOptions = {},
   ): Promise<readonly AppendedBatch[]> {
-    const rejection = this.#replica.levels.topicsRefusal ?? this.#gate.enter();
+    const rejection = this.#replica.levels.topicsRejection ?? this.#gate.enter();
     if (rejection !== undefined) {
       this.#countFailure(rejection);
-      return Promise.reject(refuseEarly(rejection, {}));
+      return Promise.reject(rejectEarly(rejection, {}));
     }
     const startedAt = this.#clock.monotonic();
     // The server's own state is never forwarded, because this leader decided it. On the next leader, it would displace
@@ -255,7 +255,7 @@ export class ClusterLog {
   }
 
   get takesLargeRecords(): boolean {
-    return this.#replica.levels.refusal(LARGE_RECORDS_LEVEL) === undefined;
+    return this.#replica.levels.rejection(LARGE_RECORDS_LEVEL) === undefined;
   }
 
   get isPlacementAlwaysChecked(): boolean {
@@ -287,7 +287,7 @@ export class ClusterLog {
   }
 
   /** A forwarded append has no field for `assignsTimes`, so this server assigns the timestamps. */
-  #forwardBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
+  #forwardBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendResponse> {
     if (options.assignsTimes !== true) return this.#forwarder.appendBatch(batch, options);
     const timestampMs = this.#clock.now();
     // Copy the batch, because this server may lead by the next attempt and then needs the original.
@@ -300,7 +300,7 @@ export class ClusterLog {
     });
   }
 
-  #attempt(record: RecordInput, options: AppendOptions): Promise<AppendAnswer> {
+  #attempt(record: RecordInput, options: AppendOptions): Promise<AppendResponse> {
     return this.#forwarder.isNeeded(options)
       ? this.#forwarder.append(record, options)
       : this.#replica.appends.append(record, options);
@@ -309,18 +309,18 @@ export class ClusterLog {
   /** Lets appends pass the gate, or returns the reason to reject them. */
   #enter(options: AppendOptions, count: number): ProglogError | undefined {
     // A leader of an older version could not read the forwarded append.
-    const tooEarly = leaderTarget(options.to) && this.#replica.levels.topicsRefusal;
+    const tooEarly = leaderTarget(options.to) && this.#replica.levels.topicsRejection;
     const rejection = tooEarly ?? this.#gate.enter(count);
     if (rejection === undefined) return undefined;
     this.#countFailure(rejection, count);
-    return refuseEarly(rejection, options);
+    return rejectEarly(rejection, options);
   }
 
   #append(
     bytes: number,
     options: AppendOptions,
-    attempt: (options: AppendOptions) => Promise<AppendAnswer>,
-  ): Promise<AppendAnswer> {
+    attempt: (options: AppendOptions) => Promise<AppendResponse>,
+  ): Promise<AppendResponse> {
     const rejection = this.#enter(options, 1);
     if (rejection !== undefined) return Promise.reject(rejection);
     const startedAt = this.#clock.monotonic();

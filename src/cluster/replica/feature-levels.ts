@@ -2,7 +2,7 @@ import { PLACEMENT_LEVEL, TOPICS_LEVEL } from "#base";
 import type { ConfigurationMember, ProglogError } from "#base";
 import type { Log } from "#storage/log";
 import type { Appends } from "./appends/appends.ts";
-import { levelRefusal } from "./appends/topic-rules.ts";
+import { levelRejection } from "./appends/topic-rules.ts";
 import type { OlderServer, OlderServers } from "./appends/topic-rules.ts";
 
 export interface FeatureLevelsDeps {
@@ -29,8 +29,8 @@ export class FeatureLevels {
   /**
    * The error that prevents raising the log to a feature level; undefined if the level is allowed or already reached.
    */
-  refusal(level: number): ProglogError | undefined {
-    return levelRefusal(level, this.#deps);
+  rejection(level: number): ProglogError | undefined {
+    return levelRejection(level, this.#deps);
   }
 
   /** The highest level passed to `raise` since startup. Background work waits while the log is below this level. */
@@ -47,15 +47,15 @@ export class FeatureLevels {
     const { log, appends } = this.#deps;
     this.#wanted = Math.max(this.#wanted, level);
     if (this.current >= level && log.commitIndex >= log.lastIndex) return true;
-    if (!appends.isLeading || this.refusal(level) !== undefined) return false;
+    if (!appends.isLeading || this.rejection(level) !== undefined) return false;
     // If the log has the level, this appends nothing, and waits for the commit of its entry.
     await appends.propose({ kind: "level", level }, {});
     return true;
   }
 
   /** Why this cluster cannot have topics yet; undefined if it can. */
-  get topicsRefusal(): ProglogError | undefined {
-    return this.refusal(TOPICS_LEVEL);
+  get topicsRejection(): ProglogError | undefined {
+    return this.rejection(TOPICS_LEVEL);
   }
 
   /** Whether the leader is known, and has said that it checks `partitionCount` of appends. */

@@ -18,7 +18,7 @@ export interface ForgetterDeps {
   readonly log: Pick<Log, "committedTopics">;
   readonly partitions: Partitions;
   readonly appends: Pick<Appends, "isLeading" | "propose">;
-  readonly levels: Pick<FeatureLevels, "raise" | "refusal">;
+  readonly levels: Pick<FeatureLevels, "raise" | "rejection">;
   readonly clock: Clock;
   readonly observer: Observer;
 }
@@ -74,14 +74,14 @@ export class Forgetter {
    * Runs `check`, which throws `RESOURCE_EXHAUSTED` if the erasure table is full. Before rethrowing that error, drops
    * as many ranges as possible, and waits for the archive if that would free more.
    */
-  async makeRoom(check: () => void): Promise<void> {
+  async ensureCapacity(check: () => void): Promise<void> {
     const { clock } = this.#deps;
     const untilMs = clock.monotonic() + logLimits.forgettingWaitMsMax;
     let last: Outcome | undefined;
     for (let rejection = rejectionOf(check); rejection !== undefined; rejection = rejectionOf(check)) {
       const isLate = clock.monotonic() >= untilMs || this.#loop.signal.aborted;
       if (last !== undefined && (isLate || (last.forgotten === 0 && last.waitsFor !== "archive")))
-        throw withReason(rejection, last, this.#deps.levels.refusal(SPARSE_LEVEL));
+        throw withReason(rejection, last, this.#deps.levels.rejection(SPARSE_LEVEL));
       if (last?.forgotten === 0) await this.#loop.pause(logLimits.forgettingBusyPauseMs);
       last = await this.#loop.run(() => this.#pass(1));
     }

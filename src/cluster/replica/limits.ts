@@ -30,9 +30,9 @@ export const catchUpBytesPerSecond: number = 32 * MiB;
 /** If the commit index stalls for this long with entries pending, the quorum may need a lagging follower. */
 export const catchUpStuckMs = 100;
 /** The maximum delay that the catch-up rate limit adds to a sparse snapshot response: half of `repairTimeoutMs`. */
-export const piecePauseMsMax = 1_000;
+export const sparseSnapshotPauseMsMax = 1_000;
 /** A follower discards a sparse snapshot after this many requests in a row that bring no entries. */
-export const pieceRequestsMax = 6;
+export const sparseSnapshotRequestsMax = 6;
 /** The delay before a failed read for a follower is repeated. */
 export const raftReadRetryMs = 1_000;
 /** The maximum size of the entries applied before yielding to other tasks. */

@@ -21,10 +21,10 @@ test("a late answer confirms the reads that arrived before its round, and no lat
   clock.advance(ROUND_MS);
   assert.equal(readId, 3, "the round was repeated");
   const late = reads.barrier(undefined);
-  reads.answered({ readId: 1, index: 1 });
+  reads.confirmed({ readId: 1, index: 1 });
   assert.equal(await isPending(early), false);
-  reads.answered({ readId: 3, index: 1 });
+  reads.confirmed({ readId: 3, index: 1 });
   assert.equal(await isPending(late), true);
-  reads.answered({ readId: 4, index: 1 });
+  reads.confirmed({ readId: 4, index: 1 });
   await late;
 });

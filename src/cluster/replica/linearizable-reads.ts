@@ -76,7 +76,7 @@ export class ReadRounds {
     this.#wantsRound = false;
   }
 
-  answered({ readId, index }: ReadState): void {
+  confirmed({ readId, index }: ReadState): void {
     const round = this.#rounds.take(readId);
     if (round === undefined) return;
     const count = this.#waiting.findIndex(({ number }) => number > round.lastNumber);

@@ -3,7 +3,7 @@ import type {
   Clock,
   Configuration,
   ConfigurationMember,
-  InflateInPieces,
+  InflateInChunks,
   JobRunner,
   Observer,
   Random,
@@ -99,7 +99,7 @@ export interface ReplicaOptions {
    */
   readonly olderServers?: OlderServers | undefined;
   /** If undefined, compressed batches are rejected with `UNSUPPORTED_COMPRESSION`. */
-  readonly inflate?: InflateInPieces | undefined;
+  readonly inflate?: InflateInChunks | undefined;
   readonly clock?: Clock | undefined;
   readonly observer?: Observer | undefined;
   /**

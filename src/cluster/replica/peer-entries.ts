@@ -40,7 +40,7 @@ export interface PeerEntriesDeps {
   readonly clock: Clock;
   readonly consensus: Pick<
     Consensus,
-    "agreedIndex" | "configuration" | "isLeader" | "leader" | "readForPiece"
+    "agreedIndex" | "configuration" | "isLeader" | "leader" | "readForSparseSnapshot"
   >;
   readonly readBarrier: () => Promise<void>;
 }
@@ -280,7 +280,7 @@ export class PeerEntries {
     if (fromIndex < log.entries.firstIndex) return DELETED;
     if (fromIndex > toIndex) return [];
     const options = { maxBytes: baseLimits.raftMessageBytesMax, toIndex };
-    const paced = asker === undefined ? asker : consensus.readForPiece(asker, fromIndex, toIndex);
+    const paced = asker === undefined ? asker : consensus.readForSparseSnapshot(asker, fromIndex, toIndex);
     return paced ?? log.entries.read(fromIndex, options);
   }
 

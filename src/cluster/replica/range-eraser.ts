@@ -1,7 +1,7 @@
 import type { TopicPartition } from "#base";
 import {
   checkErasure,
-  checkRoomForErasures,
+  checkErasureCapacity,
   encodeRemovals,
   REMOVALS_MAX,
   tryErasure,
@@ -14,7 +14,7 @@ export interface RangeEraserDeps {
   readonly log: Pick<Log, "topics">;
   readonly partitions: Partitions;
   readonly appends: Pick<Appends, "propose">;
-  readonly forgetter: Pick<Forgetter, "makeRoom" | "erased">;
+  readonly forgetter: Pick<Forgetter, "ensureCapacity" | "erased">;
 }
 
 /**
@@ -45,7 +45,7 @@ export class RangeEraser {
     const records = partitions.find(of, log.topics);
     const { topicId, partition } = records;
     const erasure = { topicId, partition, from: range.from, to: range.to };
-    await forgetter.makeRoom(() => checkErasure(records, erasure, log.topics.erasures));
+    await forgetter.ensureCapacity(() => checkErasure(records, erasure, log.topics.erasures));
     await tryErasure(records, range);
     if (prepare !== undefined) await prepare();
     await this.#propose([erasure]);
@@ -53,16 +53,16 @@ export class RangeEraser {
 
   /**
    * Erases committed records that the caller has already checked with a dry run in memory. It may take several entries,
-   * so after a failure the first ranges may already be erased. Rejects like `checkRoom`.
+   * so after a failure the first ranges may already be erased. Rejects like `checkCapacity`.
    */
   async eraseAll(erasures: readonly Erasure[]): Promise<void> {
-    await this.#deps.forgetter.makeRoom(() => this.checkRoom(erasures.length));
+    await this.#deps.forgetter.ensureCapacity(() => this.checkCapacity(erasures.length));
     await this.#propose(erasures);
   }
 
   /** Throws `RESOURCE_EXHAUSTED` unless the log can remember `count` more ranges of erased records. */
-  checkRoom(count: number): void {
-    checkRoomForErasures(this.#deps.log.topics.erasures, count);
+  checkCapacity(count: number): void {
+    checkErasureCapacity(this.#deps.log.topics.erasures, count);
   }
 
   async #propose(erasures: readonly Erasure[]): Promise<void> {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeBatch } from "#base";
-import type { AppendAnswer, AppendStream, RecordInput } from "#base";
+import type { AppendResponse, AppendStream, RecordInput } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import { bytesOf, isPending, offsets, record, rejects, startFixture } from "./testing/harness.ts";
 
@@ -71,7 +71,7 @@ test("the earlier producer is fenced even before the new one is committed", asyn
 test("of six batches in flight, the sixth is refused and can be repeated", async () => {
   const { replica } = await startFixture();
   const producer = await replica.appends.createProducer("");
-  const send = (sequence: number): Promise<AppendAnswer> =>
+  const send = (sequence: number): Promise<AppendResponse> =>
     replica.appends.append(record, { stamp: { ...producer, sequence } });
   const sent = [0, 1, 2, 3, 4].map(send);
   await rejects(send(5), "TOO_MANY_IN_FLIGHT", true);
@@ -95,7 +95,7 @@ test("a refused sequence is answered after the batches that the decision depends
 test("unknown producers, gaps and forgotten sequences are refused, and nothing is appended", async () => {
   const { log, replica } = await startFixture();
   const producer = await replica.appends.createProducer("");
-  const send = (sequence: number, id = producer.id): Promise<AppendAnswer> =>
+  const send = (sequence: number, id = producer.id): Promise<AppendResponse> =>
     replica.appends.append(record, { stamp: { ...producer, id, sequence } });
   for (let sequence = 0; sequence < 6; sequence++) await send(sequence);
   const entries = log.lastIndex;
@@ -107,7 +107,7 @@ test("unknown producers, gaps and forgotten sequences are refused, and nothing i
 
 test("by Kafka's rule, an unknown producer is accepted with its epoch", async () => {
   const { log, replica } = await startFixture();
-  const send = (sequence: number, epoch = 3, id = 4711): Promise<AppendAnswer> =>
+  const send = (sequence: number, epoch = 3, id = 4711): Promise<AppendResponse> =>
     replica.appends.append(record, { stamp: { id, epoch, sequence }, adoptsProducer: true });
   // In `default`, released servers would ignore a first batch with another sequence.
   await rejects(send(7), "UNKNOWN_PRODUCER", true);
@@ -195,7 +195,7 @@ test("all parts of a record are compared, except a timestamp assigned by the ser
   // One record has a timestamp and one gets the server's, so the batch differs at each attempt.
   const both = { ...producer, sequence: 1 };
   const timed = { ...record, timestampMs: 77 };
-  const attempt = (nowMs: number): Promise<AppendAnswer> =>
+  const attempt = (nowMs: number): Promise<AppendResponse> =>
     replica.appends.appendBatch(encodeBatch([timed, record], { nowMs, stamp: both }));
   await attempt(1_000);
   assert.equal((await attempt(900_000)).duplicate, true);

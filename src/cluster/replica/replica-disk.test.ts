@@ -12,7 +12,7 @@ import {
   seededRandom,
   soleVoter,
 } from "#base";
-import type { AppendAnswer, ProducerIdentity } from "#base";
+import type { AppendResponse, ProducerIdentity } from "#base";
 import { Log, realDisk } from "#storage/log";
 import type { Disk, LogOptions } from "#storage/log";
 import { ProducerTable } from "./producers/producers.ts";
@@ -78,7 +78,7 @@ const send = (
   { replica }: Server,
   producer: ProducerIdentity,
   sequence: number,
-): Promise<AppendAnswer> =>
+): Promise<AppendResponse> =>
   replica.appends.append(
     { value: bytesOf(`${producer.id}/${sequence}`) },
     { stamp: { ...producer, sequence } },
@@ -90,14 +90,14 @@ const send = (
  */
 async function fill(server: Server): Promise<{
   readonly producers: readonly ProducerIdentity[];
-  readonly answers: readonly AppendAnswer[];
+  readonly answers: readonly AppendResponse[];
 }> {
   const producers = [
     await server.replica.appends.createProducer("a"),
     await server.replica.appends.createProducer(""),
     await server.replica.appends.createProducer("b"),
   ];
-  const answers: AppendAnswer[] = [];
+  const answers: AppendResponse[] = [];
   for (let sequence = 0; sequence < 40; sequence++) {
     const sent = producers.map((producer) => send(server, producer, sequence));
     await server.replica.appends.append({ value: bytesOf("plain") });
@@ -115,7 +115,7 @@ async function checkProducers(
   const { producers, answers } = filled;
   for (const [i, producer] of producers.entries()) {
     for (const sequence of [35, 39]) {
-      const first = answers[sequence * producers.length + i] as AppendAnswer;
+      const first = answers[sequence * producers.length + i] as AppendResponse;
       assert.deepEqual(await send(server, producer, sequence), { ...first, duplicate: true });
     }
     await assert.rejects(send(server, producer, 34), { code: "DUPLICATE_SEQUENCE" });
@@ -175,7 +175,7 @@ test("with many concurrent appends of all kinds, each record is at the offset of
           );
           const records = values.map((value) => ({ value: bytesOf(value) }));
           const kind = below(random, 4);
-          let answer: Promise<AppendAnswer>;
+          let answer: Promise<AppendResponse>;
           if (kind === 0 && stamped < 5) {
             stamped += 1;
             const stamp = { ...producer, sequence };
@@ -331,7 +331,7 @@ test("with a nearly full disk, new data is refused until there is space", async 
     freeBytes = 1e9;
     ms += 2_000;
     // The first append triggers the measurement, whose result comes a moment later.
-    let answer: AppendAnswer | undefined;
+    let answer: AppendResponse | undefined;
     for (let attempt = 0; attempt < 100 && answer === undefined; attempt++) {
       answer = await server.replica.appends.append({ value: null }).catch(() => undefined);
     }

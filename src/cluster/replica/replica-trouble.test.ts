@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { setImmediate as afterTurn } from "node:timers/promises";
 import { test } from "node:test";
 import { DEFAULT_TARGET } from "#base";
-import type { AppendAnswer, AppendStream, ConfigurationMember } from "#base";
+import type { AppendResponse, AppendStream, ConfigurationMember } from "#base";
 import { ENTRY_TYPE } from "#storage/log";
 import * as baseLimits from "../../base/limits.ts";
 import * as logLimits from "../../storage/log/limits.ts";
@@ -193,7 +193,7 @@ test("too many pending appends are refused, by bytes and by number, until some a
   const { disk, replica } = await startFixture();
   disk.holds = "sync";
   const value = new Uint8Array(baseLimits.recordBytesMax);
-  const waiting: Promise<AppendAnswer>[] = [];
+  const waiting: Promise<AppendResponse>[] = [];
   for (let bytes = 0; bytes + value.length < baseLimits.proposalsBytesMax; bytes += value.length) {
     waiting.push(replica.appends.append({ value }));
   }

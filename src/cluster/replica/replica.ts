@@ -139,9 +139,9 @@ export class Replica implements AsyncDisposable {
       producers,
       propose: (asked, call) => appends.changeTransaction(asked, call),
     });
-    const levelRejection = (): ProglogError | undefined => levels.refusal(COMPACTION_LEVEL);
+    const levelRejection = (): ProglogError | undefined => levels.rejection(COMPACTION_LEVEL);
     const compaction = (this.compaction = new Compaction(
-      { log, consensus, appends, levelRefusal: levelRejection, clock, random, observer, schedule, jobs },
+      { log, consensus, appends, levelRejection, clock, random, observer, schedule, jobs },
       options.compaction,
     ));
     this.retention = new Retention({
@@ -365,7 +365,7 @@ export class Replica implements AsyncDisposable {
       logFailed: (error) => this.#logFailed(error),
       received: (message) => this.peerEntries.take(message),
       holdsAppends: () => this.repair.holdsAppends,
-      fetchPiece: (leader, from, to, bytes) => this.peerEntries.ask(leader, from, to, bytes),
+      fetchSparseSnapshot: (leader, from, to, bytes) => this.peerEntries.ask(leader, from, to, bytes),
     });
     this.retention.start();
     this.forgetter.start();
@@ -433,7 +433,7 @@ export class Replica implements AsyncDisposable {
   #confirmed(reads: readonly ReadState[]): void {
     for (const read of reads) {
       this.appends.confirmed(read.readId);
-      this.#reads.answered(read);
+      this.#reads.confirmed(read);
     }
   }
 

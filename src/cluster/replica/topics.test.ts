@@ -13,7 +13,7 @@ import {
 } from "#base";
 import type { AppendedBatch, AppendOptions, ProducerStamp } from "#base";
 import { recordsAt } from "./records-at.ts";
-import { inflateInPieces } from "#storage/compression";
+import { inflateInChunks } from "#storage/compression";
 import { ENTRY_TYPE } from "#storage/log";
 import type { Replica } from "./replica.ts";
 import { bytesOf, rejects } from "./testing/harness.ts";
@@ -278,7 +278,7 @@ test("topics take batches with all codecs of Kafka as they came; default only pl
       const withGarbage = [{ to: { topic: "orders", partition: 0 }, batch: garbage }];
       await rejects(replica.appends.appendAll(withGarbage), "CORRUPT_BATCH", true);
     },
-    { inflate: inflateInPieces },
+    { inflate: inflateInChunks },
   ));
 
 test("a repeated batch is recognised if it has another codec", () =>
@@ -299,7 +299,7 @@ test("a repeated batch is recognised if it has another codec", () =>
       assert.equal((await replica.appends.appendBatch(batch("a", "lz4"), target)).duplicate, true);
       await rejects(replica.appends.appendBatch(batch("b", "lz4"), target), "SEQUENCE_GAP", true);
     },
-    { inflate: inflateInPieces },
+    { inflate: inflateInChunks },
   ));
 
 const offsetsIn = (appended: readonly AppendedBatch[]): number[] =>

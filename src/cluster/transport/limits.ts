@@ -24,9 +24,9 @@ export const connectionsOverMax = 32;
  */
 export const handshakesSpared = 16;
 /** A rejection is logged once per reason and client address within this interval. */
-export const refusalsLogIntervalMs = 60_000;
-/** The maximum number of rejected connections logged per `refusalsLogIntervalMs`, across all addresses. */
-export const refusalsLoggedMax = 20;
+export const rejectionsLogIntervalMs = 60_000;
+/** The maximum number of rejected connections logged per `rejectionsLogIntervalMs`, across all addresses. */
+export const rejectionsLoggedMax = 20;
 
 /** The maximum decompressed size of a packet. Peers limit packets to 1,400 bytes before compression. */
 export const gossipPacketInflatedBytesMax: number = 64 * KiB;
@@ -61,9 +61,9 @@ export const ipcRequestBytesMax: number = 64 * KiB;
 export const ipcStreamsMax = 16;
 export const ipcBufferBytesMax: number = 1 * MiB;
 /** The time for a running request to finish when the server closes the port. */
-export const ipcLastAnswerMs = 1_000;
+export const ipcLastResponseMs = 1_000;
 /** The maximum size of an agent's response to a command. It must fit all members with all their tags. */
-export const ipcAnswerBytesMax: number = 64 * MiB;
+export const ipcResponseBytesMax: number = 64 * MiB;
 /** The maximum number of queries that await an RPC client's response. The oldest is forgotten first. */
 export const ipcQueriesMax = 256;
 /** How many recent log lines are replayed to a new `serf monitor`. */

@@ -8,7 +8,7 @@ import type { CallAccess, ConsumerControl, ConsumerTable, Topics } from "#server
 import { ConsumerSource } from "./consumer-source.ts";
 import { unknownGroup } from "./errors.ts";
 import { ELEMENT_BYTES } from "./group-source.ts";
-import type { Answered, Asked, GroupCommand, GroupCommands, GroupSource } from "./group-source.ts";
+import type { CommandResponse, CommandRequest, GroupCommand, GroupCommands, GroupSource } from "./group-source.ts";
 import { KafkaSource } from "./kafka-source.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as coordinatorLimits from "../kafka/driver/limits.ts";
@@ -63,7 +63,7 @@ export class GroupAdmin {
     this.#options = options;
   }
 
-  list(query: Asked<"list">, access?: CallAccess): Promise<Answered<"list">> {
+  list(query: CommandRequest<"list">, access?: CallAccess): Promise<CommandResponse<"list">> {
     const { sort = "name", limit } = query;
     return this.#withSources(access, async ({ all, damage, areCurrent }) => {
       const count = Math.min(limit || limits.groupsListedMax, limits.groupsListedMax);
@@ -84,7 +84,7 @@ export class GroupAdmin {
       let taken = 0;
       for (const { name, source, summary: sorted } of found) {
         bytes += ELEMENT_BYTES + Buffer.byteLength(name);
-        if (groups.length === count || (bytes > limits.groupAnswerBytesMax && groups.length > 0))
+        if (groups.length === count || (bytes > limits.groupResponseBytesMax && groups.length > 0))
           break;
         taken += 1;
         const summary = sorted ?? (await source.summary(name));
@@ -103,9 +103,9 @@ export class GroupAdmin {
   }
 
   async readers(
-    { topics: names = [] }: Asked<"readers">,
+    { topics: names = [] }: CommandRequest<"readers">,
     access?: CallAccess,
-  ): Promise<Answered<"readers">> {
+  ): Promise<CommandResponse<"readers">> {
     return this.#withSources(access, async ({ all, damage, areCurrent }) => {
       const topics = [...new Set(names)].flatMap((name) => this.#options.topics.named(name) ?? []);
       const response = await listReaders(all, topics);
@@ -127,9 +127,9 @@ export class GroupAdmin {
   /** Passes a single-group command to the source that holds the group. */
   async ask<Name extends GroupCommand>(
     command: Name,
-    request: Asked<Name>,
+    request: CommandRequest<Name>,
     access: CallAccess | undefined,
-  ): Promise<Answered<Name>> {
+  ): Promise<CommandResponse<Name>> {
     const { group, topic }: { group: string; topic?: string | undefined } = request;
     if (topic) access?.check(topic);
     return this.#withSources(access, ({ all, damage, areCurrent }) => {
@@ -138,7 +138,7 @@ export class GroupAdmin {
       if (source !== undefined) return source[command](request);
       const isListed = (name: string): boolean =>
         all.some((each) => each.has(name) && each.isListed(name));
-      const rejection = access?.groupRefusal(group, undefined);
+      const rejection = access?.groupRejection(group, undefined);
       throw rejection ?? damage ?? unknownGroup(group, namesIn(all), isListed);
     });
   }

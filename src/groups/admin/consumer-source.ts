@@ -10,8 +10,8 @@ import type {
   LanePosition,
 } from "#server/service";
 import { notReading, severalTopics, unknownGroup, unsuitable } from "./errors.ts";
-import { AnswerBudget } from "./group-source.ts";
-import type { Answered, Asked, CommandContext, GroupSource } from "./group-source.ts";
+import { ResponseBudget } from "./group-source.ts";
+import type { CommandResponse, CommandRequest, CommandContext, GroupSource } from "./group-source.ts";
 import * as coordinatorLimits from "../kafka/driver/limits.ts";
 import * as limits from "./limits.ts";
 import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
@@ -79,7 +79,7 @@ export class ConsumerSource implements GroupSource {
     return Promise.resolve(new Map(topics.map(({ name }) => [name, lagIn(name)])));
   }
 
-  async describe({ group: name }: Asked<"describe">): Promise<Answered<"describe">> {
+  async describe({ group: name }: CommandRequest<"describe">): Promise<CommandResponse<"describe">> {
     const permitted = this.#permittedTopics(name);
     const lanesMax = Math.ceil(limits.groupLanesShownMax / permitted.length);
     const groups: ConsumerDescription[] = [];
@@ -92,8 +92,8 @@ export class ConsumerSource implements GroupSource {
     const keys = await this.#laneKeysOf(groups);
     const all = groups.flatMap((group) => group.partitions);
     const first = all.slice(0, limits.groupPartitionsShownMax);
-    const partitions = new AnswerBudget().take(first, ({ topic, problem }) => [topic, problem]);
-    const budget = new AnswerBudget();
+    const partitions = new ResponseBudget().take(first, ({ topic, problem }) => [topic, problem]);
+    const budget = new ResponseBudget();
     const topics = budget
       .take(groups, ({ topic, deadTopic, waits = [] }) => [
         topic,
@@ -115,12 +115,12 @@ export class ConsumerSource implements GroupSource {
     };
   }
 
-  async reset(request: Asked<"reset">): Promise<Answered<"reset">> {
+  async reset(request: CommandRequest<"reset">): Promise<CommandResponse<"reset">> {
     const key = this.#keyOf(request);
     return this.#command.fence.pinning(key.topic, () => this.#reset(key, request));
   }
 
-  async #reset(key: ConsumerKey, request: Asked<"reset">): Promise<Answered<"reset">> {
+  async #reset(key: ConsumerKey, request: CommandRequest<"reset">): Promise<CommandResponse<"reset">> {
     const { group, topic } = key;
     const { partition, to, order } = request;
     if (to === "none") {
@@ -162,12 +162,12 @@ export class ConsumerSource implements GroupSource {
     };
   }
 
-  async delete({ group }: Asked<"delete">): Promise<Answered<"delete">> {
+  async delete({ group }: CommandRequest<"delete">): Promise<CommandResponse<"delete">> {
     await this.#table.delete(this.#keyOf({ group }));
     return {};
   }
 
-  async redrive(request: Asked<"redrive">): Promise<Answered<"redrive">> {
+  async redrive(request: CommandRequest<"redrive">): Promise<CommandResponse<"redrive">> {
     const key = this.#keyOf(request);
     // A redrive delivers the dead-letter topic's records to this client's workers, so check access: the topic may
     // belong to another client.
@@ -177,14 +177,14 @@ export class ConsumerSource implements GroupSource {
     return { topic: key.topic, records };
   }
 
-  async skip(request: Asked<"skip">): Promise<Answered<"skip">> {
+  async skip(request: CommandRequest<"skip">): Promise<CommandResponse<"skip">> {
     const key = this.#keyOf(request);
     const deadTopic = this.#deadTopicOf(key);
     await this.#table.skip(key, this.#positionOf(key, request));
     return { deadTopic };
   }
 
-  async change(request: Asked<"change">): Promise<Answered<"change">> {
+  async change(request: CommandRequest<"change">): Promise<CommandResponse<"change">> {
     const key = this.#keyOf(request);
     const { retry, redrive = [], discard = [] } = request;
     if (redrive.length + discard.length > 0) this.#command.access?.check(this.#deadTopicOf(key));
@@ -238,7 +238,7 @@ export class ConsumerSource implements GroupSource {
   }
 
   /** Resolves a command to a single group and topic. Throws unless the client may use that group. */
-  #keyOf({ group, topic }: Asked<"redrive">): ConsumerKey {
+  #keyOf({ group, topic }: CommandRequest<"redrive">): ConsumerKey {
     const permitted = this.#permittedTopics(group);
     if (!topic && permitted.length > 1) throw severalTopics(group, permitted);
     const found = topic ? permitted.find((each) => each === topic) : permitted[0];
@@ -250,7 +250,7 @@ export class ConsumerSource implements GroupSource {
   #permittedTopics(name: string): readonly string[] {
     const visible = this.#visibleTopics(name);
     const decisive = visible.length > 0 ? visible : [...this.#table.topicsOf(name)];
-    const rejection = this.#command.access?.groupRefusal(name, claimsOf(decisive));
+    const rejection = this.#command.access?.groupRejection(name, claimsOf(decisive));
     if (rejection !== undefined) throw rejection;
     if (visible.length === 0) throw unknownGroup(name);
     return visible;
@@ -281,7 +281,7 @@ function sum<Item>(items: readonly Item[], valueOf: (item: Item) => number): num
   return items.reduce((total, item) => total + valueOf(item), 0);
 }
 
-function topicOf(group: ConsumerDescription, keys: LaneKeys, budget: AnswerBudget): GroupTopic {
+function topicOf(group: ConsumerDescription, keys: LaneKeys, budget: ResponseBudget): GroupTopic {
   const { paused, postponedLanes, waits } = group;
   const settled = budget.take(group.settled, () => []);
   const named = group.lanes.map((lane): GroupLane => {

@@ -16,8 +16,8 @@ interface Methods {
   change: ControlMethods["ChangeGroup"];
 }
 
-export type Asked<Name extends keyof Methods> = Methods[Name]["request"];
-export type Answered<Name extends keyof Methods> = Methods[Name]["response"];
+export type CommandRequest<Name extends keyof Methods> = Methods[Name]["request"];
+export type CommandResponse<Name extends keyof Methods> = Methods[Name]["response"];
 
 /** The commands about one group. */
 export type GroupCommand = Exclude<keyof Methods, "list" | "readers">;
@@ -36,7 +36,7 @@ export interface CommandContext {
 
 /** Each command checks the permission of its client. */
 export type GroupCommands = {
-  readonly [Name in GroupCommand]: (request: Asked<Name>) => Promise<Answered<Name>>;
+  readonly [Name in GroupCommand]: (request: CommandRequest<Name>) => Promise<CommandResponse<Name>>;
 };
 
 /** The groups of one kind, for one command of one client. */
@@ -59,10 +59,10 @@ export interface GroupSource extends GroupCommands {
 export const ELEMENT_BYTES = 32;
 
 /** A byte budget of half a response. Lists use it up in the order of the calls to `take`. */
-export class AnswerBudget {
+export class ResponseBudget {
   /** The number of elements that did not fit. */
   omitted = 0;
-  #leftBytes = limits.groupAnswerBytesMax / 2;
+  #leftBytes = limits.groupResponseBytesMax / 2;
 
   /** Returns the longest prefix of `elements` that fits in the remaining budget. */
   take<Element>(

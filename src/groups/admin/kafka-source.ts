@@ -5,8 +5,8 @@ import { notCoordinating } from "#groups/kafka/driver";
 import type { Coordinator, GroupClient, LoadedGroups } from "#groups/kafka/driver";
 import type { GroupDescription, GroupTable } from "#groups/kafka/core";
 import { errorOf, unknownGroup, unsuitable, withoutOffsets } from "./errors.ts";
-import { AnswerBudget } from "./group-source.ts";
-import type { Answered, Asked, CommandContext, GroupSource } from "./group-source.ts";
+import { ResponseBudget } from "./group-source.ts";
+import type { CommandResponse, CommandRequest, CommandContext, GroupSource } from "./group-source.ts";
 import * as limits from "./limits.ts";
 import { positionOf, ProgressReader } from "./progress.ts";
 import type { DecodeAssignment } from "./progress.ts";
@@ -76,7 +76,7 @@ export class KafkaSource implements GroupSource {
     return this.#progress.lags(name, new Set(topics.map(({ id }) => id)));
   }
 
-  async describe({ group: name }: Asked<"describe">): Promise<Answered<"describe">> {
+  async describe({ group: name }: CommandRequest<"describe">): Promise<CommandResponse<"describe">> {
     const group = await this.#permitted(name);
     const first = new Firsts<GroupPartition>(
       limits.groupPartitionsShownMax,
@@ -91,7 +91,7 @@ export class KafkaSource implements GroupSource {
       lagRecords += progress.lagRecords;
       first.add(hasOwners ? progress : { ...progress, member: null });
     });
-    const members = new AnswerBudget().take<GroupMember>(
+    const members = new ResponseBudget().take<GroupMember>(
       group.members.map((member) => ({
         id: member.memberId,
         instanceId: member.groupInstanceId,
@@ -100,7 +100,7 @@ export class KafkaSource implements GroupSource {
       })),
       ({ id, instanceId, clientId, clientHost }) => [id, instanceId, clientId, clientHost],
     );
-    const partitions = new AnswerBudget().take(first.take(), ({ topic, member }) => [
+    const partitions = new ResponseBudget().take(first.take(), ({ topic, member }) => [
       topic,
       member,
     ]);
@@ -120,7 +120,7 @@ export class KafkaSource implements GroupSource {
     };
   }
 
-  async reset({ group, topic, partition, to, order }: Asked<"reset">): Promise<Answered<"reset">> {
+  async reset({ group, topic, partition, to, order }: CommandRequest<"reset">): Promise<CommandResponse<"reset">> {
     await this.#permitted(group);
     if (order !== undefined || to === undefined) throw onlyConsumers(group, "order");
     if (!topic)
@@ -134,7 +134,7 @@ export class KafkaSource implements GroupSource {
     topic: string,
     partition: number | undefined,
     to: GroupPosition,
-  ): Promise<Answered<"reset">> {
+  ): Promise<CommandResponse<"reset">> {
     const { topics } = this.#command;
     const offsets = await offsetsAt(partitionsOf(topics, topic, partition), to, this.#command);
     const partitions = offsets.map((each) => ({
@@ -163,7 +163,7 @@ export class KafkaSource implements GroupSource {
     group: string,
     topic: string,
     partition: number | undefined,
-  ): Promise<Answered<"reset">> {
+  ): Promise<CommandResponse<"reset">> {
     const partitions = partitionsOf(this.#command.topics, topic, partition)
       .map((each) => ({ topic, topicId: each.topicId, partition: each.partition }))
       .filter((each) => this.#table.offset(group, each) !== undefined);
@@ -177,7 +177,7 @@ export class KafkaSource implements GroupSource {
     return { topic, partitions: [] };
   }
 
-  async delete({ group }: Asked<"delete">): Promise<Answered<"delete">> {
+  async delete({ group }: CommandRequest<"delete">): Promise<CommandResponse<"delete">> {
     await this.#permitted(group);
     const request = { kind: "delete" } as const;
     const { errorCode } = await this.#coordinator.handle<"delete">(group, request, this.#client);
@@ -185,23 +185,23 @@ export class KafkaSource implements GroupSource {
     return {};
   }
 
-  async redrive({ group }: Asked<"redrive">): Promise<never> {
+  async redrive({ group }: CommandRequest<"redrive">): Promise<never> {
     await this.#permitted(group);
     throw onlyConsumers(group, "dead letters");
   }
 
-  async change({ group }: Asked<"change">): Promise<never> {
+  async change({ group }: CommandRequest<"change">): Promise<never> {
     await this.#permitted(group);
     throw onlyConsumers(group, "pauses, retries or dead letters");
   }
 
-  skip(request: Asked<"skip">): Promise<never> {
+  skip(request: CommandRequest<"skip">): Promise<never> {
     return this.redrive(request);
   }
 
   /** Rejects unless the group exists and the client may use it. */
   async #permitted(name: string): Promise<GroupDescription> {
-    const rejection = await this.#coordinator.refusalToRead(name, this.#command.access);
+    const rejection = await this.#coordinator.readRejection(name, this.#command.access);
     if (rejection !== undefined) throw rejection;
     if (this.#coordinator.table !== this.#table) throw notCoordinating();
     const group = this.has(name) ? this.#coordinator.describe(name) : undefined;

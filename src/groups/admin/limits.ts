@@ -6,6 +6,6 @@ export const topicReadersListedMax = 100;
 /** The maximum number of lanes shown for one group name in an admin response. */
 export const groupLanesShownMax = 1_000;
 /** The approximate size limit of an admin response. */
-export const groupAnswerBytesMax: number = 1024 * 1024;
+export const groupResponseBytesMax: number = 1024 * 1024;
 /** The maximum length of a group name in a metric label. Longer names with the same prefix share a label. */
 export const groupLabelCharsMax = 249;

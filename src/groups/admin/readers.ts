@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { Firsts } from "#base";
 import type { TopicReader, TopicReaders, TopicState } from "#base";
 import { byText } from "#groups/kafka/core";
-import { AnswerBudget } from "./group-source.ts";
+import { ResponseBudget } from "./group-source.ts";
 import type { GroupSource } from "./group-source.ts";
 import * as coordinatorLimits from "../kafka/driver/limits.ts";
 import * as limits from "./limits.ts";
@@ -20,7 +20,7 @@ export async function listReaders(
 ): Promise<TopicReaders> {
   const found: Reader[] = [];
   const incomplete: string[] = [];
-  const budget = new AnswerBudget();
+  const budget = new ResponseBudget();
   // Permission checks are cached, because their cost grows with the number of a group's topics.
   const listed = new Map<string, boolean>();
   const isListed = (source: GroupSource, group: string): boolean => {

@@ -17,7 +17,7 @@ export function authorizing(gate: Gate, connections: GrpcConnections): Intercept
     const permission = permissionOfMethod(path);
     const access = gate.accessOf(beginning?.caller, permission, path);
     // Topics and groups are not in the headers, so the handlers check the permissions for them.
-    const rejection = access.refusalAtStart();
+    const rejection = access.rejectionAtStart();
     if (rejection !== undefined) return new RejectedCall(call, rejection);
     if (beginning !== undefined) beginning.access = access;
     if (beginning === undefined || permission === undefined || permission.scope === "none") {
@@ -88,7 +88,7 @@ class RecheckedCall extends InterceptedCall {
   }
 
   #rejectIfRevoked(stage: Stage): boolean {
-    const rejection = this.#access.refusalAfterWait();
+    const rejection = this.#access.rejectionAfterWait();
     if (rejection === undefined) return false;
     this.#isRejected = true;
     // When the response is ready, the request has been carried out. An operator's request may have changed something,

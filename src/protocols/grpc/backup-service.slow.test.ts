@@ -56,12 +56,12 @@ async function firstBytes(chunks: AsyncIterable<Uint8Array>): Promise<(number | 
 /** Each new connection is of the subject that `who` names then. */
 function gateOf(who: { subject: string; isDenied?: boolean }): { gate: Gate; recheck: () => void } {
   let recheck = (): void => undefined;
-  const refusal: Caller["refusal"] = (actions) =>
+  const refusal: Caller["rejection"] = (actions) =>
     who.isDenied === true || actions.join() !== "backup"
       ? new ProglogError("PERMISSION_DENIED", "no")
       : undefined;
   const callerOf = (): Caller => ({
-    ...{ subject: who.subject, peer: "", refusal, refusalEverywhere: refusal },
+    ...{ subject: who.subject, peer: "", rejection: refusal, rejectionEverywhere: refusal },
     ...{ isAllowedByName: () => false, isDeniedFor: () => false },
   });
   const onChange = (listener: () => void): (() => void) => {

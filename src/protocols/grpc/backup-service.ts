@@ -16,7 +16,7 @@ import type { BackupControl } from "#server/service";
 import { signalOf, statusWith } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
 import * as limits from "./limits.ts";
-import { inAnswerSlot, openCallOf, subjectOf } from "./open-call.ts";
+import { inResponseSlot, openCallOf, subjectOf } from "./open-call.ts";
 
 type Call = ServerDuplexStream<Buffer, Buffer>;
 
@@ -135,17 +135,17 @@ async function* requestsOf(call: Call, signal: AbortSignal): AsyncGenerator<Buff
 /** Resolves when the message has been written to the connection, so a call buffers only one message at a time. */
 async function send(call: Call, response: BackupResponse, signal: AbortSignal): Promise<void> {
   const open = openCallOf(call);
-  const message = await inAnswerSlot(
+  const message = await inResponseSlot(
     call,
     () => signal,
     () => {
       const bytes = encodeBackupResponse(response);
-      open?.holdAnswer(bytes.length);
+      open?.holdResponse(bytes.length);
       return Promise.resolve(bytes);
     },
   );
   signal.throwIfAborted();
   await unlessAborted(new Promise((sent) => call.write(message, sent)), signal);
   signal.throwIfAborted();
-  open?.holdAnswer(-message.length);
+  open?.holdResponse(-message.length);
 }

@@ -41,7 +41,7 @@ export function unary(statusOf: StatusOf, handle: UnaryHandler): handleUnaryCall
 
 /** Charges a response to the memory meter until the call has ended. */
 export function counted(call: UnaryCall, bytes: Buffer): Buffer {
-  openCallOf(call)?.holdAnswer(bytes.length);
+  openCallOf(call)?.holdResponse(bytes.length);
   return bytes;
 }
 

@@ -3,7 +3,7 @@ import type { GrpcConnections } from "./connections.ts";
 import { InterceptedCall } from "./intercepted-call.ts";
 import type { Interceptor, Next } from "./intercepted-call.ts";
 import * as limits from "./limits.ts";
-import { explainRefusals, limitMessages } from "./message-size.ts";
+import { explainRejections, limitMessages } from "./message-size.ts";
 import type { OpenCall } from "./open-call.ts";
 
 /**
@@ -30,7 +30,7 @@ class CoalescingCall extends InterceptedCall {
     this.#bytes += length;
     super.sendMessage(message, () => {
       this.#bytes -= length;
-      if (isAhead) this.#open?.holdAnswer(-length);
+      if (isAhead) this.#open?.holdResponse(-length);
       if (this.#held === undefined || this.#bytes >= limits.streamWindowBytes) return;
       const held = this.#held;
       this.#held = undefined;
@@ -39,7 +39,7 @@ class CoalescingCall extends InterceptedCall {
     // grpc-js sends one message at a time, so at most one callback is held back.
     if (this.#bytes < limits.streamWindowBytes) {
       isAhead = true;
-      this.#open?.holdAnswer(length);
+      this.#open?.holdResponse(length);
       callback();
     } else this.#held = callback;
   }
@@ -55,7 +55,7 @@ const STREAMS = new Set(
 export function coalescing(connections: GrpcConnections): Interceptor {
   return (method, call) => {
     // Has an effect only if this is the first interceptor.
-    explainRefusals(call, method.path);
+    explainRejections(call, method.path);
     const limited = limitMessages(call, method.path);
     return STREAMS.has(method.path) ? new CoalescingCall(limited, connections.beginning) : limited;
   };

@@ -1,7 +1,7 @@
 import type { Http2Session } from "node:http2";
 import type { Duplex } from "node:stream";
 import { CLUSTER_METHODS, LOG_METHODS } from "#api/codecs";
-import { AnswerSlots } from "#server/service";
+import { ResponseSlots } from "#server/service";
 import type { Account, Caller } from "#server/service";
 import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
@@ -49,7 +49,7 @@ export class GrpcConnection {
   readonly socket: Duplex;
   readonly caller: Caller | undefined;
   readonly account: Account;
-  readonly answers: AnswerSlots;
+  readonly responseSlots: ResponseSlots;
   #session: Http2Session | undefined;
   #calls = 0;
   #openCalls = 0;
@@ -77,7 +77,7 @@ export class GrpcConnection {
     this.socket = socket;
     this.caller = caller;
     this.account = account;
-    this.answers = new AnswerSlots(account);
+    this.responseSlots = new ResponseSlots(account);
   }
 
   /** The client that the connection is charged to, or undefined without access control. */
@@ -161,7 +161,7 @@ export class GrpcConnection {
       return "the client sends too many frames without content";
     this.#isSilent = last.read === traffic.read;
     this.#stillChecks = last.written === traffic.written ? this.#stillChecks + 1 : 0;
-    if (this.#stillChecks >= limits.stillChecksMin) this.answers.force();
+    if (this.#stillChecks >= limits.stillChecksMin) this.responseSlots.force();
     return undefined;
   }
 

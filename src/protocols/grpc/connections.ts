@@ -237,7 +237,7 @@ export class GrpcConnections {
     stream.on("data", (chunk: Buffer) => call.received(chunk));
     // `close` is emitted once, and `once` would create two more functions for each call.
     stream.on("close", () => this.#end(call));
-    if (!call.isRefused) return true;
+    if (!call.isRejected) return true;
     this.#logRejected(connection);
     // REFUSED_STREAM guarantees that nothing was processed, so the client may retry (RFC 9113,
     // section 8.7).
@@ -246,7 +246,7 @@ export class GrpcConnections {
   }
 
   #end(call: OpenCall): void {
-    const { connection, stream, isAwaited, isRefused: isRejected } = call;
+    const { connection, stream, isAwaited, isRejected } = call;
     call.end();
     this.#ended(connection, isAwaited, stream.rstCode !== 0 && !isRejected);
   }
@@ -264,7 +264,7 @@ export class GrpcConnections {
   #logRejected({ account, subject }: GrpcConnection): void {
     if (!account.isClosed) reportLimit(this.#observer, "calls", subject);
     const nowMs = this.#clock.monotonic();
-    if (account.isClosed || nowMs - this.#rejectedAtMs < limits.callsRefusedLogIntervalMs) return;
+    if (account.isClosed || nowMs - this.#rejectedAtMs < limits.callsRejectedLogIntervalMs) return;
     this.#rejectedAtMs = nowMs;
     const reason = "not enough memory for further calls on this connection";
     this.#observer.log("warn", "calls.refused", { reason, subject });

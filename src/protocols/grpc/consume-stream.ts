@@ -1,6 +1,6 @@
 import type { ServerWritableStream } from "@grpc/grpc-js";
 import { decodeConsumeRequest, encodeConsumeResponseAt } from "#api/codecs";
-import { AnswerSlot, checkOffsets, isBehind, tailsOf } from "#server/service";
+import { ResponseSlot, checkOffsets, isBehind, tailsOf } from "#server/service";
 import type { RecordFormat, TailFormat, Tails, TailSink, TailStream } from "#server/service";
 import { lazySignalOf } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
@@ -58,7 +58,7 @@ export class CallSink implements TailSink {
   /** Bytes written since the call's buffer was last empty. */
   #bytes = 0;
   #listens = false;
-  #slot: AnswerSlot | undefined;
+  #slot: ResponseSlot | undefined;
 
   constructor(call: Call, statusOf: StatusOf) {
     this.#call = call;
@@ -74,22 +74,22 @@ export class CallSink implements TailSink {
     });
   }
 
-  hasRoom(): boolean {
+  hasCapacity(): boolean {
     if (this.#slot === undefined) {
       const open = openCallOf(this.#call);
       if (open === undefined) return true;
-      this.#slot = new AnswerSlot(open.connection.answers, () => this.#stream?.resume());
+      this.#slot = new ResponseSlot(open.connection.responseSlots, () => this.#stream?.resume());
     }
     return this.#slot.reserve();
   }
 
-  releaseRoom(): void {
+  releaseCapacity(): void {
     this.#slot?.release();
   }
 
   write(chunk: Buffer): boolean {
     const hasCapacity = this.send(chunk);
-    this.releaseRoom();
+    this.releaseCapacity();
     return hasCapacity;
   }
 
@@ -120,9 +120,9 @@ export class CallSink implements TailSink {
   #writeCounted(chunk: Buffer, isFull: boolean): boolean {
     const open = openCallOf(this.#call);
     const { length } = chunk;
-    open?.holdAnswer(length);
+    open?.holdResponse(length);
     return this.#call.write(chunk, () => {
-      open?.holdAnswer(-length);
+      open?.holdResponse(-length);
       if (isFull) this.#stream?.resume();
     });
   }

@@ -90,7 +90,7 @@ class GatheringSink extends CallSink implements TopicSink {
     this.#open?.hold(chunk.length);
     if (this.#bytes >= limits.topicMessageBytes) this.#flush();
     else this.#timer ??= setTimeout(() => this.#flush(), limits.topicMessageDelayMsMax);
-    this.releaseRoom();
+    this.releaseCapacity();
     return !this.#isFull;
   }
 

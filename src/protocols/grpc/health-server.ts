@@ -127,7 +127,7 @@ export class HealthServer {
     const { readiness, metrics } = this.#options;
     const end = (status: number, body: string): void => {
       response.statusCode = status;
-      open.holdAnswer(body.length);
+      open.holdResponse(body.length);
       response.end(body);
     };
     try {

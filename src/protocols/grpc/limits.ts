@@ -24,7 +24,7 @@ export const connectionStreamsMax = 10_000;
 /** After this number of new calls, a connection is not read until the next event loop turn. */
 export const connectionCallsPerTurn = 100;
 /** The minimum interval between log lines about rejected calls. */
-export const callsRefusedLogIntervalMs = 60_000;
+export const callsRejectedLogIntervalMs = 60_000;
 /**
  * If the server has sent nothing on a gRPC connection for this many checks (2 s), the connection may exceed its memory
  * limit by a few responses. It could otherwise deadlock: for example, the client may read stream A only after it has

@@ -50,7 +50,7 @@ import type { StatusOf, UnaryCall } from "./calls.ts";
 import { CONSUME_RESPONSES, consumeStream } from "./consume-stream.ts";
 import { consumeTopic } from "./consume-topic.ts";
 import * as baseLimits from "../../base/limits.ts";
-import { inAnswerSlot, openCallOf, subjectOf } from "./open-call.ts";
+import { inResponseSlot, openCallOf, subjectOf } from "./open-call.ts";
 import { InFlightBytes } from "./produce-call.ts";
 import type { DuplexCall } from "./produce-call.ts";
 import { ProduceGroupsCall } from "./produce-groups.ts";
@@ -58,7 +58,7 @@ import { ProduceStream } from "./produce-stream.ts";
 import { batchAppends, recordAppends } from "./produce.ts";
 import type { AppendMethod } from "./produce.ts";
 import { spanOf } from "./watched-call.ts";
-import { answerSchedule, answerWork, WorkStream } from "./work.ts";
+import { handleSchedule, handleWork, WorkStream } from "./work.ts";
 
 type ReadCall = ServerWritableStream<Buffer, Buffer>;
 type RequestStream = ProduceStream | ProduceGroupsCall | WorkStream;
@@ -123,7 +123,7 @@ export class LogService {
         this.#checkOpen();
         const signal = lazySignalOf(call);
         const inSlot = (make: () => Promise<Buffer | undefined>): Promise<Buffer | undefined> =>
-          inAnswerSlot(call, signal, async () => {
+          inResponseSlot(call, signal, async () => {
             const response = await make();
             return response && counted(call, response);
           });
@@ -144,8 +144,8 @@ export class LogService {
       GetOffsets: unary(statusOf, (request, call) => this.#getOffsets(request, call)),
       GetServers: unary(statusOf, (request, call) => this.#getServers(request, call)),
       Search: unaryCounted(statusOf, (request, call) => this.#search(request, call)),
-      Schedule: unary(statusOf, (request, call) => answerSchedule(this.#work, request, call)),
-      Work: unaryCounted(statusOf, (request, call) => answerWork(this.#work, request, call)),
+      Schedule: unary(statusOf, (request, call) => handleSchedule(this.#work, request, call)),
+      Work: unaryCounted(statusOf, (request, call) => handleWork(this.#work, request, call)),
       WorkStream: (call: DuplexCall) =>
         this.#track(new WorkStream(call, { work: this.#work, statusOf, onClose })),
     };
@@ -215,7 +215,7 @@ export class LogService {
     const request = decodeSearchRequest(bytes);
     holding?.access?.check(request.log);
     const caller = { subject: subjectOf(call), signal: signal(), holding, access: holding?.access };
-    return inAnswerSlot(call, signal, async () =>
+    return inResponseSlot(call, signal, async () =>
       counted(call, encodeSearchResponse(await searchRecords(this.#tails, request, caller))),
     );
   }

@@ -19,7 +19,7 @@ const RECORDS: ReadonlySet<string> = new Set([
  * status through its own call object, which only the first interceptor gets, so later interceptors never see it.
  * `onRejected` receives the replacement status.
  */
-export function explainRefusals(
+export function explainRejections(
   call: Next,
   path: string,
   onRejected?: (status: Status) => void,

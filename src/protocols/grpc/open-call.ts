@@ -74,13 +74,13 @@ export function subjectOf(call: Call): string {
 }
 
 /** Runs `make` when the call's connection has capacity for the response. */
-export async function inAnswerSlot<T>(
+export async function inResponseSlot<T>(
   call: Call,
   signal: () => AbortSignal,
   make: () => Promise<T>,
 ): Promise<T> {
   const open = openCallOf(call);
-  return open === undefined ? make() : open.connection.answers.run(signal, make);
+  return open === undefined ? make() : open.connection.responseSlots.run(signal, make);
 }
 
 /** The local port of the call's connection. */

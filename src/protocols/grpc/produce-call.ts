@@ -108,11 +108,11 @@ export class ProduceCall {
     return this.isOpen && this.#isReading;
   }
 
-  get unanswered(): number {
+  get pendingCount(): number {
     return this.#pendingCount;
   }
 
-  /** Counts a message against this stream's limits until `answer`, and against the server's limit until `release`. */
+  /** Counts a message against this stream's limits until `respond`, and against the server's limit until `release`. */
   count(bytes: number): void {
     this.#pendingCount += 1;
     this.#pendingBytes += bytes;
@@ -130,7 +130,7 @@ export class ProduceCall {
   }
 
   /** Sends one response for `count` requests, whose total size is `bytes`. */
-  answer(bytes: number, response: Buffer, count = 1): void {
+  respond(bytes: number, response: Buffer, count = 1): void {
     this.#pendingCount -= count;
     this.#pendingBytes -= bytes;
     if (!this.#call.write(response)) this.#peerReads = false;

@@ -75,13 +75,13 @@ export class ProduceGroupsCall {
   #respond(bytes: number, result: Group<ProduceResult>): void {
     this.#call.release(bytes);
     if (this.#call.isClosed) return;
-    this.#call.answer(bytes, encodeProduceGroupResult(result));
+    this.#call.respond(bytes, encodeProduceGroupResult(result));
     if (this.#call.isOpen) this.#call.readOrHold();
     else this.#endIfDrained();
   }
 
   #endIfDrained(): void {
     // No other groups were read, so nothing else was appended.
-    if (this.#call.unanswered === 0) this.#call.end(this.#error, true);
+    if (this.#call.pendingCount === 0) this.#call.end(this.#error, true);
   }
 }

@@ -29,7 +29,7 @@ async function exchange(server: LogServer, messages: readonly Uint8Array[]) {
   stream.end();
   const { messages: answers, error } = await collected;
   const offsets = answers.map((message) =>
-    api.decodeBatchAnswers(message).answers.map(({ baseOffset }) => baseOffset),
+    api.decodeBatchResponses(message).responses.map(({ baseOffset }) => baseOffset),
   );
   return { answers, offsets, error };
 }

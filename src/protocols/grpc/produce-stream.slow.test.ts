@@ -16,7 +16,7 @@ import {
 import { ServedLog } from "../../../test/support/served-log.ts";
 import * as api from "#api/codecs";
 import { ProglogError, silentObserver } from "#base";
-import type { AppendAnswer, RecordInput } from "#base";
+import type { AppendResponse, RecordInput } from "#base";
 import { statusWith } from "./calls.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -39,7 +39,7 @@ class ManualAppends {
     return LogServer.start(log);
   }
 
-  #append(record: RecordInput): Promise<AppendAnswer> {
+  #append(record: RecordInput): Promise<AppendResponse> {
     return new Promise((resolve, reject) => {
       const answer = { recordCount: 1, term: 1, timestampMs: 1, duplicate: false };
       this.proposed.push({

@@ -1,6 +1,6 @@
 import { acceptingSeveral, encodeSeveral, splitProduceBatchRequest } from "#api/codecs";
-import type { AppendAnswer, ProglogError } from "#base";
-import { failureOf, refusalOf } from "#server/service";
+import type { AppendResponse, ProglogError } from "#base";
+import { failureOf, rejectionOf } from "#server/service";
 import { ProduceCall } from "./produce-call.ts";
 import type { DuplexCall, ProduceCallOptions } from "./produce-call.ts";
 import type { AppendMethod } from "./produce.ts";
@@ -13,7 +13,7 @@ export interface ProduceStreamOptions extends ProduceCallOptions {
 /** One request of a stream, from its arrival to its response. */
 interface Slot {
   readonly bytes: number;
-  answer: AppendAnswer | undefined;
+  result: AppendResponse | undefined;
   error: ProglogError | undefined;
   next: Slot | undefined;
 }
@@ -63,7 +63,7 @@ export class ProduceStream {
     try {
       if (this.#appends.hasSeveral === true) requests = splitProduceBatchRequest(message);
     } catch (caught) {
-      this.#reject(refusalOf(caught), message.length);
+      this.#reject(rejectionOf(caught), message.length);
       return;
     }
     if (requests === undefined) {
@@ -82,7 +82,7 @@ export class ProduceStream {
   }
 
   #receive(request: Buffer): void {
-    let proposed: Promise<AppendAnswer>;
+    let proposed: Promise<AppendResponse>;
     try {
       proposed = this.#appends.propose(request, this.#call.caller);
     } catch (caught) {
@@ -93,7 +93,7 @@ export class ProduceStream {
     this.#unsettled += 1;
     proposed.then(
       (result) => {
-        slot.answer = result;
+        slot.result = result;
         this.#settle(slot);
       },
       (caught: unknown) => {
@@ -106,7 +106,7 @@ export class ProduceStream {
   }
 
   #enter(bytes: number): Slot {
-    const slot: Slot = { bytes, answer: undefined, error: undefined, next: undefined };
+    const slot: Slot = { bytes, result: undefined, error: undefined, next: undefined };
     if (this.#last === undefined) this.#first = slot;
     else this.#last.next = slot;
     this.#last = slot;
@@ -145,8 +145,8 @@ export class ProduceStream {
     if (this.#call.isClosed) return;
     const joined: Buffer[] = [];
     let joinedBytes = 0;
-    while (this.#first?.answer !== undefined) {
-      const { answer: result, bytes, next } = this.#first;
+    while (this.#first?.result !== undefined) {
+      const { result, bytes, next } = this.#first;
       // Unlink the slot: a finished slot in V8's old generation would keep all later slots alive.
       this.#first.next = undefined;
       this.#first = next;
@@ -166,7 +166,7 @@ export class ProduceStream {
   #send(requestBytes: number, message: Buffer, count: number): void {
     const isOffer = this.#appends.hasSeveral === true && !this.#hasResponded;
     this.#hasResponded = true;
-    this.#call.answer(requestBytes, isOffer ? acceptingSeveral(message) : message, count);
+    this.#call.respond(requestBytes, isOffer ? acceptingSeveral(message) : message, count);
   }
 
   #end(): void {

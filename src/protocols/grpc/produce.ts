@@ -5,8 +5,8 @@ import {
   encodeProduceResponse,
 } from "#api/codecs";
 import { BATCH_CODEC, batchCodec, claimedInflatedBytes, ProglogError } from "#base";
-import type { AppendAnswer, AppendOptions, AppendStream } from "#base";
-import { appendPacked, appendRecord, refusalOf, targetOf } from "#server/service";
+import type { AppendResponse, AppendOptions, AppendStream } from "#base";
+import { appendPacked, appendRecord, rejectionOf, targetOf } from "#server/service";
 import type { Access, RecordAppend, Topics } from "#server/service";
 import * as baseLimits from "../../base/limits.ts";
 
@@ -28,8 +28,8 @@ export interface AppendMethod {
    * Rejects or throws with `notAppended` if the request is invalid. There is no signal, because a
    * proposed append continues when its caller disconnects.
    */
-  propose(request: Buffer, caller: AppendCaller): Promise<AppendAnswer>;
-  encode(result: AppendAnswer): Buffer;
+  propose(request: Buffer, caller: AppendCaller): Promise<AppendResponse>;
+  encode(result: AppendResponse): Buffer;
   /** Whether a message of a stream can have `several` requests or responses. */
   readonly hasSeveral?: boolean;
 }
@@ -58,7 +58,7 @@ export function recordAppendOf(
     const { record, batch, expectedOffset, stamp } = decoded;
     return { record, batch, to: targetOf(decoded, access, topics), expectedOffset, stamp };
   } catch (caught) {
-    return refusalOf(caught);
+    return rejectionOf(caught);
   }
 }
 
@@ -91,8 +91,8 @@ export function batchAppends(topics: Topics): AppendMethod {
 async function countingInflated(
   batch: Uint8Array,
   stream: ReadStream,
-  result: Promise<AppendAnswer>,
-): Promise<AppendAnswer> {
+  result: Promise<AppendResponse>,
+): Promise<AppendResponse> {
   const bytes = Math.min(claimedInflatedBytes(batch), baseLimits.inflatedBatchBytesMax);
   stream.inflatedBytes += bytes;
   try {
@@ -106,6 +106,6 @@ function rejecting<T>(check: () => T): T {
   try {
     return check();
   } catch (caught) {
-    throw refusalOf(caught);
+    throw rejectionOf(caught);
   }
 }

@@ -37,8 +37,8 @@ class Whim implements Authorizer {
     return {
       subject: "somebody",
       peer: "somewhere",
-      refusal,
-      refusalEverywhere: refusal,
+      rejection: refusal,
+      rejectionEverywhere: refusal,
       ...lines,
     };
   }

@@ -4,7 +4,7 @@ import { LOG_METHODS, statusName } from "#api/codecs";
 import type { CallFacts, CallKind, CallObserver, ObservedCall, Span } from "#base";
 import { InterceptedCall } from "./intercepted-call.ts";
 import type { Interceptor, Next, Status } from "./intercepted-call.ts";
-import { explainRefusals } from "./message-size.ts";
+import { explainRejections } from "./message-size.ts";
 import { openCallOf } from "./open-call.ts";
 
 /** The spans of sampled calls, keyed by call metadata, the only object that a handler and this interceptor share. */
@@ -78,7 +78,7 @@ class WatchedCall extends InterceptedCall implements CallFacts {
   }
 
   /** grpc-js rejected the request itself. */
-  refused({ code, details }: Status): void {
+  rejected({ code, details }: Status): void {
     this.#end(statusName(code), details);
   }
 
@@ -115,7 +115,7 @@ export function watching(observer: CallObserver): Interceptor {
       kinds.set(method.path, kind);
     }
     const watched = new WatchedCall(call, observer, kind);
-    explainRefusals(call, method.path, (status) => watched.refused(status));
+    explainRejections(call, method.path, (status) => watched.rejected(status));
     return watched;
   };
 }

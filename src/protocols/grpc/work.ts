@@ -13,18 +13,18 @@ import type { StatusOf, UnaryCall } from "./calls.ts";
 import { openCallOf } from "./open-call.ts";
 import type { DuplexCall } from "./produce-call.ts";
 
-export function answerWork(work: WorkCalls, request: Buffer, call: UnaryCall): Promise<Buffer> {
+export function handleWork(work: WorkCalls, request: Buffer, call: UnaryCall): Promise<Buffer> {
   const open = openCallOf(call);
-  return work.answer(decodeWorkRequest(request, workBudget()), {
+  return work.respond(decodeWorkRequest(request, workBudget()), {
     access: open?.access,
     signal: lazySignalOf(call),
     holding: open,
-    answerSlots: open?.connection.answers,
+    responseSlots: open?.connection.responseSlots,
     encode: (response) => counted(call, encodeWorkResponse(response)),
   });
 }
 
-export async function answerSchedule(
+export async function handleSchedule(
   work: WorkCalls,
   request: Buffer,
   call: UnaryCall,
@@ -82,15 +82,15 @@ export class WorkStream {
     hold(request.length);
     open?.access?.beginRequest();
     try {
-      const encoded = await this.#options.work.answer(decodeWorkRequest(request, workBudget()), {
+      const encoded = await this.#options.work.respond(decodeWorkRequest(request, workBudget()), {
         access: open?.access,
         signal: this.#signal,
         holding: { hold },
-        answerSlots: open?.connection.answers,
+        responseSlots: open?.connection.responseSlots,
         encode: (response) => {
           const bytes = encodeWorkResponse(response);
           responseBytes = bytes.length;
-          open?.holdAnswer(responseBytes);
+          open?.holdResponse(responseBytes);
           return bytes;
         },
       });
@@ -99,7 +99,7 @@ export class WorkStream {
       this.#ending = { error: failureOf(caught) };
     }
     open?.hold(-heldBytes);
-    open?.holdAnswer(-responseBytes);
+    open?.holdResponse(-responseBytes);
     this.#isResponding = false;
     if (this.#ending === undefined) call.resume();
     else this.#end(this.#ending);

@@ -6,7 +6,7 @@ import {
   decodeBase64,
   describe,
   fieldOf,
-  refuseUnknownFields,
+  rejectUnknownFields,
   wordOf,
 } from "#api/codecs";
 import type { JsonObject, ListLimit, ListLimits } from "#api/codecs";
@@ -56,7 +56,7 @@ export class BodyReader {
   /** Reads an object, and rejects unknown fields. `name` is used in errors about the object itself. */
   object(fields: readonly Field[], json: unknown, path: Path, name: string = path ?? BODY): Plain {
     const given = asObject(json, name);
-    refuseUnknownFields(given, jsonNamesOf(fields), name);
+    rejectUnknownFields(given, jsonNamesOf(fields), name);
     return this.fields(fields, given, path);
   }
 

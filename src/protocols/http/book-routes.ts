@@ -48,7 +48,7 @@ export async function produceOne(context: GatewayContext, exchange: HttpExchange
   const { signal, origin, call } = exchange;
   const { baseOffset } = await context.topics.append(record, { signal, origin, span: call.span });
   if (warnings.length > 0) exchange.json(200, { offset: baseOffset, warnings });
-  else exchange.answer(200, JSON_TYPE, `{"offset":${baseOffset}}\n`);
+  else exchange.respond(200, JSON_TYPE, `{"offset":${baseOffset}}\n`);
 }
 
 /** `{"offset":0}`, or `?offset=0` → `{"record":{"value":"…","offset":0}}`. */
@@ -75,7 +75,7 @@ export async function consumeOne(context: GatewayContext, exchange: HttpExchange
     { subject: exchange.subject, span },
   );
   exchange.throwIfRevoked();
-  exchange.answer(200, JSON_TYPE, json);
+  exchange.respond(200, JSON_TYPE, json);
 }
 
 function readBookRecord(json: unknown, warnings: string[]): RecordInput {

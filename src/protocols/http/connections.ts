@@ -3,7 +3,7 @@ import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { reportLimit, silentObserver } from "#base";
 import type { Observer } from "#base";
-import { AnswerSlots, headersCost, Holding, processMeter } from "#server/service";
+import { ResponseSlots, headersCost, Holding, processMeter } from "#server/service";
 import type { Account, Gate, Meter } from "#server/service";
 import * as limits from "./limits.ts";
 
@@ -23,26 +23,26 @@ export interface HttpConnectionsOptions {
 /** A request, and the memory held for it until its response is closed. */
 export class OpenRequest extends Holding {
   readonly account: Account;
-  readonly answers: AnswerSlots;
+  readonly responseSlots: ResponseSlots;
   /** The connection, which identifies the client. */
   readonly socket: Duplex;
 
   constructor(
     account: Account,
-    responseSlots: AnswerSlots,
+    responseSlots: ResponseSlots,
     request: IncomingMessage,
     socket: Duplex = request.socket,
   ) {
     super(account, REQUEST_BYTES + headersCost(request.rawHeaders) + (request.url ?? "").length);
     this.account = account;
-    this.answers = responseSlots;
+    this.responseSlots = responseSlots;
     this.socket = socket;
   }
 }
 
 interface Connection {
   readonly account: Account;
-  readonly answers: AnswerSlots;
+  readonly responseSlots: ResponseSlots;
   /** The response to the newest request. */
   last: ServerResponse | undefined;
   waiting: number;
@@ -82,7 +82,7 @@ export class HttpConnections {
     // A single socket read may contain more requests after the request that caused the socket to be closed.
     if (socket.destroyed) return;
     const connection = this.#bySocket.get(socket) ?? this.#open(socket);
-    const { account, answers: responseSlots, last } = connection;
+    const { account, responseSlots, last } = connection;
     connection.last = response;
     const open = new OpenRequest(account, responseSlots, request);
     // Charging the headers may have exceeded the memory limit, which closes the account.
@@ -92,7 +92,7 @@ export class HttpConnections {
     // event.
     if (response.socket !== null || last === undefined || last.closed) {
       begin(open);
-    } else if (open.isRefused || connection.waiting === this.#requestsAheadMax) {
+    } else if (open.isRejected || connection.waiting === this.#requestsAheadMax) {
       account.close();
       this.#cut(socket, "the client sent too many requests without reading the responses");
     } else {
@@ -111,7 +111,7 @@ export class HttpConnections {
       this.#cut(socket, reason);
     }, subject);
     socket.once("close", () => account.close());
-    const connection = { account, answers: new AnswerSlots(account), last: undefined, waiting: 0 };
+    const connection = { account, responseSlots: new ResponseSlots(account), last: undefined, waiting: 0 };
     this.#bySocket.set(socket, connection);
     return connection;
   }

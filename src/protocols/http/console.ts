@@ -81,7 +81,7 @@ export class ConsoleFiles {
     this.#directory = directory;
   }
 
-  async answer(exchange: HttpExchange): Promise<void> {
+  async serve(exchange: HttpExchange): Promise<void> {
     const { path, search, request } = exchange;
     if (!path.startsWith(HOME)) {
       const query = search === "" ? "" : `?${new URLSearchParams(search).toString()}`;
@@ -104,7 +104,7 @@ export class ConsoleFiles {
     else {
       const encoded =
         packed === undefined ? headers : withFields(headers, { "content-encoding": "gzip" });
-      exchange.answer(200, TYPES[extname(name)] as string, bytes, encoded);
+      exchange.respond(200, TYPES[extname(name)] as string, bytes, encoded);
     }
   }
 

@@ -6,12 +6,12 @@ import type { PartitionReader } from "#server/service";
 import type { GatewayContext } from "./context.ts";
 import { readFlag } from "./exchange.ts";
 import type { HttpExchange, Query } from "./exchange.ts";
-import { tellOfHeldBack } from "./held-back.ts";
+import { setHeldBackHeader } from "./held-back.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { offsetAt, readPosition, startIn } from "./position.ts";
 import type { Position } from "./position.ts";
 import type { StreamKind } from "./record-formats.ts";
-import { checkRoomInIds, LAST_OF_ALL, HttpRecordStream, STREAM_TYPES } from "./stream.ts";
+import { checkEventIdCapacity, LAST_OF_ALL, HttpRecordStream, STREAM_TYPES } from "./stream.ts";
 import { partitionsIn, readTopic } from "./topics.ts";
 
 /** The parameters shared with single-partition reads. */
@@ -43,7 +43,7 @@ export async function consumeTopic(
   const lists = [start, resumeAt, minOffsets];
   const countMin = Math.max(1, ...lists.map((list) => (isOffsets(list) ? list.length : 0)));
   const partitions = await partitionsIn(context, query, exchange, countMin);
-  if (hasIds) checkRoomInIds(partitions.length);
+  if (hasIds) checkEventIdCapacity(partitions.length);
   const topic = readTopic(query);
   for (const log of partitions) {
     const minOffset = minOffsets[log.partition];
@@ -83,7 +83,7 @@ export async function consumeTopic(
       from: offsets[at] as number,
       to: endOf(log),
     }));
-    tellOfHeldBack(context, exchange, ranges, maxRecords);
+    setHeldBackHeader(context, exchange, ranges, maxRecords);
   }
 
   const isHead = exchange.request.method === "HEAD";

@@ -6,7 +6,7 @@ import { consumeTopic, sendStream } from "./consume-topic.ts";
 import type { GatewayContext } from "./context.ts";
 import { readFlag, readQuery } from "./exchange.ts";
 import type { HttpExchange, Query } from "./exchange.ts";
-import { tellOfHeldBack } from "./held-back.ts";
+import { setHeldBackHeader } from "./held-back.ts";
 import { offsetAt, readPosition, startIn } from "./position.ts";
 import { LAST_OF_ALL, STREAM_TYPES } from "./stream.ts";
 import type { StreamKind } from "./record-formats.ts";
@@ -73,7 +73,7 @@ export async function consumeRecords(
   if (exchange.response.destroyed) return;
   exchange.throwIfRevoked();
   if (!follow && !isFromEnd) {
-    tellOfHeldBack(context, exchange, [{ log, from: offset, to: endOffset }], left);
+    setHeldBackHeader(context, exchange, [{ log, from: offset, to: endOffset }], left);
   }
 
   if (method === "HEAD" || offset >= endOffset) {

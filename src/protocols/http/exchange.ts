@@ -132,15 +132,15 @@ export class HttpExchange {
   }
 
   json(status: number, value: unknown, headers?: Headers): void {
-    this.answer(status, JSON_TYPE, `${JSON.stringify(value)}\n`, headers);
+    this.respond(status, JSON_TYPE, `${JSON.stringify(value)}\n`, headers);
   }
 
-  answer(status: number, contentType: string, text: string | Buffer, headers?: Headers): void {
+  respond(status: number, contentType: string, text: string | Buffer, headers?: Headers): void {
     const { response } = this;
     if (response.destroyed) return;
     const length = Buffer.byteLength(text);
     this.call.sent(length);
-    this.open.holdAnswer(length);
+    this.open.holdResponse(length);
     const own: OutgoingHttpHeaders = {
       "content-type": contentType,
       "content-length": length,

@@ -38,7 +38,7 @@ import { OriginCheck, isPreflight, PREFLIGHT_HEADERS } from "./origin.ts";
 import type { OriginOptions } from "./origin.ts";
 import { handlerOf, kindOf, methodsOf, NEED_NAMED_ORIGIN, purposeOf, ROUTES } from "./routes.ts";
 import {
-  answerRegistry,
+  handleRegistryRequest,
   isRegistryPath,
   REGISTRY_METHODS,
   registryErrorBody,
@@ -211,7 +211,7 @@ export class HttpGateway implements ExchangeHost {
       else
         exchange.headers = this.#originCheck.admit(request, purposeOf(method, path), open.socket);
       if (this.closing) throw shutdownError({ notAppended: true });
-      if (open.isRefused) {
+      if (open.isRejected) {
         reportLimit(this.observer, "calls", this.#gate && open.account.subject);
         exchange.headers = withFields(exchange.headers, { "retry-after": "1" });
         throw new ProglogError(
@@ -277,7 +277,7 @@ export class HttpGateway implements ExchangeHost {
     }
     if (!isRead(request)) this.#originCheck.requireNamed(request, "schemas");
     if (this.#gate !== undefined) this.#enter(this.#gate, exchange, method);
-    await answerRegistry(registry, exchange);
+    await handleRegistryRequest(registry, exchange);
   }
 
   async #serveConsole(exchange: HttpExchange, method: string): Promise<void> {
@@ -285,7 +285,7 @@ export class HttpGateway implements ExchangeHost {
       const message = "the console is off: start the server with --console";
       throw new ProglogError("UNKNOWN_METHOD", message);
     }
-    if (isRead(exchange.request)) await this.#console.answer(exchange);
+    if (isRead(exchange.request)) await this.#console.serve(exchange);
     else exchange.json(405, methodError(method, CONSOLE_PATH), { allow: "GET, HEAD" });
   }
 
@@ -300,8 +300,8 @@ export class HttpGateway implements ExchangeHost {
     // Permissions for groups, and for the topics in a listing, are checked by the handlers.
     const rejection =
       permission?.scope === "topic"
-        ? access.refusal(topicIn(exchange.search))
-        : access.refusalAtStart();
+        ? access.rejection(topicIn(exchange.search))
+        : access.rejectionAtStart();
     if (rejection !== undefined) throw rejection;
     exchange.origin = { subject: caller.subject, deadlineMs: undefined };
     exchange.access = access;

@@ -6,7 +6,7 @@ import * as baseLimits from "../../base/limits.ts";
 import { HELD_BACK_HEADER } from "./origin.ts";
 
 /** The offset range of one partition that a response covers, unless the record limit ends it earlier. */
-export interface AnsweredRange {
+export interface ResponseRange {
   readonly log: PartitionReader;
   readonly from: number;
   readonly to: number;
@@ -15,10 +15,10 @@ export interface AnsweredRange {
 /**
  * Sets `HELD_BACK_HEADER` if committed records are held back beyond the end of a read. A `limit` of 0 means no limit.
  */
-export function tellOfHeldBack(
+export function setHeldBackHeader(
   { topics }: GatewayContext,
   exchange: HttpExchange,
-  ranges: readonly AnsweredRange[],
+  ranges: readonly ResponseRange[],
   limit: number,
 ): void {
   const held = ranges.flatMap(({ log, from, to }) =>

@@ -7,7 +7,7 @@ import type {
   ServerHttp2Stream,
 } from "node:http2";
 import type { Duplex } from "node:stream";
-import type { Account, AnswerSlots } from "#server/service";
+import type { Account, ResponseSlots } from "#server/service";
 import { OpenRequest } from "./connections.ts";
 import type { HttpLimits } from "./context.ts";
 
@@ -15,7 +15,7 @@ import type { HttpLimits } from "./context.ts";
 interface Http2Connection {
   readonly socket: Duplex;
   readonly account: Account;
-  readonly answers: AnswerSlots;
+  readonly responseSlots: ResponseSlots;
   /** Counts a chunk of a request. */
   received(bytes: number): void;
 }
@@ -93,7 +93,7 @@ export class Http2Requests {
     const connection = connections.get(stream);
     if (connection === undefined) return;
     const request = incoming as unknown as IncomingMessage;
-    const { account, answers: responseSlots, socket } = connection;
+    const { account, responseSlots, socket } = connection;
     const open = new OpenRequest(account, responseSlots, request, socket);
     response.once("close", () => open.end());
     // Charging the headers may have exceeded the memory limit, which closes the account.

@@ -1,5 +1,5 @@
 /** The generic handler for the HTTP routes in the method table. */
-import { asObject, parseJson, refuseUnknownFields } from "#api/codecs";
+import { asObject, parseJson, rejectUnknownFields } from "#api/codecs";
 import type { JsonObject } from "#api/codecs";
 import { checkTopicName, invalid } from "#base";
 import { checkedRequest, httpFieldsOf, METHODS, responseToJson, topicFieldOf } from "#api/methods";
@@ -22,7 +22,7 @@ const RULES: BodyRules = {
   readers: { "ResetGroupRequest.to": (to) => (to === "none" ? to : readPosition(to, "to")) },
 };
 
-export async function answerMethod(
+export async function handleMethod(
   name: ControlMethodName,
   context: GatewayContext,
   exchange: HttpExchange,
@@ -30,7 +30,7 @@ export async function answerMethod(
   const values = await readRequest(name, context, exchange);
   const response = await call(name, checkedRequest(name, values), context, exchange);
   const json = responseToJson(name, response, values[topicFieldOf(name) ?? "group"]);
-  exchange.answer(200, JSON_TYPE, `${json}\n`, { "cache-control": "no-store" });
+  exchange.respond(200, JSON_TYPE, `${json}\n`, { "cache-control": "no-store" });
 }
 
 export async function call<Name extends ControlMethodName>(
@@ -67,7 +67,7 @@ export async function readFields(
   const body = await exchange.readBody("BATCH_TOO_LARGE");
   if (body.length === 0) return {};
   const object = asObject(parseJson(body, limits.jsonDepthMax), "the body");
-  refuseUnknownFields(object, new Set(known), "the body");
+  rejectUnknownFields(object, new Set(known), "the body");
   return object;
 }
 

@@ -17,7 +17,7 @@ export function getServers({ topics, external }: GatewayContext, exchange: HttpE
   readQuery(exchange.search, []);
   const { localPort } = exchange.request.socket;
   const servers = serversFrom(localPort, topics.servers(), external);
-  exchange.answer(200, JSON_TYPE, `${toJson("GetServersResponse", servers)}\n`);
+  exchange.respond(200, JSON_TYPE, `${toJson("GetServersResponse", servers)}\n`);
 }
 
 export async function getOffsets(context: GatewayContext, exchange: HttpExchange): Promise<void> {
@@ -64,7 +64,7 @@ export async function getMetrics(
   if (metrics === undefined) {
     throw new ProglogError("UNKNOWN_METHOD", "this server collects no metrics");
   }
-  exchange.answer(200, PROMETHEUS_TYPE, await metrics(), NOT_CACHED);
+  exchange.respond(200, PROMETHEUS_TYPE, await metrics(), NOT_CACHED);
 }
 
 export function getOpenApi(_context: GatewayContext, exchange: HttpExchange): void {

@@ -7,7 +7,7 @@ import {
   readRecordFields,
   readRecordLine,
   RECORD_FIELDS,
-  refuseUnknownFields,
+  rejectUnknownFields,
   scanJson,
   startOfRecord,
 } from "#api/codecs";
@@ -24,7 +24,7 @@ import {
   recordSize,
   withFields,
 } from "#base";
-import type { AppendAnswer, AppendedBatch, AppendTarget, ProducerStamp, RecordInput } from "#base";
+import type { AppendResponse, AppendedBatch, AppendTarget, ProducerStamp, RecordInput } from "#base";
 import { appendRecord, partitionCountFor, partitionerOf } from "#server/service";
 import { declaredLength } from "./body.ts";
 import type { GatewayContext } from "./context.ts";
@@ -36,7 +36,7 @@ import {
   namesAllPartitions,
   TARGET_PARAMETERS,
   targetIn,
-  tellOfOtherPartitions,
+  setPartitionsHeader,
 } from "./topics.ts";
 
 /**
@@ -117,13 +117,13 @@ export async function produceRecords(
     return;
   }
   const result = await append(context, exchange, request, to);
-  tellOfOtherPartitions(context, query, exchange);
+  setPartitionsHeader(context, query, exchange);
   const count = request.count === 1 ? 1 : result.recordCount;
   const offsets = Array.from({ length: count }, (_, index) => result.baseOffset + index);
   const duplicate = result.duplicate ? ',"duplicate":true' : "";
   const { topicEpoch } = result;
   const epoch = topicEpoch === undefined ? "" : `,"topic_epoch":${topicEpoch}`;
-  exchange.answer(200, JSON_TYPE, `{"offsets":[${offsets.join(",")}]${duplicate}${epoch}}\n`);
+  exchange.respond(200, JSON_TYPE, `{"offsets":[${offsets.join(",")}]${duplicate}${epoch}}\n`);
 }
 
 /** Returns the same request with its large records already parsed. Yields to the event loop between steps. */
@@ -164,7 +164,7 @@ async function append(
   exchange: HttpExchange,
   request: ProduceRequest,
   to: AppendTarget,
-): Promise<AppendAnswer> {
+): Promise<AppendResponse> {
   const { count, expectedOffset, stamp } = request;
   const { signal, origin } = exchange;
   const { span } = exchange.call;
@@ -264,7 +264,7 @@ async function placeAndAppend(
   const [first] = batches;
   assert(first !== undefined, "a request has records");
   // A single batch uses `appendBatch`, because `appendAll` does not accept `default`, which has one partition.
-  const appended: readonly Pick<AppendAnswer, keyof AppendedBatch>[] =
+  const appended: readonly Pick<AppendResponse, keyof AppendedBatch>[] =
     batches.length === 1
       ? [await topics.appendBatch(first.batch, { to: first.to, signal, span, origin })]
       : await topics.appendAll(batches, { signal, span, origin });
@@ -285,7 +285,7 @@ function readJson(object: JsonObject): ProduceRequest {
   const records = fieldOf(object, "records");
   const { expectedOffset, stamp } = readConditions(object);
   if (records === undefined) {
-    refuseUnknownFields(object, SINGLE, "the record");
+    rejectUnknownFields(object, SINGLE, "the record");
     return {
       expectedOffset,
       stamp,
@@ -293,7 +293,7 @@ function readJson(object: JsonObject): ProduceRequest {
       recordAt: () => readRecordFields(object, "the record"),
     };
   }
-  refuseUnknownFields(object, SEVERAL, "the body");
+  rejectUnknownFields(object, SEVERAL, "the body");
   if (!(records instanceof JsonList)) throw invalid('"records" must be a list');
   return {
     expectedOffset,
@@ -329,7 +329,7 @@ function readConditions(object: JsonObject): Conditions {
   const producer = fieldOf(object, "producer");
   if (producer === undefined) return { expectedOffset, stamp: undefined };
   const stamp = asObject(producer, '"producer"');
-  refuseUnknownFields(stamp, new Set(PRODUCER), '"producer"');
+  rejectUnknownFields(stamp, new Set(PRODUCER), '"producer"');
   return { expectedOffset, stamp: readStamp(PRODUCER.map((name) => fieldOf(stamp, name))) };
 }
 

@@ -1,5 +1,5 @@
 /** The encodings of records in streams. Streams share encoded records if they use the same object. */
-import { recordToJson, recordToJsonPieces } from "#api/codecs";
+import { recordToJson, recordToJsonChunks } from "#api/codecs";
 import type { RecordCursor, TopicPartition } from "#base";
 import type { PartitionReader, RecordFormat } from "#server/service";
 
@@ -16,8 +16,8 @@ export const FORMATS: Readonly<Record<StreamKind, RecordFormat>> = {
   sse: {
     kind: "records",
     encode: (cursor) => Buffer.from(`id: ${cursor.offset}\ndata: ${encodeRecordJson(cursor)}\n\n`),
-    encodeInPieces: (cursor, bytes) =>
-      framed(`id: ${cursor.offset}\ndata: `, recordToJsonPieces(cursor, bytes), "\n\n"),
+    encodeInChunks: (cursor, bytes) =>
+      framed(`id: ${cursor.offset}\ndata: `, recordToJsonChunks(cursor, bytes), "\n\n"),
   },
 };
 const withSource = new WeakMap<PartitionReader, RecordFormat>();
@@ -36,7 +36,7 @@ function lineFormat(source: TopicPartition | undefined): RecordFormat {
   return {
     kind: "records",
     encode: (cursor) => Buffer.from(`${encodeRecordJson(cursor, source)}\n`),
-    encodeInPieces: (cursor, bytes) => framed("", recordToJsonPieces(cursor, bytes, source), "\n"),
+    encodeInChunks: (cursor, bytes) => framed("", recordToJsonChunks(cursor, bytes, source), "\n"),
   };
 }
 

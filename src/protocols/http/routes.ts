@@ -5,7 +5,7 @@ import { CONSOLE_PATH, isConsolePath } from "./console.ts";
 import { consumeRecords } from "./consume.ts";
 import type { GatewayContext } from "./context.ts";
 import type { HttpExchange } from "./exchange.ts";
-import { answerMethod } from "./methods.ts";
+import { handleMethod } from "./methods.ts";
 import {
   getHealth,
   getMetrics,
@@ -53,7 +53,7 @@ function withMethods(own: ReadonlyMap<string, Route>): Map<string, Route> {
   for (const name of METHOD_NAMES) {
     const route = routeOf(name);
     if (route === undefined) continue;
-    const handler: Handler = (context, exchange) => answerMethod(name, context, exchange);
+    const handler: Handler = (context, exchange) => handleMethod(name, context, exchange);
     routes.set(route.path, { [route.method]: handler, ...routes.get(route.path) });
   }
   return routes;

@@ -32,7 +32,7 @@ export async function schedule(context: GatewayContext, exchange: HttpExchange):
   exchange.proposed = true;
   const call = { access: exchange.access, signal: () => exchange.signal, holding: exchange.open };
   const results = await context.work.schedule(request, call);
-  exchange.answer(200, JSON_TYPE, `${toJson("ScheduleResponse", { results })}\n`);
+  exchange.respond(200, JSON_TYPE, `${toJson("ScheduleResponse", { results })}\n`);
 }
 
 /** Reads a schedule change that may have the given fields. `reader` needs a rule for `ScheduleChange.record`. */

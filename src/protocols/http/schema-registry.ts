@@ -15,7 +15,7 @@ export function isRegistryPath(path: string): boolean {
   return PATHS.test(path);
 }
 
-export async function answerRegistry(
+export async function handleRegistryRequest(
   registry: RegistryControl,
   exchange: HttpExchange,
 ): Promise<void> {
@@ -26,7 +26,7 @@ export async function answerRegistry(
   exchange.proposed = true;
   const target = search === "" ? path : `${path}?${search}`;
   const response = await registry.call({ method, path: target, body }, access, signal);
-  exchange.answer(response.status, CONTENT_TYPE, response.body);
+  exchange.respond(response.status, CONTENT_TYPE, response.body);
 }
 
 /** Converts a server error to the format that registry clients expect, such as error code 40301 for status 403. */

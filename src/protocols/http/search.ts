@@ -4,7 +4,7 @@ import {
   isList,
   parseJson,
   recordToJson,
-  refuseUnknownFields,
+  rejectUnknownFields,
 } from "#api/codecs";
 import { ALL_PARTITIONS, DEFAULT_TOPIC, invalid, searchQueryOf, withFields } from "#base";
 import type { SearchPage, SearchQuery } from "#base";
@@ -17,7 +17,7 @@ import type { HttpExchange } from "./exchange.ts";
 import * as apiLimits from "../../api/codecs/limits.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { readPosition } from "./position.ts";
-import { namesAllPartitions, readTopic, tellOfOtherPartitions } from "./topics.ts";
+import { namesAllPartitions, readTopic, setPartitionsHeader } from "./topics.ts";
 
 const PARAMETERS = ["topic", "partition", "topic_epoch", "linearizable", "decode"];
 
@@ -39,13 +39,13 @@ export async function search(context: GatewayContext, exchange: HttpExchange): P
   } as const;
   const { signal, open } = exchange;
   const caller = { subject: exchange.subject, signal, holding: open, access: exchange.access };
-  await open.answers.run(
+  await open.responseSlots.run(
     () => signal,
     async () => {
       const page = await searchRecords(context.tails, request, caller);
       exchange.throwIfRevoked();
-      tellOfOtherPartitions(context, query, exchange);
-      exchange.answer(200, JSON_TYPE, pageToJson(page, log || DEFAULT_TOPIC));
+      setPartitionsHeader(context, query, exchange);
+      exchange.respond(200, JSON_TYPE, pageToJson(page, log || DEFAULT_TOPIC));
     },
   );
 }
@@ -59,7 +59,7 @@ function readSearch(bytes: Buffer): SearchQuery {
     "the body",
   );
   const fields = jsonFieldsOf("SearchRequest");
-  refuseUnknownFields(body, jsonNamesOf(fields), "the body");
+  rejectUnknownFields(body, jsonNamesOf(fields), "the body");
   const entries = fields.map(({ name, json, message }): [string, unknown] => {
     const value = fieldOf(body, json);
     const isPosition = message === "Bound" && value !== undefined && !isList(value);

@@ -1,7 +1,7 @@
 import type { ServerResponse } from "node:http";
 import { invalid, withFields } from "#base";
 import type { ObservedCall, ProglogError } from "#base";
-import { AnswerSlot, WholeTopicStream } from "#server/service";
+import { ResponseSlot, WholeTopicStream } from "#server/service";
 import type {
   PartitionTails,
   TailOptions,
@@ -69,7 +69,7 @@ export class HttpRecordStream implements TopicSink {
   #isInRecord = false;
   #lastId: string | undefined;
   readonly #open: OpenRequest;
-  readonly #slot: AnswerSlot;
+  readonly #slot: ResponseSlot;
 
   constructor(
     exchange: StreamExchange,
@@ -85,7 +85,7 @@ export class HttpRecordStream implements TopicSink {
     this.#limits = limits;
     this.#onClose = onClose;
     this.#open = open;
-    this.#slot = new AnswerSlot(open.answers, () => this.#tail?.resume());
+    this.#slot = new ResponseSlot(open.responseSlots, () => this.#tail?.resume());
   }
 
   /**
@@ -115,7 +115,7 @@ export class HttpRecordStream implements TopicSink {
   }
 
   onPartitions(count: number, moreBytes: number): void {
-    if (this.#hasPositionIds) checkRoomInIds(count);
+    if (this.#hasPositionIds) checkEventIdCapacity(count);
     this.#open.hold(moreBytes);
   }
 
@@ -163,11 +163,11 @@ export class HttpRecordStream implements TopicSink {
     this.#lastId = id;
   }
 
-  hasRoom(): boolean {
+  hasCapacity(): boolean {
     return this.#slot.reserve();
   }
 
-  releaseRoom(): void {
+  releaseCapacity(): void {
     this.#slot.release();
   }
 
@@ -238,7 +238,7 @@ export class HttpRecordStream implements TopicSink {
     if (this.#pending.length === 0) process.nextTick(() => this.#flush());
     this.#pending.push(chunk);
     this.#pendingBytes += chunk.length;
-    this.#open.holdAnswer(chunk.length);
+    this.#open.holdResponse(chunk.length);
     this.#held = this.#pendingBytes + this.#unsentBytes >= this.#limits.streamBufferBytesMax;
   }
 
@@ -254,7 +254,7 @@ export class HttpRecordStream implements TopicSink {
 
   #sent(bytes: number): void {
     this.#unsentBytes -= bytes;
-    this.#open.holdAnswer(-bytes);
+    this.#open.holdResponse(-bytes);
     if (!this.#held || this.#unsentBytes > this.#limits.streamBufferBytesMax / 2) return;
     this.#held = false;
     this.#tail?.resume();
@@ -276,7 +276,7 @@ export class HttpRecordStream implements TopicSink {
 }
 
 /** Throws if there are too many partitions for an event id to list an offset for each. */
-export function checkRoomInIds(partitionsCount: number): void {
+export function checkEventIdCapacity(partitionsCount: number): void {
   if (partitionsCount <= limits.eventIdPartitionsMax) return;
   throw invalid(
     `the topic has ${partitionsCount} partitions, but an event id holds at most ${limits.eventIdPartitionsMax} offsets: add event_ids=false or read NDJSON, and resume with "offset"`,

@@ -6,7 +6,7 @@ import {
   describe,
   fieldOf,
   quote,
-  refuseUnknownFields,
+  rejectUnknownFields,
 } from "#api/codecs";
 import type { JsonObject, ListTopicsRequest } from "#api/codecs";
 import {
@@ -42,7 +42,7 @@ const RETENTION_FIELDS: ReadonlySet<string> = new Set(["ms", "bytes", "keep_unfi
 /** `GET /v1/topics?prefix=&after=&limit=`: the topics that the caller may use, except `default`. */
 export async function getTopics(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const page = await listTopics(context.topics, pageIn(exchange), exchange.access);
-  exchange.answer(200, JSON_TYPE, `${toJson("ListTopicsResponse", page)}\n`);
+  exchange.respond(200, JSON_TYPE, `${toJson("ListTopicsResponse", page)}\n`);
 }
 
 function pageIn({ search }: HttpExchange): ListTopicsRequest {
@@ -55,7 +55,7 @@ function pageIn({ search }: HttpExchange): ListTopicsRequest {
 export async function getTopic({ topics }: GatewayContext, exchange: HttpExchange): Promise<void> {
   const topic = await describeTopic(topics, topicNameIn(exchange), exchange.signal);
   exchange.throwIfRevoked();
-  exchange.answer(200, JSON_TYPE, `${toJson("Topic", topic)}\n`);
+  exchange.respond(200, JSON_TYPE, `${toJson("Topic", topic)}\n`);
 }
 
 /** `POST /v1/topics?topic=` with `{"partitions", "retention", "settings", "if_missing"}`. */
@@ -105,7 +105,7 @@ function readSettings(body: JsonObject): TopicSettings {
     throw invalid(`the setting ${quote(name)} must be a string, not ${describe(value)}`);
   });
   const retention = asObject(fieldOf(body, "retention") ?? {}, '"retention"');
-  refuseUnknownFields(retention, RETENTION_FIELDS, '"retention"');
+  rejectUnknownFields(retention, RETENTION_FIELDS, '"retention"');
   for (const [unit, limit] of Object.entries(retention)) {
     const isFlag = unit === "keep_unfinished";
     const name = isFlag ? RETENTION_UNFINISHED : `retention.${unit}`;

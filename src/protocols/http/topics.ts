@@ -31,7 +31,7 @@ export async function tailsIn(
   exchange: HttpExchange,
 ): Promise<PartitionTails> {
   const tails = await tailsOf(context.tails, readTopic(query), undefined, () => exchange.signal);
-  tellOfOtherPartitions(context, query, exchange);
+  setPartitionsHeader(context, query, exchange);
   return tails.viewFor(readFlag(query, "decode"), exchange.access);
 }
 
@@ -58,7 +58,7 @@ export async function partitionsIn(
  * A request without `partition` uses partition 0. If the topic has others, a response header reports the partition
  * count.
  */
-export function tellOfOtherPartitions(
+export function setPartitionsHeader(
   { topics }: GatewayContext,
   query: Query,
   exchange: HttpExchange,

@@ -60,13 +60,13 @@ export async function work(context: GatewayContext, exchange: HttpExchange): Pro
     ? await readLargeJson(scan, "the body", (json) => readRequest(query, json), exchange)
     : readRequest(query, parseChecked(scan(), "the body"));
   exchange.proposed = true;
-  await context.work.answer(request, {
+  await context.work.respond(request, {
     access: exchange.access,
     signal: () => exchange.signal,
     holding: exchange.open,
-    answerSlots: exchange.open.answers,
+    responseSlots: exchange.open.responseSlots,
     encode: (response) =>
-      exchange.answer(200, JSON_TYPE, `${toJson("WorkResponse", response, WRITERS)}\n`),
+      exchange.respond(200, JSON_TYPE, `${toJson("WorkResponse", response, WRITERS)}\n`),
   });
 }
 

@@ -171,7 +171,7 @@ export class KafkaCall {
 
   /** Whether the client has this request's permission for at least one topic or group. A denial is logged. */
   get isAllowedSomewhere(): boolean {
-    return this.access()?.refusalAtStart() === undefined;
+    return this.access()?.rejectionAtStart() === undefined;
   }
 
   /** Whether the client is an operator of the whole cluster. Logs nothing. */
@@ -247,7 +247,7 @@ export class KafkaCall {
 
 /** Whether the client may use the topic. A denial is logged. `access` is undefined without access control. */
 export function isAllowed(access: CallAccess | undefined, topic: string): boolean {
-  return access?.refusal(topic) === undefined;
+  return access?.rejection(topic) === undefined;
 }
 
 /**

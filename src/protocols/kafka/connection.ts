@@ -22,10 +22,10 @@ import {
   encodeResponseHeader,
 } from "./messages/index.ts";
 import type { RequestHeader } from "./messages/index.ts";
-import { AnswerOutbox } from "./outbox.ts";
+import { ResponseOutbox } from "./outbox.ts";
 import { ProducerOrder } from "./producer-order.ts";
 import { HANDLERS, supportedVersions } from "./requests/index.ts";
-import type { Handler, WriteAnswer } from "./requests/index.ts";
+import type { Handler, WriteResponse } from "./requests/index.ts";
 import { RequestMemory } from "./request-memory.ts";
 import type { KafkaMemory } from "./request-memory.ts";
 import { areStepsWaiting, ownTurn } from "./long-steps.ts";
@@ -44,7 +44,7 @@ export interface ConnectionOptions {
   /** Closes the connection with RST. */
   readonly reset: () => void;
   /** Called once when the server closes the connection because of the client. */
-  readonly onRefused: (reason: string, client: string) => void;
+  readonly onRejected: (reason: string, client: string) => void;
 }
 
 /** A request from its arrival until its response is in the outbox. */
@@ -59,13 +59,13 @@ interface KafkaExchange {
   /** A `waiting` request waits for earlier requests, and a `queued` request waits for memory. */
   state: "waiting" | "queued" | "running" | "done";
   /** Undefined if the client expects no response. */
-  answer: Buffer[] | undefined;
+  response: Buffer[] | undefined;
 }
 
 /** Either processing has begun, or the request must first wait for `workBytes` of memory. */
 type Attempt =
-  | { readonly hasRoom: true; readonly answer: Promise<WriteAnswer | undefined> }
-  | { readonly hasRoom: false; readonly workBytes: number };
+  | { readonly hasCapacity: true; readonly response: Promise<WriteResponse | undefined> }
+  | { readonly hasCapacity: false; readonly workBytes: number };
 
 const NO_LEADER = "this server has no known leader, but the other servers may have one";
 const NO_BYTES: Buffer = Buffer.alloc(0);
@@ -92,7 +92,7 @@ export class KafkaConnection {
   readonly #account: Account;
   readonly #frames = new Frames();
   readonly #exchanges = new Deque<KafkaExchange>();
-  readonly #outbox: AnswerOutbox;
+  readonly #outbox: ResponseOutbox;
   /** The memory of a large request that has not arrived completely. */
   #arriving: RequestMemory | undefined;
   /** The total size of the requests that await a response. */
@@ -135,7 +135,7 @@ export class KafkaConnection {
       lastCommit: undefined,
       hasEnded: false,
     };
-    this.#outbox = new AnswerOutbox(socket, () => this.#proceed());
+    this.#outbox = new ResponseOutbox(socket, () => this.#proceed());
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
     // Requests that arrived before the client's FIN are still processed.
     socket.allowHalfOpen = true;
@@ -166,7 +166,7 @@ export class KafkaConnection {
     if (!isOpen || caller === undefined || this.#account.subject === caller.subject) return;
     this.#account.subject = caller.subject;
     if (this.#options.services.admit?.(this.#socket, caller.subject) !== false) return;
-    this.#options.onRefused("the client has reached its connection limit", this.#clientId);
+    this.#options.onRejected("the client has reached its connection limit", this.#clientId);
     this.disconnect();
   }
 
@@ -305,7 +305,7 @@ export class KafkaConnection {
       handler,
       memory,
       state: "waiting",
-      answer: undefined,
+      response: undefined,
     });
     this.#account.hold(-bytes - Frames.LENGTH_BYTES);
     memory.arrived(bytes);
@@ -350,8 +350,8 @@ export class KafkaConnection {
     for (let first = this.#exchanges.peek(); first?.state === "done";) {
       this.#exchanges.shift();
       this.#bytes -= first.bytes;
-      if (first.answer === undefined) first.memory.end();
-      else this.#outbox.add(first.answer, first.memory);
+      if (first.response === undefined) first.memory.end();
+      else this.#outbox.add(first.response, first.memory);
       first = this.#exchanges.peek();
     }
     this.#outbox.flush();
@@ -370,7 +370,7 @@ export class KafkaConnection {
       if (this.#exchanges.length > 1) return false;
       // Metadata has no error that makes all clients ask another server, and kafkajs tries its next
       // bootstrap server only after a reset.
-      this.#options.onRefused(rejection, this.#clientId);
+      this.#options.onRejected(rejection, this.#clientId);
       this.#options.reset();
       return false;
     }
@@ -400,7 +400,7 @@ export class KafkaConnection {
       header?.apiKey === API_VERSIONS.key &&
       WORKAROUNDS.rejectHandshakeWithoutLeader({ version: header.apiVersion });
     if (needsLeader && !topics.servers().servers.some(({ isLeader }) => isLeader)) return NO_LEADER;
-    return topics.readRefusal?.()?.message;
+    return topics.readRejection?.()?.message;
   }
 
   async #run(exchange: KafkaExchange): Promise<void> {
@@ -458,16 +458,16 @@ export class KafkaConnection {
       await ownTurn(subject);
     }
     let begun = this.#tryToBegin(exchange, header);
-    if (!begun.hasRoom) {
+    if (!begun.hasCapacity) {
       hasWaited = true;
       await exchange.memory.waitToWork(begun.workBytes);
       if (isLarge) await ownTurn(subject);
       begun = this.#tryToBegin(exchange, header);
-      assert(begun.hasRoom, "a request keeps the room that it has waited for");
+      assert(begun.hasCapacity, "a request keeps the room that it has waited for");
     }
     // The next request may begin only now, so that batches and offsets keep their order.
     if (hasWaited) this.#proceed();
-    const write = await begun.answer;
+    const write = await begun.response;
     if (write === undefined) return undefined;
     const writer = newFrame();
     encodeResponseHeader(writer, header);
@@ -488,7 +488,7 @@ export class KafkaConnection {
     // Decoding was a long step. Queue an empty step, so that other large requests wait for a later turn.
     if (reader.elements >= limits.kafkaElementsPerTurn) void ownTurn(this.#account.subject);
     const { workBytes } = request;
-    if (!memory.tryToWork(workBytes)) return { hasRoom: false, workBytes };
+    if (!memory.tryToWork(workBytes)) return { hasCapacity: false, workBytes };
     exchange.state = "running";
     exchange.frame = NO_BYTES;
     const call = new KafkaCall(this.#options.services, this.#login, {
@@ -501,9 +501,9 @@ export class KafkaConnection {
       frameBytes: Frames.LENGTH_BYTES + exchange.bytes,
       memory,
     });
-    const response = request.answer(call);
+    const response = request.respond(call);
     if (handler.isHandedOver) memory.end();
-    return { hasRoom: true, answer: response };
+    return { hasCapacity: true, response };
   }
 
   /**
@@ -562,7 +562,7 @@ export class KafkaConnection {
   /** Closes the connection, which is the only way to reject a request that cannot be understood. */
   #reject(reason: string): void {
     if (this.#socket.destroyed) return;
-    this.#options.onRefused(reason, this.#clientId);
+    this.#options.onRejected(reason, this.#clientId);
     this.#socket.destroy();
   }
 
@@ -579,9 +579,9 @@ export class KafkaConnection {
 function finish(exchange: KafkaExchange, response: Buffer[] | undefined): number {
   const bytes = response?.reduce((sum, { length }) => sum + length, 0) ?? 0;
   exchange.frame = NO_BYTES;
-  exchange.answer = response;
+  exchange.response = response;
   exchange.state = "done";
-  exchange.memory.answered(bytes);
+  exchange.memory.responded(bytes);
   return bytes;
 }
 

@@ -1,5 +1,5 @@
-import { transactionRefusalOf } from "#base";
-import type { ErrorCode, ProglogError, TransactionRefusal } from "#base";
+import { transactionRejectionOf } from "#base";
+import type { ErrorCode, ProglogError, TransactionRejection } from "#base";
 
 /** Error codes of the Kafka protocol that this server uses. */
 export const KAFKA_ERROR = {
@@ -105,13 +105,13 @@ const BATCH_ERRORS: Partial<Record<ErrorCode, number>> = {
 
 /** The code for a batch that is not appended. */
 export function batchErrorOf(error: ProglogError): number {
-  const rejection = transactionRefusalOf(error);
+  const rejection = transactionRejectionOf(error);
   // Not all clients retry a Produce request after `concurrentTransactions`.
   if (rejection === "no-room") return KAFKA_ERROR.requestTimedOut;
   return (rejection && TRANSACTION_ERRORS[rejection]) ?? BATCH_ERRORS[error.code] ?? dataErrorOf(error);
 }
 
-const TRANSACTION_ERRORS: Partial<Record<TransactionRefusal, number>> = {
+const TRANSACTION_ERRORS: Partial<Record<TransactionRejection, number>> = {
   "older-servers": KAFKA_ERROR.transactionalIdDenied,
   "other-owner": KAFKA_ERROR.transactionalIdDenied,
   "invalid-id": KAFKA_ERROR.invalidRequest,
@@ -135,7 +135,7 @@ const COORDINATOR_ERRORS: Partial<Record<ErrorCode, number>> = {
  * retry.
  */
 export function coordinatorErrorOf(error: ProglogError): number {
-  const rejection = transactionRefusalOf(error);
+  const rejection = transactionRejectionOf(error);
   return (
     (rejection && TRANSACTION_ERRORS[rejection]) ??
     COORDINATOR_ERRORS[error.code] ??

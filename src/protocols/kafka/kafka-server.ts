@@ -67,7 +67,7 @@ export class KafkaServer {
       appending: this.#appending,
       knownClients: this.#knownClients,
       number: ++this.#accepted,
-      onRefused: onRejected,
+      onRejected,
       reset,
     });
     this.#connections.set(socket, connection);
@@ -95,7 +95,7 @@ export class KafkaServer {
     const { observer } = this.#options;
     observer.count("kafka_connections_refused_total");
     const key = `${client} ${reason}`;
-    if (this.#rejections.has(key) || this.#rejections.size >= limits.kafkaRefusalsLoggedMax) return;
+    if (this.#rejections.has(key) || this.#rejections.size >= limits.kafkaRejectionsLoggedMax) return;
     this.#rejections.add(key);
     observer.log("warn", "kafka.connection-refused", {
       reason,

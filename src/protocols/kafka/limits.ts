@@ -41,7 +41,7 @@ export const kafkaLookBackBatchesMax = 64;
  */
 export const kafkaRequestsFraction: number = 3 / 16;
 export const kafkaWorkFraction: number = 4 / 16;
-export const kafkaAnswersFraction: number = 4 / 16;
+export const kafkaResponsesFraction: number = 4 / 16;
 export const kafkaReadsFraction: number = 2 / 16;
 /** The fraction of the meter's limit for read-ahead, which runs only while half of that limit is free. */
 export const kafkaAheadFraction: number = 1 / 16;
@@ -112,7 +112,7 @@ export const kafkaChangeWaitMsMax = 10_000;
 /** The longest time that a fetch waits for new records. Also the timeout of a Produce request that states none. */
 export const kafkaWaitMsMax = 60_000;
 /** The most distinct reasons for closing a connection that are logged. Each is logged once. */
-export const kafkaRefusalsLoggedMax = 100;
+export const kafkaRejectionsLoggedMax = 100;
 /** The most reserved topic names that are logged when clients try to auto-create them. Each is logged once. */
 export const kafkaReservedNamesLoggedMax = 100;
 /** The maximum request size before a client has authenticated. */

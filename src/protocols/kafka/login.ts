@@ -16,7 +16,7 @@ export interface SaslExchange {
    * Returns the response, and after the last message also the user. Rejects with a reason that is meant for the log.
    */
   next(message: Uint8Array): Promise<{
-    readonly answer: Uint8Array;
+    readonly response: Uint8Array;
     readonly user?: string | undefined;
   }>;
   /** Whether the user still exists with the same password. */
@@ -136,7 +136,7 @@ export class KafkaLogin {
       return { errorCode: KAFKA_ERROR.illegalSaslState, errorMessage, authBytes: NOTHING };
     }
     try {
-      const { answer: response, user } = await this.#exchange.next(message);
+      const { response, user } = await this.#exchange.next(message);
       if (user !== undefined) {
         this.#caller = authentication.named(this.#socket, user);
         this.#state = "open";

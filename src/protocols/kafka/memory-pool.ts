@@ -170,7 +170,7 @@ export class Pool {
   #fitsReserve(bytes: number): boolean {
     const { bytes: taken, bytesMax } = this.#reserve;
     if (bytes > FREE_FRACTION * (bytesMax - taken)) return false;
-    return bytes <= Math.max(serviceLimits.answersBytesMin, FREE_FRACTION * this.#meter.free);
+    return bytes <= Math.max(serviceLimits.responseBytesMin, FREE_FRACTION * this.#meter.free);
   }
 }
 

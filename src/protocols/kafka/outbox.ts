@@ -17,7 +17,7 @@ interface QueuedResponse {
  * Holds a connection's responses until they are sent. Writes at most `limits.kafkaProgressBytes` at a time, because the
  * socket reports only completed writes: a client that reads a large response slowly would appear stalled.
  */
-export class AnswerOutbox {
+export class ResponseOutbox {
   readonly #socket: Writable;
   readonly #onEmpty: () => void;
   /** Responses that are not yet completely written to the socket. */

@@ -9,50 +9,50 @@ function headerOf(sequence: number, epoch = 0, id = 7): BatchHeader {
   return readBatchHeader(encodeBatch([{ value: null }], { nowMs: 1, stamp }));
 }
 
-const refusal = new ProglogError("NOT_LEADER", "there is no leader", { notAppended: true });
+const rejection = new ProglogError("NOT_LEADER", "there is no leader", { notAppended: true });
 
 test("after a refused batch, later ones in flight are refused until it returns", () => {
   const order = new ProducerOrder();
   const first = order.begin("t/0", headerOf(0)).stream;
   const second = order.begin("t/0", headerOf(1)).stream;
   assert.equal(first, second);
-  order.end("t/0", headerOf(0), first, refusal);
+  order.end("t/0", headerOf(0), first, rejection);
   const third = order.begin("t/0", headerOf(2));
-  assert.deepEqual([third.stream?.failed, third.refusal], [refusal, refusal]);
-  order.end("t/0", headerOf(1), second, refusal);
-  order.end("t/0", headerOf(2), second, refusal);
+  assert.deepEqual([third.stream?.failed, third.rejection], [rejection, rejection]);
+  order.end("t/0", headerOf(1), second, rejection);
+  order.end("t/0", headerOf(2), second, rejection);
   const again = order.begin("t/0", headerOf(0));
-  assert.deepEqual(again, { stream: {}, refusal: undefined });
+  assert.deepEqual(again, { stream: {}, rejection: undefined });
   assert.equal(order.begin("t/0", headerOf(1)).stream, again.stream);
 });
 
 test("a later batch decides whether another leader has the refused one", () => {
   const order = new ProducerOrder();
   const { stream: first } = order.begin("t/0", headerOf(0));
-  order.end("t/0", headerOf(0), first, refusal);
+  order.end("t/0", headerOf(0), first, rejection);
   const missing = order.begin("t/0", headerOf(1));
-  assert.deepEqual(missing, { stream: {}, refusal });
-  order.end("t/0", headerOf(1), missing.stream, refusal);
+  assert.deepEqual(missing, { stream: {}, rejection });
+  order.end("t/0", headerOf(1), missing.stream, rejection);
   const stored = order.begin("t/0", headerOf(2));
-  assert.deepEqual(stored, { stream: {}, refusal });
+  assert.deepEqual(stored, { stream: {}, rejection });
   order.end("t/0", headerOf(2), stored.stream);
-  assert.deepEqual(order.begin("t/0", headerOf(3)), { stream: {}, refusal: undefined });
+  assert.deepEqual(order.begin("t/0", headerOf(3)), { stream: {}, rejection: undefined });
 });
 
-test("a stored batch does not end the refusal of the one after it", () => {
+test("a stored batch does not end the rejection of the one after it", () => {
   const order = new ProducerOrder();
   const { stream } = order.begin("t/0", headerOf(0));
   order.begin("t/0", headerOf(1));
-  order.end("t/0", headerOf(1), stream, refusal);
+  order.end("t/0", headerOf(1), stream, rejection);
   order.end("t/0", headerOf(0), stream);
-  assert.equal(order.begin("t/0", headerOf(2)).refusal, refusal);
+  assert.equal(order.begin("t/0", headerOf(2)).rejection, rejection);
 });
 
 test("a new epoch begins again, and other partitions are not concerned", () => {
   const order = new ProducerOrder();
   const { stream } = order.begin("t/0", headerOf(5));
-  order.end("t/0", headerOf(5), stream, refusal);
-  assert.equal(order.begin("t/1", headerOf(5)).refusal, undefined);
-  assert.equal(order.begin("t/0", headerOf(0, 1)).refusal, undefined);
+  order.end("t/0", headerOf(5), stream, rejection);
+  assert.equal(order.begin("t/1", headerOf(5)).rejection, undefined);
+  assert.equal(order.begin("t/0", headerOf(0, 1)).rejection, undefined);
   assert.equal(order.begin("t/0", headerOf(0, 0, -1)).stream, undefined);
 });

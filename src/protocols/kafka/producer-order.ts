@@ -6,7 +6,7 @@ interface Row {
   stream: AppendStream;
   readonly epoch: number;
   /** The first rejected batch. */
-  refused: { readonly sequence: number; readonly error: ProglogError } | undefined;
+  rejected: { readonly sequence: number; readonly error: ProglogError } | undefined;
   inFlight: number;
 }
 
@@ -18,7 +18,7 @@ export interface BatchOrder {
    * An earlier batch was rejected with this error, and was not resent on this connection. The log may accept the
    * current batch only if it has the preceding batch, which another leader may have stored.
    */
-  readonly refusal: ProglogError | undefined;
+  readonly rejection: ProglogError | undefined;
 }
 
 /** Sequence numbers wrap to 0 after 2^31−1. */
@@ -36,20 +36,20 @@ export class ProducerOrder {
 
   begin(partition: string, header: BatchHeader): BatchOrder {
     const { producerId, producerEpoch: epoch, baseSequence } = header;
-    if (producerId < 0) return { stream: undefined, refusal: undefined };
+    if (producerId < 0) return { stream: undefined, rejection: undefined };
     const key = keyOf(partition, header);
     let row = this.#rows.get(key);
     const isNew =
-      row === undefined || row.epoch !== epoch || row.refused?.sequence === baseSequence;
+      row === undefined || row.epoch !== epoch || row.rejected?.sequence === baseSequence;
     if (row === undefined || isNew) {
-      row = { stream: {}, epoch, refused: undefined, inFlight: 0 };
+      row = { stream: {}, epoch, rejected: undefined, inFlight: 0 };
       this.#rows.set(key, row);
       if (this.#rows.size > limits.kafkaProducersMax) this.#forgetOldest();
-    } else if (row.refused !== undefined && row.inFlight === 0) {
+    } else if (row.rejected !== undefined && row.inFlight === 0) {
       row.stream = {};
     }
     row.inFlight += 1;
-    return { stream: row.stream, refusal: row.refused?.error };
+    return { stream: row.stream, rejection: row.rejected?.error };
   }
 
   /** Records the outcome of a batch. No `error` means that it was appended. */
@@ -64,15 +64,15 @@ export class ProducerOrder {
     if (row === undefined || row.stream !== stream) return;
     row.inFlight -= 1;
     if (error !== undefined) {
-      row.refused ??= { sequence: header.baseSequence, error };
+      row.rejected ??= { sequence: header.baseSequence, error };
       // After an invalid record, the log rejects later batches itself. Earlier batches may still be queued in the log.
-      if (!isRefusedRecord(error)) row.stream.failed ??= error;
+      if (!isRejectedRecord(error)) row.stream.failed ??= error;
       return;
     }
-    if (row.refused !== undefined && isAfter(header.baseSequence, row.refused.sequence)) {
-      row.refused = undefined;
+    if (row.rejected !== undefined && isAfter(header.baseSequence, row.rejected.sequence)) {
+      row.rejected = undefined;
     }
-    if (row.inFlight === 0 && row.refused === undefined) this.#rows.delete(key);
+    if (row.inFlight === 0 && row.rejected === undefined) this.#rows.delete(key);
   }
 
   #forgetOldest(): void {
@@ -82,7 +82,7 @@ export class ProducerOrder {
 }
 
 /** Whether schema validation rejected the record at `details.position`, as invalid or as too costly to check. */
-export function isRefusedRecord({ retryable, details }: ProglogError): boolean {
+export function isRejectedRecord({ retryable, details }: ProglogError): boolean {
   return !retryable && details["part"] !== undefined;
 }
 
@@ -93,7 +93,7 @@ const reportedInvalid = new WeakSet<ProglogError>();
  * would make clients drop them. As in Kafka, they get a sequence gap instead, so that clients resend them.
  */
 export function blamedOnce(error: ProglogError): ProglogError {
-  if (!isRefusedRecord(error)) return error;
+  if (!isRejectedRecord(error)) return error;
   if (!reportedInvalid.has(error)) {
     reportedInvalid.add(error);
     return error;

@@ -5,7 +5,7 @@
  * 1. `requests`: the bytes of a large request, before the server reads them from the socket.
  * 2. `work`: the decoded request, and all that grows with it: the state of a waiting fetch, and an element of the
  *    response for each element of the request.
- * 3. `answers`: response data that the request's size does not predict, such as records, or the partitions of a topic.
+ * 3. `responses`: response data that the request's size does not predict, such as records, or the partitions of a topic.
  * 4. `reads`: the buffers of one read from the disk.
  *
  * A request waits only for a pool that comes later in this list than every pool in which it holds bytes, so there is no
@@ -48,7 +48,7 @@ export class KafkaMemory {
   readonly meter: Meter;
   readonly requests: Pool;
   readonly work: Pool;
-  readonly answers: Pool;
+  readonly responses: Pool;
   readonly reads: Pool;
   /** The bytes that all connections have read ahead. */
   aheadBytes = 0;
@@ -65,7 +65,7 @@ export class KafkaMemory {
     this.meter = meter;
     this.requests = pool(limits.kafkaRequestsFraction);
     this.work = pool(limits.kafkaWorkFraction);
-    this.answers = pool(limits.kafkaAnswersFraction);
+    this.responses = pool(limits.kafkaResponsesFraction);
     this.reads = pool(limits.kafkaReadsFraction);
     this.sessions = new Quota(
       limits.kafkaSessionsFraction * meter.bytesMax,
@@ -80,7 +80,7 @@ export class KafkaMemory {
   }
 
   /** Evicts idle sessions until the subject's sessions may grow by `bytes`. Returns whether they may. */
-  makeRoomForSession(subject: string, bytes: number): boolean {
+  makeSpaceForSession(subject: string, bytes: number): boolean {
     const fits = (): boolean => this.#leavesHalfFree(bytes) && this.sessions.admits(subject, bytes);
     if (!fits() && !this.#fitsWithoutIdleSessions(subject, bytes)) return false;
     for (const session of this.idleSessions) {
@@ -117,7 +117,7 @@ export class KafkaMemory {
   }
 
   get #isCrowded(): boolean {
-    const { requests, work, answers: responses, reads } = this;
+    const { requests, work, responses, reads } = this;
     return requests.isCrowded || work.isCrowded || responses.isCrowded || reads.isCrowded;
   }
 
@@ -133,7 +133,7 @@ export class KafkaMemory {
 
   #check(): void {
     this.#timer = undefined;
-    const pools = [this.requests, this.work, this.answers, this.reads];
+    const pools = [this.requests, this.work, this.responses, this.reads];
     // Retry waiting allocations, because the pools are not notified when other protocols release memory.
     for (const pool of pools) pool.admit();
     if (!this.#isCrowded) return;
@@ -177,7 +177,7 @@ export class RequestMemory {
 
   /** Whether other requests wait for a pool in which this request holds bytes. */
   get isInTheWay(): boolean {
-    const { requests, work, answers: responses } = this.#memory;
+    const { requests, work, responses } = this.#memory;
     return (
       (requests.isCrowded && this.#request.bytes > 0) ||
       (work.isCrowded && this.#work.bytes > 0) ||
@@ -225,26 +225,26 @@ export class RequestMemory {
    * Tries to allocate the response's first bytes without waiting. Also returns true if the response already has an
    * allocation.
    */
-  tryToAnswer(bytes: number): boolean {
+  tryToRespond(bytes: number): boolean {
     if (this.#response.bytes > 0) return true;
-    const isGranted = this.#memory.answers.tryTake(this.#response, bytes);
+    const isGranted = this.#memory.responses.tryTake(this.#response, bytes);
     this.#charge();
     return isGranted;
   }
 
-  /** Like `tryToAnswer`, but waits for the memory. Rejects if the connection closes first. */
-  async waitToAnswer(bytes: number): Promise<void> {
-    if (!this.tryToAnswer(bytes)) await this.#wait(this.#memory.answers, this.#response, bytes);
+  /** Like `tryToRespond`, but waits for the memory. Rejects if the connection closes first. */
+  async waitToRespond(bytes: number): Promise<void> {
+    if (!this.tryToRespond(bytes)) await this.#wait(this.#memory.responses, this.#response, bytes);
   }
 
   /** The size to which the response may grow without waiting. It shrinks as the pool fills. */
-  get answerBytesMax(): number {
-    return this.#memory.answers.allowance(this.#response);
+  get responseBytesMax(): number {
+    return this.#memory.responses.allowance(this.#response);
   }
 
-  growAnswerTo(bytes: number): void {
+  growResponseTo(bytes: number): void {
     if (bytes <= this.#response.bytes) return;
-    this.#memory.answers.resize(this.#response, bytes);
+    this.#memory.responses.resize(this.#response, bytes);
     this.#charge();
   }
 
@@ -276,26 +276,26 @@ export class RequestMemory {
   }
 
   /** Releases everything except the encoded response, which keeps its memory until `end`. */
-  answered(bytes: number): void {
-    const { requests, work, answers: responses } = this.#memory;
+  responded(bytes: number): void {
+    const { requests, work, responses } = this.#memory;
     this.#frameBytes = 0;
     requests.release(this.#request);
     responses.resize(this.#response, Math.min(this.#response.bytes, bytes));
     work.resize(this.#work, bytes - this.#response.bytes);
     this.#account.hold(-this.#chargedBytes);
     this.#chargedBytes = 0;
-    this.#account.holdAnswer(bytes - this.#unsentBytes);
+    this.#account.holdResponse(bytes - this.#unsentBytes);
     this.#unsentBytes = bytes;
   }
 
   /** Releases all memory of the request. */
   end(): void {
-    this.answered(0);
+    this.responded(0);
   }
 
   /** Ends all waits, because the connection is closed. Work that has begun keeps its memory. */
   cancel(): void {
-    const { requests, work, answers: responses, reads } = this.#memory;
+    const { requests, work, responses, reads } = this.#memory;
     this.#isCancelled = true;
     if (this.#request.linked) requests.release(this.#request);
     if (this.#work.linked) work.release(this.#work);
@@ -320,7 +320,7 @@ export class RequestMemory {
   }
 
   #charge(): void {
-    const { work, answers: responses, reads } = this.#memory;
+    const { work, responses, reads } = this.#memory;
     const ownBytes = this.mayArrive || this.#work.bytes === 0 ? this.#frameBytes : 0;
     const allocatedBytes =
       work.chargeFor(this.#work) + responses.chargeFor(this.#response) + reads.chargeFor(this.#read);

@@ -1,6 +1,6 @@
 /** The parts of the binary encoding that Avro and Protobuf share. */
 import { isUtf8 } from "node:buffer";
-import { refuse } from "./format.ts";
+import { reject } from "./format.ts";
 import type { Payload } from "./format.ts";
 
 /** Reads an unsigned 64-bit varint. Values above 2^53 are rounded. */
@@ -9,11 +9,11 @@ export function readVarint(input: Payload): number {
   let value = 0;
   for (let scale = 1; input.at < end; scale *= 128) {
     const byte = bytes[input.at++] as number;
-    if (scale === 2 ** 63 && byte > 1) refuse("a number has more than 64 bits");
+    if (scale === 2 ** 63 && byte > 1) reject("a number has more than 64 bits");
     value += (byte & 127) * scale;
     if (byte < 128) return value;
   }
-  return refuse("the data ends too early");
+  return reject("the data ends too early");
 }
 
 export function readZigzag(input: Payload): number {
@@ -24,8 +24,8 @@ export function readZigzag(input: Payload): number {
 
 /** Returns the start position of the skipped bytes. */
 export function skip(input: Payload, length: number): number {
-  if (length < 0) refuse("a length is negative");
-  if (length > input.end - input.at) refuse("the data ends too early");
+  if (length < 0) reject("a length is negative");
+  if (length > input.end - input.at) reject("the data ends too early");
   input.at += length;
   return input.at - length;
 }
@@ -38,6 +38,6 @@ export function skipText(input: Payload, length: number): number {
   const { bytes, at: end } = input;
   let at = start;
   if (length <= SHORT_BYTES_MAX) while (at < end && (bytes[at] as number) < 128) at++;
-  if (at < end && !isUtf8(bytes.subarray(at, end))) refuse("the text is not valid UTF-8");
+  if (at < end && !isUtf8(bytes.subarray(at, end))) reject("the text is not valid UTF-8");
   return start;
 }

@@ -25,11 +25,11 @@ export interface Payload {
  */
 export type Leniency = "none" | "spelling" | "all";
 
-/** The operations of one schema format. They throw a `Refusal` for invalid input. */
+/** The operations of one schema format. They throw a `Rejection` for invalid input. */
 export interface Format<Parsed> {
   parse(schema: Schema): Parsed;
   /** Describes a part of the schema that may be interpreted differently than its author intended. */
-  doubt?(parsed: Parsed): string | undefined;
+  ambiguity?(parsed: Parsed): string | undefined;
   /** The canonical text. With `isSorted`, elements whose order has no meaning are sorted. */
   print(parsed: Parsed, isSorted: boolean): string;
   /** Returns the reasons why the reader schema cannot read everything that the writer schema allows. */
@@ -43,23 +43,23 @@ export interface ParsedTexts {
   readonly canonical: string;
   readonly normalized: string;
   /** Why the schema is rejected as a new version, although it is usable. */
-  readonly doubt?: string;
+  readonly ambiguity?: string;
 }
 
 /** A location within a value or schema, as field names and array indexes. */
 export type Path = (string | number)[];
 
-export class Refusal extends Error {
+export class Rejection extends Error {
   path: Path = [];
 }
 
-export function refuse(reason: string): never {
-  throw new Refusal(reason);
+export function reject(reason: string): never {
+  throw new Rejection(reason);
 }
 
 /** Builds an error's path while the stack unwinds, so that valid records pay nothing for path tracking. */
 export function within(step: string | number, caught: unknown): unknown {
-  if (caught instanceof Refusal) caught.path.unshift(step);
+  if (caught instanceof Rejection) caught.path.unshift(step);
   return caught;
 }
 
@@ -73,21 +73,21 @@ export function reasonAt(path: Path, reason: string): string {
 }
 
 export function checkDepth(depth: number, depthMax: number = limits.schemaDepthMax): void {
-  if (depth > depthMax) refuse(`it has more than ${depthMax} levels of nesting`);
+  if (depth > depthMax) reject(`it has more than ${depthMax} levels of nesting`);
 }
 
 export function checkValueCount(count: number): void {
-  if (count > limits.valuesMax) refuse(`it has more than ${limits.valuesMax} values`);
+  if (count > limits.valuesMax) reject(`it has more than ${limits.valuesMax} values`);
 }
 
 export function checkDecodedLength(chars: number): void {
-  if (chars > limits.decodedCharsMax) refuse(`its JSON is too long (more than ${limits.decodedCharsMax} characters)`);
+  if (chars > limits.decodedCharsMax) reject(`its JSON is too long (more than ${limits.decodedCharsMax} characters)`);
 }
 
 export function checkUnique(what: string, names: readonly (string | number)[]): void {
   const seen = new Set<string | number>();
   for (const name of names) {
-    if (seen.has(name)) refuse(`the ${what} ${JSON.stringify(name)} is used twice`);
+    if (seen.has(name)) reject(`the ${what} ${JSON.stringify(name)} is used twice`);
     seen.add(name);
   }
 }

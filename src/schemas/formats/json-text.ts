@@ -1,7 +1,7 @@
 /** Parses and prints schemas that are written in JSON. */
 import { randomUUID } from "node:crypto";
 import { scanJsonElements } from "#base";
-import { checkDepth, checkValueCount, refuse } from "./format.ts";
+import { checkDepth, checkValueCount, reject } from "./format.ts";
 import * as limits from "./limits.ts";
 
 export type JsonObject = Record<string, unknown>;
@@ -38,7 +38,7 @@ export function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch (caught) {
-    return refuse(`it is not JSON: ${(caught as Error).message}`);
+    return reject(`it is not JSON: ${(caught as Error).message}`);
   }
 }
 

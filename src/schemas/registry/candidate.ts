@@ -4,7 +4,7 @@ import { hasCode, ProglogError } from "#base";
 import type { Schema } from "#schemas/formats";
 import { invalidSchema, noSchema, noSubject } from "./errors.ts";
 import * as limits from "./limits.ts";
-import { tableFor, versionAnswer } from "./reads.ts";
+import { tableFor, versionResponse } from "./reads.ts";
 import { flag, givenPolicy, givenSchema, readBody, versionNumber } from "./request.ts";
 import type { Call, GivenSchema } from "./request.ts";
 import { hashOf } from "./rows.ts";
@@ -19,7 +19,7 @@ export interface Candidate {
   /** The hash without normalization. A client that enables normalization must still find its version. */
   readonly plainHash: string;
   /** Why the schema is rejected as a new version. */
-  readonly doubt: string | undefined;
+  readonly ambiguity: string | undefined;
   readonly normalizedText: string;
 }
 
@@ -53,7 +53,7 @@ export async function candidateOf(
   const hashes = new Map(references.map(({ id }) => [id, table.schema(id).hash]));
   const sent = { ...given, references };
   const schema = table.resolved(sent);
-  const { canonical, normalized, doubt: ambiguity } = await call.formats
+  const { canonical, normalized, ambiguity } = await call.formats
     .parse(schema, call)
     .catch(blameSchema);
   const plain = { ...sent, text: canonical };
@@ -68,7 +68,7 @@ export async function candidateOf(
     schema,
     hash: identity(content),
     plainHash: identity(plain),
-    doubt: ambiguity,
+    ambiguity,
     normalizedText: normalized,
   };
 }
@@ -125,7 +125,7 @@ export async function incompatibilities(
       ? []
       : await compare(old, schema, `version ${version} cannot read its data`);
     const reasons = [...backward, ...forward];
-    const more = reasons.splice(limits.answerReasonsMax).length;
+    const more = reasons.splice(limits.responseReasonsMax).length;
     if (reasons.length > 0) return more === 0 ? reasons : [...reasons, `and ${more} more`];
   }
   return [];
@@ -144,7 +144,7 @@ export async function lookUp(call: Call, subject: string): Promise<object> {
     (flag(call, "equivalent") ? await findEquivalent(call, table, candidate, versions) : undefined);
   // The schema may have been permanently deleted during an `await`.
   if (found === undefined || table.schemasNamed(found.id).length === 0) throw noSchema();
-  return versionAnswer(call, table, subject, found);
+  return versionResponse(call, table, subject, found);
 }
 
 /**

@@ -1,5 +1,5 @@
 /** A soft deletion hides a version, and keeps its schema for readers. A permanent one can follow. */
-import { noSubject, refusal } from "./errors.ts";
+import { noSubject, registryError } from "./errors.ts";
 import { flag, versionNumber } from "./request.ts";
 import type { Call } from "./request.ts";
 import type { Row, StubRow, SubjectRow, Version } from "./rows.ts";
@@ -17,12 +17,12 @@ export function deleteSubject(call: Call, name: string): Promise<number[]> {
     const [versions, live] = [table.versions(name, true), table.versions(name)];
     if (versions.length === 0) throw noSubject(name);
     if (isPermanent && live.length > 0)
-      throw refusal("subjectNotDeleted", `Subject '${name}' ${NOT_DELETED}`);
+      throw registryError("subjectNotDeleted", `Subject '${name}' ${NOT_DELETED}`);
     if (!isPermanent && live.length === 0)
-      throw refusal("subjectDeleted", `Subject '${name}' ${DELETED}`);
+      throw registryError("subjectDeleted", `Subject '${name}' ${DELETED}`);
     const deleted = isPermanent ? versions : live;
     const rows = rowsWithout(table, { kind: "subject", name, versions }, deleted, isPermanent);
-    return { answer: deleted.map(({ version }) => version), rows };
+    return { response: deleted.map(({ version }) => version), rows };
   });
 }
 
@@ -33,10 +33,10 @@ export function deleteVersion(call: Call, name: string, version: string): Promis
     call.access.check("administer", name);
     const found = table.version(name, number, isPermanent || number !== LATEST);
     const what = `Subject '${name}' Version ${found.version}`;
-    if (isPermanent && !found.deleted) throw refusal("versionNotDeleted", `${what} ${NOT_DELETED}`);
-    if (!isPermanent && found.deleted) throw refusal("versionDeleted", `${what} ${DELETED}`);
+    if (isPermanent && !found.deleted) throw registryError("versionNotDeleted", `${what} ${NOT_DELETED}`);
+    if (!isPermanent && found.deleted) throw registryError("versionDeleted", `${what} ${DELETED}`);
     return {
-      answer: found.version,
+      response: found.version,
       rows: rowsWithout(table, table.subject(name), [found], isPermanent),
     };
   });
@@ -66,7 +66,7 @@ function rowsWithout(
     const referrer = table.referrersOf(name, each).find(isUsed);
     if (referrer === undefined) continue;
     const message = `One or more references exist to version ${each.version} of the subject '${name}': first delete the schema ${referrer}${isPermanent ? " permanently" : ""}`;
-    throw refusal("referenced", message);
+    throw registryError("referenced", message);
   }
   if (!isPermanent) {
     const versions = row.versions.map((each): Version =>

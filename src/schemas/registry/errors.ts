@@ -28,30 +28,30 @@ const CODES = {
   tooLarge: 42209,
 } as const;
 
-export function refusal(kind: keyof typeof CODES, message: string): ProglogError {
+export function registryError(kind: keyof typeof CODES, message: string): ProglogError {
   return new ProglogError("INVALID_ARGUMENT", message, {
     details: { registry: String(CODES[kind]) },
   });
 }
 
-/** The code of an error from `refusal`; undefined for all others. */
+/** The code of an error from `registryError`; undefined for all others. */
 export function registryCodeOf(error: unknown): string | undefined {
   return error instanceof ProglogError ? error.details["registry"] : undefined;
 }
 
 export function noSubject(subject: string): ProglogError {
-  return refusal("noSubject", `Subject '${subject}' not found.`);
+  return registryError("noSubject", `Subject '${subject}' not found.`);
 }
 
 export function noSchema(): ProglogError {
-  return refusal("noSchema", "Schema not found");
+  return registryError("noSchema", "Schema not found");
 }
 
 export function invalidSchema(reason: string): ProglogError {
-  return refusal("invalidSchema", `Invalid schema: ${reason}`);
+  return registryError("invalidSchema", `Invalid schema: ${reason}`);
 }
 
-export function overtaken(): ProglogError {
+export function tooManyConflicts(): ProglogError {
   const message = "the request repeatedly conflicted with concurrent schema changes: retry it";
   return new ProglogError("UNAVAILABLE", message, { notAppended: true });
 }

@@ -17,7 +17,7 @@ export const idMax: number = 2 ** 31 - 1;
 /** The size of one response that lists schemas. `rowsBytesMax` does not bound it, as subjects can share a schema. */
 export const listBytesMax: number = 8 * MiB;
 /** The number of reasons in one response about an incompatible schema. */
-export const answerReasonsMax = 20;
+export const responseReasonsMax = 20;
 /** The number of changes that may wait for the write lock on one server. */
 export const waitingChangesMax = 1_000;
 /** How many times a change is attempted if it keeps conflicting with concurrent changes. */
@@ -31,9 +31,9 @@ export const decodedLargeBatchesMax = 1;
 export const decodedReadMs = 100;
 
 /** The distinct rejection reasons that are kept per topic, and the number of topics for which they are kept. */
-export const keptRefusalsMax = 10;
-export const refusalTopicsMax = 500;
+export const keptRejectionsMax = 10;
+export const rejectionTopicsMax = 500;
 /** The rate limit of `schemas.record-refused`: the interval, and its events in total and per topic. */
-export const refusalLogIntervalMs = 60_000;
-export const loggedRefusalsMax = 100;
-export const loggedRefusalsPerTopicMax = 5;
+export const rejectionLogIntervalMs = 60_000;
+export const loggedRejectionsMax = 100;
+export const loggedRejectionsPerTopicMax = 5;

@@ -55,7 +55,7 @@ export class SubjectAccess {
     if (need === "produce" && this.allows("administer", subject)) return;
     const topic = topicOf(subject);
     const access = this.#accessFor(need, topic);
-    const error = topic === undefined ? access?.refusalAtStart() : access?.refusal(topic);
+    const error = topic === undefined ? access?.rejectionAtStart() : access?.rejection(topic);
     if (error !== undefined) throw error;
   }
 

@@ -1,5 +1,5 @@
 /** The routes that read schemas, subjects and versions. */
-import { noSchema, noSubject, refusal } from "./errors.ts";
+import { noSchema, noSubject, registryError } from "./errors.ts";
 import * as limits from "./limits.ts";
 import type { SubjectAccess } from "./permissions.ts";
 import { flag, paged, versionNumber } from "./request.ts";
@@ -8,12 +8,12 @@ import { keyOf } from "./rows.ts";
 import type { SchemaRow, Version } from "./rows.ts";
 import type { RegistryTable } from "./table.ts";
 
-export interface SchemaAnswer {
+export interface SchemaResponse {
   readonly schema: string;
   readonly [field: string]: unknown;
 }
 
-export function schemaAnswer({ guid, type, text, references, metadata }: SchemaRow): SchemaAnswer {
+export function schemaResponse({ guid, type, text, references, metadata }: SchemaRow): SchemaResponse {
   const shown = references.map(({ name, subject, version }) => ({ name, subject, version }));
   return {
     guid,
@@ -24,18 +24,18 @@ export function schemaAnswer({ guid, type, text, references, metadata }: SchemaR
   };
 }
 
-async function formatted(call: Call, table: RegistryTable, row: SchemaRow): Promise<SchemaAnswer> {
-  const response = schemaAnswer(row);
+async function formatted(call: Call, table: RegistryTable, row: SchemaRow): Promise<SchemaResponse> {
+  const response = schemaResponse(row);
   if (row.type !== "PROTOBUF" || call.query.get("format") !== "serialized") return response;
   return { ...response, schema: await call.formats.serialize(table.resolved(row), call) };
 }
 
-export async function versionAnswer(
+export async function versionResponse(
   call: Call,
   table: RegistryTable,
   subject: string,
   version: Version,
-): Promise<SchemaAnswer> {
+): Promise<SchemaResponse> {
   return { subject, ...version, ...(await formatted(call, table, table.schema(version.id))) };
 }
 
@@ -61,7 +61,7 @@ function requireSchema(call: Call, table: RegistryTable, name: number | string):
 }
 
 /** The schema of an id never changes, so a locally known schema is served without contacting the leader. */
-export async function getSchema(call: Call, name: number | string): Promise<SchemaAnswer> {
+export async function getSchema(call: Call, name: number | string): Promise<SchemaResponse> {
   const local = await call.store.local();
   const isKnown = readableSchemas(call.access, local, name).length > 0;
   const table = isKnown ? local : await call.store.current(call.signal);
@@ -114,9 +114,9 @@ export async function listSchemas(call: Call): Promise<object[]> {
   return paged(call, all).map(({ subject, version }, count) => {
     const row = table.schema(version.id);
     bytes += subject.length + (table.rows.get(keyOf(row))?.bytes ?? 0);
-    if (bytes <= limits.listBytesMax) return { subject, ...version, ...schemaAnswer(row) };
+    if (bytes <= limits.listBytesMax) return { subject, ...version, ...schemaResponse(row) };
     const message = `The list exceeds ${limits.listBytesMax} bytes: read it in pages, with offset and limit=${count}`;
-    throw refusal("invalidRequest", message);
+    throw registryError("invalidRequest", message);
   });
 }
 
@@ -130,14 +130,14 @@ export async function getVersion(
   call: Call,
   subject: string,
   number: string,
-): Promise<SchemaAnswer> {
+): Promise<SchemaResponse> {
   const table = await tableFor(call, subject);
   const version = table.version(subject, versionNumber(number), flag(call, "deleted"));
-  return versionAnswer(call, table, subject, version);
+  return versionResponse(call, table, subject, version);
 }
 
 /** The latest version whose metadata has each `key` with its `value`. */
-export async function getByMetadata(call: Call, subject: string): Promise<SchemaAnswer> {
+export async function getByMetadata(call: Call, subject: string): Promise<SchemaResponse> {
   const table = await tableFor(call, subject);
   const [keys, values] = [call.query.getAll("key"), call.query.getAll("value")];
   const version = listedVersions(call, table, subject).findLast(({ id }) => {
@@ -145,7 +145,7 @@ export async function getByMetadata(call: Call, subject: string): Promise<Schema
     return keys.every((key, at) => metadata.properties?.[key] === (values[at] ?? ""));
   });
   if (version === undefined) throw noSchema();
-  return versionAnswer(call, table, subject, version);
+  return versionResponse(call, table, subject, version);
 }
 
 export async function listReferrers(

@@ -7,10 +7,10 @@ import {
   versionsToCompare,
 } from "./candidate.ts";
 import type { Candidate } from "./candidate.ts";
-import { invalidSchema, overtaken, refusal } from "./errors.ts";
+import { invalidSchema, tooManyConflicts, registryError } from "./errors.ts";
 import { newId } from "./ids.ts";
 import * as limits from "./limits.ts";
-import { schemaAnswer } from "./reads.ts";
+import { schemaResponse } from "./reads.ts";
 import { checkSubjectName, givenNumber, givenPolicy, givenSchema, readBody } from "./request.ts";
 import type { Call, Fields } from "./request.ts";
 import { guidOf } from "./rows.ts";
@@ -57,7 +57,7 @@ export async function register(call: Call, subject: string): Promise<object> {
     const basis = basisOf(table);
     const candidate = await candidateOf(call, table, subject, given);
     if (basisOf(table) !== basis) continue;
-    const { rows, answer: repeated } = decide(call, table, candidate, wanted);
+    const { rows, response: repeated } = decide(call, table, candidate, wanted);
     if (rows === undefined) return repeated;
     const reasons = await incompatibilities(
       call,
@@ -68,17 +68,17 @@ export async function register(call: Call, subject: string): Promise<object> {
     );
     if (reasons.length > 0) throw incompatible(subject, reasons);
     const response = await call.store.change<object | undefined>(call, (now) =>
-      basisOf(now) === basis ? decide(call, now, candidate, wanted) : { answer: undefined },
+      basisOf(now) === basis ? decide(call, now, candidate, wanted) : { response: undefined },
     );
     if (response !== undefined) return response;
   }
-  throw overtaken();
+  throw tooManyConflicts();
 }
 
 function wantedOf(subject: string, fields: Fields): Wanted {
   const guid = fields["guid"] || undefined;
   const isGuid = typeof guid === "string" && /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i.test(guid);
-  if (guid !== undefined && !isGuid) throw refusal("invalidRequest", '"guid" must be a UUID');
+  if (guid !== undefined && !isGuid) throw registryError("invalidRequest", '"guid" must be a UUID');
   return {
     subject,
     id: givenNumber(fields, "id"),
@@ -90,7 +90,7 @@ function wantedOf(subject: string, fields: Fields): Wanted {
 
 function incompatible(subject: string, reasons: readonly string[]): Error {
   const message = `Schema being registered is incompatible with an earlier schema for subject "${subject}"`;
-  return refusal("incompatible", `${message}: ${reasons.join("; ")}`);
+  return registryError("incompatible", `${message}: ${reasons.join("; ")}`);
 }
 
 /** The decision has no rows if the subject has the schema already. */
@@ -112,13 +112,13 @@ function decide(
         id === (wanted.id ?? id) &&
         version === (wanted.version ?? version),
     );
-  if (present !== undefined) return { answer: responseOf(present, table.schema(present.id)) };
+  if (present !== undefined) return { response: responseOf(present, table.schema(present.id)) };
   // Importing requires a cluster administrator, because all clients share the ids and one import could exhaust them.
   if (isImport) call.access.check("administer");
   call.access.checkNewVersion(subject);
   table.checkWritable(subject);
   // Imports are exempt, because existing records need the imported schema unchanged.
-  if (candidate.doubt !== undefined && !isImport) throw invalidSchema(candidate.doubt);
+  if (candidate.ambiguity !== undefined && !isImport) throw invalidSchema(candidate.ambiguity);
 
   const schema = isImport
     ? importedRow(table, candidate, wanted)
@@ -134,11 +134,11 @@ function decide(
     takesPolicy && policy ? { ...previous.config, compatibilityPolicy: policy } : previous.config;
   const row = { ...previous, versions, config };
   const isStored = table.ids.get(schema.id) === schema;
-  return { answer: responseOf(added, schema), rows: isStored ? [row] : [schema, row] };
+  return { response: responseOf(added, schema), rows: isStored ? [row] : [schema, row] };
 }
 
 function responseOf({ id, version }: Version, schema: SchemaRow): object {
-  return { id, version, ...schemaAnswer(schema) };
+  return { id, version, ...schemaResponse(schema) };
 }
 
 function rowFor(
@@ -150,7 +150,7 @@ function rowFor(
   const known = table.schemasNamed(hash).find(({ id }) => id === (wanted.id ?? id));
   if (known !== undefined) return known;
   if (wanted.id !== undefined) {
-    throw refusal(
+    throw registryError(
       "notPermitted",
       `Subject '${wanted.subject}' is not in import mode, so the request cannot specify a schema id`,
     );
@@ -165,7 +165,7 @@ function importedRow(
   { subject, id, guid }: Wanted,
 ): SchemaRow {
   if (id === undefined) {
-    throw refusal(
+    throw registryError(
       "notPermitted",
       `Subject '${subject}' is in import mode, so the request must specify a schema id`,
     );
@@ -173,7 +173,7 @@ function importedRow(
   const { hash, content } = candidate;
   const previous = table.ids.get(id);
   if (previous !== undefined && previous.hash !== "" && !isSame(candidate, previous)) {
-    throw refusal(
+    throw registryError(
       "notPermitted",
       `The id ${id} belongs to another schema; ids cannot be reused, even after a deletion`,
     );
@@ -181,12 +181,12 @@ function importedRow(
   if (previous?.kind !== "schema")
     return checkGuid(table, { kind: "schema", id, hash, guid: guid ?? guidOf(hash), ...content });
   if (previous.guid === (guid ?? previous.guid)) return previous;
-  throw refusal("otherId", `The schema ${id} has the GUID ${previous.guid}, not ${guid}`);
+  throw registryError("otherId", `The schema ${id} has the GUID ${previous.guid}, not ${guid}`);
 }
 
 function checkGuid(table: RegistryTable, row: SchemaRow): SchemaRow {
   if (table.schemasNamed(row.guid).every(({ hash }) => hash === row.hash)) return row;
-  throw refusal("otherId", `The GUID ${row.guid} belongs to another schema`);
+  throw registryError("otherId", `The GUID ${row.guid} belongs to another schema`);
 }
 
 function versionFor(table: RegistryTable, wanted: Wanted, isImport: boolean): number {
@@ -195,11 +195,11 @@ function versionFor(table: RegistryTable, wanted: Wanted, isImport: boolean): nu
   const { version = next } = wanted;
   if (versions.length >= limits.versionsMax || version > limits.idMax) {
     const message = `Subject '${name}' can have at most ${limits.versionsMax} versions, numbered below 2^31: permanently delete some versions`;
-    throw refusal("notPermitted", message);
+    throw registryError("notPermitted", message);
   }
   if (isImport ? versions.every((each) => each.version !== version) : version === next)
     return version;
-  throw refusal(
+  throw registryError(
     "notPermitted",
     `Cannot register this schema as version ${version} of the subject '${name}': its next version is ${next}`,
   );

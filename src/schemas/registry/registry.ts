@@ -13,7 +13,7 @@ import { registryCodeOf } from "./errors.ts";
 import * as limits from "./limits.ts";
 import { SubjectAccess } from "./permissions.ts";
 import { readableSchemas } from "./reads.ts";
-import { RefusalLog } from "./refusals.ts";
+import { RejectionLog } from "./rejections.ts";
 import type { Call } from "./request.ts";
 import { dispatch } from "./routes.ts";
 import { RegistryStore } from "./store.ts";
@@ -28,14 +28,14 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
   readonly #topics: Topics;
   readonly #store: RegistryStore;
   readonly #decoding: Decoding;
-  readonly #rejections: RefusalLog;
+  readonly #rejections: RejectionLog;
 
   constructor(deps: StoreDeps & ValidatorDeps) {
     this.#topics = deps.topics;
     this.#store = new RegistryStore(deps);
     this.#formats = new SchemaFormats(deps.observer);
     this.#decoding = new Decoding(this.#formats);
-    this.#rejections = new RefusalLog(deps.observer, systemClock);
+    this.#rejections = new RejectionLog(deps.observer, systemClock);
     this.validator = new Validator(deps, this.#store, this.#formats, this.#rejections);
   }
 
@@ -67,7 +67,7 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
   }
 
   /** The reasons why this server rejected records for a topic while it was the leader. */
-  refusalsOf(topic: string): Refusals {
+  rejectionsOf(topic: string): Refusals {
     const found = this.#topics.named(topic);
     if (found === undefined) throw unknownTopic(topic);
     return { refusals: this.#rejections.of(found.id) };

@@ -1,7 +1,7 @@
 /** Reads the parts of a request. Unknown parameters and fields are ignored, because newer clients add some. */
 import { parseBoundedJson, ProglogError } from "#base";
 import type { SchemaFormats, SchemaType } from "#schemas/formats";
-import { invalidSchema, refusal } from "./errors.ts";
+import { invalidSchema, registryError } from "./errors.ts";
 import * as limits from "./limits.ts";
 import type { SubjectAccess } from "./permissions.ts";
 import { POLICIES } from "./rows.ts";
@@ -39,7 +39,7 @@ export function flag({ query }: Call, name: string): boolean {
 export function paged<Item>({ query }: Call, items: readonly Item[]): Item[] {
   const [offset, limit] = [Number(query.get("offset") || 0), Number(query.get("limit") || -1)];
   if (!Number.isInteger(offset) || !Number.isInteger(limit) || offset < 0) {
-    throw refusal("malformed", "offset must be a non-negative integer, and limit must be an integer");
+    throw registryError("malformed", "offset must be a non-negative integer, and limit must be an integer");
   }
   return items.slice(offset, limit < 0 ? undefined : offset + limit);
 }
@@ -47,14 +47,14 @@ export function paged<Item>({ query }: Call, items: readonly Item[]): Item[] {
 export function checkSubjectName(name: string): void {
   if (name.length <= limits.subjectCharsMax && !/[\p{Cc}\p{Cs}]/u.test(name)) return;
   const message = `Invalid subject: the name must have at most ${limits.subjectCharsMax} characters, and no control characters`;
-  throw refusal("invalidSubject", message);
+  throw registryError("invalidSubject", message);
 }
 
 export function versionNumber(text: string): number {
   if (text === "latest" || text === "-1") return LATEST;
   if (/^\d+$/.test(text) && isId(Number(text))) return Number(text);
   const message = `The specified version '${text.slice(0, 100)}' is not a valid version id. Allowed values are between [1, 2^31-1] and the string "latest"`;
-  throw refusal("invalidVersion", message);
+  throw registryError("invalidVersion", message);
 }
 
 function isId(value: unknown): value is number {
@@ -74,24 +74,24 @@ export function readBody<T>({ body }: Call, read: (fields: Fields) => T): T {
   try {
     fields = parseBoundedJson(body);
   } catch (caught) {
-    if (caught instanceof ProglogError) throw refusal("invalidRequest", caught.message);
-    throw refusal("malformed", "The body is not valid JSON");
+    if (caught instanceof ProglogError) throw registryError("invalidRequest", caught.message);
+    throw registryError("malformed", "The body is not valid JSON");
   }
   if (isObject(fields)) return read(fields);
-  throw refusal("invalidRequest", "The body must be a JSON object");
+  throw registryError("invalidRequest", "The body must be a JSON object");
 }
 
 /** Returns the entry of `values` that matches `given`, ignoring case, or undefined if the field is absent. */
 export function choice<Value extends string>(
   given: unknown,
   values: readonly Value[],
-  kind: Parameters<typeof refusal>[0],
+  kind: Parameters<typeof registryError>[0],
   what: string,
 ): Value | undefined {
   if (given === undefined || given === null || given === "") return undefined;
   const value = values.find((each) => typeof given === "string" && each === given.toUpperCase());
   if (value !== undefined) return value;
-  throw refusal(kind, `Invalid ${what}. Valid values are ${values.join(", ")}`);
+  throw registryError(kind, `Invalid ${what}. Valid values are ${values.join(", ")}`);
 }
 
 export function givenPolicy(fields: Fields): Config["compatibilityPolicy"] {
@@ -103,17 +103,17 @@ export function givenNumber(fields: Fields, name: "id" | "maxId" | "version"): n
   const value = fields[name] ?? 0;
   if (value === 0 || value === -1) return undefined;
   if (isId(value)) return value;
-  throw refusal("invalidRequest", `"${name}" must be an integer from 1 to ${limits.idMax}`);
+  throw registryError("invalidRequest", `"${name}" must be an integer from 1 to ${limits.idMax}`);
 }
 
 /** Rejects unsupported fields, because ignoring them would mislead: a rule might be meant to encrypt a field. */
-export function refuseUnsupported(fields: Fields, names: readonly string[]): void {
+export function rejectUnsupported(fields: Fields, names: readonly string[]): void {
   const isEmpty = (value: unknown): boolean =>
     !value || (typeof value === "object" && Object.keys(value).length === 0);
   for (const name of names) {
     const value = fields[name];
     if (isObject(value) ? Object.values(value).every(isEmpty) : isEmpty(value)) continue;
-    throw refusal("invalidRequest", `This registry does not support "${name}"`);
+    throw registryError("invalidRequest", `This registry does not support "${name}"`);
   }
 }
 
@@ -122,7 +122,7 @@ export function givenSchema(fields: Fields): GivenSchema {
   if (typeof text !== "string" || text === "") {
     throw invalidSchema('the field "schema" must be a non-empty string that contains the schema');
   }
-  refuseUnsupported(fields, ["ruleSet"]);
+  rejectUnsupported(fields, ["ruleSet"]);
   const type = choice(schemaType, SCHEMA_TYPES, "invalidSchema", "schema type") ?? "AVRO";
   return {
     type,

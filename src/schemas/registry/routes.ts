@@ -1,6 +1,6 @@
 import { lookUp, testCompatibility } from "./candidate.ts";
 import { deleteSubject, deleteVersion } from "./deletions.ts";
-import { refusal } from "./errors.ts";
+import { registryError } from "./errors.ts";
 import * as reads from "./reads.ts";
 import { register } from "./register.ts";
 import { paged, SCHEMA_TYPES } from "./request.ts";
@@ -62,15 +62,15 @@ export function dispatch(call: Call, method: string, path: string): unknown {
     if (match === null) continue;
     const handler = Object.hasOwn(route, method) ? route[method] : undefined;
     if (handler !== undefined) return handler(call, ...match.slice(1).map(decodeSegment));
-    throw refusal("wrongMethod", `This path supports only ${Object.keys(route).join(", ")}`);
+    throw registryError("wrongMethod", `This path supports only ${Object.keys(route).join(", ")}`);
   }
-  throw refusal("noRoute", "HTTP 404 Not Found");
+  throw registryError("noRoute", "HTTP 404 Not Found");
 }
 
 function decodeSegment(segment: string): string {
   try {
     return decodeURIComponent(segment);
   } catch {
-    throw refusal("malformed", "The path contains invalid percent-encoding: write a literal % as %25");
+    throw registryError("malformed", "The path contains invalid percent-encoding: write a literal % as %25");
   }
 }

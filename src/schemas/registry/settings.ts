@@ -1,6 +1,6 @@
 /** The routes `/config` and `/mode`. Without a subject, they apply to the whole registry. */
 import { isDeepStrictEqual } from "node:util";
-import { noSubject, refusal } from "./errors.ts";
+import { noSubject, registryError } from "./errors.ts";
 import { reservation } from "./ids.ts";
 import { tableFor } from "./reads.ts";
 import {
@@ -10,7 +10,7 @@ import {
   givenNumber,
   givenPolicy,
   readBody,
-  refuseUnsupported,
+  rejectUnsupported,
 } from "./request.ts";
 import type { Call, Fields } from "./request.ts";
 import { LEVELS, MODES } from "./rows.ts";
@@ -54,14 +54,14 @@ export async function getConfig(call: Call, subject?: string): Promise<Config> {
   const table = await tableFor(call, subject);
   if (flag(call, "defaultToGlobal") || !lacks(table, subject, "config"))
     return table.configOf(subject);
-  throw refusal(
+  throw registryError(
     "noConfig",
     `Subject '${subject}' does not have subject-level compatibility configured`,
   );
 }
 
 function givenConfig(fields: Fields): Config {
-  refuseUnsupported(fields, UNSUPPORTED);
+  rejectUnsupported(fields, UNSUPPORTED);
   const { compatibility, compatibilityLevel, normalize } = fields;
   const level = choice(
     compatibility ?? compatibilityLevel,
@@ -76,7 +76,7 @@ function givenConfig(fields: Fields): Config {
     ...(typeof normalize === "boolean" && { normalize }),
   };
   if (Object.keys(config).length > 0) return config;
-  throw refusal(
+  throw registryError(
     "invalidLevel",
     'The request body must contain "compatibility", "compatibilityPolicy" or "normalize"',
   );
@@ -93,10 +93,10 @@ export function setConfig(call: Call, subject?: string): Promise<object> {
     const isRepeated =
       subject !== undefined && isDeepStrictEqual({ ...inForce, ...given }, inForce);
     call.access.check(isRepeated ? "produce" : "administer", subject);
-    if (!call.access.allows("administer", subject)) return { answer: response };
+    if (!call.access.allows("administer", subject)) return { response };
     table.checkWritable(subject);
     const config = { ...rowOf(table, subject).config, ...given };
-    return { answer: response, rows: rowsWith(table, subject, "config", config) };
+    return { response, rows: rowsWith(table, subject, "config", config) };
   });
 }
 
@@ -105,7 +105,7 @@ export function deleteConfig(call: Call, subject?: string): Promise<Config> {
     call.access.check("administer", subject);
     if (lacks(table, subject, "config")) throw noSubject(subject);
     table.checkWritable(subject);
-    return { answer: table.configOf(subject), rows: rowsWith(table, subject, "config", undefined) };
+    return { response: table.configOf(subject), rows: rowsWith(table, subject, "config", undefined) };
   });
 }
 
@@ -113,7 +113,7 @@ export async function getMode(call: Call, subject?: string): Promise<object> {
   const table = await tableFor(call, subject);
   if (flag(call, "defaultToGlobal") || !lacks(table, subject, "mode"))
     return { mode: table.modeOf(subject) };
-  throw refusal("noMode", `Subject '${subject}' does not have subject-level mode configured`);
+  throw registryError("noMode", `Subject '${subject}' does not have subject-level mode configured`);
 }
 
 /** `maxId` is the highest id of an import. All ids up to it are reserved, whether or not the import succeeds. */
@@ -122,21 +122,21 @@ export function setMode(call: Call, subject?: string): Promise<object> {
     const given = choice(fields["mode"], MODES, "invalidMode", "mode");
     return { mode: given, maxId: (given === "IMPORT" && givenNumber(fields, "maxId")) || 0 };
   });
-  if (mode === undefined) throw refusal("invalidMode", 'The request body must contain "mode"');
+  if (mode === undefined) throw registryError("invalidMode", 'The request body must contain "mode"');
   return call.store.change(call, (table) => {
     call.access.check("administer", subject);
     if (mode === "IMPORT") call.access.check("administer");
     if (mode === "IMPORT" && table.modeOf(subject) !== mode && !flag(call, "force")) {
       const names = subject === undefined ? [...table.subjects.keys()] : [subject];
       if (names.some((name) => table.versions(name).length > 0)) {
-        throw refusal(
+        throw registryError(
           "notPermitted",
           "Cannot import because schemas already exist: add force=true to import anyway",
         );
       }
     }
     const reserved = maxId >= table.nextId ? [reservation(maxId)] : [];
-    return { answer: { mode }, rows: [...reserved, ...rowsWith(table, subject, "mode", mode)] };
+    return { response: { mode }, rows: [...reserved, ...rowsWith(table, subject, "mode", mode)] };
   });
 }
 
@@ -145,7 +145,7 @@ export function deleteMode(call: Call, subject?: string): Promise<object> {
     call.access.check("administer", subject);
     if (lacks(table, subject, "mode")) throw noSubject(subject);
     return {
-      answer: { mode: table.modeOf(subject) },
+      response: { mode: table.modeOf(subject) },
       rows: rowsWith(table, subject, "mode", undefined),
     };
   });

@@ -15,7 +15,7 @@ import {
 import type { Observer, RecordInput } from "#base";
 import { scanTopic } from "#server/service";
 import type { PartitionReader, Topics } from "#server/service";
-import { overtaken, refusal } from "./errors.ts";
+import { tooManyConflicts, registryError } from "./errors.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { decodeRow, keyOf, recordOf } from "./rows.ts";
@@ -30,7 +30,7 @@ export interface StoreDeps {
    * Returns an error if the feature level does not allow the registry's topic yet. A leader on an older release would
    * create it as an ordinary topic.
    */
-  readonly levelRefusal: () => ProglogError | undefined;
+  readonly levelRejection: () => ProglogError | undefined;
   /** This is a function because a joining server learns the cluster id only after startup. */
   readonly clusterId: () => string;
 }
@@ -43,7 +43,7 @@ export interface Writer {
 }
 
 export interface Decision<Result> {
-  readonly answer: Result;
+  readonly response: Result;
   readonly rows?: readonly Row[];
 }
 
@@ -101,10 +101,10 @@ export class RegistryStore {
       for (let attempt = 0; attempt < limits.attemptsMax; attempt++) {
         throwIfAborted(signal);
         const table = await this.current(signal);
-        const { answer: response, rows = [] } = decide(table);
+        const { response, rows = [] } = decide(table);
         if (rows.length === 0 || (await this.#append(table, rows, writer))) return response;
       }
-      throw overtaken();
+      throw tooManyConflicts();
     }, client);
   }
 
@@ -133,10 +133,10 @@ export class RegistryStore {
     rows: readonly Row[],
     { client, title }: Writer,
   ): Promise<boolean> {
-    const { topics, observer, levelRefusal: levelRejection } = this.#deps;
+    const { topics, observer, levelRejection } = this.#deps;
     if (!isInternalName(SCHEMAS_TOPIC, topics)) {
       const message = `Your topic ${SCHEMAS_TOPIC} has the name that the schema registry reserves: copy its records to another topic, then delete it`;
-      throw refusal("notPermitted", message);
+      throw registryError("notPermitted", message);
     }
     const tooEarly = levelRejection();
     if (tooEarly !== undefined) throw tooEarly;
@@ -163,7 +163,7 @@ export class RegistryStore {
       const bytes = bytesOf(record);
       if (bytes > baseLimits.recordBytesMax) {
         const message = `Schema is too large: it needs ${bytes} bytes as JSON, and at most ${baseLimits.recordBytesMax} are allowed`;
-        throw refusal("tooLarge", message);
+        throw registryError("tooLarge", message);
       }
       // Changed settings and soft deletions are exempt, because they are needed to clean up a full registry.
       if (previous === undefined || addsSchema(row, table))

@@ -1,6 +1,6 @@
 import { assert, Quota } from "#base";
 import type { Schema } from "#schemas/formats";
-import { noSubject, refusal } from "./errors.ts";
+import { noSubject, registryError } from "./errors.ts";
 import * as limits from "./limits.ts";
 import { keyOf } from "./rows.ts";
 import type {
@@ -137,7 +137,7 @@ export class RegistryTable {
     const found = this.find(subject, number, withDeleted);
     if (found !== undefined) return found;
     if (this.versions(subject, withDeleted).length === 0) throw noSubject(subject);
-    throw refusal("noVersion", `Version ${number} not found.`);
+    throw registryError("noVersion", `Version ${number} not found.`);
   }
 
   /** The subject versions that use the schema `id`. */
@@ -181,6 +181,6 @@ export class RegistryTable {
   checkWritable(subject: string | undefined): void {
     if (!this.modeOf(subject).startsWith("READONLY")) return;
     const what = subject === undefined ? "The registry" : `Subject '${subject}'`;
-    throw refusal("notPermitted", `${what} is in read-only mode: change it with PUT /mode`);
+    throw registryError("notPermitted", `${what} is in read-only mode: change it with PUT /mode`);
   }
 }

@@ -2,7 +2,7 @@ import { NOT_RETRYABLE, ProglogError, validatedParts } from "#base";
 import type { RecordInput, RecordValidator, TopicSettings } from "#base";
 import type { FindSchema, InvalidRecord, RecordPart, SchemaFormats } from "#schemas/formats";
 import type { Topics } from "#server/service";
-import type { RefusalLog } from "./refusals.ts";
+import type { RejectionLog } from "./rejections.ts";
 import type { RegistryStore } from "./store.ts";
 import type { RegistryTable } from "./table.ts";
 
@@ -19,13 +19,13 @@ export class Validator implements RecordValidator {
   readonly #deps: ValidatorDeps;
   readonly #store: RegistryStore;
   readonly #formats: SchemaFormats;
-  readonly #rejections: RefusalLog;
+  readonly #rejections: RejectionLog;
 
   constructor(
     deps: ValidatorDeps,
     store: RegistryStore,
     formats: SchemaFormats,
-    rejections: RefusalLog,
+    rejections: RejectionLog,
   ) {
     this.#rejections = rejections;
     this.#deps = deps;

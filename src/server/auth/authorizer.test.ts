@@ -43,18 +43,18 @@ describe("authorizer", () => {
     const policy = await changing("p, root, *, produce\np, one, default, produce");
     const root = new AuthorizedCaller(client("root"), "peer:1", policy);
     const one = new AuthorizedCaller(client("one"), "peer:1", policy);
-    assert.equal(root.refusal(PRODUCE, "default"), undefined);
-    assert.equal(one.refusal(PRODUCE, "default"), undefined);
-    assert.equal(one.refusal(PRODUCE, "other")?.code, "PERMISSION_DENIED");
+    assert.equal(root.rejection(PRODUCE, "default"), undefined);
+    assert.equal(one.rejection(PRODUCE, "default"), undefined);
+    assert.equal(one.rejection(PRODUCE, "other")?.code, "PERMISSION_DENIED");
     await policy.become("p, one, *, produce");
-    assert.equal(root.refusal(PRODUCE, "default")?.message, "root not permitted to produce to *");
+    assert.equal(root.rejection(PRODUCE, "default")?.message, "root not permitted to produce to *");
     assert.equal(
-      root.refusal(USE, "default")?.message,
+      root.rejection(USE, "default")?.message,
       "root not permitted to produce or consume to *",
     );
-    assert.equal(root.refusal([], "default"), undefined, "no action needs no permission");
+    assert.equal(root.rejection([], "default"), undefined, "no action needs no permission");
     await policy.become("p, root, *, consume");
-    assert.equal(root.refusal(USE, "default"), undefined);
+    assert.equal(root.rejection(USE, "default"), undefined);
   });
 
   test("backup is granted only by a line that names it", async () => {
@@ -82,7 +82,7 @@ describe("authorizer", () => {
     ];
     for (const [model, lines, isAllowed] of cases) {
       const ann = new AuthorizedCaller(client("ann"), "peer:1", await changing(lines, model));
-      assert.equal(ann.refusal(["backup"], "default") === undefined, isAllowed, lines);
+      assert.equal(ann.rejection(["backup"], "default") === undefined, isAllowed, lines);
     }
   });
 
@@ -96,29 +96,29 @@ describe("authorizer", () => {
     const lines = "p, *, *, produce, allow\np, alice, default, produce, deny";
     const policy = await changing(lines, DENY_MODEL);
     const alice = new AuthorizedCaller(client("alice"), "peer:1", policy);
-    const refusal = alice.refusal(PRODUCE, "default");
+    const refusal = alice.rejection(PRODUCE, "default");
     assert.equal(refusal?.code, "PERMISSION_DENIED");
     assert.equal(refusal.message, "alice not permitted to produce to default");
-    assert.equal(alice.refusal(PRODUCE, "other"), undefined);
+    assert.equal(alice.rejection(PRODUCE, "other"), undefined);
     const bob = new AuthorizedCaller(client("bob"), "peer:1", policy);
-    assert.equal(bob.refusal(PRODUCE, "default"), undefined);
+    assert.equal(bob.rejection(PRODUCE, "default"), undefined);
   });
 
   test("the same if the model compares the log's name with ==", async () => {
     const model = DENY_MODEL.replace("keyMatch(r.obj, p.obj)", "r.obj == p.obj");
     const lines = "p, *, *, produce, allow\np, alice, default, produce, deny";
     const alice = new AuthorizedCaller(client("alice"), "peer:1", await changing(lines, model));
-    assert.equal(alice.refusal(PRODUCE, "default")?.code, "PERMISSION_DENIED");
+    assert.equal(alice.rejection(PRODUCE, "default")?.code, "PERMISSION_DENIED");
   });
 
   test("one allowed action is enough, even if another is denied", async () => {
     const lines = "p, *, *, produce, allow\np, *, *, consume, allow\np, alice, *, produce, deny";
     const policy = await changing(lines, DENY_MODEL);
     const alice = new AuthorizedCaller(client("alice"), "peer:1", policy);
-    assert.notEqual(alice.refusal(PRODUCE, "default"), undefined);
-    assert.equal(alice.refusal(USE, "default"), undefined);
+    assert.notEqual(alice.rejection(PRODUCE, "default"), undefined);
+    assert.equal(alice.rejection(USE, "default"), undefined);
     await policy.become(`${lines}\np, alice, *, consume, deny`);
-    assert.notEqual(alice.refusal(USE, "default"), undefined);
+    assert.notEqual(alice.rejection(USE, "default"), undefined);
   });
 
   test("a policy that only denies also denies monitor, unless a line names it", async () => {
@@ -127,10 +127,10 @@ describe("authorizer", () => {
     const policy = await changing(lines, deniesOnly);
     const bob = new AuthorizedCaller(client("bob"), "peer:1", policy);
     const alice = new AuthorizedCaller(client("alice"), "peer:1", policy);
-    assert.equal(bob.refusal(MONITOR, "default")?.code, "PERMISSION_DENIED");
-    assert.equal(alice.refusal(MONITOR, "default"), undefined);
+    assert.equal(bob.rejection(MONITOR, "default")?.code, "PERMISSION_DENIED");
+    assert.equal(alice.rejection(MONITOR, "default"), undefined);
     await policy.become(`${lines}\np, bob, *, monitor, allow`);
-    assert.equal(bob.refusal(MONITOR, "default"), undefined);
+    assert.equal(bob.rejection(MONITOR, "default"), undefined);
   });
 
   test("a client or a role called monitor does not name the action", async () => {
@@ -144,7 +144,7 @@ describe("authorizer", () => {
     ] as const) {
       const policy = await changing(lines, model);
       const caller = new AuthorizedCaller(client("monitor"), "peer:1", policy);
-      assert.equal(caller.refusal(MONITOR, "default")?.code, "PERMISSION_DENIED", lines);
+      assert.equal(caller.rejection(MONITOR, "default")?.code, "PERMISSION_DENIED", lines);
     }
   });
 
@@ -152,13 +152,13 @@ describe("authorizer", () => {
     const model = DEFAULT_MODEL.replace("r.obj == p.obj", "regexMatch(r.obj, p.obj)");
     const policy = await changing("p, alice, ^(?!default$), produce", model);
     const alice = new AuthorizedCaller(client("alice"), "peer:1", policy);
-    assert.equal(alice.refusal(PRODUCE, "default")?.message, "alice not permitted to produce to *");
-    assert.equal(alice.refusal(PRODUCE, "other"), undefined);
+    assert.equal(alice.rejection(PRODUCE, "default")?.message, "alice not permitted to produce to *");
+    assert.equal(alice.rejection(PRODUCE, "other"), undefined);
   });
 
   test("without a policy, every client may do everything, and other callers nothing", () => {
     const refusal = (identity: Identity) =>
-      new AuthorizedCaller(identity, "peer:1", undefined).refusal(PRODUCE, "default")?.code;
+      new AuthorizedCaller(identity, "peer:1", undefined).rejection(PRODUCE, "default")?.code;
     assert.equal(refusal(client("anyone")), undefined);
     assert.equal(refusal(peer), "PERMISSION_DENIED");
     assert.equal(refusal(unidentified), "UNAUTHENTICATED");
@@ -183,8 +183,8 @@ describe("authorizer", () => {
     };
     const policy = { version: 1, onChange: () => () => undefined, value };
     const one = new AuthorizedCaller(client("one"), "peer:1", policy);
-    assert.notEqual(one.refusalEverywhere(USE, "default"), undefined);
-    const refusal = one.refusal(USE, "default");
+    assert.notEqual(one.rejectionEverywhere(USE, "default"), undefined);
+    const refusal = one.rejection(USE, "default");
     assert.equal(refusal?.code, "PERMISSION_DENIED");
     assert.equal(refusal.message, "the access list cannot decide about one");
   });
@@ -195,7 +195,7 @@ describe("authorizer", () => {
     );
     for (const identity of [peer, unidentified]) {
       const caller = new AuthorizedCaller(identity, "peer:1", policy);
-      assert.notEqual(caller.refusal(PRODUCE, "default"), undefined);
+      assert.notEqual(caller.rejection(PRODUCE, "default"), undefined);
     }
   });
 
@@ -206,11 +206,11 @@ describe("authorizer", () => {
     const authorizer = new Authorizer({ rules, policy });
     const caller = authorizer.callerOf(socket);
     assert.equal(authorizer.callerOf(socket), caller);
-    const refusal = caller.refusal(PRODUCE, "default");
+    const refusal = caller.rejection(PRODUCE, "default");
     assert.equal(refusal?.code, "UNAUTHENTICATED");
     assert.equal(refusal.message, "no transport security being used");
     const open = new Authorizer({ rules });
-    assert.equal(open.callerOf(socket).refusal(PRODUCE, "default"), undefined);
+    assert.equal(open.callerOf(socket).rejection(PRODUCE, "default"), undefined);
   });
 });
 
@@ -283,7 +283,7 @@ describe("a permission for some topic", () => {
     test(`is found before the topic exists, and only for its client: ${name}`, async () => {
       const policy = await changing(lines, model);
       const codeOf = (subject: string, action: "produce" | "consume") =>
-        new AuthorizedCaller(client(subject), "peer:1", policy).refusalEverywhere(
+        new AuthorizedCaller(client(subject), "peer:1", policy).rejectionEverywhere(
           [action],
           "default",
         )?.code;
@@ -296,7 +296,7 @@ describe("a permission for some topic", () => {
 
 test("a client without the action for any topic is not told that default is missing", async () => {
   const policy = await changing("p, alice, orders, consume, allow", DENY_MODEL);
-  const refusal = new AuthorizedCaller(client("alice"), "peer:1", policy).refusalEverywhere(
+  const refusal = new AuthorizedCaller(client("alice"), "peer:1", policy).rejectionEverywhere(
     PRODUCE,
     "default",
   );
@@ -320,7 +320,7 @@ describe("the lines about one topic", () => {
       ["p, ops, secret, produce, deny", onlyDenies, false],
     ] as const) {
       const ops = await callerOf(lines, model);
-      assert.equal(ops.refusal(PRODUCE, "_x"), undefined, lines);
+      assert.equal(ops.rejection(PRODUCE, "_x"), undefined, lines);
       assert.equal(ops.isAllowedByName(PRODUCE, "_x"), expected, lines);
     }
   });

@@ -65,7 +65,7 @@ export class AuthorizedCaller {
    * Returns an error if the caller has none of these actions on the log. Returns undefined if it has at least one, or
    * if the list is empty. Decisions are cached by array identity, so `actions` must not be modified.
    */
-  refusal(actions: readonly Action[], log: string): ProglogError | undefined {
+  rejection(actions: readonly Action[], log: string): ProglogError | undefined {
     const loginError = this.#loginRejection?.();
     if (loginError !== undefined && actions.length > 0) return loginError;
     const version = this.#policy?.version ?? 0;
@@ -84,9 +84,9 @@ export class AuthorizedCaller {
     return rejection;
   }
 
-  /** Like `refusal`, but returns an error only if the caller has none of these actions on any topic. */
-  refusalEverywhere(actions: readonly Action[], log: string): ProglogError | undefined {
-    const rejection = this.refusal(actions, log);
+  /** Like `rejection`, but returns an error only if the caller has none of these actions on any topic. */
+  rejectionEverywhere(actions: readonly Action[], log: string): ProglogError | undefined {
+    const rejection = this.rejection(actions, log);
     if (rejection === undefined) return undefined;
     const isAllowed = this.#ask(actions, (policy, subject, action) =>
       policy.allowsSomewhere(subject, action),
@@ -97,7 +97,7 @@ export class AuthorizedCaller {
 
   /**
    * Whether one of these actions is granted by a policy line that names the topic or, in an allow-only policy, by a
-   * line for all topics. Call this only after `refusal` has allowed the access.
+   * line for all topics. Call this only after `rejection` has allowed the access.
    */
   isAllowedByName(actions: readonly Action[], topic: string): boolean {
     if (this.#policy === undefined) return true;
@@ -220,7 +220,7 @@ export class Authorizer {
   }
 
   /** A client whose password was not accepted. */
-  callerRefused(socket: Duplex, error: ProglogError): AuthorizedCaller {
+  callerRejected(socket: Duplex, error: ProglogError): AuthorizedCaller {
     return new AuthorizedCaller(
       anonymous(error.message),
       addressOf(socket),

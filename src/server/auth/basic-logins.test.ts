@@ -48,13 +48,13 @@ test("a connection is closed without a user, or beyond the share of its user", a
   const [late, surplus] = [connection(), connection(false)];
   assert.equal(await late.login("wrong"), late.login("wrong"));
   late.timeOut();
-  assert.ok((await surplus.login("secret")).refusal(["produce"], "orders"));
+  assert.ok((await surplus.login("secret")).rejection(["produce"], "orders"));
   assert.deepEqual([late.socket.destroyed, surplus.socket.destroyed], [true, true]);
 });
 
 test("a connection has a limited number of wrong passwords", async () => {
   const { socket, login } = connection();
   for (let count = 0; count < limits.connectionPasswordsMax; count++) await login(`wrong ${count}`);
-  assert.ok((await login("secret")).refusal(["produce"], "orders"));
+  assert.ok((await login("secret")).rejection(["produce"], "orders"));
   await once(socket, "close");
 });

@@ -81,7 +81,7 @@ export class BasicLogins {
     const connection = this.#connections.get(socket);
     if (connection === undefined || !isBasic(authorization)) return authorizer.callerOf(socket);
     if (authorization.length > limits.authorizationCharsMax) {
-      return authorizer.callerRefused(socket, wrongPassword());
+      return authorizer.callerRejected(socket, wrongPassword());
     }
     const { attempts } = connection;
     const known = attempts.get(authorization);
@@ -89,7 +89,7 @@ export class BasicLogins {
     if (known === undefined && !ensureCapacity(attempts)) {
       // Deferred, because this can run inside an HTTP/2 callback that still uses the state that `destroy` would free.
       setImmediate(() => socket.destroy());
-      return authorizer.callerRefused(socket, busy());
+      return authorizer.callerRejected(socket, busy());
     }
     const caller = this.#check(connection, authorization, account).then((attempt) => {
       attempts.set(authorization, attempt);
@@ -108,7 +108,7 @@ export class BasicLogins {
       await exchange.next(plainMessageOf(authorization));
     } catch (caught) {
       const { code, message: reason, retryable } = ProglogError.from(caught);
-      const caller = authorizer.callerRefused(socket, retryable ? busy() : wrongPassword());
+      const caller = authorizer.callerRejected(socket, retryable ? busy() : wrongPassword());
       const subject = exchange.claimed.slice(0, baseLimits.errorTextCharsMax);
       const { peer } = caller;
       observer.log("warn", "access.denied", { subject, peer, method: "Basic", code, reason });
@@ -122,7 +122,7 @@ export class BasicLogins {
     connection.admit = undefined;
     if (admit?.(caller.subject) === false) {
       socket.destroy();
-      return { caller: authorizer.callerRefused(socket, busy()), isAccepted: false, isCurrent };
+      return { caller: authorizer.callerRejected(socket, busy()), isAccepted: false, isCurrent };
     }
     if (admit !== undefined) account.subject = caller.subject;
     return { caller, isAccepted: true, isCurrent };

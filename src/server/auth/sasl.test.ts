@@ -46,7 +46,7 @@ describe("users with passwords", async () => {
     test(`${mechanism} answers an unknown user like a known one`, async () => {
       const { passwords } = passwordsOf(Users.parse(text, FILE));
       const challenge = async (name: string): Promise<string> => {
-        const { answer } = await passwords.begin(mechanism).next(Buffer.from(`n,,n=${name},r=x`));
+        const { response: answer } = await passwords.begin(mechanism).next(Buffer.from(`n,,n=${name},r=x`));
         return Buffer.from(answer).toString();
       };
       const form = /^r=x[A-Za-z0-9+/]{24},s=([A-Za-z0-9+/]{22}==),i=(\d+)$/;

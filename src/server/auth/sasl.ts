@@ -3,14 +3,14 @@ import { ProglogError, reportLimit, Semaphore, silentObserver } from "#base";
 import type { Observer } from "#base";
 import * as limits from "./limits.ts";
 import type { Current } from "./reloaded.ts";
-import { keysOfSalted, readOpening, refused, ScramExchange, type ScramKeys } from "./scram.ts";
+import { keysOfSalted, readOpening, authenticationError, ScramExchange, type ScramKeys } from "./scram.ts";
 import { shown } from "./untrusted-text.ts";
 import { saltedPassword, SCRAM_HASHES } from "./users.ts";
 import type { ScramMechanism, User, Users } from "./users.ts";
 
 /** The response to a client's SASL message. */
 export interface SaslStep {
-  readonly answer: Uint8Array;
+  readonly response: Uint8Array;
   /** The authenticated user, after the last message. */
   readonly user?: string | undefined;
 }
@@ -102,11 +102,11 @@ abstract class SaslLogin implements SaslExchange {
 
   /** Unknown users are not rejected until this point, so that they go through the same steps as known users. */
   protected accept(isRight: boolean, response: string): SaslStep {
-    if (this.user === undefined) throw refused(`there is no user ${shown(this.claimed)}`);
-    if (!isRight) throw refused(`the password of ${this.user.name} is wrong`);
+    if (this.user === undefined) throw authenticationError(`there is no user ${shown(this.claimed)}`);
+    if (!isRight) throw authenticationError(`the password of ${this.user.name} is wrong`);
     // The file may have changed since the first message.
-    if (!this.isCurrent()) throw refused(`the password of ${this.user.name} has changed`);
-    return { answer: Buffer.from(response), user: this.user.name };
+    if (!this.isCurrent()) throw authenticationError(`the password of ${this.user.name} has changed`);
+    return { response: Buffer.from(response), user: this.user.name };
   }
 }
 
@@ -133,7 +133,7 @@ class ScramLogin extends SaslLogin {
     const keys = this.findKeys(this.#mechanism);
     const nonce = randomBytes(NONCE_BYTES).toString("base64");
     this.#exchange = new ScramExchange(SCRAM_HASHES[this.#mechanism], keys, opening, nonce);
-    return { answer: Buffer.from(this.#exchange.challenge) };
+    return { response: Buffer.from(this.#exchange.challenge) };
   }
 }
 
@@ -151,10 +151,10 @@ class PlainLogin extends SaslLogin {
       .toString()
       .split("\0");
     if (name === "" || password === "" || more.length > 0) {
-      throw refused("the PLAIN message is malformed");
+      throw authenticationError("the PLAIN message is malformed");
     }
     this.claimed = name;
-    if (identity !== "" && identity !== name) throw refused("a client cannot act as another user");
+    if (identity !== "" && identity !== name) throw authenticationError("a client cannot act as another user");
     const keys = this.findKeys(PLAIN_MECHANISM);
     const salted = await this.#inSlot(() => saltedPassword(PLAIN_MECHANISM, password, keys), name);
     const { storedKey } = keysOfSalted(SCRAM_HASHES[PLAIN_MECHANISM], salted);

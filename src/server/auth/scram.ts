@@ -42,9 +42,9 @@ export function keysOfSalted(
 export function readOpening(message: string): ScramOpening {
   const [, header = "", identity, bare = "", name = "", nonce = ""] = OPENING.exec(message) ?? [];
   const user = unescaped(name);
-  if (bare === "" || user === undefined) throw refused("the first SCRAM message is malformed");
+  if (bare === "" || user === undefined) throw authenticationError("the first SCRAM message is malformed");
   if (identity !== undefined && unescaped(identity) !== user) {
-    throw refused("a client cannot act as another user");
+    throw authenticationError("a client cannot act as another user");
   }
   return { user, nonce, header, bare };
 }
@@ -78,7 +78,7 @@ export class ScramExchange {
     // librdkafka before 2.6.1 sends its nonce twice. The proof still covers the server's nonce.
     const isSame = nonce === this.#nonce || nonce === this.#opening.nonce + this.#nonce;
     if (unproved === "" || header !== this.#opening.header || !isSame) {
-      throw refused("the last SCRAM message is malformed, or belongs to another exchange");
+      throw authenticationError("the last SCRAM message is malformed, or belongs to another exchange");
     }
     const { storedKey, serverKey } = this.#keys;
     const signed = `${this.#opening.bare},${this.challenge},${unproved}`;
@@ -105,6 +105,6 @@ function digest(hash: string, bytes: Uint8Array): Buffer {
   return createHash(hash).update(bytes).digest();
 }
 
-export function refused(sentence: string): ProglogError {
+export function authenticationError(sentence: string): ProglogError {
   return new ProglogError("UNAUTHENTICATED", sentence);
 }

@@ -7,7 +7,7 @@ import {
   withFields,
 } from "#base";
 import type {
-  AppendAnswer,
+  AppendResponse,
   AppendOptions,
   AppendOrigin,
   AppendOutcome,
@@ -34,7 +34,7 @@ export function appendRecord(
   topics: Topics,
   record: RecordInput,
   options: AppendOptions,
-): Promise<AppendAnswer> {
+): Promise<AppendResponse> {
   if (hasManyHeaders(record) && recordSize(record) <= baseLimits.recordBytesMax)
     return appendEncoded(topics, record, options);
   return topics.append(record, options);
@@ -49,7 +49,7 @@ async function appendEncoded(
   topics: Topics,
   record: RecordInput,
   options: AppendOptions,
-): Promise<AppendAnswer> {
+): Promise<AppendResponse> {
   const builder = new BatchBuilder({ capacityBytes: BATCH_OVERHEAD_BYTES + recordSize(record) });
   const nowMs = Date.now();
   builder.add(record, nowMs);
@@ -68,14 +68,14 @@ export async function appendPacked(
   topics: Topics,
   batch: Uint8Array,
   options: AppendOptions,
-): Promise<AppendAnswer> {
+): Promise<AppendResponse> {
   const result = await topics.appendBatch(batch, withFields(options, { assignsTimes: true }));
   return replacesTimestamps(topics, result)
     ? withFields(result, { replacedTimestamps: true })
     : result;
 }
 
-function replacesTimestamps(topics: Topics, { topicEpoch }: AppendAnswer): boolean {
+function replacesTimestamps(topics: Topics, { topicEpoch }: AppendResponse): boolean {
   const topic = topicEpoch === undefined ? undefined : topics.withId(topicEpoch);
   return topic !== undefined && hasAppendTimes(topic.settings);
 }
@@ -115,7 +115,7 @@ export async function appendRecords(
   const runs = new Map<string, Run>();
   let run: Run | undefined;
 
-  const settle = async (result: Promise<AppendAnswer>, position: number): Promise<void> => {
+  const settle = async (result: Promise<AppendResponse>, position: number): Promise<void> => {
     try {
       outcomes[position] = await result;
     } catch (caught) {

@@ -14,7 +14,7 @@ export function failureOf(caught: unknown): ProglogError {
 }
 
 /** Like `failureOf`, for an append that was not proposed yet: sets `notAppended`. */
-export function refusalOf(caught: unknown): ProglogError {
+export function rejectionOf(caught: unknown): ProglogError {
   const failure = failureOf(caught);
   if (failure.notAppended) return failure;
   const { code, message, details } = failure;

@@ -41,7 +41,7 @@ export type {
   WorkControl,
 } from "./consumer-control.ts";
 export { type ExternalPort, serversFrom } from "./external-port.ts";
-export { failureOf, refusalOf } from "./failures.ts";
+export { failureOf, rejectionOf } from "./failures.ts";
 export {
   type LeaderSession,
   LeaderState,
@@ -51,7 +51,7 @@ export {
 } from "./leader-state.ts";
 export { Linked, LinkedRoundRobin } from "./linked-list.ts";
 export { describeTopic, listTopics } from "./list-topics.ts";
-export { AnswerSlot, AnswerSlots } from "./memory/answer-slots.ts";
+export { ResponseSlot, ResponseSlots } from "./memory/response-slots.ts";
 export { type Account, headersCost, Holding, Meter, processMeter } from "./memory/meter.ts";
 export { callMethod, type ClusterControl, type Handlers, type MethodHost } from "./methods.ts";
 export { compileNamePattern, type NamePattern } from "./name-pattern.ts";

@@ -23,16 +23,16 @@ export const wholeTopicWaitersMax: number = tailWaitersMax / 2;
 /** Concurrent calls and requests of a process, over all connections; further ones are rejected. */
 export const callsMax = 200_000;
 /** A connection with less unread data than this receives responses even above the memory limit. */
-export const answersBytesMin: number = 64 * KiB;
+export const responseBytesMin: number = 64 * KiB;
 /**
  * How many responses per check bypass the memory limit on a connection whose client is not reading. This avoids a
  * deadlock if the client reads one stream only after receiving data on another.
  */
-export const answersForcedPerCheck = 8;
+export const responsesForcedPerCheck = 8;
 /** After this many bytes of responses, a connection's further responses wait for the next event loop turn. */
-export const answersBytesPerTurn: number = 8 * MiB;
+export const responseBytesPerTurn: number = 8 * MiB;
 /** While memory is short, one large response to a worker is allowed through after this time. */
-export const workAnswerPatienceMs = 1_000;
+export const workResponsePatienceMs = 1_000;
 /** After a permission is revoked, a stream whose client is not reading is closed after this delay. */
 export const revokedLingerMs = 500;
 /** The interval and the timeout of pings on gRPC connections without traffic. */
@@ -104,7 +104,7 @@ export const searchRecordsPerTurn = 20_000;
 export const searchPageMs = 500;
 export const searchPageBytesMax: number = 128 * MiB;
 /** The size of the records in a search response. A single larger record is allowed, and fits into a gRPC message. */
-export const searchAnswerBytesMax: number = 1 * MiB;
+export const searchResponseBytesMax: number = 1 * MiB;
 /** The bytes that a text search compares between two checks of the clock. */
 export const searchWindowBytes: number = 16 * KiB;
 /** Concurrent search pages per server and per subject, and queued pages per subject. */

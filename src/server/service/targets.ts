@@ -52,7 +52,7 @@ export function targetOf(
 
 /** Throws `UNAVAILABLE` if this server must not serve reads: its log may be empty or far behind. */
 export function checkReadable(topics: Topics): void {
-  const rejection = topics.readRefusal?.();
+  const rejection = topics.readRejection?.();
   if (rejection !== undefined) throw rejection;
 }
 

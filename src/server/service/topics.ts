@@ -1,7 +1,7 @@
 import type { Offsets } from "#api/codecs";
 import { batchBaseOffset, batchEndOffset, withFetches, withFields } from "#base";
 import type {
-  AppendAnswer,
+  AppendResponse,
   AppendedBatch,
   AppendOptions,
   AppendOrigin,
@@ -50,7 +50,7 @@ export interface Topics {
    * Appends one record; resolves when it is committed. Rejects with `notAppended` if the record was
    * rejected before anything was written.
    */
-  append(record: RecordInput, options: AppendOptions): Promise<AppendAnswer>;
+  append(record: RecordInput, options: AppendOptions): Promise<AppendResponse>;
 
   /**
    * Like `append` for each record, in their order, at little more than the cost of one. The records
@@ -66,7 +66,7 @@ export interface Topics {
    * writes base offset and leader epoch into it, so the caller must not use it again. After a success,
    * the caller may free it, unless the batch is compressed or for `default`.
    */
-  appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer>;
+  appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendResponse>;
 
   /** The producer belongs to the subject of `origin`; without one, every subject may use it. */
   createProducer(
@@ -94,7 +94,7 @@ export interface Topics {
    * Returns an error if clients must not read records, offsets or topics from this server now, because it has not
    * joined a cluster or is behind.
    */
-  readRefusal?(): ProglogError | undefined;
+  readRejection?(): ProglogError | undefined;
 
   /** Validates records that are accepted now but appended later with `isChecked`. */
   readonly validator?: RecordValidator | undefined;

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { ProglogError, silentObserver } from "#base";
 import type { Observer, WorkRequest, WorkResponse } from "#base";
 import * as limits from "./limits.ts";
-import { AnswerSlots } from "./memory/answer-slots.ts";
+import { ResponseSlots } from "./memory/response-slots.ts";
 import { Holding, Meter } from "./memory/meter.ts";
 import { WorkCalls } from "./work-calls.ts";
 import type { WorkCall } from "./work-calls.ts";
@@ -34,7 +34,7 @@ function callOf(signal: AbortSignal = new AbortController().signal): WorkCall<Wo
     access: undefined,
     signal: () => signal,
     holding: undefined,
-    answerSlots: undefined,
+    responseSlots: undefined,
     encode,
   };
 }
@@ -51,7 +51,7 @@ test("leases for a client that has left are released, unless it may have repeate
       return Promise.resolve(leased(1));
     };
     const calls = new WorkCalls({ work: { work, schedule } });
-    await calls.answer({ ...POLL, requestId }, callOf(client.signal)).catch(() => undefined);
+    await calls.respond({ ...POLL, requestId }, callOf(client.signal)).catch(() => undefined);
     const released = requestId === "" ? [{ lease: "token", offset: 7, outcome: "release" }] : [];
     assert.deepEqual(
       requests.flatMap(({ results }) => results),
@@ -73,12 +73,12 @@ test("a stop ends waiting polls with its error, and lets calls with results fini
         }),
     },
   });
-  const poll = calls.answer(POLL, callOf());
+  const poll = calls.respond(POLL, callOf());
   const results = [{ lease: "token", offset: 7, outcome: "done" } as const];
-  const report = calls.answer({ ...POLL, results }, callOf());
+  const report = calls.respond({ ...POLL, results }, callOf());
   calls.stop(new ProglogError("UNAVAILABLE", "stopping"));
   await assert.rejects(poll, { code: "UNAVAILABLE" });
-  await assert.rejects(calls.answer(POLL, callOf()), { code: "UNAVAILABLE" });
+  await assert.rejects(calls.respond(POLL, callOf()), { code: "UNAVAILABLE" });
   finish();
   await report;
 });
@@ -101,17 +101,17 @@ test("polls that are all answered at once stay within the memory, and no connect
     const account = meter.open(() => assert.fail("a connection was closed"));
     const holding = new Holding(account, 100);
     const encode = (): string => {
-      holding.holdAnswer(MiB);
+      holding.holdResponse(MiB);
       return "answered";
     };
-    const call = { ...callOf(), holding, answerSlots: new AnswerSlots(account), encode };
-    return calls.answer(POLL, call).catch((error: unknown) => ProglogError.from(error).code);
+    const call = { ...callOf(), holding, responseSlots: new ResponseSlots(account), encode };
+    return calls.respond(POLL, call).catch((error: unknown) => ProglogError.from(error).code);
   };
   const outcomes = await Promise.all(Array.from({ length: 100 }, poll));
   assert.deepEqual([...new Set(outcomes)].sort(), ["RESOURCE_EXHAUSTED", "answered"]);
   assert.deepEqual([...reports], ["limit.reached read_memory"]);
   assert.equal(meter.free, 2 * MiB);
-  nowMs += limits.workAnswerPatienceMs;
+  nowMs += limits.workResponsePatienceMs;
   assert.equal(await poll(), "answered", "memory that others hold does not stop workers for ever");
 });
 

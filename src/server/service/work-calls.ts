@@ -29,7 +29,7 @@ import type { WorkControl } from "./consumer-control.ts";
 import { failureOf } from "./failures.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
-import type { AnswerSlots } from "./memory/answer-slots.ts";
+import type { ResponseSlots } from "./memory/response-slots.ts";
 import { processMeter } from "./memory/meter.ts";
 import type { Holding, Meter } from "./memory/meter.ts";
 import type { Tails } from "./tails/tails.ts";
@@ -52,7 +52,7 @@ export interface WorkCall<T> {
   /** Aborted when the client has disconnected. */
   readonly signal: () => AbortSignal;
   readonly holding: Pick<Holding, "hold"> | undefined;
-  readonly answerSlots: AnswerSlots | undefined;
+  readonly responseSlots: ResponseSlots | undefined;
   /** Encodes the response, and counts it as held. */
   readonly encode: (response: WorkResponse) => T;
 }
@@ -114,7 +114,7 @@ export class WorkCalls {
     for (const poll of this.#polls) poll.abort(error);
   }
 
-  async answer<T>(request: WorkRequest, call: WorkCall<T>): Promise<T> {
+  async respond<T>(request: WorkRequest, call: WorkCall<T>): Promise<T> {
     const { access, holding } = call;
     const control = this.#controlFor(request.topic, access);
     const bytes = objectBytesOf(request);
@@ -214,9 +214,9 @@ export class WorkCalls {
   }
 
   async #deliver<T>(request: WorkRequest, response: WorkResponse, call: WorkCall<T>): Promise<T> {
-    const { access, signal, holding, answerSlots: responseSlots, encode } = call;
+    const { access, signal, holding, responseSlots, encode } = call;
     const make = (): T => {
-      const rejection = access?.refusalAfterWait(request.topic);
+      const rejection = access?.rejectionAfterWait(request.topic);
       // Results may have been applied, so `notAppended` must not be set.
       if (rejection !== undefined) throw new ProglogError(rejection.code, rejection.message);
       if (response.leases.length > 0 && request.requestId === "") signal().throwIfAborted();
@@ -224,7 +224,7 @@ export class WorkCalls {
       return encode(response);
     };
     const bytes = recordBytesOf(response);
-    if (responseSlots === undefined || bytes <= limits.answersBytesMin) return make();
+    if (responseSlots === undefined || bytes <= limits.responseBytesMin) return make();
     this.#checkMemory(bytes, access?.caller.subject);
     // The records are in memory while the response waits for its slot.
     holding?.hold(bytes);
@@ -241,7 +241,7 @@ export class WorkCalls {
    */
   #checkMemory(bytes: number, subject: string | undefined): void {
     const nowMs = this.#clock.monotonic();
-    const isOverdue = nowMs - this.#largeResponseAtMs >= limits.workAnswerPatienceMs;
+    const isOverdue = nowMs - this.#largeResponseAtMs >= limits.workResponsePatienceMs;
     if (2 * bytes > this.#meter.free && !isOverdue) {
       const message = "the server does not have enough memory for the leased records: retry the call";
       throw reported(this.#observer, limitError("read_memory", message), subject);
@@ -263,7 +263,7 @@ async function failDenied(
     let error: ProglogError | undefined;
     for (const { topic } of result.outputs ?? []) {
       if (!decided.has(topic)) {
-        decided.set(topic, producer.refusal(topic));
+        decided.set(topic, producer.rejection(topic));
         if (decided.size % baseLimits.policyDecisionsPerTurn === 0) await nextTurn();
       }
       error = decided.get(topic);

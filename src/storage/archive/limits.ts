@@ -24,9 +24,9 @@ export const rebuildEpochsSkipped = 1_000;
  * How long a starting server waits for the archive's owner to show that it is running. The owner polls for the question
  * object every ten seconds (see `catalog/presence.ts`).
  */
-export const ownerAnswerMsMax = 25_000;
+export const ownerResponseMsMax = 25_000;
 /** How often the starting server polls for the owner's response. */
-export const ownerAnswerPollMs = 500;
+export const ownerResponsePollMs = 500;
 /** How long a command retries a failed request. */
 export const commandRetriesMsMax = 60_000;
 

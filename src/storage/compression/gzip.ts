@@ -48,7 +48,7 @@ function gunzip(
   return new Promise((resolve, reject) => {
     // Allocate one extra byte, because the stream allocates another chunk whenever its buffer is exactly full.
     const claimed = Math.max(claimedInflatedBytes(block) + 1, CHUNK_BYTES_MIN);
-    const stream = createGunzip({ chunkSize: Math.min(claimed, limits.inflatedPieceBytes) });
+    const stream = createGunzip({ chunkSize: Math.min(claimed, limits.inflatedChunkBytes) });
     let bytes = 0;
     stream.on("data", (chunk: Buffer) => {
       try {

@@ -5,7 +5,7 @@
  * functions. Every call limits the decompressed size.
  */
 export { compressBatch, type EncodedCodec } from "./compress-batch.ts";
-export { inflateBounded, inflateInPieces, inflateWhole } from "./inflate.ts";
+export { inflateBounded, inflateInChunks, inflateWhole } from "./inflate.ts";
 export { encodeLz4 } from "./lz4-encoder.ts";
 export {
   cursorIn,

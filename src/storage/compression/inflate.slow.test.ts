@@ -6,7 +6,7 @@ import { JAVA_BATCHES, SAMPLE, SAMPLES } from "../../../test/support/compressed-
 import type { Sample } from "../../../test/support/compressed-samples.ts";
 import { asLz4, asSnappy, asZstd, SKIPPABLE_FRAME } from "../../../test/support/compressed.ts";
 import { BATCH_CODEC, ProglogError } from "#base";
-import { inflateBounded, inflateInPieces, inflateWhole } from "./inflate.ts";
+import { inflateBounded, inflateInChunks, inflateWhole } from "./inflate.ts";
 import * as limits from "./limits.ts";
 import { encodeLz4 } from "./lz4-encoder.ts";
 import { openBatch } from "./stored-batch.ts";
@@ -31,7 +31,7 @@ async function outcomeOf(block: Uint8Array, bytesMax: number, codec?: number): P
   const inPieces = async (): Promise<Uint8Array> => {
     const pieces: Uint8Array[] = [];
     const take = (piece: Uint8Array): number => pieces.push(piece);
-    await inflateInPieces(block, { bytesMax, take, codec });
+    await inflateInChunks(block, { bytesMax, take, codec });
     return Buffer.concat(pieces);
   };
   const ways = [() => inflateWhole(block, bytesMax, codec), inPieces];
@@ -147,7 +147,7 @@ test("an unknown codec is not supported", async () => {
   assert.equal(await outcomeOf(Buffer.alloc(10), 100, 5), "UNSUPPORTED_COMPRESSION");
 });
 
-const large = Buffer.alloc(8 * limits.inflatedPieceBytes);
+const large = Buffer.alloc(8 * limits.inflatedChunkBytes);
 const LARGE_BLOCKS = { gzip: gzipSync(large), snappy: asSnappy(large), lz4: asLz4(large) };
 for (const [name, block] of Object.entries(LARGE_BLOCKS)) {
   const codec = BATCH_CODEC[name as keyof typeof LARGE_BLOCKS];
@@ -155,24 +155,24 @@ for (const [name, block] of Object.entries(LARGE_BLOCKS)) {
     let turns = 0;
     const turnsAt: number[] = [];
     const take = ({ length }: Uint8Array): void => {
-      assert.ok(length <= limits.inflatedPieceBytes);
+      assert.ok(length <= limits.inflatedChunkBytes);
       turnsAt.push(turns);
       setImmediate(() => (turns += 1));
       if (turnsAt.length === 4) throw new ProglogError("CORRUPT_BATCH", "the fourth is rejected");
     };
-    await assert.rejects(inflateInPieces(block, { bytesMax: BYTES_MAX, take, codec }), /fourth/);
+    await assert.rejects(inflateInChunks(block, { bytesMax: BYTES_MAX, take, codec }), /fourth/);
     assert.equal(turnsAt.length, 4);
     assert.deepEqual(turnsAt, [...new Set(turnsAt)], "each piece has a turn of its own");
   });
 }
 
 test("a cancelled decompression frees its slot for the next", async () => {
-  const block = gzipSync(Buffer.alloc(8 * limits.inflatedPieceBytes));
+  const block = gzipSync(Buffer.alloc(8 * limits.inflatedChunkBytes));
   const take = (): void => {
     throw new ProglogError("CANCELLED", "no longer wanted");
   };
   const ended = Array.from({ length: 2 * limits.inflationsMax }, () =>
-    assert.rejects(inflateInPieces(block, { bytesMax: BYTES_MAX, take }), /wanted/),
+    assert.rejects(inflateInChunks(block, { bytesMax: BYTES_MAX, take }), /wanted/),
   );
   await Promise.all(ended);
   assert.equal((await inflateWhole(short, BYTES_MAX)).length, 6_000);
@@ -191,7 +191,7 @@ test("a short block of any codec does not wait for long ones", async () => {
   const long = encodeLz4(Buffer.alloc(BYTES_MAX));
   let longCount = 0;
   const longOnes = Array.from({ length: limits.inflationsMax }, () =>
-    inflateInPieces(long, {
+    inflateInChunks(long, {
       bytesMax: BYTES_MAX,
       take: () => undefined,
       codec: BATCH_CODEC.lz4,

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { BATCH_CODEC, claimedInflatedBytes, Semaphore, unsupportedCompression } from "#base";
-import type { InflateInPiecesOptions } from "#base";
+import type { InflateInChunksOptions } from "#base";
 import { gunzipInPool, gunzipNow } from "./gzip.ts";
 import * as limits from "./limits.ts";
 import { LzOutput } from "./lz-output.ts";
@@ -51,21 +51,21 @@ export function inflateBounded(
  * process; the others wait for a slot. Rejects with the errors of `inflateBounded`, or with the error that `take`
  * throws.
  */
-export async function inflateInPieces(
+export async function inflateInChunks(
   block: Uint8Array,
-  { bytesMax, take, codec = BATCH_CODEC.gzip, subject }: InflateInPiecesOptions,
+  { bytesMax, take, codec = BATCH_CODEC.gzip, subject }: InflateInChunksOptions,
 ): Promise<void> {
   await slots.run(async () => {
     if (codec === BATCH_CODEC.gzip) return gunzipInPool(block, bytesMax, take);
     const whole = await decode(block, bytesMax, codec, subject);
-    for (let at = 0; at < whole.length; at += limits.inflatedPieceBytes) {
+    for (let at = 0; at < whole.length; at += limits.inflatedChunkBytes) {
       if (at > 0) await nextTurn();
-      take(whole.subarray(at, at + limits.inflatedPieceBytes));
+      take(whole.subarray(at, at + limits.inflatedChunkBytes));
     }
   }, subject);
 }
 
-/** Like `inflateInPieces`, but returns the result as one array. */
+/** Like `inflateInChunks`, but returns the result as one array. */
 export async function inflateWhole(
   block: Uint8Array,
   bytesMax: number,

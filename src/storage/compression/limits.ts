@@ -4,7 +4,7 @@ const MiB = 1024 * KiB;
 /** Concurrent decompressions. Each holds the memory of its result. */
 export const inflationsMax = 2;
 /** Decompressed bytes validated per event loop turn: about 1 ms for very small records. */
-export const inflatedPieceBytes: number = 256 * KiB;
+export const inflatedChunkBytes: number = 256 * KiB;
 
 /** zstd output up to this size is decompressed in the calling thread, in a few ms. Larger output uses a worker. */
 export const zstdInlineBytesMax: number = 1 * MiB;

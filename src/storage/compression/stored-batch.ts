@@ -43,10 +43,10 @@ export async function inflateBatch(
     const records = await inflateWhole(block, bytesMax, batchCodec(batch), subject);
     const cursor = cursorIn(batch, records);
     let hasOversizedRecord = false;
-    for (let pauseAt = records.length - limits.inflatedPieceBytes; cursor.next();) {
+    for (let pauseAt = records.length - limits.inflatedChunkBytes; cursor.next();) {
       hasOversizedRecord ||= cursor.isOversized;
       if (cursor.unreadBytes > pauseAt) continue;
-      pauseAt = cursor.unreadBytes - limits.inflatedPieceBytes;
+      pauseAt = cursor.unreadBytes - limits.inflatedChunkBytes;
       await nextTurn();
     }
     return { records, hasOversizedRecord };

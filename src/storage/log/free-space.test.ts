@@ -151,7 +151,7 @@ test("the spare file is used only for overwriting; when it is empty, the disk's 
   fill(medium);
   await assert.rejects(file.write(new Uint8Array(1), PAGE_BYTES), { code: "ENOSPC" });
   assert.equal(medium.medium.bytes(SPARE).length, limits.spareBytes);
-  const pieces = limits.spareBytes / limits.sparePieceBytes;
+  const pieces = limits.spareBytes / limits.spareChunkBytes;
   for (let n = 0; n < pieces; n++) {
     await file.write(Uint8Array.of(n), 0);
     fill(medium);

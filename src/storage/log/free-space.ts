@@ -150,7 +150,7 @@ export function spareSpaceDisk(below: Disk, sparePath: string): Disk {
       const freeBytes = await below.free(directory);
       // The log reads the free space when it is opened, and once a second while it is written to.
       if (freeBytes >= limits.freeBytesMin) await spare.fill();
-      const isExhausted = freeBytes < limits.sparePieceBytes / 2;
+      const isExhausted = freeBytes < limits.spareChunkBytes / 2;
       const hasFreed = isExhausted && (await spare.free(limits.spareKeptBytes));
       return hasFreed ? below.free(directory) : freeBytes;
     },
@@ -175,10 +175,10 @@ class SpareFile {
     return this.#exclusively(async () => {
       try {
         await this.#use("grow", async (file) => {
-          for (let at = await file.size(); at < limits.spareBytes; at += limits.sparePieceBytes) {
+          for (let at = await file.size(); at < limits.spareBytes; at += limits.spareChunkBytes) {
             // Use random data, so that the file system cannot compress it. Each chunk is fsynced separately to give it
             // its own extent, because btrfs frees only whole extents.
-            await file.write(randomBytes(limits.sparePieceBytes), at);
+            await file.write(randomBytes(limits.spareChunkBytes), at);
             await file.sync();
           }
         });
@@ -197,7 +197,7 @@ class SpareFile {
         return await this.#use("shrink", async (file) => {
           const bytes = await file.size();
           if (bytes <= keptBytes) return false;
-          await file.truncate(Math.max(0, bytes - limits.sparePieceBytes));
+          await file.truncate(Math.max(0, bytes - limits.spareChunkBytes));
           await file.sync();
           return true;
         });

@@ -162,7 +162,7 @@ export { Coverage, type PartitionRange } from "./replace/coverage.ts";
 export { firstLiveOffset, liveRanges, type LogSpan } from "./replace/live-ranges.ts";
 export { Proof, ProofFailed, type Proven } from "./replace/proof.ts";
 export { liveEntries } from "./sparse/live-entries.ts";
-export type { Piece } from "./sparse/piece.ts";
+export type { SparseSnapshot } from "./sparse/sparse-snapshot.ts";
 export { type MergeCandidate, planMerges, resultBytesOf } from "./sparse/plan.ts";
 export { SparseWriter } from "./sparse/sparse-writer.ts";
 export { logWire } from "./format/wire.ts";
@@ -197,7 +197,7 @@ export { CommittedTopics } from "./topics/committed-topics.ts";
 export { checkCompaction } from "./topics/compaction-rules.ts";
 export {
   checkErasure,
-  checkRoomForErasures,
+  checkErasureCapacity,
   Erasures,
   type KnownErasure,
   tryErasure,

@@ -223,9 +223,9 @@ export const overlayBytesMax: number = 256 * MiB;
 /** The maximum size of `meta.json`, which holds only a few names and numbers. */
 export const metaBytesMax: number = 64 * KiB;
 /** A process that does not respond on its lock socket within this time counts as the holder of the data directory. */
-export const lockAnswerTimeoutMs = 250;
+export const lockResponseTimeoutMs = 250;
 /** The size of a response on a lock socket, which contains a pid and a host name. */
-export const lockAnswerBytesMax = 1_024;
+export const lockResponseBytesMax = 1_024;
 /**
  * The maximum number of concurrent connections to a lock holder. The holder closes any further connection, which still
  * shows that it is alive.
@@ -275,7 +275,7 @@ export const earlySealBytesMin: number = 1 * MiB;
  * A merge of several segments plans to use at most this fraction of the free space, because the size of its result is
  * an estimate.
  */
-export const mergeRoomFractionMax = 0.5;
+export const mergeFreeSpaceFractionMax = 0.5;
 /** The pause between searches for segments to reclaim, and the shorter pause after recent work or on a filling disk. */
 export const reclaimPauseMs = 10_000;
 export const reclaimBusyPauseMs = 1_000;
@@ -317,7 +317,7 @@ export const mergeRoundsMax = 4;
  * result was rejected.
  */
 export const mergeRetryMs = 30_000;
-export const mergeRefusedRetryMs: number = 10 * 60 * 1000;
+export const mergeRejectedRetryMs: number = 10 * 60 * 1000;
 /** How long a merge postpones a large download if retention is partway through the cold segment. */
 export const mergeColdWaitMs: number = 60 * 60 * 1000;
 /** The time for which a running merge keeps its segments from being evicted or fetched back. */
@@ -379,11 +379,11 @@ export const socketPathBytesMax = 103;
  * is freed in chunks, because other programs may take the free space. Overwriting `raft.state` needs 12 KiB.
  */
 export const spareBytes: number = 1024 * 1024;
-export const sparePieceBytes: number = 128 * 1024;
+export const spareChunkBytes: number = 128 * 1024;
 /**
  * The part of the spare file that is reserved for overwrites. The rest can be freed for entries that delete records.
  */
-export const spareKeptBytes: number = spareBytes - 2 * sparePieceBytes;
+export const spareKeptBytes: number = spareBytes - 2 * spareChunkBytes;
 
 /**
  * File descriptors reserved for the log of each data directory. A new segment needs three at a
@@ -519,7 +519,7 @@ export const lossFinalMs = 300_000;
  * The maximum number of entries suspected to be lost: replicas could not find them in the archive, and the leader has
  * not checked their packs yet.
  */
-export const doubtedEntriesMax = 1_024;
+export const suspectedEntriesMax = 1_024;
 /** The time for which a segment with entries from another replica is not evicted. */
 export const copyKeptMs = 30_000;
 /** Copying lost entries from another replica must leave disk space for this many segments, so that appends continue. */

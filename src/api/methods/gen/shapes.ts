@@ -308,7 +308,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
   ],
   "GiveUpRecordsRequest": [
     [1, "records_max", "uint64"],
-    [2, "archive_is_gone", "bool", { isRequired: true }],
+    [2, "archive_is_gone", "bool"],
   ],
   "LostRecords": [
     [1, "topic", "string"],

@@ -24,7 +24,7 @@ export interface WorkerIdentity {
 }
 
 /** A completed `Work` call: the results that it sent, and the response. */
-export interface Answer {
+export interface CompletedCall {
   readonly results: readonly WorkResult[];
   readonly response: WorkResponse;
   readonly sentMs: number;
@@ -36,7 +36,7 @@ export interface WorkExchangeListener {
   /** The number of handler slots that hold no lease. */
   freeSlots(): number;
   runRecords(): number;
-  answered(completed: Answer): void;
+  responded(completed: CompletedCall): void;
   /** The final poll of a draining worker has failed, and is not retried. */
   pollEnded(): void;
   /** Reports a permanent error, after which no call can succeed. */
@@ -304,7 +304,7 @@ export class WorkExchange {
         waitMs: this.#state === "leasing" && call.failures === 0 ? waitMs : 0,
         settings: this.#settings,
       }),
-      answered: (response) => {
+      responded: (response) => {
         this.#reserved -= slots;
         ended(response);
         this.#responded({ results, response, sentMs: call.sentMs, isRepeated: call.failures > 0 });
@@ -314,13 +314,13 @@ export class WorkExchange {
     return call;
   }
 
-  #responded(completed: Answer): void {
+  #responded(completed: CompletedCall): void {
     this.#hasResponse = true;
     this.#isListed ||= this.#state === "leasing" || completed.results.length > 0;
     this.#topicEpoch ??= completed.response.topicEpoch;
     this.#failingSinceMs = undefined;
     this.#isOutageReported = false;
-    this.#listener.answered(completed);
+    this.#listener.responded(completed);
     if (this.#report === undefined) this.#resultsCommitted();
     this.schedule();
   }
@@ -355,7 +355,7 @@ export class WorkExchange {
       this.#isOutageReported = true;
       const seconds = Math.round(failingMs / 1000);
       const message = `calls have failed for ${seconds} s, and the consumer is still retrying: ${error.message}`;
-      this.#problems.ofWorker(reworded(error, message));
+      this.#problems.reportWorkerError(reworded(error, message));
     }
     return true;
   }
@@ -366,7 +366,7 @@ export class WorkExchange {
     // All records of the topic will be newer than this consumer, even those appended before its next call.
     if (this.#settings.from === "end") this.#settings = { ...this.#settings, from: "start" };
     const message = `the consumer is waiting for its topic to be created: ${error.message}`;
-    this.#problems.ofWorker(reworded(error, message));
+    this.#problems.reportWorkerError(reworded(error, message));
   }
 
   #explained(error: ProglogError): ProglogError {

@@ -29,12 +29,12 @@ export class Problems {
    * Reports the fatal error with which `run()` rejects. A test server gets it too, because applications often just log
    * that rejection.
    */
-  ofExit(error: ProglogError): void {
+  reportExit(error: ProglogError): void {
     if (this.#listener === undefined) this.#tellTestServer(error, () => error.message);
   }
 
   /** Reports an error that concerns the whole worker. Such errors are rare, so warnings are not rate-limited. */
-  ofWorker(error: ProglogError): void {
+  reportWorkerError(error: ProglogError): void {
     if (this.#listener === undefined) this.#warn(error.message);
     else void this.#call(this.#listener, error);
   }
@@ -43,7 +43,7 @@ export class Problems {
    * Reports each wait reason once, and again only after it has been absent for an interval, because a group near a
    * limit hits that limit repeatedly.
    */
-  ofWaits(waits: readonly GroupWait[], nowMs: number): void {
+  reportWaits(waits: readonly GroupWait[], nowMs: number): void {
     for (const [reason, seenMs] of this.#waitsSeenMs) {
       const isOver = nowMs - seenMs >= limits.workerWarningsIntervalMs;
       if (isOver) this.#waitsSeenMs.delete(reason);
@@ -53,14 +53,14 @@ export class Problems {
       this.#waitsSeenMs.set(reason, nowMs);
       // Marked as not retryable, because programs treat a retryable error without a record as an outage.
       if (isNews)
-        this.ofWorker(
+        this.reportWorkerError(
           new ProglogError("UNAVAILABLE", message, { details: { reason, ...NOT_RETRYABLE } }),
         );
     }
   }
 
   /** Reports an error that concerns one record. `text` builds the warning that is logged if there is no `onError`. */
-  ofRecord(error: unknown, record: Delivery | undefined, text: () => string): void {
+  reportRecordError(error: unknown, record: Delivery | undefined, text: () => string): void {
     if (this.#listener === undefined) this.#unhandled(error, text);
     else void this.#call(this.#listener, error, record);
   }

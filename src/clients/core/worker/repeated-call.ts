@@ -4,7 +4,7 @@ import type { WorkerPorts } from "./ports.ts";
 export interface CallListener {
   /** The request of the next attempt. Its id and its results stay the same. */
   request(): WorkRequest;
-  answered(response: WorkResponse): void;
+  responded(response: WorkResponse): void;
   /** Returns whether to retry the call. */
   failed(error: ProglogError): boolean;
 }
@@ -46,7 +46,7 @@ export class RepeatedCall {
     const pending = (async () => this.#ports.work(request, attempt.signal))();
     pending.then(
       (response) => {
-        if (this.#settles(attempt)) this.#listener.answered(response);
+        if (this.#settles(attempt)) this.#listener.responded(response);
       },
       (caught: unknown) => {
         if (this.#settles(attempt)) this.#failed(ProglogError.from(caught));

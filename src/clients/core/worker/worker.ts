@@ -15,7 +15,7 @@ import { HANDLER_PREFIX, isCalledWithin, named } from "./call-stack.ts";
 import type { Delivery } from "./consumer-types.ts";
 import { Handling } from "./delivery.ts";
 import { describeError, describeOrigin } from "./error-text.ts";
-import { type Answer, WorkExchange, type WorkerIdentity } from "./exchange.ts";
+import { type CompletedCall, WorkExchange, type WorkerIdentity } from "./exchange.ts";
 import { HeldLease } from "./held-lease.ts";
 import { type LeaseKeeper, nextTurn, type WorkerPorts } from "./ports.ts";
 import { describeRecord, type Problems } from "./problems.ts";
@@ -122,7 +122,7 @@ export class Worker {
     this.#exchange = new WorkExchange(ports, options, problems, {
       freeSlots: () => options.concurrency - slots.size,
       runRecords: () => this.#runRecords,
-      answered: (completed) => this.#responded(completed),
+      responded: (completed) => this.#responded(completed),
       pollEnded: () => this.#advance(),
       failed: (error) => this.#fail(error),
     });
@@ -192,7 +192,7 @@ export class Worker {
     return () => running.every(({ hasReturned }) => hasReturned);
   }
 
-  #responded(completed: Answer): void {
+  #responded(completed: CompletedCall): void {
     const { results, response, sentMs } = completed;
     const { leaseMs } = this.#options.settings;
     const nowMs = this.#ports.clock.monotonic();
@@ -217,7 +217,7 @@ export class Worker {
       if (held.isStalled) this.#continue(held);
     }
     if (response.waits !== undefined && this.#state === "running")
-      this.#problems.ofWaits(response.waits, nowMs);
+      this.#problems.reportWaits(response.waits, nowMs);
     this.#instructKeeper();
     // After a slow response, a lease can expire before the extension timer fires.
     const needsTimer = this.#cancelExtension === undefined || nowMs - sentMs > leaseMs / 2;
@@ -229,7 +229,7 @@ export class Worker {
     this.#advance();
   }
 
-  #rejected({ lease, error }: WorkRefusal, { results, isRepeated }: Answer): void {
+  #rejected({ lease, error }: WorkRefusal, { results, isRepeated }: CompletedCall): void {
     const held = this.#held.get(lease);
     const sent = results.filter((result) => result.lease === lease);
     const isVoid = error.code !== "LEASE_LOST" || sent.some(({ outputs }) => outputs !== undefined);
@@ -249,7 +249,7 @@ export class Worker {
       else held.handling.abort(reason);
     }
     if (isNews || error.code !== "LEASE_LOST")
-      this.#problems.ofRecord(reason, record, () => message);
+      this.#problems.reportRecordError(reason, record, () => message);
   }
 
   /** Starts the records that can start, or ends a closing worker that has nothing left to do. */
@@ -295,7 +295,7 @@ export class Worker {
       this.#leave(held, handling, message);
       this.#giveUp(held, "fail", undefined, message);
       handling.abort(error);
-      this.#problems.ofRecord(error, record, () => this.#describeFailure(record, message));
+      this.#problems.reportRecordError(error, record, () => this.#describeFailure(record, message));
       this.#advance();
     });
   }
@@ -356,7 +356,7 @@ export class Worker {
     const { thrown } = batch.unexplained;
     const text = (): string =>
       `a batch failed, but none of its records failed alone: ${describeError(thrown)}`;
-    this.#problems.ofRecord(thrown, first.record, text);
+    this.#problems.reportRecordError(thrown, first.record, text);
   }
 
   /** Yields to the event loop so that results and extensions are sent, even if handlers never wait for I/O. */
@@ -405,7 +405,7 @@ export class Worker {
         error + describeOrigin(reason, limits.errorFramesMax),
       );
       const text = (): string => `${describeRecord(record)} ${this.#goesToDeadLetters}: ${error}`;
-      if (isError(reason)) this.#problems.ofRecord(reason, record, text);
+      if (isError(reason)) this.#problems.reportRecordError(reason, record, text);
     } else if (verdict?.outcome === "fail") {
       this.#failed(held, handling, verdict.reason);
     } else if (verdict !== undefined) {
@@ -445,7 +445,7 @@ export class Worker {
     const error = describeError(thrown);
     this.#leave(held, handling, error);
     this.#giveUp(held, "fail", undefined, error + describeOrigin(thrown, limits.errorFramesMax));
-    this.#problems.ofRecord(thrown, record, () =>
+    this.#problems.reportRecordError(thrown, record, () =>
       this.#describeFailure(record, error + describeOrigin(thrown, 1)),
     );
   }
@@ -608,12 +608,12 @@ export class Worker {
     if (handling.isReportedAsSlow || nowMs - startedMs < slowMs) return;
     handling.isReportedAsSlow = true;
     const message = `the handler of ${describeRecord(record)} has been running for ${Math.round((nowMs - startedMs) / 1000)} s, and keeps its record until it returns. If it hangs, set timeoutMs in run()`;
-    this.#problems.ofRecord(new ProglogError("DEADLINE_EXCEEDED", message), record, () => message);
+    this.#problems.reportRecordError(new ProglogError("DEADLINE_EXCEEDED", message), record, () => message);
   }
 
   #fail(error: ProglogError): void {
     this.#failure = error;
-    this.#problems.ofExit(error);
+    this.#problems.reportExit(error);
     this.#state = "closing";
     this.#exchange.stop();
     this.close();
@@ -638,7 +638,7 @@ export class Worker {
       handling?.cancelTimeLimit?.();
       handling?.abort(error);
     }
-    if (hasLeft && this.#failure === undefined) this.#problems.ofWorker(error);
+    if (hasLeft && this.#failure === undefined) this.#problems.reportWorkerError(error);
   }
 
   /**

@@ -80,7 +80,7 @@ describe("a leader that does not respond to appends", { concurrency: true }, () 
       cluster.elect(cluster.servers[leaderAt]);
       await moreChecks(old, 3);
       held[0]?.append();
-      held[0]?.answer();
+      held[0]?.respond();
       await ack;
       assert.deepEqual(cluster.calls("ProduceBatches"), [1, 0, 0]);
     });

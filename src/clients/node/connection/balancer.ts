@@ -6,7 +6,7 @@ import { AppendWatch } from "./append-watch.ts";
 import { Directory } from "./directory.ts";
 import { Discovery } from "./discovery.ts";
 import { FreezeWatch } from "./freeze-watch.ts";
-import { ClusterPicker, type OnDoubt, type Rotation } from "./picker.ts";
+import { ClusterPicker, type OnSuspicion, type Rotation } from "./picker.ts";
 import { ServerConnection } from "./server-connection.ts";
 import { ServerHealth } from "./server-health.ts";
 import { tlsNameOf } from "./credentials.ts";
@@ -59,7 +59,7 @@ export class ClusterBalancer implements LoadBalancer {
       isSilent: (server) => this.#watch.isSilent(server),
       hasLeader: () => this.#responsiveLeader() !== undefined,
       intervalMs: () => Number(this.#options[SERVERS_INTERVAL_OPTION] ?? limits.serversIntervalMs),
-      answered: (listings) => this.#directory.learn(listings, this.#leader()?.isReady === true),
+      responded: (listings) => this.#directory.learn(listings, this.#leader()?.isReady === true),
       asked: () => this.#asked(),
     });
   }
@@ -164,7 +164,7 @@ export class ClusterBalancer implements LoadBalancer {
     if (server.isReady) this.#discovery.connected();
   }
 
-  readonly #suspect: OnDoubt = (server, suspicion) => {
+  readonly #suspect: OnSuspicion = (server, suspicion) => {
     if (this.#isClosed) return;
     if (suspicion === "leaving") {
       server.markLeaving();
@@ -174,7 +174,7 @@ export class ClusterBalancer implements LoadBalancer {
       suspicion === "silent"
         ? server.address === this.#directory.leader
         : this.#directory.refute(server.address);
-    this.#discovery.doubt();
+    this.#discovery.refreshSoon();
     if (wasLeader) this.#update();
   };
 

@@ -80,7 +80,7 @@ const HUNG_UP = /^(?:Failed to connect|(?:read|write) E(?:CONNRESET|PIPE)|socket
 const OPENSSL = /^.*?error:[0-9A-F]+:[^:]*:[^:]*:([^:]+).*$/;
 
 /** A Node server that rejects a client certificate closes the connection without an alert. */
-export const CERTIFICATE_REFUSED: ConnectProblem = {
+export const CERTIFICATE_REJECTED: ConnectProblem = {
   text:
     "it closes each connection after the TLS handshake: it does not accept the client certificate. Perhaps " +
     "another CA signed it, it has expired, or it was not issued for clients",

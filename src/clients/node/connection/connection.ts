@@ -42,7 +42,7 @@ import { TlsFiles } from "./tls-files.ts";
 
 const CHANNEL_OPTIONS: ChannelOptions = {
   "grpc.max_send_message_length": baseLimits.grpcAppendBytesMax,
-  "grpc.max_receive_message_length": limits.grpcAnswerBytesMax,
+  "grpc.max_receive_message_length": limits.grpcResponseBytesMax,
   "grpc-node.flow_control_window": limits.clientWindowBytes,
   "grpc.initial_reconnect_backoff_ms": baseLimits.retryDelayMsMin,
   "grpc.max_reconnect_backoff_ms": limits.reconnectDelayMsMax,
@@ -194,7 +194,7 @@ export class Connection {
           release();
           try {
             if (response === undefined) throw this.errorOf(error, options.signal);
-            resolve(decodeAnswer(decode, response));
+            resolve(decodeServerResponse(decode, response));
           } catch (failure) {
             // grpc-js does not catch errors thrown by this callback, so they would crash the process.
             reject(ProglogError.from(failure));
@@ -334,7 +334,7 @@ function isBrokenOff(error: ProglogError): boolean {
  * Whether a call did not begin because its server is stopping or not connected. If so, it can be retried on another
  * server.
  */
-export function wasRefused(error: ProglogError): boolean {
+export function wasRejected(error: ProglogError): boolean {
   if (error.code !== "UNAVAILABLE" || !error.notAppended) return false;
   return isShutdownError(error) || NEVER_BEGAN.test(error.message);
 }
@@ -404,7 +404,7 @@ export function serverOf(call: { getPeer(): string } | undefined): string {
  * A response that cannot be decoded is the server's fault: the error is `INTERNAL`, whatever the
  * decoder throws.
  */
-export function decodeAnswer<T>(decode: (bytes: Uint8Array) => T, bytes: Uint8Array): T {
+export function decodeServerResponse<T>(decode: (bytes: Uint8Array) => T, bytes: Uint8Array): T {
   try {
     return decode(bytes);
   } catch (cause) {

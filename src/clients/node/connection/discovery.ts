@@ -15,7 +15,7 @@ export interface DiscoveryHost {
   /** The interval between requests while there is a leader. */
   readonly intervalMs: () => number;
   /** Called with each `GetServers` response. */
-  readonly answered: (listings: ServerListings) => void;
+  readonly responded: (listings: ServerListings) => void;
   /** A round of requests has ended, with or without a response. */
   readonly asked: () => void;
 }
@@ -56,7 +56,7 @@ export class Discovery {
   }
 
   /** Schedules an early refresh, because the server list may be wrong. */
-  doubt(): void {
+  refreshSoon(): void {
     if (this.#isAsking) this.#isSuspect = true;
     else this.#schedule(limits.serversRetryMsMin);
   }
@@ -64,7 +64,7 @@ export class Discovery {
   /** Called when a server stops responding. Stops waiting for it, and schedules an early request to the others. */
   silent(server: ServerConnection): void {
     if (this.#awaited?.server === server) this.#awaited.skip();
-    this.doubt();
+    this.refreshSoon();
   }
 
   close(): void {
@@ -100,7 +100,7 @@ export class Discovery {
           queryServers(server).then(resolve, reject);
         });
         if (listings === undefined) continue;
-        this.#host.answered(listings);
+        this.#host.responded(listings);
         return;
       } catch {
         // The server may be unreachable, deny the request, or be too old for this method: try the

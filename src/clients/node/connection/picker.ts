@@ -33,8 +33,8 @@ export interface Rotation {
 }
 
 /** A reason to suspect a server, derived from the outcome of a call. */
-export type Doubt = "not-leader" | "silent" | "leaving";
-export type OnDoubt = (server: ServerConnection, suspicion: Doubt) => void;
+export type Suspicion = "not-leader" | "silent" | "leaving";
+export type OnSuspicion = (server: ServerConnection, suspicion: Suspicion) => void;
 
 /**
  * Chooses a server for each call:
@@ -51,9 +51,9 @@ export type OnDoubt = (server: ServerConnection, suspicion: Doubt) => void;
 export class ClusterPicker implements experimental.Picker {
   readonly #servers: Servers;
   readonly #rotation: Rotation;
-  readonly #onSuspicion: OnDoubt;
+  readonly #onSuspicion: OnSuspicion;
 
-  constructor(servers: Servers, rotation: Rotation, onSuspicion: OnDoubt) {
+  constructor(servers: Servers, rotation: Rotation, onSuspicion: OnSuspicion) {
     this.#servers = servers;
     this.#rotation = rotation;
     this.#onSuspicion = onSuspicion;
@@ -140,7 +140,7 @@ function suspicionOf(
   metadata: Metadata,
   route: Route,
   isLeader: boolean,
-): Doubt | undefined {
+): Suspicion | undefined {
   if (code === GRPC_STATUS.CANCELLED || code === GRPC_STATUS.DEADLINE_EXCEEDED) {
     return route === "leader" ? "silent" : undefined;
   }

@@ -4,7 +4,7 @@ import { onAbort, withFields } from "#base";
 import * as limits from "../limits.ts";
 import { formatHostPort, type HostPort } from "./addresses.ts";
 import {
-  CERTIFICATE_REFUSED,
+  CERTIFICATE_REJECTED,
   connectProblem,
   type ConnectProblem,
   NEEDS_TLS,
@@ -238,7 +238,7 @@ export class ServerConnection {
     this.#hangUps = hungUp ? this.#hangUps + 1 : 0;
     if (!hungUp || this.#isProven || !(isPlaintext || hasCertificate)) return problem;
     if (hasCertificate) {
-      return this.#hangUps >= limits.tlsHangUpsMin ? CERTIFICATE_REFUSED : this.#problem;
+      return this.#hangUps >= limits.tlsHangUpsMin ? CERTIFICATE_REJECTED : this.#problem;
     }
     if (this.#hangUps === 1 && this.#problem === undefined) void this.#probe(problem);
     return this.#problem;

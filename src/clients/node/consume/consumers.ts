@@ -20,7 +20,7 @@ import {
   type WorkerPorts,
 } from "#clients/core";
 import { inBytes } from "../arguments.ts";
-import { type Connection, decodeAnswer } from "../connection/connection.ts";
+import { type Connection, decodeServerResponse } from "../connection/connection.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { warn } from "../warnings.ts";
@@ -108,7 +108,7 @@ export class ClientConsumers {
     // A call serves many records, so it is not part of the trace of the handler that finished last.
     return context.with(ROOT_CONTEXT, async () => {
       if (request.results.length > 0 && this.#followsClosely()) {
-        return decodeAnswer(decodeWorkResponse, await this.#streams.call(bytes, signal));
+        return decodeServerResponse(decodeWorkResponse, await this.#streams.call(bytes, signal));
       }
       const options = { signal, timeoutMs: request.waitMs + baseLimits.workTimeoutMs };
       return this.#connection.unary("Work", bytes, decodeWorkResponse, options);

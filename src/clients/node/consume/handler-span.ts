@@ -10,7 +10,7 @@ import {
 } from "@opentelemetry/api";
 import { hasTraceLink, type RecordHeader } from "#base";
 import type { Delivery, HandlerSpan } from "#clients/core";
-import { withHeadersIfRoom } from "../produce/trace-headers.ts";
+import { withHeadersIfFits } from "../produce/trace-headers.ts";
 
 const getter: TextMapGetter<readonly RecordHeader[]> = {
   keys: (headers) => headers.map(({ key }) => key),
@@ -67,7 +67,7 @@ export function startHandlerSpan(
       // Replace existing trace headers, so that the handler's span is in the trace even if it copies its record's
       // headers.
       const kept = headers.filter((header) => !added.some((each) => each.key === header.key));
-      return withHeadersIfRoom(output, [...kept, ...added]);
+      return withHeadersIfFits(output, [...kept, ...added]);
     },
     end: (failure) => {
       if (failure !== undefined) span.setStatus({ code: SpanStatusCode.ERROR, message: failure });

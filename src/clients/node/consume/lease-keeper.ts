@@ -54,7 +54,7 @@ class ThreadKeeper implements LeaseKeeper {
   takeKept(): KeptLeases | undefined {
     if (this.#plan === undefined || hasThreadFailed) return undefined;
     try {
-      const result = this.#plan.takeLastAnswer();
+      const result = this.#plan.takeLastResult();
       if (result === undefined) return undefined;
       const leases = new Set(this.#request?.results.map(({ lease }) => lease));
       for (const { lease } of decodeWorkResponse(result.response).refused) leases.delete(lease);

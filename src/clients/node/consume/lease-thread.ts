@@ -33,7 +33,7 @@ interface PlanResult {
  */
 const SOURCE = `
   import("node:worker_threads").then(({ parentPort, workerData }) => {
-    const { path, WORDS, total, blockedLeasesMax, answerBytesMax } = workerData;
+    const { path, WORDS, total, blockedLeasesMax, responseBytesMax } = workerData;
 
     async function call(address, { tls, authorization }, request, timeoutMs) {
       const [{ connect }, { checkServerIdentity }] = [await import("node:http2"), await import("node:tls")];
@@ -53,7 +53,7 @@ const SOURCE = `
         let answer = Buffer.alloc(0);
         for await (const chunk of stream) {
           answer = Buffer.concat([answer, chunk]);
-          if (answer.length > answerBytesMax) return undefined;
+          if (answer.length > responseBytesMax) return undefined;
         }
         const isWhole = answer.length >= 5 && answer[0] === 0 && answer.readUInt32BE(1) === answer.length - 5;
         return isWhole ? new Uint8Array(answer.subarray(5)) : undefined;
@@ -98,7 +98,7 @@ export class LeaseThread {
       WORDS,
       total: this.#total,
       blockedLeasesMax: limits.blockedLeasesMax,
-      answerBytesMax: limits.grpcAnswerBytesMax,
+      responseBytesMax: limits.grpcResponseBytesMax,
     };
     this.#thread = startThread(SOURCE, { workerData, usesNetwork: true });
     this.#thread.on("error", onError).unref();
@@ -150,7 +150,7 @@ export class Plan {
    * Polls for the latest response. An event would come too late: after the event loop was blocked, the worker's timer
    * runs first, and would abort the handlers.
    */
-  takeLastAnswer(): PlanResult | undefined {
+  takeLastResult(): PlanResult | undefined {
     const port = this.#port;
     let last: PlanResult | undefined;
     for (let next = receiveMessageOnPort(port); next; next = receiveMessageOnPort(port)) {

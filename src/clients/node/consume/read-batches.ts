@@ -12,7 +12,7 @@ import {
   withFields,
 } from "#base";
 import type { Calls } from "../calls.ts";
-import { decodeAnswer } from "../connection/connection.ts";
+import { decodeServerResponse } from "../connection/connection.ts";
 import { resumedStream } from "./resumed-stream.ts";
 import { leaderHas } from "./silence.ts";
 
@@ -62,7 +62,7 @@ export class BatchCursor {
 
   /** Returns the batches that were not received before. Throws unless they continue at `next`. */
   take(bytes: Uint8Array, isDecoded: boolean): Uint8Array[] {
-    const batches = decodeAnswer(splitBatches, bytes);
+    const batches = decodeServerResponse(splitBatches, bytes);
     const first = batches[0];
     if (first === undefined) return batches;
     const known = this.#awaited;
@@ -123,7 +123,7 @@ export function readBatches(
       return encodeConsumeRequest(withFields(range, { topicEpoch, offset, maxRecords, maxBytes }));
     },
     take(message) {
-      const response = decodeAnswer(decodeConsumeBatchResponse, message);
+      const response = decodeServerResponse(decodeConsumeBatchResponse, message);
       const from = cursor.next;
       const batches = cursor.take(response.batches, range.decode === true);
       ({ topicEpoch } = response);

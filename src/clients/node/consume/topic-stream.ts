@@ -14,7 +14,7 @@ import {
 import { checkStart, isBeyondEnd, type KnownOffsets, neededEnd, planRead } from "#clients/core";
 import { checkOffset, checkRecords } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
-import { decodeAnswer } from "../connection/connection.ts";
+import { decodeServerResponse } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import type { TopicRecordsOptions } from "../options.ts";
 import { Backoff } from "../retry.ts";
@@ -176,7 +176,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
   }
 
   take(message: Buffer): Part[] | undefined {
-    const { parts, partitionCount } = decodeAnswer(decodeConsumeTopicResponse, message);
+    const { parts, partitionCount } = decodeServerResponse(decodeConsumeTopicResponse, message);
     this.#count = partitionCount;
     const taken: Part[] = [];
     for (const { partition = 0, batches: bytes } of parts) {

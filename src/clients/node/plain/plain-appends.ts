@@ -1,17 +1,17 @@
 import { partitionKey, type RequestedTopic } from "#api/codecs";
-import { type AppendAnswer, type AppendOutcome, ProglogError, type Semaphore } from "#base";
+import { type AppendResponse, type AppendOutcome, ProglogError, type Semaphore } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { slotOf } from "../call-limit.ts";
 import type { Connection } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { Backoff, beforeRetry, isNotAppended } from "../retry.ts";
-import { Lane, type LaneCalls, type LaneHost } from "./lane.ts";
+import { PartitionQueue, type PartitionQueueCalls, type PartitionQueueHost } from "./partition-queue.ts";
 import { PlainCall, type ProduceCall } from "./plain-call.ts";
 import { ProduceGroups } from "./produce-groups.ts";
 import { Registration } from "./registration.ts";
 
 /** The part of a client's `Calls` that is needed here. */
-interface Calls extends LaneCalls {
+interface Calls extends PartitionQueueCalls {
   readonly connection: Connection;
   readonly appends: Semaphore;
 }
@@ -21,12 +21,12 @@ interface Calls extends LaneCalls {
  * The queue hands back the calls that get no producer stamp: conditional appends, and every call while the servers do
  * not support transient producers.
  */
-export class PlainAppends implements LaneHost {
+export class PlainAppends implements PartitionQueueHost {
   readonly calls: Calls;
   readonly groups: ProduceGroups;
   readonly registration: Registration;
   /** The partition queues that have calls or in-flight batches, plus the queue of the latest call. */
-  readonly #queues = new Map<string, Lane>();
+  readonly #queues = new Map<string, PartitionQueue>();
   /** Caches the partition key for consecutive calls with the same target. */
   #last: { readonly target: RequestedTopic; readonly key: string } | undefined;
   /** One deadline timer for all calls. It fails calls that are queued, or that share a request with later calls. */
@@ -70,7 +70,7 @@ export class PlainAppends implements LaneHost {
     this.groups.send({ request, isUnary, trace, deadlineMs, signal, settle });
   }
 
-  #succeed({ target, resolve }: ProduceCall, response: AppendAnswer): void {
+  #succeed({ target, resolve }: ProduceCall, response: AppendResponse): void {
     this.calls.acknowledged(target, response);
     const { baseOffset, term, timestampMs, duplicate } = response;
     resolve({ offset: baseOffset, term, timestampMs, duplicate });
@@ -91,7 +91,7 @@ export class PlainAppends implements LaneHost {
     }
     const { key } = this.#last;
     let queue = this.#queues.get(key);
-    if (queue === undefined) this.#queues.set(key, (queue = new Lane(this, key)));
+    if (queue === undefined) this.#queues.set(key, (queue = new PartitionQueue(this, key)));
     const call = new PlainCall(given, this.calls.appends);
     call.backoff = backoff;
     queue.add(call);

@@ -1,5 +1,5 @@
 import type { RequestedTarget } from "#api/codecs";
-import { type AppendAnswer, onAbort, ProglogError, type Semaphore, withFields } from "#base";
+import { type AppendResponse, onAbort, ProglogError, type Semaphore, withFields } from "#base";
 import * as apiLimits from "../../../api/codecs/limits.ts";
 import { notSent } from "../not-sent.ts";
 import type { ProduceAnswer } from "../options.ts";
@@ -50,7 +50,7 @@ export class PlainCall {
     });
   }
 
-  succeed(offset: number, timestampMs: number, { term, duplicate }: AppendAnswer): void {
+  succeed(offset: number, timestampMs: number, { term, duplicate }: AppendResponse): void {
     if (!this.leave()) return;
     this.#slots.release();
     this.given.resolve({ offset, term, timestampMs, duplicate });

@@ -3,7 +3,7 @@ import { abortError, type AppendOutcome, onAbort, PendingMap, ProglogError } fro
 import { timedOutInQueue } from "../call-limit.ts";
 import {
   type Connection,
-  decodeAnswer,
+  decodeServerResponse,
   type DuplexCall,
   type OpenCall,
   serverOf,
@@ -216,7 +216,7 @@ export class ProduceGroups {
   }
 
   #onResponse(stream: OpenStream, message: Buffer): void {
-    const { id, parts } = decodeAnswer(decodeProduceGroupResult, message);
+    const { id, parts } = decodeServerResponse(decodeProduceGroupResult, message);
     const group = stream.groups.take(id) ?? [];
     this.#respondedAtMs = performance.now();
     group.forEach((attempt, at) => {

@@ -1,5 +1,5 @@
 import { encodeProduceRequest, joinProduceRequests, type RequestedTarget } from "#api/codecs";
-import type { AppendAnswer, Deque, ProducerStamp, ProglogError } from "#base";
+import type { AppendResponse, Deque, ProducerStamp, ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import type { PlainCall, ProduceCall } from "./plain-call.ts";
 import type { TransientProducer } from "./registration.ts";
@@ -67,7 +67,7 @@ export class StampedBatch {
     for (const call of this.calls) call.isSent = this.mayBeStored;
   }
 
-  succeed(response: AppendAnswer): void {
+  succeed(response: AppendResponse): void {
     this.state = "stored";
     const keepsOwn = this.calls.length > 1 && response.replacedTimestamps !== true;
     let offset = response.baseOffset;

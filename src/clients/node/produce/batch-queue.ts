@@ -1,4 +1,4 @@
-import { type CountedAnswer, encodeProduceBatchHead, type RequestedTarget } from "#api/codecs";
+import { type CountedResponse, encodeProduceBatchHead, type RequestedTarget } from "#api/codecs";
 import {
   assert,
   type BatchBuilder,
@@ -439,7 +439,7 @@ export class BatchQueue {
   }
 
   /** Settles the oldest batch that was sent, and returns where it went. */
-  answer(result: CountedAnswer): RequestedTarget {
+  acknowledge(result: CountedResponse): RequestedTarget {
     const batch = this.#sentCount > 0 ? this.#sealed.peek() : undefined;
     if (batch?.recordCount !== result.recordCount) {
       throw new ProglogError(

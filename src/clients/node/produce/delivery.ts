@@ -1,6 +1,6 @@
 import {
-  type BatchAnswer,
-  decodeBatchAnswers,
+  type BatchResponse,
+  decodeBatchResponses,
   decodeCreateProducerResponse,
   encodeCreateProducerRequest,
   encodeSeveral,
@@ -9,7 +9,7 @@ import {
 import { backoffMs, Deferred, type ProducerIdentity, ProglogError, unlessAborted } from "#base";
 import {
   type Connection,
-  decodeAnswer,
+  decodeServerResponse,
   type DuplexCall,
   serverOf,
 } from "../connection/connection.ts";
@@ -37,9 +37,9 @@ export interface DeliveryOptions {
 /** Events of a delivery, for its producer. */
 export interface DeliveryEvents {
   /** The oldest batch is durable. */
-  answered(response: BatchAnswer, target: RequestedTarget): void;
+  acknowledged(response: BatchResponse, target: RequestedTarget): void;
   /** The buffer has more free space. */
-  onRoom(): void;
+  onCapacity(): void;
   /** The server has reported a different partition count for a whole topic. */
   corrected(topic: string, count: number): void;
   /** Batches failed; the producer continues. */
@@ -181,7 +181,7 @@ export class Delivery {
     } finally {
       this.#isCounting = false;
     }
-    this.#events.onRoom();
+    this.#events.onCapacity();
     this.pump();
   }
 
@@ -247,7 +247,7 @@ export class Delivery {
   }
 
   async #identify(): Promise<void> {
-    // `register` is asynchronous even without a request: `onRoom` must not be called before
+    // `register` is asynchronous even without a request: `onCapacity` must not be called before
     // `#running` is set.
     const { target, partitionsCount } = this.#options;
     const count = await (target.isWholeTopic
@@ -258,7 +258,7 @@ export class Delivery {
     this.#progressed();
     this.#isAwaited = false;
     this.#identity.resolve();
-    this.#events.onRoom();
+    this.#events.onCapacity();
   }
 
   /** Registers the producer. Returns undefined if it is not idempotent, so that batches are not stamped. */
@@ -306,11 +306,11 @@ export class Delivery {
   }
 
   #onResponse(message: Buffer): void {
-    const { answers: responses, acceptsSeveral } = decodeAnswer(decodeBatchAnswers, message);
+    const { responses, acceptsSeveral } = decodeServerResponse(decodeBatchResponses, message);
     this.#acceptsSeveral ||= acceptsSeveral;
-    for (const response of responses) this.#events.answered(response, this.#queue.answer(response));
+    for (const response of responses) this.#events.acknowledged(response, this.#queue.acknowledge(response));
     this.#progressed();
-    this.#events.onRoom();
+    this.#events.onCapacity();
     this.pump();
   }
 
@@ -366,7 +366,7 @@ export class Delivery {
       const lost = withOutcome(error, false);
       this.#queue.failSent(lost);
       this.#events.lost(lost);
-      this.#events.onRoom();
+      this.#events.onCapacity();
     }
     this.#queue.rewind(error);
     // Repartition only if nothing was appended. Otherwise the batches are resent, and the next stream gets a rejection

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LogServer } from "../../../../test/support/log-server.ts";
 import { seededRandom } from "#base";
-import { inflateInPieces } from "#storage/compression";
+import { inflateInChunks } from "#storage/compression";
 import { ClusterLog, type Replica } from "#cluster/replica";
 import { startFixture } from "../../../cluster/replica/testing/harness.ts";
 import { type Compression, connect, type Sent } from "../index.ts";
@@ -19,7 +19,7 @@ test("every record is in the log once and in order, however often connections br
 test("the same holds for compressed batches", () => sendWhileConnectionsBreak("gzip", 2_000));
 
 async function sendWhileConnectionsBreak(compression: Compression, count: number): Promise<void> {
-  const { replica } = await startFixture(undefined, { inflate: inflateInPieces });
+  const { replica } = await startFixture(undefined, { inflate: inflateInChunks });
   await using server = await LogServer.start(topicsOf(replica));
   const retry = { attemptsMax: 50, delayMsMin: 1, delayMsMax: 10 };
   await using client = connect(`127.0.0.1:${server.port}`, { retry });

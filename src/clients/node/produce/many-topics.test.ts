@@ -64,7 +64,7 @@ function* saturated(topicOf: (n: number) => string): Generator<PendingBatch, nev
       sent.push(next);
     }
     const batch = sent.shift() ?? assert.fail("nothing was sent");
-    queue.answer({ baseOffset: 0, recordCount: batch.recordCount, term: 1, duplicate: false });
+    queue.acknowledge({ baseOffset: 0, recordCount: batch.recordCount, term: 1, duplicate: false });
     yield batch;
   }
 }

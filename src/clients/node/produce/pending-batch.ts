@@ -1,4 +1,4 @@
-import type { BatchAnswer, RequestedTarget } from "#api/codecs";
+import type { BatchResponse, RequestedTarget } from "#api/codecs";
 import { type BatchBuilder, DEFAULT_TOPIC, Deferred, ProglogError, throwToCaller } from "#base";
 
 /** The acknowledgement of a durable record. */
@@ -43,7 +43,7 @@ export class Destination {
 }
 
 /** The server's response or, if the records have moved to other batches, their new positions. */
-type BatchResult = BatchAnswer | Sent[];
+type BatchResult = BatchResponse | Sent[];
 type Outcome = { readonly answer: BatchResult } | { readonly error: ProglogError };
 
 /**

@@ -1,6 +1,6 @@
 /** Atomic appends to several partitions. */
 import {
-  type BatchAnswer,
+  type BatchResponse,
   decodeProduceAllResponse,
   encodeProduceAllRequest,
   type RequestedTarget,
@@ -89,7 +89,7 @@ export async function produceAll(
     return parts.map((topicParts, at) => {
       const partitions = topicParts.map(({ partition = 0 }) => ({
         partition,
-        offset: (responses[next++] as BatchAnswer).baseOffset,
+        offset: (responses[next++] as BatchResponse).baseOffset,
       }));
       const offset = partitions[0]?.offset as number;
       return isWhole[at] === true ? { offset, partitions } : { offset };
@@ -110,7 +110,7 @@ export async function sendParts(
   calls: Calls,
   parts: readonly Part[],
   signal: AbortSignal | undefined,
-): Promise<readonly BatchAnswer[]> {
+): Promise<readonly BatchResponse[]> {
   const request = encodeProduceAllRequest(parts);
   const { connection, appends: slots } = calls;
   const responses = await calls.attempts(

@@ -6,7 +6,7 @@ import { FakeLogServer, type IncomingBatch } from "../testing/fake-log-server.ts
 
 function answer(batch: IncomingBatch): void {
   batch.append();
-  batch.answer();
+  batch.respond();
 }
 
 /** Sends empty records until the buffer is full; returns the number of accepted records. */

@@ -54,7 +54,7 @@ function hold(server: FakeLogServer): {
 function letGo(batches: readonly IncomingBatch[]): void {
   for (const batch of batches) {
     batch.append();
-    batch.answer();
+    batch.respond();
   }
 }
 
@@ -191,7 +191,7 @@ test("after a broken stream the same batches are sent again, and nothing is appe
         server.onBatch = skipStream(batch.stream, server.onBatch);
         return;
       }
-      batch.answer();
+      batch.respond();
     };
     const values = numbers(3000);
     await using producer = client.producer({ batchBytesMax: 500 });
@@ -261,7 +261,7 @@ test("if a server accepts batches but never answers, the producer opens another 
     async (server, client) => {
       server.onBatch = (batch) => {
         batch.append();
-        if (batch.stream > 1) batch.answer();
+        if (batch.stream > 1) batch.respond();
       };
       await using producer = client.producer();
       const { ack } = await producer.send({ value: bytes("once") });
@@ -327,7 +327,7 @@ test("an answer with the wrong record count ends the producer", () =>
   withServer(async (server, client) => {
     server.onBatch = (batch) => {
       letGo([batch]);
-      batch.answer();
+      batch.respond();
     };
     const producer = client.producer();
     await (

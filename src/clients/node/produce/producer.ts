@@ -169,8 +169,8 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
       unnamed: (topic, count) => calls.unnamed.appended(topic, count),
     });
     this.#delivery = new Delivery(calls.connection, this.#queue, delivery, {
-      answered: (response, to) => calls.acknowledged(to, response),
-      onRoom: () => {
+      acknowledged: (response, to) => calls.acknowledged(to, response),
+      onCapacity: () => {
         this.#admit();
         if (this.#queue.isEmpty) calls.buffering.delete(this);
       },

@@ -27,13 +27,13 @@ export function withTrace(
   if (added === undefined) return record;
   const { headers = [] } = record;
   if (headers.some(({ key }) => key.toLowerCase() === PARENT)) return record;
-  return withHeadersIfRoom(record, [...headers, ...added]);
+  return withHeadersIfFits(record, [...headers, ...added]);
 }
 
 /**
  * Replaces the record's headers unless that would exceed its limits, because tracing must never make an append fail.
  */
-export function withHeadersIfRoom(
+export function withHeadersIfFits(
   record: RecordInput,
   headers: readonly RecordHeader[],
 ): RecordInput {

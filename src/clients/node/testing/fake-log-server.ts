@@ -30,7 +30,7 @@ export interface IncomingBatch {
   /** Appends the batch, unless its stamp says that it is a duplicate. */
   append(): void;
   /** Acknowledges the batch, which must have been appended. */
-  answer(): void;
+  respond(): void;
   /** Ends the stream with this error. */
   fail(error: ProglogError): void;
 }
@@ -43,7 +43,7 @@ type Reader = ServerWritableStream<Buffer, Buffer>;
 export class FakeLogServer implements AsyncDisposable {
   #server = new Server();
   #port = 0;
-  readonly #stamped = new Map<string, api.BatchAnswer>();
+  readonly #stamped = new Map<string, api.BatchResponse>();
   #nextSequence = 0;
   readonly #tails = new Set<() => void>();
   /** Whether responses announce that a message may hold several batches. Servers of 0.2.0 do not. */
@@ -63,7 +63,7 @@ export class FakeLogServer implements AsyncDisposable {
   /** Decides what happens to each batch. Default: it is appended and acknowledged. */
   onBatch: (batch: IncomingBatch) => void = (batch) => {
     batch.append();
-    batch.answer();
+    batch.respond();
   };
   /** Called at the start of each single-request call. Throw to fail the call. */
   onCall: (name: string, request: Buffer) => void = () => undefined;
@@ -236,7 +236,7 @@ export class FakeLogServer implements AsyncDisposable {
     const header = validateBatch(bytes);
     const { producerId, baseSequence, recordCount } = header;
     const stamp = producerId < 0 ? undefined : `${producerId}/${baseSequence}`;
-    let appended: api.BatchAnswer | undefined;
+    let appended: api.BatchResponse | undefined;
     return {
       header,
       stream,
@@ -252,7 +252,7 @@ export class FakeLogServer implements AsyncDisposable {
         }
         this.addBatch(bytes);
       },
-      answer: () => {
+      respond: () => {
         if (appended === undefined) throw new Error("answered before it was appended");
         const response = api.encodeProduceBatchResponse(appended);
         call.write(this.acceptsSeveral ? api.acceptingSeveral(response) : response);

@@ -33,7 +33,7 @@ interface Fetcher {
   readonly clientId: string;
   readonly positions: Map<string, Position>;
   askedAtMs: number;
-  answeredAtMs: number;
+  respondedAtMs: number;
   running: KafkaCall | undefined;
 }
 
@@ -93,7 +93,7 @@ export class Fetches {
 
   /** The fetches that should follow `renew`. */
   *awaited(): Generator<Expected, void> {
-    for (const { askedAtMs, answeredAtMs: respondedAtMs, running } of this.#byConnection.values()) {
+    for (const { askedAtMs, respondedAtMs, running } of this.#byConnection.values()) {
       // Do not wait during a suspension, because a fetch then delivers nothing, whatever its offset.
       if (askedAtMs >= this.#renewedAtMs || this.#suspension !== undefined) continue;
       yield {
@@ -144,7 +144,7 @@ export class Fetches {
     } finally {
       clearInterval(timer);
       fetcher.running = undefined;
-      fetcher.answeredAtMs = systemClock.monotonic();
+      fetcher.respondedAtMs = systemClock.monotonic();
     }
   }
 
@@ -185,7 +185,7 @@ export class Fetches {
       clientId,
       positions: new Map(),
       askedAtMs: 0,
-      answeredAtMs: 0,
+      respondedAtMs: 0,
       running: undefined,
     };
     this.#byConnection.set(connection, fetcher);

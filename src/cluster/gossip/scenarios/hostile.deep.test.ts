@@ -139,7 +139,7 @@ describe("only claims that can be refuted are accepted", () => {
     a.hearSerf({ kind: "leave-intent", time: 5, name: "b", prune: false });
     a.hear(alive("b", high), dead("b", high, "b"));
     assert.equal(a.status("b"), "left");
-    a.runAnswered(120_000);
+    a.runWithAcks(120_000);
     a.hear(alive("b", 1));
     assert.equal(a.status("b"), "alive");
   });

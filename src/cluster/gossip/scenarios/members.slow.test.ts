@@ -58,7 +58,7 @@ describe("alive", () => {
     for (const from of ["b", "x"]) {
       const a = new Lone("b", "c");
       a.hear(dead("b", 4, from));
-      a.runAnswered(5_000);
+      a.runWithAcks(5_000);
       a.clear();
       for (const incarnation of [1, 4]) a.hear(alive("b", incarnation, { address: elsewhere }));
       assert.deepEqual(a.story(), []);
@@ -102,7 +102,7 @@ describe("suspect and dead", () => {
     const a = new Lone("b", "c", "d");
     a.hear(suspect("b"));
     a.hear(alive("b", 2));
-    a.runAnswered(60_000);
+    a.runWithAcks(60_000);
     assert.deepEqual(a.story(), ["suspected b"]);
     assert.equal(a.status("b"), "alive");
   });
@@ -121,7 +121,7 @@ describe("suspect and dead", () => {
       a.hear(suspect("b", 1, "x"), ...confirmers.map((from) => suspect("b", 1, from)));
       let ms = 0;
       while (a.status("b") === "alive" && ms < 60_000) {
-        a.runAnswered(10);
+        a.runWithAcks(10);
         ms += 10;
       }
       return ms;
@@ -147,18 +147,18 @@ describe("suspect and dead", () => {
   test("a new suspicion after a missed refutation starts with the full duration", () => {
     const a = new Lone("b", "c", "d");
     a.hear(suspect("b", 1, "x"), suspect("b", 1, "y"));
-    a.runAnswered(3_000);
+    a.runWithAcks(3_000);
     a.hear(suspect("b", 2, "z"));
-    a.runAnswered(20_000);
+    a.runWithAcks(20_000);
     assert.equal(a.status("b"), "alive");
-    a.runAnswered(4_010);
+    a.runWithAcks(4_010);
     assert.equal(a.status("b"), "failed");
   });
 
   test("a late confirmation that shortens the suspicion below the elapsed time ends it at once", () => {
     const a = new Lone("b", "c", "d");
     a.hear(suspect("b", 1, "x"));
-    a.runAnswered(20_000);
+    a.runWithAcks(20_000);
     a.hear(suspect("b", 1, "y"));
     assert.equal(a.status("b"), "failed");
   });
@@ -166,7 +166,7 @@ describe("suspect and dead", () => {
   test("a suspect is pinged again before it is declared dead, and may refute", () => {
     const a = new Lone("b", "c", "d");
     a.hear(suspect("b", 1, "x"), suspect("b", 1, "y"), suspect("b", 1, "z"));
-    a.runAnswered(1_900);
+    a.runWithAcks(1_900);
     a.clear();
     a.run(1_700);
     const asked = a.sent.filter(
@@ -175,14 +175,14 @@ describe("suspect and dead", () => {
     );
     assert.ok(asked.length >= 4, String(asked.length));
     a.hear(alive("b", 2));
-    a.runAnswered(5_000);
+    a.runWithAcks(5_000);
     assert.equal(a.status("b"), "alive");
   });
 
   test("an old death message about this member is answered with its alive message, one at a time", () => {
     const a = new Lone("b", "c");
     a.hear(suspect("a", 1));
-    a.runAnswered(5_000);
+    a.runWithAcks(5_000);
     a.clear();
     a.hear(dead("a", 1));
     a.run(400);
@@ -296,7 +296,7 @@ describe("members that left", () => {
     const a = new Lone("b", "c");
     leave(a, "b");
     for (const seconds of [10, 100, 10_000]) {
-      a.runAnswered(seconds * 1_000);
+      a.runWithAcks(seconds * 1_000);
       a.push(pushPull([row("b", "alive", 1)]));
       a.hear(alive("b", 1));
       assert.equal(a.status("b"), "left");
@@ -307,7 +307,7 @@ describe("members that left", () => {
   test("a returning member with a low incarnation receives the required one and is then accepted", () => {
     const a = new Lone("b", "c");
     leave(a, "b");
-    a.runAnswered(100_000);
+    a.runWithAcks(100_000);
     a.clear();
     a.hear(alive("b", 1), alive("b", 1));
     const told = a.sent.filter(({ to }) => to === "10.0.0.2:7946");

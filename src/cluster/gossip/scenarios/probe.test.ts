@@ -140,7 +140,7 @@ describe("a probe", () => {
     a.hear(alive(name, 2));
     a.run(1_000);
     a.clear();
-    a.runAnswered(3_000);
+    a.runWithAcks(3_000);
     assert.ok(!a.sent.some(({ message }) => message.kind === "suspect" && message.name === name));
   });
 

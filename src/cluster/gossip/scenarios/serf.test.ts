@@ -40,7 +40,7 @@ describe("intents", () => {
     ] as const) {
       const a = new Lone("b");
       a.hearSerf(leave("z", 9), leave("z", 8));
-      a.runAnswered(ms);
+      a.runWithAcks(ms);
       a.hear(alive("z"));
       assert.equal(a.status("z"), status);
     }
@@ -154,7 +154,7 @@ describe("push/pull", () => {
     const a = new Lone("b", "c");
     a.hear(dead("c"));
     a.clear();
-    a.runAnswered(30_000);
+    a.runWithAcks(30_000);
     const exchanges = a.streams.filter(
       ({ message }) => message.kind === "push-pull" && !message.join,
     );
@@ -440,7 +440,7 @@ describe("leaving", () => {
     a.act((gossip) => gossip.leave());
     for (let ms = 0; ms < 8_000; ms += 10) {
       a.clear();
-      a.runAnswered(10);
+      a.runWithAcks(10);
       if (ms % 500 === 0) a.hear({ kind: "ping", sequence: ms, name: "a" });
       if (a.sentSerf("leave-intent").length > 0) told.push([ms, "intent"]);
       if (a.sentOf("dead").length > 0) told.push([ms, "dead"]);
@@ -459,11 +459,11 @@ describe("leaving", () => {
   test("is not reverted by its own returning messages or those of others", () => {
     const a = new Lone("b", "c");
     a.act((gossip) => gossip.leave());
-    a.runAnswered(3_000);
+    a.runWithAcks(3_000);
     assert.equal(a.status("a"), "left");
     a.hear(dead("a", 1, "a"), dead("a", 9, "x"), dead("a", 1, "x"), alive("a", 20));
     a.hearSerf({ kind: "leave-intent", time: 99, name: "a", prune: false });
-    a.runAnswered(10_000);
+    a.runWithAcks(10_000);
     assert.equal(a.status("a"), "left");
     assert.equal(a.counts.get("refuted"), undefined);
     assert.equal(a.sentSerf("join-intent").length, 0);

@@ -144,7 +144,7 @@ export class Lone {
   }
 
   /** Advances the time; every ping, direct or through others, is acknowledged. */
-  runAnswered(ms: number): void {
+  runWithAcks(ms: number): void {
     for (let left = ms; left > 0; left -= TICK_MS) {
       const from = this.sent.length;
       this.run(TICK_MS);

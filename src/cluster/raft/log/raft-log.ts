@@ -149,8 +149,8 @@ export class RaftLog {
    * The sparse snapshot that continues a log after `snapshotAfter`. `slice` must have returned `sparse` for the next
    * entry.
    */
-  piece(snapshotAfter: EntryId): Snapshot {
-    const end = this.#storage.pieceEnd?.(snapshotAfter.index + 1);
+  sparseSnapshot(snapshotAfter: EntryId): Snapshot {
+    const end = this.#storage.sparseSnapshotEnd?.(snapshotAfter.index + 1);
     assert(end !== undefined, "storage knows where a sparse segment ends");
     return withFields(end, { pieceAfter: snapshotAfter });
   }
@@ -175,7 +175,7 @@ export class RaftLog {
     return this.#applying < this.#appliableIndex(unstableToo);
   }
 
-  storageAnswers(): void {
+  markEntriesAvailable(): void {
     this.#awaitsStorage = false;
   }
 

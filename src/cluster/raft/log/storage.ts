@@ -71,5 +71,5 @@ export interface Storage {
    */
   snapshot(): Snapshot | undefined;
   /** The end of the sparse snapshot that contains entry `low`. Called only after `entries` returned `sparse` for it. */
-  pieceEnd?(low: number): Snapshot | undefined;
+  sparseSnapshotEnd?(low: number): Snapshot | undefined;
 }

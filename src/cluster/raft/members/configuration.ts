@@ -2,7 +2,7 @@
 import type { Configuration, ConfigurationMember } from "#base";
 import type { ConfigurationChange, ConfigurationOperation, ReplicaId } from "../entry.ts";
 
-export type ConfigurationRefusal =
+export type ConfigurationRejection =
   | "alreadyJoint"
   | "noVotersToJoin"
   | "notJoint"
@@ -19,7 +19,7 @@ export type ConfigurationResult =
        */
       readonly fresh: ReadonlySet<ReplicaId>;
     }
-  | { readonly kind: "refused"; readonly reason: ConfigurationRefusal };
+  | { readonly kind: "refused"; readonly reason: ConfigurationRejection };
 
 /**
  * The configuration that results from a change. The driver stores it before the core applies it.
@@ -85,7 +85,7 @@ export function leaveJoint(configuration: Configuration): ConfigurationResult {
   return draft.finish(false);
 }
 
-function rejected(reason: ConfigurationRefusal): ConfigurationResult {
+function rejected(reason: ConfigurationRejection): ConfigurationResult {
   return { kind: "refused", reason };
 }
 

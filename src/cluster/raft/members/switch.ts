@@ -2,7 +2,7 @@ import type { Configuration } from "#base";
 import type { Core } from "../core.ts";
 import type { ReplicaId } from "../entry.ts";
 import { Progress } from "../progress.ts";
-import { answerConfirmed } from "../reads.ts";
+import { respondToConfirmedReads } from "../reads.ts";
 import { broadcastAppend, maybeCommit, peersOf, sendAppend } from "../replication.ts";
 import type { LeaderState } from "../role.ts";
 import { becomeFollower } from "../transitions.ts";
@@ -40,7 +40,7 @@ function switchLeader(core: Core, role: LeaderState, fresh: ReadonlySet<ReplicaI
   }
   if (!core.membership.isVoter(role.transferTarget)) role.transferTarget = 0;
   // The smaller quorum may already have confirmed pending reads.
-  answerConfirmed(core, role);
+  respondToConfirmedReads(core, role);
 }
 
 /** A new member counts as active, so that adding it does not cost the leader its quorum. */

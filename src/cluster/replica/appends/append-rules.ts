@@ -16,7 +16,7 @@ export interface DecisionRound {
   /** The state of groups is exempt from `admission`. */
   readonly admitsProgress?: boolean;
   /** Another replica may already lead, so a rejection is sent only after a quorum has confirmed this leader. */
-  readonly confirmsRefusals: boolean;
+  readonly confirmsRejections: boolean;
 }
 
 /** The end of the log, including uncommitted entries. */

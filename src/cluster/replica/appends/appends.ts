@@ -16,13 +16,13 @@ import {
 } from "#base";
 import type {
   AbortTransaction,
-  AppendAnswer,
+  AppendResponse,
   AppendedBatch,
   AppendOptions,
   AppendOrigin,
   AppendOutcome,
   Clock,
-  InflateInPieces,
+  InflateInChunks,
   Observer,
   ProducerIdentity,
   RecordInput,
@@ -39,7 +39,7 @@ import { TableReports } from "../table-reports.ts";
 import { TransactionRules } from "../transactions/rules.ts";
 import type { TransactionRequest } from "../transactions/rules.ts";
 import { TransactionTimeouts } from "../transactions/timeouts.ts";
-import { Answers } from "./answers.ts";
+import { PendingResponses } from "./pending-responses.ts";
 import type { DecisionRound } from "./append-rules.ts";
 import {
   batchStamp,
@@ -47,7 +47,7 @@ import {
   checkConditions,
   checkOwnBatches,
   notAppended,
-  refuseEarly,
+  rejectEarly,
   uncheckedOf,
 } from "./checks.ts";
 import type { UncheckedBatch } from "./checks.ts";
@@ -63,7 +63,7 @@ import type {
   RecordsContent,
   TransactionContent,
 } from "./proposals.ts";
-import { Refusals } from "./refusals.ts";
+import { PendingRejections } from "./pending-rejections.ts";
 import { recordLimitFor, withOlderServers } from "./size-rules.ts";
 import { TopicCreators } from "./topic-creators.ts";
 import type { NewTopics, OlderServers } from "./topic-rules.ts";
@@ -80,7 +80,7 @@ export interface AppendsDeps {
   readonly clock: Clock;
   readonly observer: Observer;
   /** If undefined, compressed batches are rejected with `UNSUPPORTED_COMPRESSION`. */
-  readonly inflate: InflateInPieces | undefined;
+  readonly inflate: InflateInChunks | undefined;
   /** Lists the servers that may not support a feature level. */
   readonly olderServers: OlderServers;
   /** Name and address of the leader, for clients that contacted another server. */
@@ -106,9 +106,9 @@ export class Appends {
   readonly #observer: Observer;
   readonly #leader: AppendsDeps["leader"];
   readonly #queue = new ProposalQueue();
-  readonly #responses = new Answers(this.#queue);
+  readonly #responses = new PendingResponses(this.#queue);
   /** Rejections that depend on the content of the log; they are sent only after leadership is confirmed. */
-  readonly #rejections = new Refusals(this.#queue);
+  readonly #rejections = new PendingRejections(this.#queue);
   readonly #decider: Decider;
   readonly #producers: ProducerTable;
   readonly #tables: TableReports;
@@ -174,8 +174,8 @@ export class Appends {
       creators,
       newTopics: () => this.newTopics,
       queue: this.#queue,
-      answers: this.#responses,
-      refusals: this.#rejections,
+      responses: this.#responses,
+      rejections: this.#rejections,
       comparisons,
     });
     producers.register({ log, observer, isLeading: () => this.isLeading });
@@ -198,12 +198,12 @@ export class Appends {
    * disk), `UNAVAILABLE` (closing). Without `notAppended`, the outcome is unknown:
    * `STORAGE_FAILED`, and `CANCELLED` or `DEADLINE_EXCEEDED` from the signal.
    */
-  append(record: RecordInput, options: AppendOptions = {}): Promise<AppendAnswer> {
+  append(record: RecordInput, options: AppendOptions = {}): Promise<AppendResponse> {
     try {
       checkRecord(record, recordLimitFor(options.to, this.#deps));
       checkConditions(options);
     } catch (error) {
-      return this.#ordered.refuse(withOlderServers(error, options.to, this.#deps), options);
+      return this.#ordered.reject(withOlderServers(error, options.to, this.#deps), options);
     }
     return this.#inOrder({ kind: "record", record }, options);
   }
@@ -221,7 +221,7 @@ export class Appends {
       for (const record of records) checkRecord(record);
       checkConditions(options);
     } catch (error) {
-      return this.#ordered.refuse(error, options);
+      return this.#ordered.reject(error, options);
     }
     const content: RecordsContent = { kind: "records", records, answers: undefined };
     try {
@@ -235,7 +235,7 @@ export class Appends {
     if (rejections === undefined) return responses;
     let next = 0;
     return records.map(
-      (_, position) => rejections.get(position) ?? (responses[next++] as AppendAnswer),
+      (_, position) => rejections.get(position) ?? (responses[next++] as AppendResponse),
     );
   }
 
@@ -246,7 +246,7 @@ export class Appends {
    * the buffer and writes base offset, leader epoch and newest time into it. The producer stamp is read from the
    * batch header.
    */
-  appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
+  appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendResponse> {
     try {
       checkConditions(options);
       const { transaction, assignsTimes } = options;
@@ -261,7 +261,7 @@ export class Appends {
       const stamped = withFields(options, { stamp: batchStamp(header, options.stamp) });
       return this.#inOrder(content, stamped, uncheckedOf(batch, header, options.to, recordLimit));
     } catch (error) {
-      return this.#ordered.refuse(withOlderServers(error, options.to, this.#deps), options);
+      return this.#ordered.reject(withOlderServers(error, options.to, this.#deps), options);
     }
   }
 
@@ -357,7 +357,7 @@ export class Appends {
     content: Content,
     options: AppendOptions,
     unchecked: readonly UncheckedBatch[] = [],
-  ): Promise<AppendAnswer> {
+  ): Promise<AppendResponse> {
     const closed = options.stream?.closed;
     if (closed !== undefined) return Promise.reject(closed);
     const mustWait =
@@ -370,10 +370,10 @@ export class Appends {
   }
 
   /** Resolves when the proposal is committed; rejects when it is rejected. */
-  propose(content: Content, options: AppendOptions): Promise<AppendAnswer> {
+  propose(content: Content, options: AppendOptions): Promise<AppendResponse> {
     const bytes = proposalBytes(content);
     const rejection = this.#rejection(content, bytes, options);
-    if (rejection !== undefined) return Promise.reject(refuseEarly(rejection, options));
+    if (rejection !== undefined) return Promise.reject(rejectEarly(rejection, options));
     return new Promise((resolve, reject) => {
       this.#queue.push(this.#newProposal(content, bytes, options, resolve, reject));
       if (options.signal !== undefined) this.#watchSignals();
@@ -385,7 +385,7 @@ export class Appends {
     content: Content,
     bytes: number,
     options: AppendOptions,
-    resolve: (response: AppendAnswer) => void,
+    resolve: (response: AppendResponse) => void,
     reject: (error: ProglogError) => void,
   ): Proposal {
     const { span } = options;
@@ -416,7 +416,7 @@ export class Appends {
     if (!this.#consensus.isLeader && !this.#consensus.isAlone) return this.notLeader();
     // A diverged sole voter never campaigns, so its appends would wait forever.
     if (this.#consensus.divergedIndex > 0) return this.notLeader();
-    if (this.#queue.hasRoomFor(content, bytes, options)) return undefined;
+    if (this.#queue.hasCapacityFor(content, bytes, options)) return undefined;
     const full = limitError("pending_appends", "too many appends are pending; retry later");
     return reported(this.#observer, full, origin?.subject);
   }
@@ -459,7 +459,7 @@ export class Appends {
       appendedAt: nextPosition.appendedAt,
       admission: this.admission(),
       admitsProgress: this.admitsProgress && this.#hasCapacityForProgress(),
-      confirmsRefusals: !isAlone,
+      confirmsRejections: !isAlone,
     };
     try {
       this.#decider.decide(round);
@@ -528,8 +528,8 @@ export class Appends {
     if (isLeader) return;
     if (!isAlone) this.#timeouts.stop();
     this.#wasEstablished = false;
-    if (!isAlone) this.#ordered.refuseAll(this.notLeader());
-    if (this.#queue.unanswered === 0) return;
+    if (!isAlone) this.#ordered.rejectAll(this.notLeader());
+    if (this.#queue.pendingCount === 0) return;
     if (isAlone) {
       this.#abandon(leadershipLost());
       return;
@@ -606,8 +606,8 @@ export class Appends {
   async close(): Promise<void> {
     this.#closed = true;
     this.#timeouts.stop();
-    this.#ordered.refuseAll(shutdownError());
-    if (this.#queue.unanswered > 0) {
+    this.#ordered.rejectAll(shutdownError());
+    if (this.#queue.pendingCount > 0) {
       await new Promise<void>((resolve) => {
         this.#idleWaiters.push(resolve);
         if (this.#consensus.isAlone) return;
@@ -654,7 +654,7 @@ export class Appends {
   }
 
   #resolveIdleWaiters(): void {
-    if (this.#idleWaiters.length === 0 || this.#queue.unanswered > 0) return;
+    if (this.#idleWaiters.length === 0 || this.#queue.pendingCount > 0) return;
     for (const resolve of this.#idleWaiters.splice(0)) resolve();
   }
 

@@ -199,7 +199,7 @@ export function notAppended(error: ProglogError): ProglogError {
 }
 
 /** Marks the error as not appended and rejects later appends on the same stream. */
-export function refuseEarly(caught: unknown, { stream }: AppendOptions): ProglogError {
+export function rejectEarly(caught: unknown, { stream }: AppendOptions): ProglogError {
   const error = notAppended(ProglogError.from(caught));
   if (stream !== undefined) stream.failed ??= error;
   return error;

@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { compressed } from "../../../../test/support/compressed.ts";
 import { BATCH_OVERHEAD_BYTES, DEFAULT_TARGET, encodeBatch, ProglogError } from "#base";
-import type { AppendAnswer, AppendStream, ProducerStamp, RecordInput } from "#base";
-import { inflateInPieces } from "#storage/compression";
+import type { AppendResponse, AppendStream, ProducerStamp, RecordInput } from "#base";
+import { inflateInChunks } from "#storage/compression";
 import * as limits from "../limits.ts";
 import {
   bytesOf,
@@ -40,7 +40,7 @@ async function startWithOriginal(): Promise<Fixture & { readonly stamp: Producer
 
 test("equal records are duplicates independent of compression; different records are not", async () => {
   for (const logOptions of [{}, UNCACHED]) {
-    const { log, replica } = await startFixture(logOptions, { inflate: inflateInPieces });
+    const { log, replica } = await startFixture(logOptions, { inflate: inflateInChunks });
     const stamp = { ...(await replica.appends.createProducer("p")), sequence: 0 };
     const text = { key: bytesOf("k"), value: bytesOf("abc ".repeat(50_000)), headers: [] };
     const headers = [{ key: "h", value: bytesOf("w") }];
@@ -74,13 +74,13 @@ test("while a repeated batch is read, its producer waits in order, and other app
     await replica.appends.createProducer("a"),
     await replica.appends.createProducer("b"),
   ];
-  const send = (stamp: ProducerStamp, its = record): Promise<AppendAnswer> =>
+  const send = (stamp: ProducerStamp, its = record): Promise<AppendResponse> =>
     replica.appends.append(its, { stamp });
   for (const sequence of [0, 1]) await send({ ...a, sequence });
   const reads = t.mock.method(log.records, "readBatches");
   disk.holds = "read";
   const stream: AppendStream = {};
-  const inStream = (its: RecordInput, stamp?: ProducerStamp): Promise<AppendAnswer> =>
+  const inStream = (its: RecordInput, stamp?: ProducerStamp): Promise<AppendResponse> =>
     replica.appends.append(its, { stream, stamp });
   const waiting = [0, 0, 1, 2].map((sequence) => send({ ...a, sequence }));
   const streamed = [inStream(record, { ...a, sequence: 1 }), inStream(record)];

@@ -10,7 +10,7 @@ import {
   readBatchHeader,
   Semaphore,
 } from "#base";
-import type { Clock, InflateInPieces } from "#base";
+import type { Clock, InflateInChunks } from "#base";
 import type { Log, PartitionReads } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -23,7 +23,7 @@ import { digestOf, digestOfPlain } from "./records-digest.ts";
 export interface ComparisonsDeps {
   readonly log: Pick<Log, "records">;
   readonly clock: Clock;
-  readonly inflate: InflateInPieces | undefined;
+  readonly inflate: InflateInChunks | undefined;
   /** Whether other servers may hold records that this server's disk has lost. */
   readonly canRepair: () => boolean;
   /** Called when a comparison that `compare` started has an outcome. */

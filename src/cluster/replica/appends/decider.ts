@@ -6,7 +6,7 @@
  * It works in *rounds*. `Consensus` asks for one when the leader's disk has nothing to write, so
  * the proposals that arrive during one fsync share the next. A round is synchronous: no message,
  * commit or timer comes between two of its decisions. `Appends` feeds the queue, and tells
- * `Answers` and `Refusals` about commits and failures.
+ * `PendingResponses` and `PendingRejections` about commits and failures.
  *
  * ## What it decides against
  *
@@ -26,7 +26,7 @@
  *                   ▼ a round decides
  *        ┌──────────┴────────────┐
  *     appended, or duplicate   rejected, or nothing to change
- *     waits in `Answers`       waits in `Refusals`
+ *     waits in `PendingResponses`       waits in `PendingRejections`
  *        │          │            │
  *        │          ▼ deposed    │ `waitIndex` is committed, and
  *        │        held           │ a quorum confirms the leader
@@ -34,9 +34,9 @@
  *        ▼          ▼            ▼
  *                settled
  *
- * `waitIndex` is the last entry on which the result depends: its own, or the original of a duplicate. `Answers` sends
+ * `waitIndex` is the last entry on which the result depends: its own, or the original of a duplicate. `PendingResponses` sends
  * the result when that entry is committed. A rejection that depends on no entry, such as that for a nearly full disk,
- * is sent immediately. A sole voter needs no quorum, so its rejections wait in `Answers`.
+ * is sent immediately. A sole voter needs no quorum, so its rejections wait in `PendingResponses`.
  *
  * ## Invariants
  *
@@ -69,11 +69,11 @@
  * A leads B and C in term 4. Its log ends at index 100, and the next offset of a partition is 50.
  *
  * 1. Producer 7 sends 3 records with sequence 20. A decides offsets 50 to 52 in entry 101, and
- *    hands it over. The proposal waits in `Answers`.
+ *    hands it over. The proposal waits in `PendingResponses`.
  * 2. B stores entry 101. Then A is cut off, before it gets the acknowledgement.
  * 3. B is elected in term 5, and commits its first entry, 102, together with C. That commits 101 too.
  * 4. A hears from no quorum and steps down. It cannot know what became of 101, so it *holds* the
- *    proposal for `outcomeWaitMs`. Proposals that are still queued or in `Refusals` have no entry,
+ *    proposal for `outcomeWaitMs`. Proposals that are still queued or in `PendingRejections` have no entry,
  *    and fail with `notAppended`.
  * 5. If A hears from B in that time, it commits 101, finds term 4 there, and responds with offset 50. Otherwise it
  *    returns `UNAVAILABLE` without `notAppended`: the outcome is unknown.
@@ -126,7 +126,7 @@ import {
   TRANSACTIONS_LEVEL,
   withDefaultTime,
 } from "#base";
-import type { AppendAnswer, AppendedBatch, Observer, RecordInput } from "#base";
+import type { AppendResponse, AppendedBatch, Observer, RecordInput } from "#base";
 import { encodeLogStart, encodeTopicChange, ENTRY_TYPE, offsetsOf } from "#storage/log";
 import type { Log, Partition, TopicChange, TopicPart } from "#storage/log";
 import type { Consensus } from "../consensus/consensus.ts";
@@ -137,9 +137,9 @@ import type { ProducerBatch } from "../producers/codec.ts";
 import type { ProducerTable } from "../producers/producers.ts";
 import { PARTITION_OF_DEFAULT } from "../target-partition.ts";
 import type { TargetPartition } from "../target-partition.ts";
-import { refusal } from "../transactions/errors.ts";
+import { rejection } from "../transactions/errors.ts";
 import type { TransactionRules, TransactionStep } from "../transactions/rules.ts";
-import type { Answers } from "./answers.ts";
+import type { PendingResponses } from "./pending-responses.ts";
 import { decide, isExempt, offsetMismatch } from "./append-rules.ts";
 import type { Decision, DecisionRound } from "./append-rules.ts";
 import { notAppended } from "./checks.ts";
@@ -155,11 +155,11 @@ import type {
   TopicContent,
   TransactionContent,
 } from "./proposals.ts";
-import type { Refusals } from "./refusals.ts";
+import type { PendingRejections } from "./pending-rejections.ts";
 import { RoundEntries } from "./round-entries.ts";
 import { needsLargeEntry } from "./size-rules.ts";
 import type { TopicCreators } from "./topic-creators.ts";
-import { levelOf, partitionCountRefusal, TopicRules } from "./topic-rules.ts";
+import { levelOf, partitionCountRejection, TopicRules } from "./topic-rules.ts";
 import type { CleanupContent, NewTopics, OlderServers } from "./topic-rules.ts";
 import { missedValidation } from "./schema-validation.ts";
 
@@ -182,8 +182,8 @@ export interface DeciderDeps {
   readonly creators: TopicCreators;
   readonly newTopics: () => NewTopics;
   readonly queue: ProposalQueue;
-  readonly answers: Answers;
-  readonly refusals: Refusals;
+  readonly responses: PendingResponses;
+  readonly rejections: PendingRejections;
   readonly comparisons: Comparisons;
   readonly transactions: TransactionRules;
   readonly observer: Observer;
@@ -193,8 +193,8 @@ export class Decider {
   readonly #consensus: DeciderDeps["consensus"];
   readonly #producers: ProducerTable;
   readonly #queue: ProposalQueue;
-  readonly #responses: Answers;
-  readonly #rejections: Refusals;
+  readonly #responses: PendingResponses;
+  readonly #rejections: PendingRejections;
   readonly #comparisons: Comparisons;
   readonly #log: DeciderDeps["log"];
   readonly #transactions: TransactionRules;
@@ -215,8 +215,8 @@ export class Decider {
     this.#consensus = deps.consensus;
     this.#producers = producers;
     this.#queue = deps.queue;
-    this.#responses = deps.answers;
-    this.#rejections = deps.refusals;
+    this.#responses = deps.responses;
+    this.#rejections = deps.rejections;
     this.#comparisons = deps.comparisons;
     this.#transactions = transactions;
     this.#observer = deps.observer;
@@ -262,7 +262,7 @@ export class Decider {
       count += created * PROPOSALS_PER_TOPIC;
       const isLarge = head.bytes > baseLimits.recordBytesMax && needsLargeEntry(head.content);
       // The size was checked on arrival, but a server of an older version may have joined since.
-      const tooEarly = isLarge ? this.#topics.refusalOf(LARGE_RECORDS_LEVEL) : undefined;
+      const tooEarly = isLarge ? this.#topics.rejectionOf(LARGE_RECORDS_LEVEL) : undefined;
       if (isLarge && (tooEarly ?? round.admission) === undefined) {
         if (!this.#handOver()) return;
         this.#raiseLevel(LARGE_RECORDS_LEVEL);
@@ -343,7 +343,7 @@ export class Decider {
       // Only a new batch is rejected for these reasons. A duplicate must get the offsets of its original, even if the
       // topic has gained partitions since.
       const error =
-        partitionCountRefusal(to, partition.topic.partitionCount) ??
+        partitionCountRejection(to, partition.topic.partitionCount) ??
         this.#producers.reserve(stamp, partition, round.appendedAt);
       return error === undefined ? decision : { kind: "refuse", error, waitIndex: lastIndex };
     }
@@ -496,7 +496,7 @@ export class Decider {
     const hasGaps = content.batches.some(({ batch }) => isGapBatch(batch));
     // Gap batches need a feature level, because older versions would mistake them for batches whose records were
     // removed.
-    const tooEarly = hasGaps ? this.#topics.refusalOf(TRANSACTIONS_LEVEL) : undefined;
+    const tooEarly = hasGaps ? this.#topics.rejectionOf(TRANSACTIONS_LEVEL) : undefined;
     for (const { to, batch, expectedOffset } of content.batches) {
       const partition =
         tooEarly ?? this.#topics.partitionFor(to, proposal.subject, round.admission);
@@ -534,7 +534,7 @@ export class Decider {
   }
 
   #freeCapacityFor(name: string): void {
-    const merged = this.#stamps.roomFor(name);
+    const merged = this.#stamps.evictionFor(name);
     if (merged) this.#entries.add(ENTRY_TYPE.producerCreated, encodeProducerCreated(merged));
   }
 
@@ -595,8 +595,8 @@ export class Decider {
     { asked }: TransactionContent,
     { term, appendedAt, admission }: DecisionRound,
   ): TransactionStep | ProglogError {
-    const tooEarly = asked.kind !== "abort" && this.#topics.refusalOf(TRANSACTIONS_LEVEL);
-    if (tooEarly) return tooEarly.retryable ? tooEarly : refusal("older-servers", tooEarly.message);
+    const tooEarly = asked.kind !== "abort" && this.#topics.rejectionOf(TRANSACTIONS_LEVEL);
+    if (tooEarly) return tooEarly.retryable ? tooEarly : rejection("older-servers", tooEarly.message);
     // A new producer's id is the index of its entry, and an entry for the level may come before that.
     const needsLevel = this.#log.control.featureLevel < TRANSACTIONS_LEVEL;
     const index = this.#entries.lastIndex + (needsLevel ? 2 : 1);
@@ -688,8 +688,8 @@ export class Decider {
   // --- results -------------------------------------------------------------------------------------
 
   /**
-   * Makes a proposal wait for the entry at `index`. The proposal must be in `Answers` before `#handOver`, because the
-   * log can fail during that call, and the failure is reported to the proposals in `Answers`.
+   * Makes a proposal wait for the entry at `index`. The proposal must be in `PendingResponses` before `#handOver`, because the
+   * log can fail during that call, and the failure is reported to the proposals in `PendingResponses`.
    */
   #awaitBatch(
     proposal: Proposal,
@@ -700,7 +700,7 @@ export class Decider {
     recordCount: number,
   ): void {
     const timestampMs = timeOf(recordOf(proposal), appendedAt, partition);
-    proposal.answer = responseOf({ baseOffset, recordCount, term }, timestampMs, false, partition);
+    proposal.response = responseOf({ baseOffset, recordCount, term }, timestampMs, false, partition);
     proposal.waitIndex = index;
     this.#responses.add(proposal);
   }
@@ -714,7 +714,7 @@ export class Decider {
   #setEmptyResponse(proposal: Proposal, round: DecisionRound, waitIndex: number): void {
     const baseOffset = this.#entries.nextOffset(PARTITION_OF_DEFAULT);
     const position = { baseOffset, recordCount: 0, term: round.term };
-    proposal.answer = responseOf(position, round.appendedAt, false, PARTITION_OF_DEFAULT);
+    proposal.response = responseOf(position, round.appendedAt, false, PARTITION_OF_DEFAULT);
     proposal.waitIndex = waitIndex;
   }
 
@@ -725,7 +725,7 @@ export class Decider {
    */
   #respondWhenConfirmed(proposal: Proposal, round: DecisionRound): void {
     this.#setEmptyResponse(proposal, round, this.#entries.lastIndex);
-    if (round.confirmsRefusals) this.#rejections.add(proposal);
+    if (round.confirmsRejections) this.#rejections.add(proposal);
     else this.#respondOrWait(proposal, round);
   }
 
@@ -736,7 +736,7 @@ export class Decider {
     partition: TargetPartition,
   ): void {
     const timestampMs = timeOf(recordOf(proposal), original.appendedAt, partition);
-    proposal.answer = responseOf(original, timestampMs, true, partition);
+    proposal.response = responseOf(original, timestampMs, true, partition);
     proposal.waitIndex = original.index;
     this.#respondOrWait(proposal, round);
   }
@@ -746,8 +746,8 @@ export class Decider {
     const { content, subject } = proposal;
     const isCreation = content.kind === "topic" && content.request.kind === "create";
     reported(this.#observer, error, isCreation ? content.request.creator : subject);
-    proposal.refuse(error, waitIndex);
-    if (waitIndex > 0 && round.confirmsRefusals) this.#rejections.add(proposal);
+    proposal.markRejected(error, waitIndex);
+    if (waitIndex > 0 && round.confirmsRejections) this.#rejections.add(proposal);
     else this.#respondOrWait(proposal, round);
   }
 
@@ -758,11 +758,11 @@ export class Decider {
 }
 
 function responseOf(
-  { baseOffset, recordCount, term }: Pick<AppendAnswer, "baseOffset" | "recordCount" | "term">,
+  { baseOffset, recordCount, term }: Pick<AppendResponse, "baseOffset" | "recordCount" | "term">,
   timestampMs: number,
   duplicate: boolean,
   { topicId }: TargetPartition,
-): AppendAnswer {
+): AppendResponse {
   const topicEpoch = topicEpochOf(topicId);
   return topicEpoch === undefined
     ? { baseOffset, recordCount, term, timestampMs, duplicate }

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { compressed, largeWhenInflated } from "../../../../test/support/compressed.ts";
 import { encodeBatch, ProglogError } from "#base";
-import type { AppendAnswer, InflateInPieces } from "#base";
+import type { AppendResponse, InflateInChunks } from "#base";
 import { inflateBounded } from "#storage/compression";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -16,7 +16,7 @@ class HeldInflate {
   readonly #running: (() => void)[] = [];
   startedCount = 0;
 
-  readonly inflate: InflateInPieces = (block: Uint8Array, { take, bytesMax }) =>
+  readonly inflate: InflateInChunks = (block: Uint8Array, { take, bytesMax }) =>
     new Promise((resolve, reject) => {
       this.startedCount += 1;
       this.#running.push(() => {
@@ -77,7 +77,7 @@ test("while a batch is decompressed, other callers append, and its own stream wa
 test("the order of a connection, of a producer and of this process is kept", async () => {
   const { replica, held } = await start();
   const { id, epoch } = await replica.appends.createProducer("p");
-  const pairs: Promise<AppendAnswer>[][] = [
+  const pairs: Promise<AppendResponse>[][] = [
     [
       replica.appends.appendBatch(packed(), { stream: {}, origin: origin("a") }),
       replica.appends.append(record, { origin: origin("a") }),

@@ -8,7 +8,7 @@ import {
   claimedInflatedBytes,
   correctNewestTime,
   limitError,
-  PiecewiseCheck,
+  StreamingBatchCheck,
   problemOf,
   ProglogError,
   Quota,
@@ -16,7 +16,7 @@ import {
   unsupportedCompression,
   withFields,
 } from "#base";
-import type { AppendAnswer, AppendOptions, AppendStream, InflateInPieces, Observer } from "#base";
+import type { AppendResponse, AppendOptions, AppendStream, InflateInChunks, Observer } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { notAppended } from "./checks.ts";
@@ -27,12 +27,12 @@ import type { Content } from "./proposals.ts";
 export interface OrderedAppendsDeps {
   readonly observer: Observer;
   /** If undefined, compressed batches are rejected with `UNSUPPORTED_COMPRESSION`. */
-  readonly inflate: InflateInPieces | undefined;
+  readonly inflate: InflateInChunks | undefined;
   /** Whether the append's records must match a schema. If so, `validate` rejects when they do not. */
   readonly needsValidation: (content: Content, options: AppendOptions) => boolean;
   readonly validate: (content: Content, options: AppendOptions) => Promise<void>;
   /** Receives appends in the order in which they are to be decided. */
-  readonly propose: (content: Content, options: AppendOptions) => Promise<AppendAnswer>;
+  readonly propose: (content: Content, options: AppendOptions) => Promise<AppendResponse>;
 }
 
 /** Identifies appends whose order must be kept: a connection, a stream, or a producer. */
@@ -45,9 +45,9 @@ interface Waiting {
   readonly content: Content;
   readonly options: AppendOptions;
   readonly unchecked: readonly UncheckedBatch[];
-  readonly resolve: (response: Promise<AppendAnswer>) => void;
+  readonly resolve: (response: Promise<AppendResponse>) => void;
   readonly reject: (error: ProglogError) => void;
-  refusal: ProglogError | undefined;
+  rejection: ProglogError | undefined;
 }
 
 /**
@@ -90,7 +90,7 @@ export class OrderedAppends {
     content: Content,
     options: AppendOptions,
     unchecked: readonly UncheckedBatch[] = [],
-  ): Promise<AppendAnswer> {
+  ): Promise<AppendResponse> {
     const sources = sourcesOf(options);
     const subject = options.origin?.subject;
     // Keep the order per topic and subject, because a follower forwards the appends of one call separately and without
@@ -100,10 +100,10 @@ export class OrderedAppends {
     }
     const leave = this.#backlog.enter(sources[0], content, subject);
     if (leave === undefined) {
-      return this.refuse(reported(this.#deps.observer, tooMuchWaits(), subject), options);
+      return this.reject(reported(this.#deps.observer, tooMuchWaits(), subject), options);
     }
     return new Promise((resolve, reject) => {
-      const waiting = { content, options, unchecked, resolve, reject, refusal: undefined };
+      const waiting = { content, options, unchecked, resolve, reject, rejection: undefined };
       this.#waiting.add(waiting);
       const earlier = sources.map((source) => this.#newest.get(source));
       const done = this.#proposeAfter(earlier, waiting).then(() => {
@@ -118,12 +118,12 @@ export class OrderedAppends {
   }
 
   /** Rejects an append on arrival, and all later ones on its stream. */
-  refuse(caught: unknown, { stream }: AppendOptions): Promise<never> {
+  reject(caught: unknown, { stream }: AppendOptions): Promise<never> {
     return Promise.reject(closeStream(stream, problemOf(caught)));
   }
 
   /** Rejects all waiting appends, because another server leads or this one stops. */
-  refuseAll(error: ProglogError): void {
+  rejectAll(error: ProglogError): void {
     for (const waiting of this.#waiting) this.#reject(waiting, error);
   }
 
@@ -135,7 +135,7 @@ export class OrderedAppends {
       const validates = this.#deps.needsValidation(content, options);
       if (validates) await this.#deps.validate(content, options);
       const checked = validates ? withFields(options, { isChecked: true }) : options;
-      if (waiting.refusal === undefined) resolve(this.#deps.propose(content, checked));
+      if (waiting.rejection === undefined) resolve(this.#deps.propose(content, checked));
     } catch (caught) {
       this.#reject(waiting, problemOf(caught));
     }
@@ -144,7 +144,7 @@ export class OrderedAppends {
   /** Throws the reason if the append cannot be proposed. */
   async #check(waiting: Waiting): Promise<void> {
     const { signal, stream } = waiting.options;
-    const rejection = waiting.refusal ?? (stream && (stream.failed ?? this.#rejectedStreams.get(stream)));
+    const rejection = waiting.rejection ?? (stream && (stream.failed ?? this.#rejectedStreams.get(stream)));
     if (rejection !== undefined) throw rejection;
     if (signal?.aborted === true) throw abortError(signal);
     for (const unchecked of waiting.unchecked) {
@@ -168,7 +168,7 @@ export class OrderedAppends {
     const isAllowed = isOnlyForTime || codec === BATCH_CODEC.gzip;
     if (inflate === undefined || !isAllowed) throw unsupportedCompression(codec);
     let newestMs = -Infinity;
-    const check = new PiecewiseCheck(
+    const check = new StreamingBatchCheck(
       header,
       ({ timestampMs }) => {
         if (timestampMs > newestMs) newestMs = timestampMs;
@@ -176,7 +176,7 @@ export class OrderedAppends {
       recordLimit,
     );
     const take = (chunk: Uint8Array): void => {
-      if (waiting.refusal !== undefined) throw waiting.refusal;
+      if (waiting.rejection !== undefined) throw waiting.rejection;
       check.add(chunk);
     };
     // The limit is lower for codecs other than gzip, which are decompressed in one go and not counted by
@@ -192,11 +192,11 @@ export class OrderedAppends {
 
   /** Rejects a waiting append, unless it was already rejected. */
   #reject(waiting: Waiting, error: ProglogError): void {
-    if (waiting.refusal !== undefined) return;
+    if (waiting.rejection !== undefined) return;
     const { stream } = waiting.options;
-    waiting.refusal = closeStream(stream, error);
-    if (stream !== undefined) this.#rejectedStreams.set(stream, waiting.refusal);
-    waiting.reject(waiting.refusal);
+    waiting.rejection = closeStream(stream, error);
+    if (stream !== undefined) this.#rejectedStreams.set(stream, waiting.rejection);
+    waiting.reject(waiting.rejection);
   }
 }
 

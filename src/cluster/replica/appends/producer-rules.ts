@@ -26,7 +26,7 @@ interface ProducerAhead {
   readonly epoch: number;
   readonly nextSequence: number;
   /** The number of its uncommitted batches, including those in the log. */
-  readonly unanswered: number;
+  readonly pendingCount: number;
 }
 
 /**
@@ -109,9 +109,9 @@ export class ProducerRules {
       this.#transactions.acceptBatch(stamp.id, partition);
     }
     const earlier =
-      ahead?.unanswered ?? this.#producers.unanswered(stamp, committedIndex, partition);
+      ahead?.pendingCount ?? this.#producers.unanswered(stamp, committedIndex, partition);
     const nextSequence = (stamp.sequence + recordCountOf(proposal)) % SEQUENCES;
-    this.#ahead.set(key, { subject, epoch: stamp.epoch, nextSequence, unanswered: earlier + 1 });
+    this.#ahead.set(key, { subject, epoch: stamp.epoch, nextSequence, pendingCount: earlier + 1 });
   }
 
   /** The content of the entry at `index` that creates a producer on request. */
@@ -123,7 +123,7 @@ export class ProducerRules {
   }
 
   /** The content of an entry that frees capacity for a new producer with this name, if one is needed. */
-  roomFor(name: string): ProducerCreated | undefined {
+  evictionFor(name: string): ProducerCreated | undefined {
     return name === TRANSIENT_PRODUCER_NAME ? undefined : this.#producers.makeRoom();
   }
 
@@ -155,7 +155,7 @@ export class ProducerRules {
    * same id from another cluster earlier may keep using it.
    */
   #transactionalIdRejection({ id }: ProducerStamp): ProglogError | undefined {
-    return this.#producers.get(id) === undefined ? this.#transactions.plainRefusal(id) : undefined;
+    return this.#producers.get(id) === undefined ? this.#transactions.plainRejection(id) : undefined;
   }
 }
 
@@ -171,6 +171,6 @@ function isNextOf(
   subject: string | undefined,
 ): boolean {
   const isSame = ahead.epoch === epoch && ahead.subject === subject;
-  const hasCapacity = ahead.unanswered < baseLimits.producerBatchesMax;
+  const hasCapacity = ahead.pendingCount < baseLimits.producerBatchesMax;
   return isSame && ahead.nextSequence === sequence && hasCapacity;
 }

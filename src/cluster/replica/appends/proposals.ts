@@ -7,7 +7,7 @@ import {
   RoundRobinQueue,
 } from "#base";
 import type {
-  AppendAnswer,
+  AppendResponse,
   AppendedBatch,
   AppendOptions,
   AppendStream,
@@ -56,7 +56,7 @@ export interface RecordsContent {
   records: readonly RecordInput[];
   refusals?: ReadonlyMap<number, ProglogError>;
   /** One response per element of `records`, set when the proposal is decided. */
-  answers: readonly AppendAnswer[] | undefined;
+  answers: readonly AppendResponse[] | undefined;
 }
 
 /** A validated batch from a client. */
@@ -159,22 +159,22 @@ export class Proposal {
   signal: AbortSignal | undefined;
 
   /** The result. It is sent when the entry at `waitIndex` is committed. */
-  answer: AppendAnswer | undefined = undefined;
-  refusal: ProglogError | undefined = undefined;
+  response: AppendResponse | undefined = undefined;
+  rejection: ProglogError | undefined = undefined;
   waitIndex = 0;
   /** The result of comparing the records with those of the entry with the same producer stamp. */
   comparison:
     { readonly index: number; readonly term: number; readonly outcome: Outcome } | undefined =
     undefined;
 
-  readonly #resolve: (response: AppendAnswer) => void;
+  readonly #resolve: (response: AppendResponse) => void;
   readonly #reject: (error: ProglogError) => void;
 
   constructor(
     content: Content,
     bytes: number,
     options: AppendOptions,
-    resolve: (response: AppendAnswer) => void,
+    resolve: (response: AppendResponse) => void,
     reject: (error: ProglogError) => void,
   ) {
     this.content = content;
@@ -207,16 +207,16 @@ export class Proposal {
   }
 
   /** Rejects the proposal, and from now on all later ones on the same stream. */
-  refuse(error: ProglogError, waitIndex: number): void {
-    this.refusal = error;
+  markRejected(error: ProglogError, waitIndex: number): void {
+    this.rejection = error;
     this.waitIndex = waitIndex;
     if (this.stream !== undefined) this.stream.failed ??= error;
   }
 
   /** Sends the decided result to the caller. */
   settle(): void {
-    if (this.refusal !== undefined) this.#reject(this.refusal);
-    else if (this.answer !== undefined) this.#resolve(this.answer);
+    if (this.rejection !== undefined) this.#reject(this.rejection);
+    else if (this.response !== undefined) this.#resolve(this.response);
   }
 
   /** Rejects the caller because the decided result did not take effect. */
@@ -312,11 +312,11 @@ export class ProposalQueue {
   }
 
   /** The number of appends without a response, in the queue or not. */
-  get unanswered(): number {
+  get pendingCount(): number {
     return this.#pending.count;
   }
 
-  hasRoomFor(content: Content, bytes: number, options: AppendOptions): boolean {
+  hasCapacityFor(content: Content, bytes: number, options: AppendOptions): boolean {
     return (
       isServerWrite(content, options) || this.#pending.admits(options.origin?.subject ?? "", bytes)
     );

@@ -3,12 +3,12 @@ import {
   BATCH_OVERHEAD_BYTES,
   batchCodec,
   isCompressed,
-  PiecewiseCheck,
+  StreamingBatchCheck,
   readBatchHeader,
   RecordCursor,
   unsupportedCompression,
 } from "#base";
-import type { InflateInPieces } from "#base";
+import type { InflateInChunks } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 
 const BUFFER_BYTES = 64 * 1024;
@@ -82,7 +82,7 @@ export function digestOfPlain(batch: Uint8Array): string {
  */
 export async function digestOf(
   batch: Uint8Array,
-  inflate: InflateInPieces | undefined,
+  inflate: InflateInChunks | undefined,
   signal: AbortSignal,
 ): Promise<string> {
   if (!isCompressed(batch)) return digestOfPlain(batch);
@@ -90,7 +90,7 @@ export async function digestOf(
   const codec = batchCodec(batch);
   if (inflate === undefined) throw unsupportedCompression(codec);
   const digest = new RecordsDigest();
-  const check = new PiecewiseCheck(
+  const check = new StreamingBatchCheck(
     header,
     (cursor) => digest.add(cursor),
     baseLimits.largeRecordBytesMax,

@@ -4,7 +4,7 @@ import type { TopicPartition } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { partsBytes } from "./checks.ts";
 import type { Content } from "./proposals.ts";
-import { levelRefusal } from "./topic-rules.ts";
+import { levelRejection } from "./topic-rules.ts";
 import type { TopicRulesDeps } from "./topic-rules.ts";
 
 type Deps = Pick<TopicRulesDeps, "log" | "olderServers">;
@@ -13,7 +13,7 @@ type Deps = Pick<TopicRulesDeps, "log" | "olderServers">;
 export function recordLimitFor(to: TopicPartition | undefined, deps: Deps): number {
   const bytes = storedLimit(to, deps);
   if (bytes === baseLimits.recordBytesMax) return bytes;
-  return levelRefusal(LARGE_RECORDS_LEVEL, deps) === undefined ? bytes : baseLimits.recordBytesMax;
+  return levelRejection(LARGE_RECORDS_LEVEL, deps) === undefined ? bytes : baseLimits.recordBytesMax;
 }
 
 function storedLimit(to: TopicPartition | undefined, { log }: Deps): number {
@@ -33,7 +33,7 @@ export function withOlderServers(
   const { code, details } = error;
   const bytes = Number(details["bytes"]);
   const tooEarly =
-    bytes <= storedLimit(to, deps) ? levelRefusal(LARGE_RECORDS_LEVEL, deps) : undefined;
+    bytes <= storedLimit(to, deps) ? levelRejection(LARGE_RECORDS_LEVEL, deps) : undefined;
   if (tooEarly === undefined) return error;
   // A server that has not responded yet may only be starting.
   if (tooEarly.retryable) return tooEarly;

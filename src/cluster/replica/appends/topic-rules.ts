@@ -90,7 +90,7 @@ export class TopicRules {
 
   /**
    * The partition for an append, or the reason to reject it. `admission` is the reason to reject new data, if there is
-   * one. If the batch may be a retry (`mayRepeat`), the partition count is not checked: call `partitionCountRefusal`
+   * one. If the batch may be a retry (`mayRepeat`), the partition count is not checked: call `partitionCountRejection`
    * once the batch is known to be new.
    */
   partitionFor(
@@ -105,7 +105,7 @@ export class TopicRules {
       const partition = topic.partitions[to.partition];
       if (mayRepeat && partition !== undefined) return partition;
       const count = topic.partitions.length;
-      return partitionCountRefusal(to, count) ?? partition ?? unknownPartition(to, count);
+      return partitionCountRejection(to, count) ?? partition ?? unknownPartition(to, count);
     }
     if (to.create === true) {
       const created = admission ?? this.#creation(to.topic, subject);
@@ -261,14 +261,14 @@ export class TopicRules {
     return owner !== "" && creators.mayUseReserve(owner, log.topics);
   }
 
-  /** See `levelRefusal`. */
-  refusalOf(level: number): ProglogError | undefined {
-    return levelRefusal(level, this.#deps);
+  /** See `levelRejection`. */
+  rejectionOf(level: number): ProglogError | undefined {
+    return levelRejection(level, this.#deps);
   }
 
   /** Throws unless all servers support the feature level. */
   checkAllowed(level: number): void {
-    const rejection = this.refusalOf(level);
+    const rejection = this.rejectionOf(level);
     if (rejection !== undefined) throw rejection;
   }
 }
@@ -283,7 +283,7 @@ function fitsNewTopic({ partition, partitionCount }: AppendTarget): boolean {
 }
 
 /** Rejects an append that was partitioned by key with a different partition count than the topic has. */
-export function partitionCountRefusal(
+export function partitionCountRejection(
   to: AppendTarget | undefined,
   count: number,
 ): ProglogError | undefined {
@@ -308,7 +308,7 @@ export function levelOf(change: TopicChange, { topics }: TopicRulesDeps["log"]):
 }
 
 /** The error that prevents raising the log to a feature level; undefined if the level is allowed or already reached. */
-export function levelRefusal(
+export function levelRejection(
   level: number,
   { log, olderServers }: Pick<TopicRulesDeps, "log" | "olderServers">,
 ): ProglogError | undefined {

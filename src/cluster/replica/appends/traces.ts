@@ -24,7 +24,7 @@ export class AppendTraces {
 
   /** Starts `raft.replicate` for appends that now have an index. */
   decided(): void {
-    for (const [{ answer: response, waitIndex: index }, traced] of this.#open) {
+    for (const [{ response, waitIndex: index }, traced] of this.#open) {
       if (traced.part !== undefined || response === undefined) continue;
       traced.part = traced.span.child("raft.replicate", { index });
     }

@@ -11,7 +11,7 @@ export interface ReplicaParts extends Omit<ReplicaPorts, "peers"> {
   readonly appends: Pick<Appends, "isLeading" | "propose">;
   readonly consensus: Pick<Consensus, "fullestVoter" | "term">;
   /** Returns an error if the log cannot be raised to the feature level for compaction yet. */
-  readonly levelRefusal: () => ProglogError | undefined;
+  readonly levelRejection: () => ProglogError | undefined;
 }
 
 export interface CompactorDeps extends ReplicaParts {

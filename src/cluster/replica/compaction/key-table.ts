@@ -109,7 +109,7 @@ export class KeyTable {
 
   /**
    * Stores `record` as the latest record of the key from `start` to `end`, and returns the key's previous record.
-   * Returns `NO_EARLIER` for a new key and for one outside the range. After `TABLE_FULL`, call `makeRoom` and try
+   * Returns `NO_EARLIER` for a new key and for one outside the range. After `TABLE_FULL`, call `ensureCapacity` and try
    * again.
    */
   put(source: Uint8Array, start: number, end: number, record: number, recordBytes: number): number {
@@ -154,7 +154,7 @@ export class KeyTable {
    * Grows the table, or shrinks its hash range. Yields the work done, in bytes. Throws `RESOURCE_EXHAUSTED` if a key of
    * this size cannot fit with any range.
    */
-  *makeRoom(keyBytes: number): Generator<number, void> {
+  *ensureCapacity(keyBytes: number): Generator<number, void> {
     const state = this.#state;
     const needsSlots = state.count >= this.#countMax;
     if (!needsSlots && this.#words.length < state.wordsMax) {

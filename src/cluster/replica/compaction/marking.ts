@@ -107,7 +107,7 @@ export class Marking {
     for (let unread = cursor.unreadBytes; cursor.next(); unread = cursor.unreadBytes) {
       const bytes = unread - cursor.unreadBytes;
       while (!this.#mark(cursor, record, bytes))
-        yield* this.#table.makeRoom(cursor.keyEnd - cursor.keyStart);
+        yield* this.#table.ensureCapacity(cursor.keyEnd - cursor.keyStart);
       record += 1;
       workBytes += bytes;
       if (workBytes < stepBytes) continue;

@@ -199,7 +199,7 @@ export class RunningCompactionRound {
   }
 
   async #run(): Promise<RoundResult> {
-    const { log, levelRefusal: levelRejection } = this.#deps;
+    const { log, levelRejection } = this.#deps;
     // `admission` also refreshes the free byte count.
     const rejection = levelRejection() ?? log.space.admission();
     if (rejection !== undefined) throw rejection;

@@ -40,8 +40,8 @@ import {
 } from "./open-storage.ts";
 import type { Opened } from "./open-storage.ts";
 import { Persister } from "./persister.ts";
-import { PieceReceiver } from "./piece-receiver.ts";
-import type { FetchPiece, ReceivedMarker } from "./piece-receiver.ts";
+import { SparseSnapshotReceiver } from "./sparse-snapshot-receiver.ts";
+import type { FetchSparseSnapshot, ReceivedMarker } from "./sparse-snapshot-receiver.ts";
 import type { RaftStorage } from "./raft-storage.ts";
 import { Ticks } from "./ticks.ts";
 import { Trimmer } from "./trimmer.ts";
@@ -76,7 +76,7 @@ export class Consensus {
   readonly #applier: Applier;
   readonly #storage: RaftStorage;
   readonly #mail: Mail;
-  readonly #sparseSnapshots: PieceReceiver;
+  readonly #sparseSnapshots: SparseSnapshotReceiver;
   readonly #ticks: Ticks;
   #handler: ConsensusHandler | undefined;
   #core: Raft;
@@ -113,7 +113,7 @@ export class Consensus {
       hard,
       quiesce: () => this.trimmer.idle(),
       onDurable: (task) => this.#durable(task),
-      onRefused: () => this.#sparseSnapshotRejected(),
+      onRejected: () => this.#sparseSnapshotRejected(),
       onFailed: (error) => this.fail(error),
     });
     this.#applier = new Applier({
@@ -138,9 +138,9 @@ export class Consensus {
       clock,
       observer,
     });
-    this.#sparseSnapshots = new PieceReceiver({
+    this.#sparseSnapshots = new SparseSnapshotReceiver({
       core: () => (this.#isStopped ? undefined : this.#core),
-      fetch: (...wanted) => (this.#handler as ConsensusHandler).fetchPiece(...wanted),
+      fetch: (...wanted) => (this.#handler as ConsensusHandler).fetchSparseSnapshot(...wanted),
       step: (message) => {
         this.#mail.take(message);
         this.#advance();
@@ -271,9 +271,9 @@ export class Consensus {
     return this.#offsetAfter(matched);
   }
   /** Reads for a follower that was sent a sparse snapshot, at the catch-up rate; undefined for any other replica. */
-  readForPiece(follower: ReplicaId, low: number, toIndex: number): Promise<Entry[]> | undefined {
+  readForSparseSnapshot(follower: ReplicaId, low: number, toIndex: number): Promise<Entry[]> | undefined {
     const isFetching = this.#core.progress.get(follower)?.state === "snapshot";
-    return isFetching ? this.#storage.readForPiece(low, toIndex) : undefined;
+    return isFetching ? this.#storage.readForSparseSnapshot(low, toIndex) : undefined;
   }
 
   receive(message: PeerMessage): void {
@@ -513,9 +513,9 @@ export class Consensus {
       this.#storage.installed(marker);
       this.#commit(snapshot.index, marker.nextOffset);
       this.#configured();
-      if (marker.piece !== undefined) {
+      if (marker.sparseSnapshot !== undefined) {
         this.#sparseSnapshots.release();
-        const fields = { fromIndex: marker.piece.fromIndex, toIndex: snapshot.index };
+        const fields = { fromIndex: marker.sparseSnapshot.fromIndex, toIndex: snapshot.index };
         this.#deps.observer.log("info", "replica.piece-installed", fields);
         // Apply the marker's log start, because the entry that moved it may have been skipped.
         this.trimmer.start(marker.logStart);
@@ -714,7 +714,7 @@ interface ConsensusHandler {
   received(message: PeerMessage): void;
   /** Whether appends must be ignored for now. */
   holdsAppends(): boolean;
-  readonly fetchPiece: FetchPiece;
+  readonly fetchSparseSnapshot: FetchSparseSnapshot;
 }
 
 /** The options of the Raft core, each set to its safe value. */

@@ -20,7 +20,7 @@ class Recorder {
       this.appended.length = fromIndex - 1;
       return Promise.resolve();
     },
-    installPiece: (): Promise<void> => Promise.resolve(),
+    installSparseSnapshot: (): Promise<void> => Promise.resolve(),
     reset: (): Promise<void> => Promise.resolve(),
   };
   hardState = {
@@ -77,7 +77,7 @@ function start(): { log: Recorder; persister: Persister; durable: StorageAppend[
     hard: new HardStateKeeper(log),
     quiesce: () => Promise.resolve(),
     onDurable: (done) => durable.push(done),
-    onRefused: () => assert.fail("no piece is installed"),
+    onRejected: () => assert.fail("no piece is installed"),
     onFailed: (error) => assert.fail(error),
   });
   return { log, persister, durable };

@@ -2,11 +2,11 @@ import { assert, hasCode, ProglogError } from "#base";
 import type { Log } from "#storage/log";
 import type { StorageAppend } from "#cluster/raft";
 import type { HardStateKeeper } from "./hard-state.ts";
-import type { ReceivedMarker } from "./piece-receiver.ts";
+import type { ReceivedMarker } from "./sparse-snapshot-receiver.ts";
 
 export interface PersisterLog extends Pick<Log, "append" | "lastIndex" | "nextOffset" | "sync"> {
   readonly entries: Pick<Log["entries"], "conflictWith">;
-  readonly truncation: Pick<Log["truncation"], "installPiece" | "removeFrom" | "reset">;
+  readonly truncation: Pick<Log["truncation"], "installSparseSnapshot" | "removeFrom" | "reset">;
 }
 
 export interface PersisterDeps {
@@ -20,7 +20,7 @@ export interface PersisterDeps {
    * The log has rejected a sparse snapshot, and is unchanged. All tasks were dropped, because they depend on the sparse
    * snapshot.
    */
-  readonly onRefused: () => void;
+  readonly onRejected: () => void;
   /** `RESOURCE_EXHAUSTED`: the log truncated its unsynced tail. Any other error: the log has failed. */
   readonly onFailed: (error: ProglogError) => void;
 }
@@ -33,7 +33,7 @@ interface Syncing {
 /** Other work that changes the log's files. */
 interface ExclusiveWork {
   readonly begin: () => Promise<void>;
-  readonly refuse: () => void;
+  readonly cancel: () => void;
 }
 
 /**
@@ -86,7 +86,7 @@ export class Persister {
           new ProglogError("UNAVAILABLE", "the log was restarted before the work could begin"),
         );
       if (this.#failed) cancel();
-      else this.#exclusive = { begin: () => work().then(resolve, reject), refuse: cancel };
+      else this.#exclusive = { begin: () => work().then(resolve, reject), cancel };
       this.#pump();
     });
   }
@@ -94,7 +94,7 @@ export class Persister {
   /** Drops all tasks, because the core that created them was replaced. */
   restart(): void {
     this.#life++;
-    this.#exclusive?.refuse();
+    this.#exclusive?.cancel();
     this.#exclusive = undefined;
     this.#waiting = [];
     this.#syncing = [];
@@ -207,7 +207,7 @@ export class Persister {
       if (snapshot !== undefined && !(await this.#install(snapshot.data as ReceivedMarker))) {
         if (life !== this.#life) return;
         this.restart();
-        this.#deps.onRefused();
+        this.#deps.onRejected();
         return;
       }
       const [first] = entries;
@@ -233,16 +233,16 @@ export class Persister {
     await this.#hard.idle();
     await this.#deps.quiesce();
     try {
-      await (marker.piece ? truncation.installPiece(marker.piece.file) : truncation.reset(marker));
+      await (marker.sparseSnapshot ? truncation.installSparseSnapshot(marker.sparseSnapshot.file) : truncation.reset(marker));
     } catch (error) {
-      if (marker.piece !== undefined && hasCode(error, "UNAVAILABLE")) return false;
+      if (marker.sparseSnapshot !== undefined && hasCode(error, "UNAVAILABLE")) return false;
       throw error;
     }
     await this.#hard.idle();
     this.#hard.reload();
     // Restore the snapshot's configuration if a save during the installation overwrote it with the previous one.
     const { configuration, configurationIndex } = marker;
-    if (marker.piece !== undefined && configurationIndex > this.#hard.wanted.configurationIndex)
+    if (marker.sparseSnapshot !== undefined && configurationIndex > this.#hard.wanted.configurationIndex)
       await this.#hard.saveConfiguration(configurationIndex, configuration);
     return true;
   }

@@ -7,7 +7,7 @@ import type { Entry, InitialState, Slice, Snapshot, Storage } from "#cluster/raf
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { CatchUpPace } from "./catch-up-pace.ts";
-import type { ReceivedMarker } from "./piece-receiver.ts";
+import type { ReceivedMarker } from "./sparse-snapshot-receiver.ts";
 
 /** The methods of the log that are used here. */
 export type StorageLog = Pick<
@@ -34,7 +34,7 @@ interface Chunk {
   readonly bytes: number;
   readonly hasLarge: boolean;
   /** Set instead of `entries` if the entry at `low` can only be sent as part of a sparse snapshot. */
-  readonly pieceEnd?: Snapshot;
+  readonly sparseSnapshotEnd?: Snapshot;
 }
 
 /**
@@ -124,13 +124,13 @@ export class RaftStorage implements Storage {
     this.#chunks = [];
     this.#countLarge();
     this.#lastIndex = marker.firstIndex - 1;
-    if (marker.piece === undefined) {
+    if (marker.sparseSnapshot === undefined) {
       this.#marker = marker;
       this.#runs = [{ fromIndex: marker.firstIndex - 1, term: marker.previousTerm }];
       return;
     }
-    this.#cutRuns(marker.piece.fromIndex);
-    for (const run of marker.piece.termRuns)
+    this.#cutRuns(marker.sparseSnapshot.fromIndex);
+    for (const run of marker.sparseSnapshot.termRuns)
       if (run.term !== this.#runs.at(-1)?.term) this.#runs.push(run);
   }
 
@@ -229,7 +229,7 @@ export class RaftStorage implements Storage {
     const isSparse = low <= this.#log.commitIndex && this.#log.entries.isSparseAt(low);
     const found = isSparse ? undefined : this.#inMemory(low, high, bytesMax);
     if (found !== undefined) return found;
-    if (this.pieceEnd(low) !== undefined) return "sparse";
+    if (this.sparseSnapshotEnd(low) !== undefined) return "sparse";
     void this.#load(low);
     return "unavailable";
   }
@@ -245,8 +245,8 @@ export class RaftStorage implements Storage {
     return undefined;
   }
 
-  pieceEnd(low: number): Snapshot | undefined {
-    return this.#chunks.find((chunk) => chunk.low === low && chunk.pieceEnd)?.pieceEnd;
+  sparseSnapshotEnd(low: number): Snapshot | undefined {
+    return this.#chunks.find((chunk) => chunk.low === low && chunk.sparseSnapshotEnd)?.sparseSnapshotEnd;
   }
 
   snapshot(): Snapshot | undefined {
@@ -262,10 +262,10 @@ export class RaftStorage implements Storage {
    * Reads entries and skips for a follower that is fetching a sparse snapshot, at the catch-up rate. A low rate makes
    * the response smaller, because the follower waits only briefly for it.
    */
-  async readForPiece(low: number, toIndex: number): Promise<Entry[]> {
-    const pausedBytes = (this.#deps.catchUpBytesPerSecond * limits.piecePauseMsMax) / 1_000;
+  async readForSparseSnapshot(low: number, toIndex: number): Promise<Entry[]> {
+    const pausedBytes = (this.#deps.catchUpBytesPerSecond * limits.sparseSnapshotPauseMsMax) / 1_000;
     const maxBytes = Math.min(pausedBytes || Infinity, baseLimits.raftMessageBytesMax);
-    await this.#pause(low, limits.piecePauseMsMax);
+    await this.#pause(low, limits.sparseSnapshotPauseMsMax);
     const entries = await this.#log.entries.read(low, { maxBytes, toIndex });
     this.#pace.read(payloadBytesOf(entries));
     return entries;
@@ -308,7 +308,7 @@ export class RaftStorage implements Storage {
     if (generation !== this.#generation || marker === undefined) return;
     // Cap the counted size, so that a large state does not evict every chunk, including its own.
     const bytes = Math.min(marker.state.length, memoryPlan().catchUpBytes / 2);
-    this.#keep({ low, entries: [], bytes, hasLarge: false, pieceEnd: snapshotOf(marker) });
+    this.#keep({ low, entries: [], bytes, hasLarge: false, sparseSnapshotEnd: snapshotOf(marker) });
   }
 
   #keep(chunk: Chunk): void {

@@ -60,8 +60,8 @@ test("results have the released bytes", () => {
   const answer = { baseOffset: 1, recordCount: 2, term: 3, timestampMs: 4, duplicate: true };
   const answerHex = "0100000000000000 02000000 0300000000000000 0400000000000000 01";
   const results: ForwardResult[] = [
-    { kind: "appended", answer },
-    { kind: "appended", answer: { ...answer, topicEpoch: 5 } },
+    { kind: "appended", response: answer },
+    { kind: "appended", response: { ...answer, topicEpoch: 5 } },
     { kind: "producer", identity: { id: 6, epoch: 7 } },
     { kind: "appendedAll", batches: [{ baseOffset: 8, topicEpoch: 9 }] },
   ];

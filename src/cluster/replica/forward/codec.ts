@@ -27,7 +27,7 @@ import {
   withFields,
 } from "#base";
 import type {
-  AppendAnswer,
+  AppendResponse,
   AppendedBatch,
   AppendTarget,
   ProducerIdentity,
@@ -65,7 +65,7 @@ export interface ForwardRequest {
 }
 
 export type ForwardResult =
-  | { readonly kind: "appended"; readonly answer: AppendAnswer }
+  | { readonly kind: "appended"; readonly response: AppendResponse }
   | { readonly kind: "producer"; readonly identity: ProducerIdentity }
   | { readonly kind: "appendedAll"; readonly batches: readonly AppendedBatch[] }
   | { readonly kind: "failed"; readonly error: ProglogError };
@@ -220,7 +220,7 @@ export function encodeForwardResults(results: readonly ForwardResult[]): Uint8Ar
   const writer = new FieldWriter(bytesMax);
   for (const [at, result] of results.entries()) {
     if (result.kind === "appended") {
-      const { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch } = result.answer;
+      const { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch } = result.response;
       writer.u8(topicEpoch === undefined ? 0 : 4);
       writer.u64(baseOffset);
       writer.u32(recordCount);
@@ -260,9 +260,9 @@ export function decodeForwardResults(bytes: Uint8Array, count: number): ForwardR
 function readResult(reader: FieldReader, budget: ElementBudget): ForwardResult {
   switch (reader.u8()) {
     case 0:
-      return { kind: "appended", answer: readResponse(reader, false) };
+      return { kind: "appended", response: readResponse(reader, false) };
     case 4:
-      return { kind: "appended", answer: readResponse(reader, true) };
+      return { kind: "appended", response: readResponse(reader, true) };
     case 1:
       return { kind: "producer", identity: { id: reader.u64(), epoch: reader.u32() } };
     case 2:
@@ -280,7 +280,7 @@ function readResult(reader: FieldReader, budget: ElementBudget): ForwardResult {
   }
 }
 
-function readResponse(reader: FieldReader, hasEpoch: boolean): AppendAnswer {
+function readResponse(reader: FieldReader, hasEpoch: boolean): AppendResponse {
   const [baseOffset, recordCount] = [reader.u64(), reader.u32()];
   const [term, timestampMs, duplicate] = [reader.u64(), reader.u64(), reader.u8() === 1];
   return hasEpoch

@@ -63,7 +63,7 @@ export class ForwardedAppends {
    * Resolves with the results of all appends of a request. Rejects with `notAppended` if the whole request was
    * rejected.
    */
-  async answer(payload: Uint8Array, from: ReplicaId): Promise<Uint8Array> {
+  async respond(payload: Uint8Array, from: ReplicaId): Promise<Uint8Array> {
     const request = this.#taken(payload);
     const { clock, observer } = this.#deps;
     observer.count("forwarded_appends_total", request.appends.length);
@@ -148,7 +148,7 @@ export class ForwardedAppends {
       kind === "batch"
         ? await local.appends.appendBatch(body.slice(), options)
         : await local.appends.append(recordOf(body), options);
-    return { kind: "appended", answer: response };
+    return { kind: "appended", response };
   }
 
   #streamOf({ stream, subject }: ForwardedAppend, from: ReplicaId): AppendStream {

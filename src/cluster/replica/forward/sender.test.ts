@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { encodeBatch, ProglogError, seededRandom, silentObserver, systemClock } from "#base";
-import type { AppendAnswer, AppendOptions, AppendStream } from "#base";
+import type { AppendResponse, AppendOptions, AppendStream } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import {
@@ -17,7 +17,7 @@ import type { LocalReplica } from "./sender.ts";
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 const LEADER = { name: "one", replicaId: 1 };
-const answerAt = (baseOffset: number): AppendAnswer => ({
+const answerAt = (baseOffset: number): AppendResponse => ({
   baseOffset,
   recordCount: 1,
   term: 3,
@@ -26,7 +26,7 @@ const answerAt = (baseOffset: number): AppendAnswer => ({
 });
 const ok = (baseOffset: number): ForwardResult => ({
   kind: "appended",
-  answer: answerAt(baseOffset),
+  response: answerAt(baseOffset),
 });
 const tick = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 
@@ -41,10 +41,10 @@ class Local implements LocalReplica {
   readonly appended: { value: string; options: AppendOptions }[] = [];
   refusal: ProglogError | undefined;
 
-  append(record: { value: Uint8Array | null }, options: AppendOptions): Promise<AppendAnswer> {
+  append(record: { value: Uint8Array | null }, options: AppendOptions): Promise<AppendResponse> {
     return this.#take(new TextDecoder().decode(record.value ?? undefined), options);
   }
-  appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
+  appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendResponse> {
     return this.#take(`${batch.length}`, options);
   }
   appendAll(): Promise<never> {
@@ -60,7 +60,7 @@ class Local implements LocalReplica {
       notAppended: true,
     });
   }
-  #take(value: string, options: AppendOptions): Promise<AppendAnswer> {
+  #take(value: string, options: AppendOptions): Promise<AppendResponse> {
     if (options.stream?.failed !== undefined) return Promise.reject(options.stream.failed);
     this.appended.push({ value, options });
     if (this.refusal === undefined) return Promise.resolve(answerAt(this.appended.length - 1));
@@ -329,31 +329,31 @@ describe("appends from other servers", () => {
 
   test("are refused as a whole for another term, or if this server is not the leader", async () => {
     const { local, at } = leading();
-    assert.equal(await outcome(at.answer(request(2, undefined), 5)), "NOT_LEADER not appended");
+    assert.equal(await outcome(at.respond(request(2, undefined), 5)), "NOT_LEADER not appended");
     local.decides = false;
-    assert.equal(await outcome(at.answer(request(3, undefined), 5)), "NOT_LEADER not appended");
+    assert.equal(await outcome(at.respond(request(3, undefined), 5)), "NOT_LEADER not appended");
     local.decides = true;
-    assert.equal(await outcome(at.answer(bytes("garbage"), 5)), "UNAVAILABLE not appended");
+    assert.equal(await outcome(at.respond(bytes("garbage"), 5)), "UNAVAILABLE not appended");
     const torn = request(3, undefined).subarray(0, -1);
-    assert.equal(await outcome(at.answer(torn, 5)), "UNAVAILABLE not appended");
+    assert.equal(await outcome(at.respond(torn, 5)), "UNAVAILABLE not appended");
     assert.equal(local.appended.length, 0);
-    assert.deepEqual(await codes(at.answer(request(3, undefined), 5), 1), ["appended"]);
+    assert.deepEqual(await codes(at.respond(request(3, undefined), 5), 1), ["appended"]);
     assert.equal(local.appended[0]?.value, "value undefined");
     assert.equal(local.appended[0].options.origin?.subject, "root");
   });
 
   test("are refused after a gap in their stream, and after a refused append", async () => {
     const { local, at } = leading();
-    assert.deepEqual(await codes(at.answer(request(3, 0, 1), 5), 2), ["appended", "appended"]);
+    assert.deepEqual(await codes(at.respond(request(3, 0, 1), 5), 2), ["appended", "appended"]);
     const gap = "UNAVAILABLE not appended";
-    assert.deepEqual(await codes(at.answer(request(3, 3, 4), 5), 2), [gap, gap]);
-    assert.deepEqual(await codes(at.answer(request(3, 2), 5), 1), [gap]);
+    assert.deepEqual(await codes(at.respond(request(3, 3, 4), 5), 2), [gap, gap]);
+    assert.deepEqual(await codes(at.respond(request(3, 2), 5), 1), [gap]);
     // The same stream id from another server is a different stream.
     local.refusal = new ProglogError("SEQUENCE_GAP", "no", { notAppended: true });
     const refused = "SEQUENCE_GAP not appended";
-    assert.deepEqual(await codes(at.answer(request(3, 0), 6), 1), [refused]);
+    assert.deepEqual(await codes(at.respond(request(3, 0), 6), 1), [refused]);
     local.refusal = undefined;
-    assert.deepEqual(await codes(at.answer(request(3, 1), 6), 1), [refused]);
+    assert.deepEqual(await codes(at.respond(request(3, 1), 6), 1), [refused]);
     assert.equal(local.appended.length, 3);
   });
 
@@ -365,7 +365,7 @@ describe("appends from other servers", () => {
         if (event === "limit.reached") reports.push([limit, subject]);
       },
     });
-    await at.answer(request(3, 0), 5);
+    await at.respond(request(3, 0), 5);
     const [first = assert.fail()] = decodeForwardRequest(request(3, 0)).appends;
     for (let id = 100; id < 1.5 * limits.forwardedStreamsMax;) {
       const appends = Array.from({ length: baseLimits.forwardAppendsMax }, () => ({
@@ -373,19 +373,19 @@ describe("appends from other servers", () => {
         subject: "other",
         stream: { id: id++, position: 0 },
       }));
-      await at.answer(encodeForwardRequest({ term: 3, timeoutMs: 1_000, appends }), 5);
+      await at.respond(encodeForwardRequest({ term: 3, timeoutMs: 1_000, appends }), 5);
     }
-    assert.deepEqual(await codes(at.answer(request(3, 1), 5), 1), ["appended"]);
-    await at.answer(request(3, 1), 6);
+    assert.deepEqual(await codes(at.respond(request(3, 1), 5), 1), ["appended"]);
+    await at.respond(request(3, 1), 6);
     assert.deepEqual(reports, [], "neither ended streams nor a lost request are reported");
     const appends = [{ ...first, subject: "other", stream: { id: 100, position: 1 } }];
-    await at.answer(encodeForwardRequest({ term: 3, timeoutMs: 1_000, appends }), 5);
+    await at.respond(encodeForwardRequest({ term: 3, timeoutMs: 1_000, appends }), 5);
     assert.deepEqual(reports, [["forwarded_streams", "other"]]);
   });
 
   test("are refused if their stream was forgotten and they are not its first", async () => {
     const { local, at } = leading();
-    assert.deepEqual(await codes(at.answer(request(3, 1), 5), 1), ["UNAVAILABLE not appended"]);
+    assert.deepEqual(await codes(at.respond(request(3, 1), 5), 1), ["UNAVAILABLE not appended"]);
     assert.equal(local.appended.length, 0);
   });
 });

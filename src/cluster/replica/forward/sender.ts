@@ -14,7 +14,7 @@ import {
   RoundRobinQueue,
 } from "#base";
 import type {
-  AppendAnswer,
+  AppendResponse,
   AppendedBatch,
   AppendOptions,
   AppendOrigin,
@@ -28,7 +28,7 @@ import type {
   RecordInput,
   TargetedBatch,
 } from "#base";
-import { checkBatches, checkConditions, leaderTarget, refuseEarly } from "../appends/checks.ts";
+import { checkBatches, checkConditions, leaderTarget, rejectEarly } from "../appends/checks.ts";
 import { PendingAppends, quantaOfAppend } from "../appends/pending-appends.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -92,7 +92,7 @@ interface Session {
   /** The number of appends that were sent to the leader and await a response. */
   sent: number;
   /** The number of appends, sent or still queued, that await a response. */
-  unanswered: number;
+  pendingCount: number;
 }
 
 /** An append that waits to be forwarded. */
@@ -143,7 +143,7 @@ export class Forwarder {
     return !this.#local.decides || this.#isElsewhere(options);
   }
 
-  append(record: RecordInput, options: AppendOptions): Promise<AppendAnswer> {
+  append(record: RecordInput, options: AppendOptions): Promise<AppendResponse> {
     const recordBytesMax = highestLimit(options.to);
     return this.#forward(
       options,
@@ -155,7 +155,7 @@ export class Forwarder {
     ).then(responseOf);
   }
 
-  appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
+  appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendResponse> {
     return this.#forward(options, "batch", () => checkedBatch(batch, options.to), {
       local: () => this.#local.appends.appendBatch(batch, options).then(appended),
     }).then(responseOf);
@@ -202,7 +202,7 @@ export class Forwarder {
   /** Whether another server has pending appends of the same stream. */
   #isElsewhere({ stream }: AppendOptions): boolean {
     if (!this.#hasSessions || stream === undefined) return false;
-    return (this.#sessions.get(stream)?.unanswered ?? 0) > 0;
+    return (this.#sessions.get(stream)?.pendingCount ?? 0) > 0;
   }
 
   #forward(
@@ -222,14 +222,14 @@ export class Forwarder {
       append = { kind, subject, expectedOffset, stamp, to, stream: undefined, body: body() };
     } catch (caught) {
       if (caught instanceof AssertionError) throw caught;
-      return Promise.reject(refuseEarly(caught, options));
+      return Promise.reject(rejectEarly(caught, options));
     }
     const bytes = forwardedBytes(append);
     if (!this.#pending.admits(append.subject, bytes)) {
       const message = "too many appends are waiting for the leader; retry later";
       const full = limitError("pending_appends", message);
       return Promise.reject(
-        refuseEarly(reported(this.#deps.observer, full, append.subject), options),
+        rejectEarly(reported(this.#deps.observer, full, append.subject), options),
       );
     }
     return new Promise((resolve, reject) => {
@@ -252,7 +252,7 @@ export class Forwarder {
     if (stream === undefined) return undefined;
     let session = this.#sessions.get(stream);
     if (session === undefined) {
-      session = { route: undefined, sent: 0, unanswered: 0 };
+      session = { route: undefined, sent: 0, pendingCount: 0 };
       this.#sessions.set(stream, session);
       this.#hasSessions = true;
     }
@@ -262,7 +262,7 @@ export class Forwarder {
   #enter(waiting: Waiting): void {
     this.#queue.push(waiting.append.subject, waiting);
     this.#pending.add(waiting.append.subject, 1, waiting.bytes);
-    if (waiting.session !== undefined) waiting.session.unanswered += 1;
+    if (waiting.session !== undefined) waiting.session.pendingCount += 1;
     this.#pumpSoon();
   }
 
@@ -397,7 +397,7 @@ export class Forwarder {
 
   #reject(waiting: Waiting, caught: ProglogError): void {
     this.#leave(waiting);
-    waiting.reject(refuseEarly(caught, waiting.options));
+    waiting.reject(rejectEarly(caught, waiting.options));
   }
 
   #settle(waiting: Waiting, result: ForwardResult): void {
@@ -415,7 +415,7 @@ export class Forwarder {
   #leave({ append, session, bytes, forget }: Waiting): void {
     forget();
     this.#pending.add(append.subject, -1, -bytes);
-    if (session !== undefined) session.unanswered -= 1;
+    if (session !== undefined) session.pendingCount -= 1;
   }
 }
 
@@ -458,12 +458,12 @@ function otherWay(): ProglogError {
   return new ProglogError("UNAVAILABLE", text);
 }
 
-function appended(response: AppendAnswer): ForwardResult {
-  return { kind: "appended", answer: response };
+function appended(response: AppendResponse): ForwardResult {
+  return { kind: "appended", response };
 }
 
-function responseOf(result: ForwardResult): AppendAnswer {
-  if (result.kind === "appended") return result.answer;
+function responseOf(result: ForwardResult): AppendResponse {
+  if (result.kind === "appended") return result.response;
   throw mismatch();
 }
 

@@ -1,5 +1,5 @@
 import { Arena, getU32, getU64, isTransientProducer, ProglogError, putU32, putU64 } from "#base";
-import type { Piece, ProducerIdentity, ProducerStamp } from "#base";
+import type { ArenaChunk, ProducerIdentity, ProducerStamp } from "#base";
 import type { PartitionId } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -13,7 +13,7 @@ import {
 } from "./codec.ts";
 import type { ProducerBatch } from "./codec.ts";
 import { RecentBatches } from "./recent-batches.ts";
-import type { RoomRequest } from "./recent-batches.ts";
+import type { CapacityRequest } from "./recent-batches.ts";
 import { SharedMap } from "./shared-map.ts";
 import { TransientQuota } from "./transient-quota.ts";
 
@@ -27,7 +27,7 @@ const ROW_BYTES_MAX = ROW_BYTES + baseLimits.producerBatchesMax * BATCH_BYTES;
 const ROUND_BYTES_MAX = limits.roundProposalsMax * ROW_BYTES_MAX;
 
 /** A node in the LRU list of all rows. */
-interface Row extends Piece {
+interface Row extends ArenaChunk {
   readonly key: string;
   readonly owner: string;
   /** Whether `RecentBatches` counts this row. */
@@ -180,7 +180,7 @@ export class ProducerPartitions {
       this.#uncountTransient(row);
     }
     this.releaseAll();
-    this.#isTight = !this.#recent.hasRoomForAll(ROUND_BYTES_MAX);
+    this.#isTight = !this.#recent.hasCapacityForAll(ROUND_BYTES_MAX);
   }
 
   /**
@@ -198,7 +198,7 @@ export class ProducerPartitions {
   reserve(
     { id: producerId, epoch, owner }: OwnedProducer,
     partition: PartitionId,
-    { isAlone, nowMs }: Pick<RoomRequest, "isAlone" | "nowMs">,
+    { isAlone, nowMs }: Pick<CapacityRequest, "isAlone" | "nowMs">,
   ): boolean {
     if (isTransientProducer(producerId) && this.#recent.hasUsedHalf(owner)) {
       // Transient producers leave the remaining capacity to other producers, because plain appends also work without a
@@ -324,19 +324,19 @@ export class ProducerPartitions {
     for (let row = this.#oldest; row !== undefined; row = row.newer) yield row;
   }
 
-  #epochOf({ at }: Piece): number {
+  #epochOf({ at }: ArenaChunk): number {
     return getU32(this.#arena.bytes, at + COUNTS_AT) & 0xffff;
   }
 
-  #producerOf(row: Piece): ProducerIdentity {
+  #producerOf(row: ArenaChunk): ProducerIdentity {
     return { id: getU64(this.#arena.bytes, row.at), epoch: this.#epochOf(row) };
   }
 
-  #lastBatchIn({ at, length }: Piece): ProducerBatch {
+  #lastBatchIn({ at, length }: ArenaChunk): ProducerBatch {
     return readBatch(this.#arena.bytes, at + length - BATCH_BYTES);
   }
 
-  #batchesIn({ at, length }: Piece): ProducerBatch[] {
+  #batchesIn({ at, length }: ArenaChunk): ProducerBatch[] {
     const batches: ProducerBatch[] = [];
     for (let next = at + ROW_BYTES; next < at + length; next += BATCH_BYTES) {
       batches.push(readBatch(this.#arena.bytes, next));
@@ -344,7 +344,7 @@ export class ProducerPartitions {
     return batches;
   }
 
-  #insert(key: string, owner: string, { at, length }: Piece): void {
+  #insert(key: string, owner: string, { at, length }: ArenaChunk): void {
     const older = this.#newest;
     const id = getU64(this.#arena.bytes, at);
     const isTransient = isTransientProducer(id);

@@ -451,7 +451,7 @@ export class ProducerTable implements SideState {
 
   /** See `TransientProducers.makeRoom`. */
   makeRoom(): ProducerCreated | undefined {
-    return this.#transient.makeRoom();
+    return this.#transient.freeCapacity();
   }
 
   /**

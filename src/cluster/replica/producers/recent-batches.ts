@@ -22,7 +22,7 @@ interface Usage {
 }
 
 /** A request for the capacity to remember one batch in a partition. */
-export interface RoomRequest {
+export interface CapacityRequest {
   readonly owner: string;
   readonly producerId: number;
   /** How many bytes the batch adds to the recent rows. */
@@ -58,7 +58,7 @@ export class RecentBatches {
   }
 
   /** Whether no subject can be rejected, even if all grow by `bytes` together. */
-  hasRoomForAll(bytes: number): boolean {
+  hasCapacityForAll(bytes: number): boolean {
     return this.#bytes + this.#reserved.total + bytes <= this.#capacityBytes * GROWS_UP_TO;
   }
 
@@ -91,7 +91,7 @@ export class RecentBatches {
   }
 
   /** Reserves capacity until `releaseAll`. Returns false if the batch must be rejected. */
-  reserve({ owner, producerId, bytes, isAlone, nowMs }: RoomRequest): boolean {
+  reserve({ owner, producerId, bytes, isAlone, nowMs }: CapacityRequest): boolean {
     if (!isAlone && this.#isPaused(owner, producerId, nowMs)) return false;
     if (bytes <= 0) return true;
     const own = (this.#byOwner.get(owner)?.bytes ?? 0) + this.#reserved.of(owner);

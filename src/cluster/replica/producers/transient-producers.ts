@@ -106,7 +106,7 @@ export class TransientProducers {
   }
 
   /** If the table is full: the payload of an entry that replaces two transient producers by an unused one. */
-  makeRoom(): ProducerCreated | undefined {
+  freeCapacity(): ProducerCreated | undefined {
     const countMin = limits.transientProducersRatioMin * this.#producersMax;
     if (!this.#isFull || this.#count - 1 < countMin) return undefined;
     const first = this.#shares.firstAboveShare();

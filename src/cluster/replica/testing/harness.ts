@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { setImmediate as afterTurn } from "node:timers/promises";
 import { ProglogError, seededRandom, soleVoter } from "#base";
-import type { AppendAnswer, Clock, ErrorCode, RecordInput } from "#base";
+import type { AppendResponse, Clock, ErrorCode, RecordInput } from "#base";
 import { ENTRY_TYPE, Log } from "#storage/log";
 import type { Entry, LogOptions } from "#storage/log";
 import type { ReplicaOptions } from "../options.ts";
@@ -106,7 +106,7 @@ export function bytesOf(text: string): Uint8Array {
 
 export const record: RecordInput = { value: bytesOf("v") };
 
-export const offsets = (responses: readonly AppendAnswer[]): number[] =>
+export const offsets = (responses: readonly AppendResponse[]): number[] =>
   responses.map(({ baseOffset }) => baseOffset);
 
 /** Checks that the promise rejects with this code and this value of `notAppended`. */

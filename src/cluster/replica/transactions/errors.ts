@@ -1,7 +1,7 @@
 import { limitError, ProglogError } from "#base";
-import type { ErrorCode, SharedLimit, TransactionRefusal } from "#base";
+import type { ErrorCode, SharedLimit, TransactionRejection } from "#base";
 
-const CODES: Readonly<Record<TransactionRefusal, ErrorCode>> = {
+const CODES: Readonly<Record<TransactionRejection, ErrorCode>> = {
   "older-servers": "UNAVAILABLE",
   "other-owner": "PERMISSION_DENIED",
   "invalid-id": "INVALID_ARGUMENT",
@@ -16,12 +16,12 @@ const CODES: Readonly<Record<TransactionRefusal, ErrorCode>> = {
   "old-connection": "CANCELLED",
 };
 
-export function noRoom(limit: SharedLimit, message: string): ProglogError {
+export function capacityError(limit: SharedLimit, message: string): ProglogError {
   return limitError(limit, message, { details: { reason: "no-room" }, notAppended: true });
 }
 
-export function refusal(
-  reason: TransactionRefusal,
+export function rejection(
+  reason: TransactionRejection,
   message: string,
   code: ErrorCode = CODES[reason],
 ): ProglogError {

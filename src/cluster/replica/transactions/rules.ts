@@ -42,7 +42,7 @@ import type { TargetPartition } from "../target-partition.ts";
 import { ConnectedIds } from "./connected-ids.ts";
 import { ConnectionOrder } from "./connection-order.ts";
 import type { RequestPath } from "./connection-order.ts";
-import { noRoom, refusal } from "./errors.ts";
+import { capacityError, rejection } from "./errors.ts";
 import { EvictionOrder } from "./eviction-order.ts";
 import { OpenTransactionQuota, evictionFor } from "./capacity.ts";
 import type { TransactionCapacity } from "./capacity.ts";
@@ -161,7 +161,7 @@ export class TransactionRules {
     if (row.open?.partitions.get(partition) !== undefined) return row;
     if (!addsPartition) {
       const where = `partition ${partition.partition} of "${partition.topic.name}"`;
-      throw refusal("invalid-state", `${where} is not in an open transaction of ${nameOf(row)}`);
+      throw rejection("invalid-state", `${where} is not in an open transaction of ${nameOf(row)}`);
     }
     if (isInternalTopic(partition.topic)) throw invalidTopic(partition.topic.name);
     if (!isAhead) this.#checkPartitions(row, 1);
@@ -184,11 +184,11 @@ export class TransactionRules {
   }
 
   /** The error for a non-transactional batch that uses a transactional producer's id; otherwise undefined. */
-  plainRefusal(producerId: number): ProglogError | undefined {
+  plainRejection(producerId: number): ProglogError | undefined {
     if (this.#table.ofProducer(producerId) === undefined) return undefined;
     const message = `producer ${producerId} can append only in transactions`;
     // This error code makes gRPC and HTTP clients create a new producer.
-    return refusal("invalid-state", message, "UNKNOWN_PRODUCER");
+    return rejection("invalid-state", message, "UNKNOWN_PRODUCER");
   }
 
   #init(request: InitTransactions, subject: string | undefined, at: NextEntry): TransactionStep {
@@ -223,7 +223,7 @@ export class TransactionRules {
     if (eviction.kind === "full") {
       const message =
         "the cluster has reached its limit of transactional ids, and this client's other ids all have open transactions; retry later, or use fewer ids";
-      throw noRoom("transactional_ids", message);
+      throw capacityError("transactional_ids", message);
     }
     const producer = row ? successorOf(row.producer) : { id: NEW_PRODUCER_ID, epoch: 0 };
     const { producerIds: dropped } = eviction;
@@ -266,7 +266,7 @@ export class TransactionRules {
     const isTooLarge = (open?.offsetBytes ?? 0) + offsets.length > bytesMax;
     if (isTooLarge || (open?.offsets.length ?? 0) >= countMax) {
       const message = `the transaction of ${nameOf(row)} can commit offsets at most ${countMax} times, with ${bytesMax} bytes in total; end it sooner`;
-      throw refusal("too-many-offsets", message);
+      throw rejection("too-many-offsets", message);
     }
     this.#checkCapacity(row, OPEN_BYTES.offsets + offsets.length);
     if (open === undefined) this.#opening.push(row);
@@ -283,7 +283,7 @@ export class TransactionRules {
       // Flink repeats its last commits when it restores a checkpoint. It survives this error, but restarts forever
       // after `unknown-producer`. Success would be wrong, because the transaction may have been aborted.
       const message = `the transactional id ${nameOf(request)} has no producer ${producer.id}; it may have been dropped, so the result of its transaction is unknown`;
-      throw refusal("fenced", message);
+      throw rejection("fenced", message);
     }
     if (raisesEpoch && known.open === undefined && isSame(producer, known.previous)) {
       if (known.lastResult !== undefined) return repeatedEnd(known, result);
@@ -354,11 +354,11 @@ export class TransactionRules {
     if (row !== undefined) checkOwner(row, subject);
     if (row === undefined || !hasProducer(row, producer)) {
       const message = `the transactional id ${nameOf({ transactionalId })} has no producer ${producer.id}; it may have been dropped, so initialize it again`;
-      throw refusal("unknown-producer", message);
+      throw rejection("unknown-producer", message);
     }
     if (!isSame(producer, row.producer)) throw fenced(row, producer);
     if (!this.#order.admits(row, path, connection)) {
-      throw refusal("old-connection", `the producer of ${nameOf(row)} has a newer connection`);
+      throw rejection("old-connection", `the producer of ${nameOf(row)} has a newer connection`);
     }
     this.#connected.note(transactionalId, client);
     return row;
@@ -377,7 +377,7 @@ export class TransactionRules {
   #checkPartitions(row: TransactionRow, added: number): void {
     if (this.#quota.partitionsOf(row) + added > baseLimits.transactionPartitionsMax) {
       const message = `the transaction of ${nameOf(row)} can have at most ${baseLimits.transactionPartitionsMax} partitions; end it sooner`;
-      throw refusal("too-many-partitions", message);
+      throw rejection("too-many-partitions", message);
     }
     this.#checkCapacity(row, added * OPEN_BYTES.partition);
   }
@@ -387,7 +387,7 @@ export class TransactionRules {
     if (this.#quota.fits(this.#table, owner, needed)) return;
     const message =
       "the open transactions of this client have used up their share of partitions and offsets; retry when some have ended";
-    throw noRoom("open_transactions", message);
+    throw capacityError("open_transactions", message);
   }
 }
 
@@ -396,18 +396,18 @@ function checkInit({ transactionalId, timeoutMs, timeoutMsMax }: InitTransaction
   const msMax = timeoutMsMax ?? baseLimits.transactionTimeoutMsMax;
   const bytes = utf8Length(transactionalId);
   if (bytes === 0 || bytes > bytesMax) {
-    throw refusal("invalid-id", `a transactional id has ${bytes} bytes; it needs 1 to ${bytesMax}`);
+    throw rejection("invalid-id", `a transactional id has ${bytes} bytes; it needs 1 to ${bytesMax}`);
   }
   if (!Number.isInteger(timeoutMs) || timeoutMs < 1 || timeoutMs > msMax) {
     const message = `the transaction timeout is ${timeoutMs} ms; it must be from 1 to ${msMax}`;
-    throw refusal("invalid-timeout", message);
+    throw rejection("invalid-timeout", message);
   }
 }
 
 function checkOwner(row: TransactionRow, subject: string | undefined): void {
   if (row.owner === "" || row.owner === subject) return;
   const message = `the transactional id ${nameOf(row)} belongs to another client; use another id`;
-  throw refusal("other-owner", message);
+  throw rejection("other-owner", message);
 }
 
 /** The response to a request to end a transaction that is not open. */
@@ -415,7 +415,7 @@ function repeatedEnd(row: TransactionRow, result: TransactionResult): Transactio
   if (row.lastResult === result) return { kind: "answer", producer: row.producer };
   if (row.lastResult === undefined) throw notOpen(row);
   const ended = row.lastResult === "commit" ? "committed" : "aborted";
-  throw refusal("invalid-state", `the transaction of ${nameOf(row)} was already ${ended}`);
+  throw rejection("invalid-state", `the transaction of ${nameOf(row)} was already ${ended}`);
 }
 
 function hasProducer(row: TransactionRow, { id }: ProducerIdentity): boolean {
@@ -436,13 +436,13 @@ function nameOf({ transactionalId }: Pick<TransactionRow, "transactionalId">): s
 
 function fenced(row: TransactionRow, { id, epoch }: ProducerIdentity): ProglogError {
   const message = `producer ${id} with epoch ${epoch} is not the current producer of ${nameOf(row)}: another producer has started with this transactional id, or its transaction has ended`;
-  return refusal("fenced", message);
+  return rejection("fenced", message);
 }
 
 function notOpen(row: TransactionRow): ProglogError {
-  return refusal("invalid-state", `${nameOf(row)} has no open transaction`);
+  return rejection("invalid-state", `${nameOf(row)} has no open transaction`);
 }
 
 function invalidTopic(name: string): ProglogError {
-  return refusal("invalid-topic", `the topic "${name}" cannot be written to in a transaction`);
+  return rejection("invalid-topic", `the topic "${name}" cannot be written to in a transaction`);
 }

@@ -9,9 +9,9 @@ import {
   isGapBatch,
   markerBatch,
   ProglogError,
-  transactionRefusalOf,
+  transactionRejectionOf,
 } from "#base";
-import type { AppendOptions, ProducerIdentity, TransactionRefusal } from "#base";
+import type { AppendOptions, ProducerIdentity, TransactionRejection } from "#base";
 import { recordsAt } from "../records-at.ts";
 import { realDisk } from "#storage/log";
 import type { Disk, Log } from "#storage/log";
@@ -104,9 +104,9 @@ async function visible(replica: Replica, of = ORDERS): Promise<string[]> {
     .map(({ value }) => new TextDecoder().decode(value ?? undefined));
 }
 
-async function refused(promise: Promise<unknown>, reason: TransactionRefusal): Promise<void> {
+async function refused(promise: Promise<unknown>, reason: TransactionRejection): Promise<void> {
   await assert.rejects(promise, (error: ProglogError) => {
-    assert.deepEqual([transactionRefusalOf(error), error.notAppended], [reason, true]);
+    assert.deepEqual([transactionRejectionOf(error), error.notAppended], [reason, true]);
     return true;
   });
 }

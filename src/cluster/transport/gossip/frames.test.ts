@@ -26,7 +26,7 @@ const kindOf = (message: PacketMessage): string =>
 describe("packets of a real agent", () => {
   for (const { title, bytes, keyring, layers } of packets) {
     test(title, () => {
-      const { messages, refused } = decodePacket(bytes, keyring);
+      const { messages, rejected: refused } = decodePacket(bytes, keyring);
       assert.deepEqual(refused, []);
       const kinds = layers.filter((layer) => !LAYERS.has(layer));
       const found = new Set(messages.map(kindOf));
@@ -68,7 +68,7 @@ describe("streams of a real agent", () => {
   for (const { title, bytes, keyring, layers } of streams) {
     test(`${title}, in one piece and byte by byte`, () => {
       const whole = new StreamReader(keyring).push(bytes);
-      assert.ok(whole !== "more" && !("refused" in whole), JSON.stringify(whole));
+      assert.ok(whole !== "more" && !("rejected" in whole), JSON.stringify(whole));
       const kind = whole.kind === "push-pull" && whole.join ? "push-pull-join" : whole.kind;
       assert.equal(kind, layers.at(-1));
       const reader = new StreamReader(keyring);
@@ -84,7 +84,7 @@ describe("streams of a real agent", () => {
 const COUNT = 10_000;
 
 test(`${COUNT} modified frames: each gives a result, none throws`, () => {
-  const { understood, refused } = fuzzFrames(serfFrames(), COUNT, seededRandom(5));
+  const { understood, rejected: refused } = fuzzFrames(serfFrames(), COUNT, seededRandom(5));
   // If nearly all or none were accepted, the modifications would be too weak or too strong for this
   // test.
   assert.ok(understood > COUNT / 50 && refused > COUNT / 4, `${understood} understood`);

@@ -188,7 +188,7 @@ describe("encoding and decoding", () => {
       fc.property(messages, fc.constantFrom(5, 4), keyring, (sent, pmax, ring) => {
         const parts = sent.map(encodeMessage);
         const packet = encodePacket({ parts, versions: Uint8Array.of(1, pmax, 2, 2, 5, 4) }, ring);
-        const { messages: read, refused } = decodePacket(packet, ring);
+        const { messages: read, rejected: refused } = decodePacket(packet, ring);
         assert.deepEqual([plain(read), refused], [plain(sent), []]);
         const inside = parts.reduce((sum, part) => sum + 2 + part.length, 2);
         assert.ok(packet.length <= inside + packetOverhead(ring));

@@ -14,7 +14,7 @@ const packed = (inner: Uint8Array): Uint8Array =>
   typed(9, encodeValue({ Algo: 0, Buf: deflateLzw(inner) }));
 const compound = (parts: readonly Uint8Array[]): Uint8Array =>
   encodePacket({ parts: [...parts, nack, nack], versions: undefined }, none);
-const refusals = (packet: Uint8Array, keys = none): unknown => decodePacket(packet, keys).refused;
+const refusals = (packet: Uint8Array, keys = none): unknown => decodePacket(packet, keys).rejected;
 
 const typed = (type: number, body: Uint8Array): Uint8Array => Uint8Array.from([type, ...body]);
 
@@ -38,7 +38,7 @@ describe("invalid packets", () => {
 
   test("the complete parts of a truncated compound message are used", () => {
     const whole = compound([nack]);
-    const { messages, refused } = decodePacket(whole.subarray(0, -1), none);
+    const { messages, rejected: refused } = decodePacket(whole.subarray(0, -1), none);
     assert.deepEqual([messages.length, refused], [2, ["compound"]]);
     assert.deepEqual(refusals(whole.subarray(0, 3)), ["compound"]);
   });
@@ -47,7 +47,7 @@ describe("invalid packets", () => {
     const bomb = packed(Buffer.alloc(10_000_000));
     assert.deepEqual(refusals(bomb), ["compression"]);
     const small = packed(typed(77, Buffer.alloc(60_000)));
-    const { refused } = decodePacket(compound(Array<Uint8Array>(50).fill(small)), none);
+    const { rejected: refused } = decodePacket(compound(Array<Uint8Array>(50).fill(small)), none);
     assert.deepEqual(refused.slice(0, 2), ["message", "compression"]);
     assert.equal(refused.length, 50);
     let nested = nack;
@@ -69,7 +69,7 @@ describe("invalid packets", () => {
 describe("invalid streams", () => {
   const refused = (bytes: Uint8Array, keys = none): unknown => {
     const verdict = new StreamReader(keys).push(bytes);
-    return verdict !== "more" && "refused" in verdict ? verdict.refused : verdict;
+    return verdict !== "more" && "rejected" in verdict ? verdict.rejected : verdict;
   };
   const head = (fields: Readonly<Record<string, number | boolean>>): Uint8Array =>
     typed(6, encodeValue(fields));

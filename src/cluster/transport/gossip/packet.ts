@@ -13,7 +13,7 @@ import { decodeMessage, TYPE } from "./message.ts";
 import { decodeValue, StructFields } from "./msgpack.ts";
 
 /** Why a packet or a part of it was dropped. Each reason has a counter. */
-export type Refusal =
+export type DropReason =
   | "empty"
   | "labelled"
   | "undecryptable"
@@ -26,7 +26,7 @@ export type Refusal =
 export interface DecodedPacket {
   readonly messages: readonly PacketMessage[];
   /** The reasons for dropped parts. */
-  readonly refused: readonly Refusal[];
+  readonly rejected: readonly DropReason[];
 }
 
 const CRC_BYTES = 5;
@@ -72,15 +72,15 @@ function checksummed(packet: Uint8Array): Uint8Array {
 export function decodePacket(packet: Uint8Array, keyring: Keyring): DecodedPacket {
   const found = new PacketContent();
   const plaintext = keyring.isEmpty ? packet : keyring.open(packet);
-  if (packet[0] === TYPE.label) found.refused.push("labelled");
-  else if (plaintext === undefined) found.refused.push("undecryptable");
+  if (packet[0] === TYPE.label) found.rejected.push("labelled");
+  else if (plaintext === undefined) found.rejected.push("undecryptable");
   else if (plaintext[0] !== TYPE.crc) found.unwrap(plaintext, 0);
   else {
     const view = Buffer.from(plaintext.buffer, plaintext.byteOffset, plaintext.byteLength);
     const body = view.subarray(CRC_BYTES);
     const isWhole = view.length > CRC_BYTES && view.readUInt32BE(1) === crc32(body);
     if (isWhole) found.unwrap(body, 0);
-    else found.refused.push("checksum");
+    else found.rejected.push("checksum");
   }
   return found;
 }
@@ -88,19 +88,19 @@ export function decodePacket(packet: Uint8Array, keyring: Keyring): DecodedPacke
 /** The content of a packet. */
 class PacketContent implements DecodedPacket {
   readonly messages: PacketMessage[] = [];
-  readonly refused: Refusal[] = [];
+  readonly rejected: DropReason[] = [];
   /** The remaining limit for decompressed bytes in this packet. */
   #inflatable: number = limits.gossipPacketInflatedBytesMax;
 
   unwrap(bytes: Uint8Array, depth: number): void {
     const type = bytes[0];
-    if (type === undefined) this.refused.push("empty");
-    else if (depth > NESTING_MAX) this.refused.push("nested");
+    if (type === undefined) this.rejected.push("empty");
+    else if (depth > NESTING_MAX) this.rejected.push("nested");
     else if (type === TYPE.compound) this.#compound(bytes, depth);
     else if (type === TYPE.compress) this.#compressed(bytes, depth);
     else {
       const message = decodeMessage(bytes);
-      if (message === undefined) this.refused.push("message");
+      if (message === undefined) this.rejected.push("message");
       else this.messages.push(message);
     }
   }
@@ -108,7 +108,7 @@ class PacketContent implements DecodedPacket {
   #compressed(bytes: Uint8Array, depth: number): void {
     const inflated = inflateMessage(bytes, this.#inflatable);
     if (inflated === undefined) {
-      this.refused.push("compression");
+      this.rejected.push("compression");
       return;
     }
     this.#inflatable -= inflated.length;
@@ -123,7 +123,7 @@ class PacketContent implements DecodedPacket {
     for (let i = 0; i < count; i++) {
       const length = at <= view.length ? view.readUInt16BE(2 + 2 * i) : Infinity;
       if (at + length > view.length) {
-        this.refused.push("compound");
+        this.rejected.push("compound");
         return;
       }
       this.unwrap(view.subarray(at, at + length), depth + 1);

@@ -153,7 +153,7 @@ export class GossipSocket implements AsyncDisposable {
   #receive(packet: Buffer, from: RemoteInfo): void {
     this.#observer.count("gossip_packets_received_total");
     this.#observer.count("gossip_received_bytes_total", packet.length);
-    const { messages, refused: rejected } = decodePacket(packet, this.keyring);
+    const { messages, rejected } = decodePacket(packet, this.keyring);
     for (const reason of rejected)
       this.#complaints.add("gossip.packet-dropped", reason, from.address);
     for (const { kind } of messages) {

@@ -55,7 +55,7 @@ function encodePushPull({ join, members, serf }: PushPull): Uint8Array {
 }
 
 /** The result of `push`: a message, `more` if it is incomplete, or the reason why it is invalid. */
-export type StreamVerdict = StreamMessage | "more" | { readonly refused: string };
+export type StreamVerdict = StreamMessage | "more" | { readonly rejected: string };
 
 /** Collects the bytes of a stream up to a limit and reads its message. */
 export class StreamReader {
@@ -149,15 +149,15 @@ export class StreamReader {
 class ReparseBudget {
   #readBytes = 0;
 
-  more(bytes: number): "more" | { readonly refused: string } {
+  more(bytes: number): "more" | { readonly rejected: string } {
     this.#readBytes += bytes;
     const isOver = this.#readBytes > limits.gossipStreamRereadBytesMax;
     return isOver ? rejected("the message arrived in too many fragments") : "more";
   }
 }
 
-function rejected(text: string): { readonly refused: string } {
-  return { refused: text };
+function rejected(text: string): { readonly rejected: string } {
+  return { rejected: text };
 }
 
 /** Converts `more` into a rejection, for input that is known to be complete: its message must be truncated. */
@@ -188,7 +188,7 @@ class PartialPushPull {
   read(bytes: Uint8Array): StreamVerdict {
     if (this.#head === undefined) {
       const fields = this.#next(bytes);
-      if (fields === "more" || "refused" in fields) return fields;
+      if (fields === "more" || "rejected" in fields) return fields;
       const rows = fields.uint("Nodes", limits.gossipRowsMax);
       const stateBytes = fields.uint("UserStateLen", limits.gossipSerfStateBytesMax);
       this.#head = { rows, stateBytes, join: fields.flag("Join") };
@@ -197,7 +197,7 @@ class PartialPushPull {
     const { rows, stateBytes, join } = this.#head;
     while (this.#rowsRead < rows) {
       const fields = this.#next(bytes);
-      if (fields === "more" || "refused" in fields) return fields;
+      if (fields === "more" || "rejected" in fields) return fields;
       this.#rowsRead += 1;
       const row = rowOf(fields);
       // An invalid row is skipped, so that the other members are still merged.
@@ -209,7 +209,7 @@ class PartialPushPull {
     return serf === undefined ? message : { ...message, serf };
   }
 
-  #next(bytes: Uint8Array): StructFields | "more" | { readonly refused: string } {
+  #next(bytes: Uint8Array): StructFields | "more" | { readonly rejected: string } {
     const reader = new MsgpackReader(bytes, this.#at);
     const value: Value = reader.value();
     if (reader.state === "more") {

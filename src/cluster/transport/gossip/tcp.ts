@@ -25,7 +25,7 @@ interface Served {
   /** The message is complete, so the stream gets its reply and is not evicted for newer streams. */
   isWhole: boolean;
   readonly release: () => void;
-  readonly refuse: (what: string, text: string) => void;
+  readonly reject: (what: string, text: string) => void;
 }
 
 /**
@@ -96,7 +96,7 @@ export class GossipServer {
     while (this.#heldBytes > limits.gossipServedBytesMax) {
       const all = [...this.#served.values()];
       const most = all.reduce((one, other) => (other.heldBytes > one.heldBytes ? other : one));
-      most.refuse("stream_memory", "too much gossip data is buffered; retry later");
+      most.reject("stream_memory", "too much gossip data is buffered; retry later");
     }
   }
 
@@ -117,7 +117,7 @@ export class GossipServer {
       complaints.add("gossip.stream-dropped", what, from, text);
       this.#end(socket, { kind: "error", text });
     };
-    const served: Served = { socket, heldBytes: 0, isWhole: false, release, refuse: reject };
+    const served: Served = { socket, heldBytes: 0, isWhole: false, release, reject };
     this.#served.set(stream, served);
     socket.on("data", (chunk) => {
       // Ignore everything after the message.
@@ -128,8 +128,8 @@ export class GossipServer {
         this.#dropLargest();
         return;
       }
-      if ("refused" in verdict) {
-        reject("stream", verdict.refused);
+      if ("rejected" in verdict) {
+        reject("stream", verdict.rejected);
         return;
       }
       release();
@@ -193,7 +193,7 @@ export class GossipDialer {
       if (isDone) return;
       const verdict = reader.push(chunk);
       if (verdict === "more") return;
-      if ("refused" in verdict) end(`the response could not be decoded: ${verdict.refused}`);
+      if ("rejected" in verdict) end(`the response could not be decoded: ${verdict.rejected}`);
       else end(verdict);
     });
     socket.on("error", (error) => end(error.message));

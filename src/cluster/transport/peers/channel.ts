@@ -5,7 +5,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { PeerComplaints } from "./complaints.ts";
 import type { Frame } from "./frame.ts";
-import type { Hello, HelloAnswer } from "./hello.ts";
+import type { Hello, HelloResponse } from "./hello.ts";
 import { OutgoingConnection } from "./outgoing.ts";
 
 export interface ChannelDeps {
@@ -13,7 +13,7 @@ export interface ChannelDeps {
   readonly hello: () => Hello;
   /** Opens a connection. Rejects if `signal` is aborted. */
   readonly dial: (signal: AbortSignal) => Promise<Duplex>;
-  readonly onAnswer: (response: HelloAnswer) => void;
+  readonly onResponse: (response: HelloResponse) => void;
   /** Called when a message was dropped. */
   readonly onUnreachable: () => void;
   /** Called when an open connection has closed. `silentMs` is how long its pings went without a pong. */
@@ -145,7 +145,7 @@ export class PeerChannel {
   }
 
   #silentMs(): number {
-    return (this.#connection?.pingsUnanswered ?? 0) * limits.peerPingIntervalMs;
+    return (this.#connection?.pingsOutstanding ?? 0) * limits.peerPingIntervalMs;
   }
 
   #pump(): void {
@@ -221,7 +221,7 @@ export class PeerChannel {
         socket,
         hello: hello(),
         clock,
-        onAnswer: (response) => this.#handleResponse(response),
+        onResponse: (response) => this.#handleResponse(response),
         onDrain: () => {
           if (this.#state === "open") this.#pump();
         },
@@ -231,9 +231,9 @@ export class PeerChannel {
     });
   }
 
-  #handleResponse(response: HelloAnswer): void {
+  #handleResponse(response: HelloResponse): void {
     this.#wasRejected = response.kind === "refused";
-    this.#deps.onAnswer(response);
+    this.#deps.onResponse(response);
     if (response.kind === "refused") return;
     this.#openedAt = this.#deps.clock.monotonic();
     this.#deps.complaints.opened();

@@ -1,6 +1,6 @@
 import type { ConfigurationMember } from "#base";
 import { PEER_PROTOCOL } from "./hello.ts";
-import type { Hello, PeerIdentity, Refusal } from "./hello.ts";
+import type { Hello, PeerIdentity, Rejection } from "./hello.ts";
 
 /** A server's name must be a DNS label, because it is resolved by DNS to connect back. */
 const LABEL = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/i;
@@ -16,8 +16,8 @@ export type PeerRole =
   | { readonly kind: "anyPeer" }
   | { readonly kind: "refused"; readonly reason: string };
 
-export interface Refused {
-  readonly refusal: Refusal;
+export interface Rejected {
+  readonly rejection: Rejection;
   /** The reason, for the log of the connecting server. */
   readonly text: string;
 }
@@ -35,7 +35,7 @@ export interface Greeter extends PeerIdentity {
  * side: a server without a log asks about bootstrap or is being added. `mayOnlyCall` limits what it
  * may send.
  */
-export function checkHello(own: Greeter, hello: Hello, role: PeerRole): Refused | undefined {
+export function checkHello(own: Greeter, hello: Hello, role: PeerRole): Rejected | undefined {
   const { from, to } = hello;
   if (hello.protocolMax < PEER_PROTOCOL.min || hello.protocolMin > PEER_PROTOCOL.max) {
     const spoken = `${PEER_PROTOCOL.min} to ${PEER_PROTOCOL.max}`;
@@ -95,6 +95,6 @@ export function mayOnlyCall(hello: Hello): boolean {
   return hello.from.clusterId === "";
 }
 
-function rejected(rejection: Refusal, text: string): Refused {
-  return { refusal: rejection, text };
+function rejected(rejection: Rejection, text: string): Rejected {
+  return { rejection, text };
 }

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FRAME_HEAD_BYTES, RAFT_MAGIC } from "./frame.ts";
 import type { Frame } from "./frame.ts";
-import { decodeAnswer, decodeHello, encodeAnswer, encodeHello } from "./hello.ts";
-import type { Hello, HelloAnswer, PeerIdentity } from "./hello.ts";
+import { decodeHelloResponse, decodeHello, encodeHelloResponse, encodeHello } from "./hello.ts";
+import type { Hello, HelloResponse, PeerIdentity } from "./hello.ts";
 
 const MALFORMED = { code: "UNAVAILABLE", message: "the handshake of a replica is malformed" };
 
@@ -39,13 +39,13 @@ const HELLO_BYTES = bytesOf("0100 0201 01", FROM_HEX, "0600000000000000 010062 0
 test("a hello and its answers have the released bytes", () => {
   assert.deepEqual(bodyOf(encodeHello(HELLO)), HELLO_BYTES);
   assert.deepEqual(decodeHello(HELLO_BYTES), HELLO);
-  const answers: [HelloAnswer, Buffer][] = [
+  const answers: [HelloResponse, Buffer][] = [
     [{ kind: "welcome", protocol: 1, from: FROM }, bytesOf("0000 0100", FROM_HEX)],
-    [{ kind: "refused", refusal: "busy", text: "no" }, bytesOf("0900 02006e6f")],
+    [{ kind: "refused", rejection: "busy", text: "no" }, bytesOf("0900 02006e6f")],
   ];
   for (const [answer, bytes] of answers) {
-    assert.deepEqual(bodyOf(encodeAnswer(answer)), bytes);
-    assert.deepEqual(decodeAnswer(bytes), answer);
+    assert.deepEqual(bodyOf(encodeHelloResponse(answer)), bytes);
+    assert.deepEqual(decodeHelloResponse(bytes), answer);
   }
 });
 
@@ -57,21 +57,21 @@ test("the held level and the version follow the released bytes, and later fields
   assert.deepEqual(decodeHello(Buffer.concat([hello, end])).from, from);
   const welcome = { kind: "welcome", protocol: 1, from } as const;
   const answer = Buffer.concat([bytesOf("0000 0100", FROM_HEX), end]);
-  assert.deepEqual(bodyOf(encodeAnswer(welcome)), answer);
-  assert.deepEqual(decodeAnswer(answer), welcome);
+  assert.deepEqual(bodyOf(encodeHelloResponse(welcome)), answer);
+  assert.deepEqual(decodeHelloResponse(answer), welcome);
 });
 
 test("a text is cut after 255 bytes, also within a character, and can still be read", () => {
-  const refusal = { kind: "refused", refusal: "busy", text: "é".repeat(200) } as const;
-  const body = bodyOf(encodeAnswer(refusal));
+  const rejection = { kind: "refused", rejection: "busy", text: "é".repeat(200) } as const;
+  const body = bodyOf(encodeHelloResponse(rejection));
   assert.deepEqual(body, bytesOf("0900 ff00", "c3a9".repeat(127), "c3"));
-  assert.deepEqual(decodeAnswer(body), { ...refusal, text: `${"é".repeat(127)}\uFFFD` });
+  assert.deepEqual(decodeHelloResponse(body), { ...rejection, text: `${"é".repeat(127)}\uFFFD` });
 });
 
 test("truncated bytes, longer texts and numbers above 2^53 are rejected", () => {
   for (let length = 0; length < HELLO_BYTES.length; length++) {
     assert.throws(() => decodeHello(HELLO_BYTES.subarray(0, length)), MALFORMED);
   }
-  assert.throws(() => decodeAnswer(bytesOf("0900 0001", "61".repeat(256))), MALFORMED);
+  assert.throws(() => decodeHelloResponse(bytesOf("0900 0001", "61".repeat(256))), MALFORMED);
   assert.throws(() => decodeHello(HELLO_BYTES.with(11, 0x20)), MALFORMED);
 });

@@ -49,7 +49,7 @@ export interface Hello {
 }
 
 /** Reasons to reject a hello, in the order of their numbers on the wire, from 1. */
-export const REFUSALS = [
+export const REJECTIONS = [
   "protocol",
   "clusterName",
   "clusterId",
@@ -61,14 +61,14 @@ export const REFUSALS = [
   "busy",
   "featureLevel",
 ] as const;
-export type Refusal = (typeof REFUSALS)[number];
+export type Rejection = (typeof REJECTIONS)[number];
 
-export type HelloAnswer =
+export type HelloResponse =
   | { readonly kind: "welcome"; readonly protocol: number; readonly from: PeerIdentity }
   | {
       readonly kind: "refused";
       /** `other`: a reason that only newer versions know. */
-      readonly refusal: Refusal | "other";
+      readonly rejection: Rejection | "other";
       readonly text: string;
     };
 
@@ -98,7 +98,7 @@ export function decodeHello(body: Uint8Array): Hello {
   return { protocolMin, protocolMax, channel: channel === 0 ? "control" : "data", from, to, log };
 }
 
-export function encodeAnswer(response: HelloAnswer): Frame {
+export function encodeHelloResponse(response: HelloResponse): Frame {
   const writer = beginFrame();
   if (response.kind === "welcome") {
     writer.u16(0);
@@ -106,18 +106,18 @@ export function encodeAnswer(response: HelloAnswer): Frame {
     writeIdentity(writer, response.from);
     writeProgram(writer, response.from);
   } else {
-    writer.u16(REFUSALS.findIndex((rejection) => rejection === response.refusal) + 1);
+    writer.u16(REJECTIONS.findIndex((rejection) => rejection === response.rejection) + 1);
     writeText(writer, response.text);
   }
   return finishFrame(writer);
 }
 
 /** Throws `UNAVAILABLE` if the body is not a valid response to a hello. */
-export function decodeAnswer(body: Uint8Array): HelloAnswer {
+export function decodeHelloResponse(body: Uint8Array): HelloResponse {
   const reader = new FieldReader(body, malformed);
   const code = reader.u16();
   if (code !== 0) {
-    return { kind: "refused", refusal: REFUSALS[code - 1] ?? "other", text: readText(reader) };
+    return { kind: "refused", rejection: REJECTIONS[code - 1] ?? "other", text: readText(reader) };
   }
   return {
     kind: "welcome",

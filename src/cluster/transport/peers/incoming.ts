@@ -6,8 +6,8 @@ import * as limits from "../limits.ts";
 import { PeerFrameReader } from "./frame.ts";
 import type { Frame } from "./frame.ts";
 import { mayOnlyCall } from "./greeting.ts";
-import { decodeHello, encodeAnswer } from "./hello.ts";
-import type { Hello, HelloAnswer } from "./hello.ts";
+import { decodeHello, encodeHelloResponse } from "./hello.ts";
+import type { Hello, HelloResponse } from "./hello.ts";
 import { channelOf } from "./message.ts";
 import type { PeerMessage } from "./message.ts";
 import { isPing, pingFrame } from "./raft-codec.ts";
@@ -18,7 +18,7 @@ export interface IncomingDeps {
   readonly codec: RaftCodec;
   readonly clock: Clock;
   /** Returns the response to a hello, and the sender, receiver and log of the messages that follow it. */
-  readonly greet: (hello: Hello) => { readonly answer: HelloAnswer; readonly ends: Ends };
+  readonly greet: (hello: Hello) => { readonly response: HelloResponse; readonly ends: Ends };
   /** The next message is read only after the promise has resolved. It must not reject. */
   readonly handle: (message: PeerMessage, hello: Hello) => void | Promise<void>;
   /** Called once, when the connection has closed. */
@@ -144,19 +144,19 @@ export class IncomingConnection {
 
   #greet(hello: Hello): void {
     const { socket, clock, greet } = this.#deps;
-    const { answer: response, ends } = greet(hello);
+    const { response, ends } = greet(hello);
     if (response.kind === "refused") {
-      this.#reason = `rejected (${response.refusal})`;
+      this.#reason = `rejected (${response.rejection})`;
       // The peer closes the connection after it has read the reason. Otherwise the timeout closes
       // it.
-      this.#write(encodeAnswer(response));
+      this.#write(encodeHelloResponse(response));
       socket.end();
       socket.resume();
       return;
     }
     this.#hello = hello;
     this.#ends = ends;
-    this.#write(encodeAnswer(response));
+    this.#write(encodeHelloResponse(response));
     const isControl = hello.channel === "control";
     this.#reader.bytesMax = isControl
       ? limits.peerControlFrameBytesMax

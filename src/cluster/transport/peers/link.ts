@@ -8,7 +8,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import { PeerComplaints } from "./complaints.ts";
 import { firstReached } from "./first-reached.ts";
 import { PEER_PROTOCOL } from "./hello.ts";
-import type { HelloAnswer, PeerIdentity } from "./hello.ts";
+import type { HelloResponse, PeerIdentity } from "./hello.ts";
 import { PeerChannel } from "./channel.ts";
 import { channelOf } from "./message.ts";
 import type { Channel, LogWire, PeerMessage } from "./message.ts";
@@ -52,7 +52,7 @@ export interface PeerLinkOptions {
    */
   readonly onHung?: ((member: ConfigurationMember) => void) | undefined;
   /** Called with the peer's response to the hello: its identity, or the reason for a rejection. */
-  readonly onAnswer?: ((member: ConfigurationMember, response: HelloAnswer) => void) | undefined;
+  readonly onResponse?: ((member: ConfigurationMember, response: HelloResponse) => void) | undefined;
   readonly clock?: Clock | undefined;
   readonly random?: Random | undefined;
   readonly observer?: Observer | undefined;
@@ -70,7 +70,7 @@ export class PeerLink implements AsyncDisposable {
   constructor(member: ConfigurationMember, options: PeerLinkOptions) {
     this.member = member;
     this.#codec = new RaftCodec(options.wire);
-    const { identity, log, resolve, dial = dialPlain, onUnreachable, onEnded, onAnswer: onResponse } = options;
+    const { identity, log, resolve, dial = dialPlain, onUnreachable, onEnded, onResponse } = options;
     const { clock = systemClock, random = systemRandom, observer = silentObserver } = options;
     const complaints = new PeerComplaints(observer);
     const channelTo = (channel: Channel): PeerChannel => {
@@ -96,7 +96,7 @@ export class PeerLink implements AsyncDisposable {
           log,
         }),
         dial: reach,
-        onAnswer: (response) => {
+        onResponse: (response) => {
           if (response.kind === "welcome") suspectHost = undefined;
           onResponse?.(member, response);
         },

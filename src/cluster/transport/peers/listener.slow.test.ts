@@ -14,8 +14,8 @@ import { CLUSTER_ID, ManualClock, PeerServer, roundsOf, until } from "../testing
 import type { PeerServerOptions } from "../testing/peer-server.ts";
 import { PeerFrameReader, RAFT_MAGIC } from "./frame.ts";
 import type { Frame } from "./frame.ts";
-import { decodeAnswer, encodeHello } from "./hello.ts";
-import type { Hello, HelloAnswer, PeerIdentity } from "./hello.ts";
+import { decodeHelloResponse, encodeHello } from "./hello.ts";
+import type { Hello, HelloResponse, PeerIdentity } from "./hello.ts";
 import { pingFrame, RaftCodec } from "./raft-codec.ts";
 
 const codec = new RaftCodec(logWire);
@@ -65,10 +65,10 @@ const hello: Hello = {
   log: "default",
 };
 
-async function answerTo(socket: Socket): Promise<HelloAnswer> {
+async function answerTo(socket: Socket): Promise<HelloResponse> {
   const reader = new PeerFrameReader(baseLimits.peerHelloBytesMax);
   for await (const chunk of socket.iterator({ destroyOnReturn: false })) {
-    for (const body of reader.read(chunk as Buffer)) return decodeAnswer(body);
+    for (const body of reader.read(chunk as Buffer)) return decodeHelloResponse(body);
   }
   return assert.fail("closed without an answer");
 }
@@ -156,7 +156,7 @@ describe("handshakes", () => {
     [
       "removed",
       "a removed server",
-      { refuses: () => ({ refusal: "removed", text: "this server was removed" }) },
+      { rejects: () => ({ rejection: "removed", text: "this server was removed" }) },
       {},
     ],
   ];
@@ -167,7 +167,7 @@ describe("handshakes", () => {
       write(socket, encodeHello({ ...hello, ...said }));
       const answer = await answerTo(socket);
       assert.ok(answer.kind === "refused", "welcome");
-      assert.equal(answer.refusal, refusal);
+      assert.equal(answer.rejection, refusal);
       assert.notEqual(answer.text, "");
       write(socket, heartbeat(1));
       await closed(socket);
@@ -318,7 +318,7 @@ describe("handshakes", () => {
     clock.advance(limits.peerRetryMsMax / 2 - 1);
     assert.equal(a.dialled.length, 2);
     clock.advance(limits.peerRetryMsMax / 2 + 1);
-    await until(() => a.answers.length === 4);
+    await until(() => a.responses.length === 4);
     assert.equal(lines.length, 1, "the same reason is logged once for both connections");
     await a.links.close();
     await b.close();

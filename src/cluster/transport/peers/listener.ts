@@ -6,9 +6,9 @@ import type { Protocol } from "../port/mux.ts";
 import { sniffPrefix } from "../port/sniff.ts";
 import { RAFT_MAGIC } from "./frame.ts";
 import { checkHello, chosenProtocol, otherOwner } from "./greeting.ts";
-import type { PeerRole, Refused } from "./greeting.ts";
+import type { PeerRole, Rejected } from "./greeting.ts";
 import { RAFT_ALPN } from "./hello.ts";
-import type { Hello, HelloAnswer, PeerIdentity } from "./hello.ts";
+import type { Hello, HelloResponse, PeerIdentity } from "./hello.ts";
 import { IncomingConnection } from "./incoming.ts";
 import type { LogWire, PeerMessage } from "./message.ts";
 import { RaftCodec } from "./raft-codec.ts";
@@ -25,7 +25,7 @@ export interface PeerListenerOptions {
   /** The identity that the certificate proves. Called before the first byte is read. */
   readonly identify: (socket: Socket) => PeerRole;
   /** Rejects a hello for reasons other than names and ids, for example because the server was removed. */
-  readonly refuses?: ((hello: Hello) => Refused | undefined) | undefined;
+  readonly rejects?: ((hello: Hello) => Rejected | undefined) | undefined;
   /** Called when a hello was accepted, before the first message. */
   readonly onHello?: ((hello: Hello) => void) | undefined;
   /**
@@ -154,23 +154,23 @@ export class PeerListener implements AsyncDisposable {
     hello: Hello,
     role: PeerRole,
     from: string | undefined,
-  ): { readonly answer: HelloAnswer; readonly ends: Ends } {
+  ): { readonly response: HelloResponse; readonly ends: Ends } {
     const own = this.#options.identity();
     const { log } = this.#options;
     const ends = { log, from: hello.from.replicaId, to: own.replicaId };
     const greeter = withFields(own, { log, members: this.#members });
-    const rejected = checkHello(greeter, hello, role) ?? this.#options.refuses?.(hello);
+    const rejected = checkHello(greeter, hello, role) ?? this.#options.rejects?.(hello);
     if (rejected !== undefined) {
-      const reason = `${rejected.refusal}: ${rejected.text}`;
+      const reason = `${rejected.rejection}: ${rejected.text}`;
       this.#reportRejection({ peer: hello.from.name, from, reason });
-      return { answer: { kind: "refused", ...rejected }, ends };
+      return { response: { kind: "refused", ...rejected }, ends };
     }
     // The peer's earlier connection may still look open although the peer has closed it.
     const isEarlier = (other: Hello): boolean =>
       other.from.replicaId === hello.from.replicaId && other.channel === hello.channel;
     this.cut(isEarlier, "the peer has connected again");
     this.#options.onHello?.(hello);
-    return { answer: { kind: "welcome", protocol: chosenProtocol(hello), from: own }, ends };
+    return { response: { kind: "welcome", protocol: chosenProtocol(hello), from: own }, ends };
   }
 
   #ended(hello: Hello | undefined, reason: string | undefined, error?: ProglogError): void {

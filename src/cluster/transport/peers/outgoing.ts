@@ -5,15 +5,15 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { PeerFrameReader } from "./frame.ts";
 import type { Frame } from "./frame.ts";
-import { decodeAnswer, encodeHello } from "./hello.ts";
-import type { Hello, HelloAnswer } from "./hello.ts";
+import { decodeHelloResponse, encodeHello } from "./hello.ts";
+import type { Hello, HelloResponse } from "./hello.ts";
 import { isPing, pingFrame } from "./raft-codec.ts";
 
 export interface OutgoingDeps {
   readonly socket: Duplex;
   readonly hello: Hello;
   readonly clock: Clock;
-  readonly onAnswer: (response: HelloAnswer) => void;
+  readonly onResponse: (response: HelloResponse) => void;
   /** Called when the connection accepts frames again. */
   readonly onDrain: () => void;
   /** Called once, with a reason for the log. */
@@ -62,7 +62,7 @@ export class OutgoingConnection {
   }
 
   /** The number of pings sent since the last pong. One of them may still be in flight. */
-  get pingsUnanswered(): number {
+  get pingsOutstanding(): number {
     return this.#pingsOutstanding;
   }
 
@@ -99,10 +99,10 @@ export class OutgoingConnection {
       return;
     }
     this.#hasResponse = true;
-    const response = decodeAnswer(body);
+    const response = decodeHelloResponse(body);
     this.#cancelTimer();
-    this.#deps.onAnswer(response);
-    if (response.kind === "refused") this.cut(`rejected (${response.refusal}): ${response.text}`);
+    this.#deps.onResponse(response);
+    if (response.kind === "refused") this.cut(`rejected (${response.rejection}): ${response.text}`);
     else this.#ping();
   }
 

@@ -14,7 +14,7 @@ import {
   recordsEntry,
 } from "../testing/peer-messages.ts";
 import { FRAME_HEAD_BYTES, PeerFrameReader, RAFT_MAGIC, sealFrame } from "./frame.ts";
-import { decodeAnswer, decodeHello, encodeAnswer, encodeHello, REFUSALS } from "./hello.ts";
+import { decodeHelloResponse, decodeHello, encodeHelloResponse, encodeHello, REJECTIONS } from "./hello.ts";
 import type { Hello, PeerIdentity } from "./hello.ts";
 import { channelOf } from "./message.ts";
 import type { PeerMessage } from "./message.ts";
@@ -268,20 +268,20 @@ describe("the handshake", () => {
       assert.deepEqual(plain(decodeHello(said)), plain(value));
       assert.deepEqual(plain(decodeHello(Buffer.concat([said, later]))), plain(value));
       const welcome = { kind: "welcome", protocol: 1, from: value.from } as const;
-      assert.deepEqual(plain(decodeAnswer(body(encodeAnswer(welcome)))), plain(welcome));
+      assert.deepEqual(plain(decodeHelloResponse(body(encodeHelloResponse(welcome)))), plain(welcome));
     });
     fc.assert(property);
   });
 
-  test("each refusal has its number, and unknown ones become `other`", () => {
-    for (const [position, refusal] of REFUSALS.entries()) {
-      const refused = { kind: "refused", refusal, text: "because" } as const;
-      const bytes = body(encodeAnswer(refused));
+  test("each rejection has its number, and unknown ones become `other`", () => {
+    for (const [position, rejection] of REJECTIONS.entries()) {
+      const refused = { kind: "refused", rejection, text: "because" } as const;
+      const bytes = body(encodeHelloResponse(refused));
       assert.equal(bytes[0], position + 1);
-      assert.deepEqual(decodeAnswer(bytes), refused);
+      assert.deepEqual(decodeHelloResponse(bytes), refused);
     }
     const later = Uint8Array.of(77, 0, 1, 0, 120);
-    assert.deepEqual(decodeAnswer(later), { kind: "refused", refusal: "other", text: "x" });
+    assert.deepEqual(decodeHelloResponse(later), { kind: "refused", rejection: "other", text: "x" });
   });
 
   test("modified, truncated or random handshakes cause no crash", () => {
@@ -291,12 +291,12 @@ describe("the handshake", () => {
     const property = fc.property(fc.nat(), fc.nat(255), fc.nat(3), (position, value, manner) => {
       const changed = mutate(Buffer.from(said as Uint8Array), position, value, manner);
       survives(() => decodeHello(changed));
-      survives(() => decodeAnswer(changed));
+      survives(() => decodeHelloResponse(changed));
     });
     fc.assert(property, { numRuns: 2_000 });
     const random = fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
       survives(() => decodeHello(bytes));
-      survives(() => decodeAnswer(bytes));
+      survives(() => decodeHelloResponse(bytes));
     });
     fc.assert(random, { numRuns: 2_000 });
   });

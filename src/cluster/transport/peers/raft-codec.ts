@@ -27,7 +27,7 @@ import * as limits from "../limits.ts";
 import { FRAME_HEAD_BYTES, sealFrame } from "./frame.ts";
 import type { Frame } from "./frame.ts";
 import type { LogWire, PeerMessage } from "./message.ts";
-import { OTHER_CODES, PIECE_CODE, RAFT_KINDS, RAFT_LAYOUTS } from "./raft-layout.ts";
+import { OTHER_CODES, SPARSE_SNAPSHOT_CODE, RAFT_KINDS, RAFT_LAYOUTS } from "./raft-layout.ts";
 import type { Layout } from "./raft-layout.ts";
 
 const BODY_HEAD_BYTES = 24;
@@ -226,7 +226,7 @@ export class RaftCodec {
     const members = encodeConfiguration(configuration);
     const numbers = [index, term, members.length];
     if (snapshotAfter !== undefined) numbers.push(snapshotAfter.index, snapshotAfter.term);
-    const code = snapshotAfter === undefined ? head.code : PIECE_CODE;
+    const code = snapshotAfter === undefined ? head.code : SPARSE_SNAPSHOT_CODE;
     return sealFrame([
       headOf(withFields(head, { code, numbers })),
       members,
@@ -236,7 +236,7 @@ export class RaftCodec {
 
   #snapshot(reader: FrameBodyReader): Snapshot {
     const [index, term, membersBytes] = [reader.number(), reader.number(), reader.number()];
-    const sparseFields = reader.code === PIECE_CODE && {
+    const sparseFields = reader.code === SPARSE_SNAPSHOT_CODE && {
       pieceAfter: { index: reader.number(), term: reader.number() },
     };
     const configuration = decodeConfiguration(reader.take(membersBytes));

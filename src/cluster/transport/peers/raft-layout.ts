@@ -42,7 +42,7 @@ export const RAFT_LAYOUTS: Readonly<Record<MessageKind, Layout>> = {
  * The wire code of an `installSnapshot` with a sparse snapshot. It has its own code because older releases reject an
  * unknown code, whereas they would ignore a flag and replace their whole log with the marker.
  */
-export const PIECE_CODE = 30;
+export const SPARSE_SNAPSHOT_CODE = 30;
 
 /** The wire codes of messages that do not come from the Raft core. */
 export const OTHER_CODES = {
@@ -56,5 +56,5 @@ export const OTHER_CODES = {
 
 export const RAFT_KINDS: ReadonlyMap<number, MessageKind> = new Map([
   ...Object.entries(RAFT_LAYOUTS).map(([kind, { code }]) => [code, kind as MessageKind] as const),
-  [PIECE_CODE, "installSnapshot"],
+  [SPARSE_SNAPSHOT_CODE, "installSnapshot"],
 ]);

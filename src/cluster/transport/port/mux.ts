@@ -13,8 +13,8 @@ import { sniffHttp1, sniffHttp2, sniffTls } from "./sniff.ts";
 import type { Verdict } from "./sniff.ts";
 import { TlsListener } from "./tls-listener.ts";
 import type { TlsListenerOptions } from "./tls-listener.ts";
-import { addressOf } from "./tls-refusal.ts";
-import type { Refusal } from "./tls-refusal.ts";
+import { addressOf } from "./tls-rejection.ts";
+import type { Rejection } from "./tls-rejection.ts";
 
 /** A protocol on the shared port. */
 export interface Protocol {
@@ -81,7 +81,7 @@ export class Mux implements AsyncDisposable {
   readonly #protocols: readonly Protocol[];
   readonly #clock: Clock;
   readonly #observer: Observer;
-  readonly #rejections: RefusalLog;
+  readonly #rejections: RejectionLog;
   readonly #tls: TlsListener | undefined;
   readonly #connectionsMax: number;
   readonly #handshakesMax: number;
@@ -100,7 +100,7 @@ export class Mux implements AsyncDisposable {
     this.#protocols = options.protocols;
     this.#clock = options.clock ?? systemClock;
     this.#observer = options.observer ?? silentObserver;
-    this.#rejections = new RefusalLog(this.#observer, this.#clock);
+    this.#rejections = new RejectionLog(this.#observer, this.#clock);
     this.#handshakesMax = options.handshakesMax ?? limits.handshakesMax;
     this.#slots = options.slots ?? processSlots();
     this.#connectionsMax = options.connectionsMax ?? baseLimits.connectionsMax;
@@ -109,7 +109,7 @@ export class Mux implements AsyncDisposable {
       new TlsListener(options.tls, {
         names: options.protocols.map(({ name }) => name),
         onSecure: (socket) => this.#route(socket),
-        onRefused: (rejection) => this.#rejections.refused(rejection),
+        onRejected: (rejection) => this.#rejections.rejected(rejection),
       });
   }
 
@@ -242,7 +242,7 @@ export class Mux implements AsyncDisposable {
   #sniff(socket: Socket): void {
     new Sniffing(socket, this.#protocols, this.#clock, {
       onDecided: (protocol) => this.#give(socket, protocol),
-      onRefused: (reason, peer) => this.#rejections.refused({ reason, peer }),
+      onRejected: (reason, peer) => this.#rejections.rejected({ reason, peer }),
     }).begin();
   }
 
@@ -280,7 +280,7 @@ export class Mux implements AsyncDisposable {
   }
 
   #reportRejection(reason: string): void {
-    this.#rejections.refused({ reason });
+    this.#rejections.rejected({ reason });
   }
 }
 
@@ -296,7 +296,7 @@ const NO_TLS_HERE =
 interface Outcome {
   readonly onDecided: (protocol: Protocol) => void;
   /** `peer` is the client's address, if the operator can fix the problem. */
-  readonly onRefused: (reason: string, peer?: string) => void;
+  readonly onRejected: (reason: string, peer?: string) => void;
 }
 
 /** Determines the protocol of a new connection. */
@@ -358,7 +358,7 @@ class Sniffing {
   #rejectConnection(reason: string, peer?: string): void {
     this.#finish();
     this.#socket.destroySoon();
-    this.#outcome.onRefused(reason, peer);
+    this.#outcome.onRejected(reason, peer);
   }
 
   #finish(): void {
@@ -379,7 +379,7 @@ function endOf({ remoteAddress, remotePort, localAddress }: Socket): string {
  * address and reason within `limits.refusalsLogIntervalMs`, and at most `limits.refusalsLoggedMax`
  * in total. The others are logged at debug level.
  */
-export class RefusalLog {
+export class RejectionLog {
   readonly #observer: Observer;
   readonly #clock: Clock;
   readonly #logged = new Set<string>();
@@ -392,19 +392,19 @@ export class RefusalLog {
     this.#clock = clock;
   }
 
-  refused({ reason, peer }: Refusal): void {
+  rejected({ reason, peer }: Rejection): void {
     this.#observer.count("connections_refused_total");
     if (peer === undefined) {
       this.#observer.log("debug", "connection.refused", { reason });
       return;
     }
     const nowMs = this.#clock.monotonic();
-    if (nowMs - this.#sinceMs >= limits.refusalsLogIntervalMs) {
+    if (nowMs - this.#sinceMs >= limits.rejectionsLogIntervalMs) {
       this.#sinceMs = nowMs;
       this.#logged.clear();
     }
     const key = `${peer.replace(/:\d+$/, "")} ${reason}`;
-    if (this.#logged.has(key) || this.#logged.size >= limits.refusalsLoggedMax) {
+    if (this.#logged.has(key) || this.#logged.size >= limits.rejectionsLoggedMax) {
       this.#omitted += 1;
       return;
     }

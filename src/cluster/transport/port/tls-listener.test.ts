@@ -166,7 +166,7 @@ describe("a port with TLS", () => {
     // A health check that only connects.
     assert.equal(await refusal(() => connectPlain(address).end()), undefined);
     assert.equal(warnings.length, count);
-    nowMs += limits.refusalsLogIntervalMs;
+    nowMs += limits.rejectionsLogIntervalMs;
     assert.equal((await refusal(again))?.["omitted"], 1);
   });
 

@@ -3,8 +3,8 @@ import type { Socket } from "node:net";
 import { createSecureContext, createServer } from "node:tls";
 import type { SecureContext, SecureContextOptions, Server, TLSSocket } from "node:tls";
 import * as baseLimits from "../../../base/limits.ts";
-import { tlsRefusal } from "./tls-refusal.ts";
-import type { Refusal } from "./tls-refusal.ts";
+import { tlsRejection } from "./tls-rejection.ts";
+import type { Rejection } from "./tls-rejection.ts";
 
 /** The server name (SNI) that peers send to get the certificate for peers. */
 export const PEER_SERVER_NAME = "peer.proglog";
@@ -24,7 +24,7 @@ export interface TlsEvents {
   /** The ALPN names of the supported protocols, in order of preference. */
   readonly names: readonly string[];
   readonly onSecure: (socket: TLSSocket) => void;
-  readonly onRefused: (rejection: Refusal) => void;
+  readonly onRejected: (rejection: Rejection) => void;
 }
 
 const FIXED: SecureContextOptions = {
@@ -56,7 +56,7 @@ export class TlsListener {
     });
     const reject = (error: Error, socket: TLSSocket): void => {
       socket.destroy();
-      events.onRefused(tlsRefusal(error, socket));
+      events.onRejected(tlsRejection(error, socket));
     };
     this.#server.on("secureConnection", (socket) => {
       // Node verifies an optional certificate, and leaves the decision to the server.

@@ -115,7 +115,7 @@ export class IpcClient implements AsyncDisposable {
         this.#bytes = this.#bytes.subarray(reader.at);
         return value;
       }
-      const isTooLong = this.#bytes.length > limits.ipcAnswerBytesMax;
+      const isTooLong = this.#bytes.length > limits.ipcResponseBytesMax;
       const chunk = reader.state === "bad" || isTooLong ? undefined : await this.#read();
       if (chunk === undefined) {
         throw new ProglogError("UNAVAILABLE", "no valid response: check that this is the RPC port of an agent");

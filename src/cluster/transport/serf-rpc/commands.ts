@@ -1,5 +1,5 @@
 import { invalid } from "#base";
-import type { KeyOperation, Matcher, Member, QueryAnswer } from "#cluster/gossip";
+import type { KeyOperation, Matcher, Member, QueryReply } from "#cluster/gossip";
 import { compileExpression } from "../gossip/expression.ts";
 import type { Encodable, StructFields } from "../gossip/msgpack.ts";
 import { shownMember } from "./session.ts";
@@ -10,10 +10,10 @@ const NS_PER_MS = 1_000_000;
 
 type Run = IpcCommand["run"];
 /** Command constructors. An `ask` has a response body and a `tell` does not. The `Bare` forms have no request body. */
-const tell = (run: Run): IpcCommand => ({ hasBody: true, answersBody: false, run });
-const ask = (run: Run): IpcCommand => ({ hasBody: true, answersBody: true, run });
-const tellBare = (run: Run): IpcCommand => ({ hasBody: false, answersBody: false, run });
-const askBare = (run: Run): IpcCommand => ({ hasBody: false, answersBody: true, run });
+const tell = (run: Run): IpcCommand => ({ hasBody: true, hasResponseBody: false, run });
+const ask = (run: Run): IpcCommand => ({ hasBody: true, hasResponseBody: true, run });
+const tellBare = (run: Run): IpcCommand => ({ hasBody: false, hasResponseBody: false, run });
+const askBare = (run: Run): IpcCommand => ({ hasBody: false, hasResponseBody: true, run });
 
 /** The commands by name. Handshake and authentication are handled by the connection. */
 export const COMMANDS: Readonly<Record<string, IpcCommand>> = {
@@ -126,7 +126,7 @@ function query(session: IpcSession, seq: number, body: StructFields): void {
 async function pass(
   session: IpcSession,
   seq: number,
-  replies: AsyncIterable<QueryAnswer>,
+  replies: AsyncIterable<QueryReply>,
 ): Promise<void> {
   for await (const reply of replies) {
     const payload = reply.kind === "response" ? reply.payload : null;

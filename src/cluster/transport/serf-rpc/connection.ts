@@ -49,7 +49,7 @@ export class IpcConnection {
       socket.destroy();
       return;
     }
-    const forget = this.#deps.clock.after(limits.ipcLastAnswerMs, () => socket.destroy());
+    const forget = this.#deps.clock.after(limits.ipcLastResponseMs, () => socket.destroy());
     socket.on("close", forget);
   }
 
@@ -102,7 +102,7 @@ export class IpcConnection {
       else if (command === undefined) respond("Unsupported command");
       else await command.run(this.#session, seq, body);
     } catch (error) {
-      const body = command?.answersBody === true ? {} : undefined;
+      const body = command?.hasResponseBody === true ? {} : undefined;
       this.#session.send(seq, body, ProglogError.from(error).message);
     }
     return true;

@@ -5,7 +5,7 @@ import type {
   KeyReport,
   Member,
   MembershipEvent,
-  QueryAnswer,
+  QueryReply,
   QueryOptions,
   Tags,
 } from "#cluster/gossip";
@@ -30,7 +30,7 @@ export interface IpcMembership {
   leave(): Promise<void>;
   setTags(tags: Tags): void;
   userEvent(name: string, payload: Uint8Array, coalesce: boolean): void;
-  query(options: QueryOptions, signal?: AbortSignal): AsyncIterable<QueryAnswer>;
+  query(options: QueryOptions, signal?: AbortSignal): AsyncIterable<QueryReply>;
   respond(query: IncomingQuery, payload: Uint8Array): void;
   forceLeave(name: string, prune: boolean): boolean;
 }

@@ -80,7 +80,7 @@ export interface IpcCommand {
    * Whether a body follows the response header, even if it is an error, because clients wait
    * for it.
    */
-  readonly answersBody: boolean;
+  readonly hasResponseBody: boolean;
   /** Runs the command and sends its response. A thrown error becomes the response. */
   readonly run: (session: IpcSession, seq: number, body: StructFields) => Promise<void> | void;
 }

@@ -3,8 +3,8 @@ import { setImmediate as afterTurn } from "node:timers/promises";
 import type { Clock, ConfigurationMember, Observer } from "#base";
 import { logWire } from "#storage/log";
 import type { Entry } from "#storage/log";
-import type { PeerRole, Refused } from "../peers/greeting.ts";
-import type { Hello, HelloAnswer, PeerIdentity } from "../peers/hello.ts";
+import type { PeerRole, Rejected } from "../peers/greeting.ts";
+import type { Hello, HelloResponse, PeerIdentity } from "../peers/hello.ts";
 import { dialPlain } from "../peers/link.ts";
 import type { PeerDial, PeerLinkOptions } from "../peers/link.ts";
 import { PeerLinks } from "../peers/links.ts";
@@ -23,7 +23,7 @@ export interface PeerServerOptions {
   readonly log?: string;
   readonly members?: () => readonly ConfigurationMember[];
   readonly identify?: (socket: Socket) => PeerRole;
-  readonly refuses?: (hello: Hello) => Refused | undefined;
+  readonly rejects?: (hello: Hello) => Rejected | undefined;
   readonly handle?: (message: Message, hello: Hello) => void | Promise<void>;
   readonly clock?: Clock;
   readonly observer?: Observer;
@@ -34,7 +34,7 @@ export interface PeerServerOptions {
 export class PeerServer implements AsyncDisposable {
   readonly options: PeerServerOptions;
   readonly received: Message[] = [];
-  readonly answers: HelloAnswer[] = [];
+  readonly responses: HelloResponse[] = [];
   readonly hellos: Hello[] = [];
   readonly failures: string[] = [];
   readonly hung: Hello[] = [];
@@ -61,7 +61,7 @@ export class PeerServer implements AsyncDisposable {
       ...common,
       members: options.members,
       identify: options.identify ?? (() => ({ kind: "anyPeer" })),
-      refuses: options.refuses,
+      rejects: options.rejects,
       onHello: (hello) => void this.hellos.push(hello),
       handle: (message, hello) => {
         this.received.push(message);
@@ -99,7 +99,7 @@ export class PeerServer implements AsyncDisposable {
         return socket;
       }) satisfies PeerDial,
       onUnreachable: () => void (this.unreachable += 1),
-      onAnswer: (_member: unknown, response: HelloAnswer) => void this.answers.push(response),
+      onResponse: (_member: unknown, response: HelloResponse) => void this.responses.push(response),
     };
   }
 

@@ -41,7 +41,7 @@ export function serfFrames(): Frame[] {
 interface FuzzTally {
   /** The number of frames that were at least partly decoded. */
   readonly understood: number;
-  readonly refused: number;
+  readonly rejected: number;
 }
 
 /** Modifies real frames at random and decodes them, which must never throw. */
@@ -57,7 +57,7 @@ export function fuzzFrames(frames: readonly Frame[], count: number, random: Rand
       frame.net === "udp" ? readPacket(bytes, frame) : readStream(bytes, frame, random);
     if (isRead) understood += 1;
   }
-  return { understood, refused: count - understood };
+  return { understood, rejected: count - understood };
 }
 
 function readPacket(bytes: Uint8Array, { keyring }: Frame): boolean {
@@ -69,7 +69,7 @@ function readStream(bytes: Uint8Array, { keyring }: Frame, random: Random): bool
   const chunkBytes = 1 + below(random, bytes.length + 1);
   for (let at = 0; at < bytes.length; at += chunkBytes) {
     const verdict = reader.push(bytes.subarray(at, at + chunkBytes));
-    if (verdict !== "more") return !("refused" in verdict);
+    if (verdict !== "more") return !("rejected" in verdict);
   }
   return false;
 }

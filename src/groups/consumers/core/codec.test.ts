@@ -24,7 +24,7 @@ const GRANT = { worker: "w", requestId: "r", leaseMs: 30_000, isEndless: true };
 const LEASED: LaneValue = {
   key: 2 ** 52,
   from: 100,
-  hasFront: true,
+  hasHead: true,
   count: 3,
   leasedTo: 101,
   sinceMs: 1_800_000_000_000,
@@ -41,7 +41,7 @@ const LEASED: LaneValue = {
 const TROUBLED: LaneValue = {
   key: -201,
   from: 200,
-  hasFront: true,
+  hasHead: true,
   count: 1,
   leasedTo: 201,
   sinceMs: 7,
@@ -136,7 +136,7 @@ test("the largest lane is within its estimate", () => {
   const lane = {
     key: most,
     from: most,
-    hasFront: true,
+    hasHead: true,
     count: most,
     leasedTo: 0,
     sinceMs: most,

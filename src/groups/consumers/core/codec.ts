@@ -148,7 +148,7 @@ export class StateWriter {
     const fields = this.#fields;
     const { lease, from, leasedLater } = lane;
     const hasTrouble = isTroubled(lane);
-    let flags = (lane.hasFront ? FLAG.front : 0) | (lane.isDoomed ? FLAG.doomed : 0);
+    let flags = (lane.hasHead ? FLAG.front : 0) | (lane.isDoomed ? FLAG.doomed : 0);
     if (hasTrouble) flags |= FLAG.trouble;
     if (leasedLater !== undefined) flags |= FLAG.run;
     if (lease !== undefined) {
@@ -364,7 +364,7 @@ function readLane(
   return {
     key,
     from,
-    hasFront: (flags & FLAG.front) !== 0,
+    hasHead: (flags & FLAG.front) !== 0,
     isDoomed: (flags & FLAG.doomed) !== 0,
     count: fields.varint(),
     leasedTo: from + fields.varint(),

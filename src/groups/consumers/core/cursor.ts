@@ -1,5 +1,5 @@
 /** The cursor of a source passes each record once, and gives it to the lane of its key. */
-import { addRecord, countSkipped, hasRoomForLane, laneKeyOf, openLane } from "./lanes.ts";
+import { addRecord, countSkipped, hasCapacityForLane, laneKeyOf, openLane } from "./lanes.ts";
 import * as limits from "./limits.ts";
 import { sizeOf } from "./ranges.ts";
 import { indexAt } from "./records.ts";
@@ -34,14 +34,14 @@ export function advance(
     for (let at = indexAt(range, source.cursor); at < offsets.length; at++) {
       const offset = offsets[at] as number;
       if (offset >= end) break;
-      if (--budget.steps < 0 || !changes.hasRoom) return "paused";
+      if (--budget.steps < 0 || !changes.hasCapacity) return "paused";
       if (offset > source.cursor) skipTo(source, offset, range);
       const key = laneKeyOf(group, offset, keys[at] as number);
       const known = lanes.get(key);
-      if (known === undefined) group.lacksLane = !hasRoomForLane(group);
+      if (known === undefined) group.lacksLane = !hasCapacityForLane(group);
       if (known === undefined && group.lacksLane) {
         // Other groups do not wake this group when they free lanes.
-        group.wakeAt(nowMs + limits.laneRoomCheckMs);
+        group.wakeAt(nowMs + limits.laneCapacityCheckMs);
         return "end";
       }
       source.cursor = offset + 1;

@@ -125,7 +125,7 @@ test("when other groups have filled the table of lanes, a group still has a few"
   fixture.core.context.lanes.add("other", limits.lanesMax);
   assert.equal(fixture.lease({ maxLeases: 100, leaseMs: 60_000 }).length, limits.groupLanesMin);
   fixture.core.context.awake.clear();
-  fixture.pass(limits.laneRoomCheckMs);
+  fixture.pass(limits.laneCapacityCheckMs);
   assert.ok(fixture.core.context.awake.has(fixture.group));
 });
 

@@ -274,7 +274,7 @@ export class Dispatcher {
     const spared = new Map<Lane, number>();
     for (
       let steps = 0;
-      steps - spared.size < limits.groupStepsPerTurn && changes.hasRoom;
+      steps - spared.size < limits.groupStepsPerTurn && changes.hasCapacity;
       steps++
     ) {
       const dueAtMs = timers.firstAtMs;
@@ -413,7 +413,7 @@ function restoreLane(source: Source, value: LaneValue, shiftMs: number): void {
   const lane = openLane(source, value.key, value.from);
   source.pending += value.count - lane.count;
   lane.count = value.count;
-  lane.hasFront = value.hasFront;
+  lane.hasHead = value.hasHead;
   lane.leasedTo = value.leasedTo;
   lane.suspectTo = value.suspectTo;
   lane.endedSerial = value.endedSerial;
@@ -426,7 +426,7 @@ function restoreLane(source: Source, value: LaneValue, shiftMs: number): void {
   lane.isDoomed = value.isDoomed;
   for (const offset of value.leasedLater ?? []) keepOffset(lane, offset);
   if (group.order === "key" && lane.known < lane.count) {
-    lane.scanFrom = (lane.later?.peekLast() ?? lane.from) + (lane.hasFront ? 1 : 0);
+    lane.scanFrom = (lane.later?.peekLast() ?? lane.from) + (lane.hasHead ? 1 : 0);
     source.behind.add(lane);
   }
   if (value.lease === undefined) {

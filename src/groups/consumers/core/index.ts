@@ -23,14 +23,14 @@ export {
   finish,
   forgetError,
   hasFinished,
-  hasRoomForLane,
+  hasCapacityForLane,
   isOpen,
   isPostponed,
   isWaiting,
   laneKeyOf,
   requeue,
   retryNow,
-  skipFront,
+  skipHead,
   waitsForAttempt,
 } from "./lanes.ts";
 export { type Leased, leasesOfRequest, Offer, type Offered, type Poll } from "./offer.ts";

@@ -28,7 +28,7 @@ export function hasFinished(
   return [...source.lanes.values()].every((lane) => lane.from < from || lane.from >= to);
 }
 
-export function hasRoomForLane({ laneCount, context, owner }: Group): boolean {
+export function hasCapacityForLane({ laneCount, context, owner }: Group): boolean {
   if (laneCount < limits.groupLanesMin) return true;
   return laneCount < context.limits.groupLanesMax && context.lanes.admits(owner, 1);
 }
@@ -81,9 +81,9 @@ export function addRecord(lane: Lane, offset: number): void {
 
 /** Caches the offset of the lane's next record. Returns false if a limit on cached offsets is reached. */
 export function remember(lane: Lane, offset: number): boolean {
-  if (!lane.hasFront) {
+  if (!lane.hasHead) {
     lane.from = offset;
-    lane.hasFront = true;
+    lane.hasHead = true;
     return true;
   }
   const { context } = lane.source.group;
@@ -115,11 +115,11 @@ export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipp
   source.pending -= count;
   if (group.order === "partition") {
     lane.from = to;
-    lane.hasFront = lane.count > 0;
+    lane.hasHead = lane.count > 0;
   } else {
     const next = lane.later?.shift();
     lane.from = next ?? to;
-    lane.hasFront = next !== undefined;
+    lane.hasHead = next !== undefined;
     if (next !== undefined) context.offsetsKept -= 1;
   }
   lane.sinceMs = lane.from < lane.leasedTo ? context.wallMs : 0;
@@ -168,7 +168,7 @@ export function passHole(lane: Lane, { to, isGap }: Hole): void {
 }
 
 /** Skips a first record that no longer exists. The next record does not inherit its backoff. */
-export function skipFront(lane: Lane, records: SourceRecords): void {
+export function skipHead(lane: Lane, records: SourceRecords): void {
   lane.notBeforeMs = 0;
   if (lane.source.group.order === "partition") passHole(lane, holeAt(records, lane.from, "front"));
   else finish(lane, lane.from + 1, "skipped");
@@ -239,7 +239,7 @@ export function requeue(lane: Lane): void {
   unpark(lane);
   context.timers.delete(lane);
   const waitMs = Math.min(lane.notBeforeMs - context.wallMs, baseLimits.laneDelayMsMax);
-  if (!lane.hasFront) group.starved.push(lane);
+  if (!lane.hasHead) group.starved.push(lane);
   else if (lane.isDoomed) group.doomed.push(lane);
   else if (waitMs > 0) context.timers.set(lane, context.nowMs + waitMs);
   else makeReady(lane);

@@ -9,7 +9,7 @@ export const groupLanesMax = 20_000;
 /** A group can always have this many lanes, even if other groups have filled the table. */
 export const groupLanesMin = 16;
 /** The interval at which a group that has reached a lane limit checks for free capacity. */
-export const laneRoomCheckMs = 1_000;
+export const laneCapacityCheckMs = 1_000;
 
 /** The maximum number of offsets cached per lane, and in total. The scanner finds the rest in the log. */
 export const laneOffsetsMax = 1_024;

@@ -2,7 +2,7 @@
 import type { LeasedRecord } from "#base";
 import { advance } from "./cursor.ts";
 import type { Budget } from "./cursor.ts";
-import { makeReady, skipFront } from "./lanes.ts";
+import { makeReady, skipHead } from "./lanes.ts";
 import { beginLease, extendLease, grantFor, parkIfTwinned } from "./leases.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -11,7 +11,7 @@ import { endDrain, roleOf } from "./probes.ts";
 import { holeAt } from "./records.ts";
 import type { Found, SourceRecords } from "./records.ts";
 import { isRedriveDue } from "./redrive.ts";
-import { refuseFront } from "./results.ts";
+import { rejectHead } from "./results.ts";
 import { scanFor } from "./scanner.ts";
 import { requestKey } from "./state.ts";
 import type { Grant, Group, Lane, Source } from "./state.ts";
@@ -125,7 +125,7 @@ export class Offer implements Budget {
     const { isBusy } = this;
     const saved = this.steps - Math.min(records, baseLimits.runRecordsMax, this.steps >> 1);
     this.steps -= saved;
-    while (this.steps > 0 && context.changes.hasRoom) if (!this.#advance()) break;
+    while (this.steps > 0 && context.changes.hasCapacity) if (!this.#advance()) break;
     // Restore the budget and the source list, so that a cursor paused by the smaller budget can continue.
     this.steps += saved;
     this.isBusy = isBusy;
@@ -133,7 +133,7 @@ export class Offer implements Budget {
   }
 
   #mayContinue(): boolean {
-    if (this.steps > 0 && this.#group.context.changes.hasRoom) return true;
+    if (this.steps > 0 && this.#group.context.changes.hasCapacity) return true;
     this.isExhausted = this.isBusy = true;
     this.#group.wake();
     return false;
@@ -253,11 +253,11 @@ export class Offer implements Budget {
       // A suspect lane stays in `probes`: a worker has been drained for the probe, and waits for it.
       if (!lane.isSuspect) group.unread.push(lane);
     } else if (found.kind === "gone") {
-      skipFront(lane, records);
+      skipHead(lane, records);
       // The cursor was blocked by the partition's only lane, and can advance now that the lane is empty.
       if (group.order === "partition" && lane.count === 0) this.#sources?.push(lane.source);
     } else if (found.kind === "unfit") {
-      refuseFront(lane, found.reason, poll);
+      rejectHead(lane, found.reason, poll);
     } else {
       unlink(lane);
       group.context.timers.set(lane, group.context.nowMs + limits.unreadableRetryMs);

@@ -14,13 +14,13 @@ export interface Verdict {
   /** Whether this result finished the record at its offset. If so, its outputs must go into the same entry. */
   readonly isFirstDone: boolean;
   /** The reason to report if the worker no longer holds a lease that it expects to hold. */
-  readonly refusal: "unknown" | "outside" | "ended" | "outputs" | undefined;
+  readonly rejection: "unknown" | "outside" | "ended" | "outputs" | undefined;
 }
 
-const ACCEPTED: Verdict = { isFirstDone: false, refusal: undefined };
-const FINISHED: Verdict = { isFirstDone: true, refusal: undefined };
-const ENDED: Verdict = { isFirstDone: false, refusal: "ended" };
-const BAD_OUTPUTS: Verdict = { isFirstDone: false, refusal: "outputs" };
+const ACCEPTED: Verdict = { isFirstDone: false, rejection: undefined };
+const FINISHED: Verdict = { isFirstDone: true, rejection: undefined };
+const ENDED: Verdict = { isFirstDone: false, rejection: "ended" };
+const BAD_OUTPUTS: Verdict = { isFirstDone: false, rejection: "outputs" };
 
 const DEFAULT_POLICY: RetryPolicy = {
   attempts: baseLimits.attemptsDefault,
@@ -36,9 +36,9 @@ export function applyResult(
   outputsError?: string,
 ): Verdict {
   const token = readToken(group, result.lease);
-  if (token === undefined) return { isFirstDone: false, refusal: "unknown" };
+  if (token === undefined) return { isFirstDone: false, rejection: "unknown" };
   const { offset, outcome } = result;
-  if (offset < token.from || offset >= token.to) return { isFirstDone: false, refusal: "outside" };
+  if (offset < token.from || offset >= token.to) return { isFirstDone: false, rejection: "outside" };
   const lane = token.source.lanes.get(token.key);
   const lease = lane?.lease;
   if (lane === undefined || lease?.serial !== token.serial || lease.to !== token.to) {
@@ -108,7 +108,7 @@ function applyLate(
     finish(lane, to, "done");
     requeue(lane);
   }
-  if (isFirstDone) return isLast ? FINISHED : { isFirstDone, refusal: "ended" };
+  if (isFirstDone) return isLast ? FINISHED : { isFirstDone, rejection: "ended" };
   if (outcome !== "extend") {
     lane.endedSerial = token.serial;
     lane.source.group.context.changes.lane(lane);
@@ -161,7 +161,7 @@ export function expire(lane: Lane, { to, isProbe, grant }: LaneLease): void {
 }
 
 /** Fails a first record that is too large for a response. The record is never skipped, because it still exists. */
-export function refuseFront(lane: Lane, reason: string, policy: RetryPolicy): void {
+export function rejectHead(lane: Lane, reason: string, policy: RetryPolicy): void {
   const { group } = lane.source;
   const { changes, wallMs } = group.context;
   lane.failures += 1;

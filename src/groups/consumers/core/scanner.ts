@@ -53,7 +53,7 @@ function scan(source: Source, { from, to, offsets, keys }: KeyRange, lowest: num
     // A record without a key has a lane of its own, which is never behind.
     if (lane === undefined || lane.known >= lane.count || offset < lane.scanFrom) continue;
     if (!isServed(lane) || full.has(lane)) continue;
-    const hadHead = lane.hasFront;
+    const hadHead = lane.hasHead;
     if (!remember(lane, offset)) {
       lane.scanFrom = offset;
       full.add(lane);

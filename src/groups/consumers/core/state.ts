@@ -52,7 +52,7 @@ export class Lane implements LaneValue {
   readonly source: Source;
   readonly key: number;
   from: number;
-  hasFront = true;
+  hasHead = true;
   count = 1;
   leasedTo: number;
   suspectTo = 0;
@@ -92,7 +92,7 @@ export class Lane implements LaneValue {
 
   /** The number of the lane's records whose offsets are in memory. */
   get known(): number {
-    return this.hasFront ? 1 + (this.later?.length ?? 0) : 0;
+    return this.hasHead ? 1 + (this.later?.length ?? 0) : 0;
   }
 
   get leasedLater(): readonly number[] | undefined {
@@ -251,7 +251,7 @@ export class Changes {
   /** The size of the outputs and dead letters in the same entry. */
   attachedBytes = 0;
 
-  get hasRoom(): boolean {
+  get hasCapacity(): boolean {
     return this.bytes + this.attachedBytes < limits.stateEntryBytes;
   }
 

@@ -88,7 +88,7 @@ export interface LaneValue {
   /** The lane's records below this offset are finished. */
   readonly from: number;
   /** Whether `from` is the offset of the lane's first record. If not, the scanner must find that record. */
-  readonly hasFront: boolean;
+  readonly hasHead: boolean;
   /** The number of the lane's unfinished records below the cursor. */
   readonly count: number;
   /** The lane's records from this offset on were never leased. */

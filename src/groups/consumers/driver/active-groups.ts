@@ -5,7 +5,7 @@ import { topicNameCharsMax } from "../../../base/limits.ts";
 import type { Call } from "./call.ts";
 import { Counters } from "./counters.ts";
 import { DeadTopics } from "./dead-topics.ts";
-import { GoneFronts } from "./gone-fronts.ts";
+import { GoneHeads } from "./gone-heads.ts";
 import { GroupRecords } from "./group-records.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
@@ -39,7 +39,7 @@ export class ActiveGroups {
   readonly #active = new Map<Group, ActiveGroup>();
   /** Counts the listed workers per group owner. */
   readonly #listed = new Quota(limits.workersListedMax);
-  readonly #gone = new WeakMap<Group, GoneFronts>();
+  readonly #gone = new WeakMap<Group, GoneHeads>();
 
   constructor(core: Dispatcher, deps: Dependencies, onChange: () => void) {
     this.core = core;
@@ -167,8 +167,8 @@ export class ActiveGroups {
     return gone.free(this.use(group).records.of);
   }
 
-  #goneIn(group: Group): GoneFronts {
-    const gone = this.#gone.get(group) ?? new GoneFronts(this.deps.topics);
+  #goneIn(group: Group): GoneHeads {
+    const gone = this.#gone.get(group) ?? new GoneHeads(this.deps.topics);
     this.#gone.set(group, gone);
     return gone;
   }
@@ -176,7 +176,7 @@ export class ActiveGroups {
   /** Checks for deleted topics and new partitions, for which there are no events. Call it within a round. */
   sweep(nowMs: number): void {
     const { core, polls } = this;
-    for (const group of core.all()) if (core.context.changes.hasRoom) this.refresh(group);
+    for (const group of core.all()) if (core.context.changes.hasCapacity) this.refresh(group);
     this.deadTopics.sweep();
     this.findGone();
     const sinceMs = nowMs - limits.workerListedMs;

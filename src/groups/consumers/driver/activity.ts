@@ -1,5 +1,5 @@
 /** The work that remains for the workers. Only a test server uses this. */
-import { hasRoomForLane, isRedriveDue, waitsForAttempt } from "#groups/consumers/core";
+import { hasCapacityForLane, isRedriveDue, waitsForAttempt } from "#groups/consumers/core";
 import type { Group, Source } from "#groups/consumers/core";
 import type { ActiveGroups } from "./active-groups.ts";
 import * as limits from "./limits.ts";
@@ -103,7 +103,7 @@ function groupActivityOf(groups: ActiveGroups, group: Group): GroupActivity {
 function hasRecords(groups: ActiveGroups, group: Group): boolean {
   const { ready, probes, pass, unread, starved, dead, partitions } = group;
   if ([ready, probes, pass, unread, starved].some(({ first }) => first !== undefined)) return true;
-  if (group.lacksLane && !hasRoomForLane(group)) return false;
+  if (group.lacksLane && !hasCapacityForLane(group)) return false;
   const canAdvance = (source: Source | undefined, end: number): boolean =>
     (source?.cursor ?? 0) < end && (group.order !== "partition" || !source?.lanes.size);
   return (

@@ -19,13 +19,13 @@ export interface Call {
   readonly arrivedAtMs: number;
   /** The number of results applied so far. The results of a large call can span several entries. */
   applied: number;
-  readonly refused: WorkRefusal[];
+  readonly rejections: WorkRefusal[];
   readonly resolve: (response: WorkResponse | Promise<WorkResponse>) => void;
   readonly reject: (error: ProglogError) => void;
 }
 
 /** A response that is decided, and waits for the commit of its round. */
-export interface Answer {
+export interface PendingResponse {
   readonly call: Call;
   readonly group: Group | undefined;
   readonly offered: readonly Offered[];
@@ -42,7 +42,7 @@ const REASONS = {
 
 export function leaseLost(
   { lease, offset }: WorkResult,
-  why: Exclude<Verdict["refusal"], "outputs" | undefined>,
+  why: Exclude<Verdict["rejection"], "outputs" | undefined>,
 ): WorkRefusal {
   const details = { offset: String(offset) };
   const error = new ProglogError("LEASE_LOST", `offset ${offset}: ${REASONS[why]}`, { details });

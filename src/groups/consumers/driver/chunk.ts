@@ -95,7 +95,7 @@ export class Chunk implements KeyRange {
     const unfit = this.#unfit?.get(offset);
     if (unfit !== undefined) return unfit;
     const cursor = recordCursor;
-    cursor.openInPieces(ONE_RECORD);
+    cursor.openInChunks(ONE_RECORD);
     cursor.continueIn(this.#bytes.subarray(this.#starts[at]));
     cursor.next();
     const record = {

@@ -24,7 +24,7 @@ import type {
 } from "#base";
 import { inflateBatch } from "#storage/compression";
 import { LANE_LIMITS } from "#groups/consumers/core";
-import { failureOf, LeaderState, processMeter, refusalOf, topicDeleted } from "#server/service";
+import { failureOf, LeaderState, processMeter, rejectionOf, topicDeleted } from "#server/service";
 import type {
   ConsumerControl,
   ConsumerTable,
@@ -137,7 +137,7 @@ export class Consumers implements ConsumerControl, WorkControl {
           outputTopics,
           arrivedAtMs: this.#deps.clock.monotonic(),
           applied: 0,
-          refused: [],
+          rejections: [],
           resolve,
           reject,
         });
@@ -277,7 +277,7 @@ export class Consumers implements ConsumerControl, WorkControl {
 
   async #delays({ signal }: WorkCaller): Promise<Delays> {
     const { leadership } = await this.#state.loaded(signal).catch((caught: unknown) => {
-      throw refusalOf(caught);
+      throw rejectionOf(caught);
     });
     return leadership.delays;
   }

@@ -41,7 +41,7 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
         ? []
         : [{ topic, partition: 0, record: deadLetterOf(lane, found, mayBeLarge) }];
     steps += limits.stepsPerCall;
-    if (steps > consumerLimits.groupStepsPerTurn || !changes.hasRoom || !entry.fit(letters)) {
+    if (steps > consumerLimits.groupStepsPerTurn || !changes.hasCapacity || !entry.fit(letters)) {
       group.wake();
       break;
     }

@@ -64,7 +64,7 @@ export class DeadTopics {
    * Why the group may not use the existing topic with its dead-letter topic's name; undefined if it may. A topic from
    * 0.3.0 is allowed: either the group is from that release too, or `checkNew` has admitted it.
    */
-  refusal(group: Owned): ProglogError | undefined {
+  rejection(group: Owned): ProglogError | undefined {
     const topic = this.#topicOf(group);
     const relation = topic && relationOf(topic, group.topic);
     if (relation === undefined || relation === "derived" || relation === "unknown")
@@ -75,7 +75,7 @@ export class DeadTopics {
   /** Rejects if a new group could not write its dead letters. */
   async checkNew(group: Owned, signal: AbortSignal | undefined): Promise<void> {
     const topic = this.#topicOf(group);
-    const rejection = this.refusal(group);
+    const rejection = this.rejection(group);
     if (rejection !== undefined) throw rejection;
     if (topic === undefined || relationOf(topic, group.topic) !== "unknown") return;
     if (this.#mayProduce(group)) return;
@@ -100,7 +100,7 @@ export class DeadTopics {
   isReady(group: Owned): boolean {
     const topic = this.#topicOf(group);
     if (topic === undefined || relationOf(topic, group.topic) === "foreign") return false;
-    return this.refusal(group) === undefined;
+    return this.rejection(group) === undefined;
   }
 
   /**
@@ -110,7 +110,7 @@ export class DeadTopics {
     const { topics, changeTopic, clock } = this.#deps;
     const name = deadTopicOf(group);
     for (let attempt = 0; !this.isReady(group); attempt++) {
-      const rejection = this.refusal(group);
+      const rejection = this.rejection(group);
       if (rejection !== undefined) throw rejection;
       if (attempt === limits.deadTopicAttemptsMax) {
         throw new ProglogError("UNAVAILABLE", `the topic "${name}" was deleted again: try again`);

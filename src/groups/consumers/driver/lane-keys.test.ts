@@ -38,7 +38,7 @@ test("a read that hangs or fails only leaves out the key", (t) =>
 test("the reads for a backlog are limited", () =>
   withRig(async (rig) => {
     const offsets = Array.from({ length: limits.laneKeyReadsMax + 1 }, (_, at) => at);
-    const record = { key: Buffer.from("k"), value: new Uint8Array(limits.frontReadBytes) };
+    const record = { key: Buffer.from("k"), value: new Uint8Array(limits.headReadBytes) };
     await Promise.all(offsets.map(() => rig.produce([record])));
     assert.equal((await keysAt(rig, offsets)).indexOf(null), limits.laneKeyReadsMax);
   }));

@@ -52,7 +52,7 @@ export class LaneKeys {
   async #load(log: PartitionReader, offset: number, subject: string): Promise<void> {
     if (!this.#openReads.admits(subject, 1)) return;
     this.#openReads.add(subject, 1);
-    await this.#cache.load(log, offset, limits.frontReadBytes, subject).catch(failureOf);
+    await this.#cache.load(log, offset, limits.headReadBytes, subject).catch(failureOf);
     this.#openReads.add(subject, -1);
   }
 }

@@ -6,10 +6,10 @@ import { failureOf } from "#server/service";
 import type { LeaderSession } from "#server/service";
 import { ActiveGroups } from "./active-groups.ts";
 import { type Activity, activityOf, type GroupName } from "./activity.ts";
-import type { Answer, Call } from "./call.ts";
+import type { PendingResponse, Call } from "./call.ts";
 import { Delays } from "./delays/delays.ts";
 import { recordOfError } from "./error-records.ts";
-import { isErasedIn } from "./gone-fronts.ts";
+import { isErasedIn } from "./gone-heads.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import { Jobs } from "./jobs/jobs.ts";
 import * as limits from "./limits.ts";
@@ -79,7 +79,7 @@ export class Leadership {
   submit(call: Call): void {
     if (this.#ended !== undefined) throw this.#ended;
     const { subject } = call.caller;
-    if (!this.#backlog.calls.hasRoomFor(subject, limits.queuedCallsMax)) {
+    if (!this.#backlog.calls.hasCapacityFor(subject, limits.queuedCallsMax)) {
       const full = limitError("consumer_calls", "too many worker calls are queued: try again");
       throw reported(this.#options.deps.observer, full, subject);
     }
@@ -212,10 +212,10 @@ export class Leadership {
     try {
       round.run(this.#backlog);
     } finally {
-      for (const { call } of round.answers) waiting.push(call);
+      for (const { call } of round.responses) waiting.push(call);
     }
     const lags = new Map<Group, WorkerProgress>();
-    for (const response of round.answers) settles.push(this.#settleOf(response, lags));
+    for (const response of round.responses) settles.push(this.#settleOf(response, lags));
     const settle = (): void => {
       this.#unconfirmed.delete(waiting);
       for (const each of settles) each();
@@ -227,7 +227,7 @@ export class Leadership {
     // releases.
     const hasDelays =
       changes.attachedBytes > 0 ||
-      this.delays.hasAnswers ||
+      this.delays.hasResponses ||
       (!this.#isFenced && !this.delays.topics.isEmpty);
     if (changes.bytes > 0 || hasDelays || mustFence || awaitsChange || this.#rewriter.isRunning) {
       const { errors, reports, ...record } = core.takeEntry();
@@ -244,7 +244,7 @@ export class Leadership {
       this.#rewriter.afterCommit();
       this.jobs.committed();
       settle();
-    } else if (command !== undefined || round.answers.some(statesLeases)) this.#confirm(settle);
+    } else if (command !== undefined || round.responses.some(statesLeases)) this.#confirm(settle);
     else settle();
     this.#runReads();
   }
@@ -277,7 +277,7 @@ export class Leadership {
    * A worker can neither use nor extend a lease while it waits for the response, so a slow commit or read must not use
    * up the lease. Returns a function that restarts the lease timers.
    */
-  #holdLeases({ call, group, offered, repeated }: Answer): () => void {
+  #holdLeases({ call, group, offered, repeated }: PendingResponse): () => void {
     const { core, deps } = this.#options;
     const decidedAtMs = core.context.nowMs;
     const tokens = extendedBy(call);
@@ -289,13 +289,13 @@ export class Leadership {
     return () => {
       const nowMs = deps.clock.monotonic();
       // New leases needed no hold, because no round runs before their commit.
-      if (nowMs - decidedAtMs > limits.promptAnswerMsMax)
+      if (nowMs - decidedAtMs > limits.promptResponseMsMax)
         for (const { token } of offered) tokens.push(token);
       restart(nowMs);
     };
   }
 
-  #settleOf(response: Answer, lags: Map<Group, WorkerProgress>): () => void {
+  #settleOf(response: PendingResponse, lags: Map<Group, WorkerProgress>): () => void {
     const { call, group, offered, repeated } = response;
     const startLeases = this.#holdLeases(response);
     let progress: WorkerProgress = { lagRecords: 0 };
@@ -305,7 +305,7 @@ export class Leadership {
     }
     const topicEpoch = topicEpochOf(call.topicId);
     const responseOf = (leases: readonly Lease[]): WorkResponse => {
-      return { leases, refused: call.refused, topicEpoch, ...progress };
+      return { leases, refused: call.rejections, topicEpoch, ...progress };
     };
     if (group === undefined || repeated === undefined) {
       return () => {
@@ -347,11 +347,11 @@ function settleOf({ run, resolve, reject }: Command): () => void {
 }
 
 /** Whether the response says anything about leases. An empty response to a poll promises nothing. */
-function statesLeases({ call, repeated }: Answer): boolean {
+function statesLeases({ call, repeated }: PendingResponse): boolean {
   return call.request.results.length > 0 || repeated !== undefined;
 }
 
-function extendedBy({ request, refused: rejections }: Call): string[] {
+function extendedBy({ request, rejections }: Call): string[] {
   const tokens: string[] = [];
   for (const { outcome, lease } of request.results) if (outcome === "extend") tokens.push(lease);
   if (rejections.length === 0) return tokens;

@@ -9,7 +9,7 @@ export const queuedCallsMax = 50_000;
 /** A poll with `waitMs` 0 still waits up to this long for reads in progress, so that it does not miss records. */
 export const pollGraceMs = 500;
 /** If a commit takes at most this long, its time counts against the new leases, which saves resetting their timers. */
-export const promptAnswerMsMax = 100;
+export const promptResponseMsMax = 100;
 /** A poll on a follower keeps its group in use for this time. A follower repeats the poll every second. */
 export const heldPollKnownMs = 2_000;
 /** The step budget per event loop turn, first for calls and then for groups. See `groupStepsPerTurn`. */
@@ -66,7 +66,7 @@ export const chunkRecordsMax = 4_096;
 /** The memory for the index of one record in a chunk. */
 export const chunkRecordBytes = 48;
 /** The size of a read that fetches the first record of a lane. */
-export const frontReadBytes: number = 32 * KiB;
+export const headReadBytes: number = 32 * KiB;
 /** The maximum number of concurrent reads across all groups. */
 export const consumerReadsMax = 4;
 /** The bytes from the log's cache that are parsed within one round. The rest is parsed in a later turn. */

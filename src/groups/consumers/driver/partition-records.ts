@@ -63,7 +63,7 @@ export class PartitionRecords implements SourceRecords {
   keysAt(offset: number, purpose: Purpose): Chunk | undefined {
     const { cache, readBytes } = this.#owner;
     const isHead = purpose === "front" || purpose === "peek";
-    const bytes = isHead ? Math.min(readBytes, limits.frontReadBytes) : readBytes;
+    const bytes = isHead ? Math.min(readBytes, limits.headReadBytes) : readBytes;
     const failure = this.#failureAt(offset, purpose);
     if (failure !== undefined) {
       this.#owner.onRead(failure.retryAtMs - this.#owner.clock.monotonic());

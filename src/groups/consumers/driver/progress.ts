@@ -20,7 +20,7 @@ import type {
   Topics,
 } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
-import { isErasedIn } from "./gone-fronts.ts";
+import { isErasedIn } from "./gone-heads.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { unreadableWaitOf } from "./waits.ts";
@@ -32,7 +32,7 @@ export function workerProgressOf(groups: ActiveGroups, group: Group): WorkerProg
   const logs = partitionsOf(topics, group);
   const waits = groups.waits.forWorkers(group, logs, group.context.nowMs);
   waits.push(...unreadableWaitOf(group, groups.peek(group)?.records));
-  waits.push(...groups.waits.ofDeletion(group, topics));
+  waits.push(...groups.waits.deletionWaits(group, topics));
   const why = waits.length > 0 && { waits };
   // A worker may exit at a lag of 0. Before an open transaction, the count can be too low, so the lag is at least 1
   // until the cursors have reached the transaction.
@@ -125,7 +125,7 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
     waitingLanes,
     oldestAgeMs,
     deadTopic: deadTopicOf(group),
-    deadRecords: deadTopics.refusal(group) === undefined ? deadRecordsOf(topics, group) : 0,
+    deadRecords: deadTopics.rejection(group) === undefined ? deadRecordsOf(topics, group) : 0,
     ...(deadKeptMs !== undefined && { deadKeptMs }),
     skippedRecords,
     ...(group.isPaused && { paused: true }),
@@ -155,7 +155,7 @@ export function descriptionOf(
   });
   const shown = group.sources
     .flatMap(({ lanes }) => [...lanes.values()])
-    .filter((lane) => lane.hasFront && (lane.lease !== undefined || isWaiting(lane)))
+    .filter((lane) => lane.hasHead && (lane.lease !== undefined || isWaiting(lane)))
     .sort(
       (one, other) =>
         Number(group.slow.has(other)) - Number(group.slow.has(one)) ||

@@ -14,7 +14,7 @@ import { topicDeleted } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
 import { Attachments, placeOutputs } from "./attachments.ts";
 import { leaseLost } from "./call.ts";
-import type { Answer, Call } from "./call.ts";
+import type { PendingResponse, Call } from "./call.ts";
 import { writeDeadLetters } from "./dead-letter-writer.ts";
 import type { Delays } from "./delays/delays.ts";
 import * as consumerLimits from "../core/limits.ts";
@@ -61,7 +61,7 @@ function keyOf(topic: string, group: string): string {
  */
 export class ConsumerRound {
   readonly attachments: Attachments;
-  readonly answers: Answer[] = [];
+  readonly responses: PendingResponse[] = [];
   hasCalls = false;
   readonly #groups: ActiveGroups;
   readonly #delays: Delays;
@@ -92,7 +92,7 @@ export class ConsumerRound {
       backlog.areGroupsFirst = false;
     } else {
       this.#admitCalls(backlog);
-      backlog.areGroupsFirst = !this.#changes.hasRoom;
+      backlog.areGroupsFirst = !this.#changes.hasCapacity;
       this.#serveGroups(backlog);
     }
     if (!backlog.areDelaysFirst) this.#delays.run(this.attachments);
@@ -150,7 +150,7 @@ export class ConsumerRound {
   }
 
   #hasCapacity(): boolean {
-    return this.#steps > 0 && this.#changes.hasRoom;
+    return this.#steps > 0 && this.#changes.hasCapacity;
   }
 
   /** Returns false if the call, or the rest of its results, must wait for the next round. */
@@ -165,10 +165,10 @@ export class ConsumerRound {
     const { results } = call.request;
     for (; call.applied < results.length; call.applied++) {
       const result = results[call.applied] as WorkResult;
-      if (group === undefined) call.refused.push(leaseLost(result, "unknown"));
+      if (group === undefined) call.rejections.push(leaseLost(result, "unknown"));
       else if (!this.#hasCapacity() || !this.#apply(group, call, result)) return false;
     }
-    if (group === undefined) this.answers.push({ call, group, offered: [] });
+    if (group === undefined) this.responses.push({ call, group, offered: [] });
     else this.#enter(group, call);
     return true;
   }
@@ -223,13 +223,13 @@ export class ConsumerRound {
     const error = placed instanceof ProglogError ? placed : undefined;
     const attachments = placed instanceof ProglogError ? undefined : placed;
     if (attachments !== undefined && !this.attachments.fit(attachments)) return false;
-    const { isFirstDone, refusal: rejection } = applyResult(group, result, call.poll.policy, error?.message);
+    const { isFirstDone, rejection } = applyResult(group, result, call.poll.policy, error?.message);
     if (isFirstDone && attachments !== undefined) this.attachments.add(attachments);
     if (rejection === undefined) return true;
     // Creating an error with a stack trace costs as much CPU time as applying many results.
     this.#steps -= limits.stepsPerCall;
-    if (rejection !== "outputs") call.refused.push(leaseLost(result, rejection));
-    else if (error !== undefined) call.refused.push({ lease, error });
+    if (rejection !== "outputs") call.rejections.push(leaseLost(result, rejection));
+    else if (error !== undefined) call.rejections.push({ lease, error });
     return true;
   }
 
@@ -242,7 +242,7 @@ export class ConsumerRound {
     const repeated = leasesOfRequest(group, poll);
     this.#steps -= consumerLimits.stepsPerLease * (repeated?.length ?? 0);
     if (repeated !== undefined || poll.maxLeases === 0) {
-      this.answers.push({ call, group, offered: [], repeated });
+      this.responses.push({ call, group, offered: [], repeated });
       return;
     }
     polls.add(group, call);
@@ -269,7 +269,7 @@ export class ConsumerRound {
       const offered = offer.take(call.poll);
       if (offered.length > 0) {
         groups.polls.remove(call);
-        this.answers.push({ call, group, offered });
+        this.responses.push({ call, group, offered });
       }
       if (offer.isExhausted) break;
     }
@@ -310,7 +310,7 @@ export class ConsumerRound {
 
   #respondEmpty(call: Call): void {
     const { polls } = this.#groups;
-    this.answers.push({ call, group: polls.groupOf(call), offered: [] });
+    this.responses.push({ call, group: polls.groupOf(call), offered: [] });
     polls.remove(call);
   }
 }

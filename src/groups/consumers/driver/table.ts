@@ -165,7 +165,7 @@ export class OperatorTable implements ConsumerTable {
     let lanes: Lane[] = [];
     let retried = 0;
     const retrySome = ({ context }: Group): void => {
-      while (lanes.length > 0 && context.changes.hasRoom) {
+      while (lanes.length > 0 && context.changes.hasCapacity) {
         if (retryNow(lanes.pop() as Lane)) retried += 1;
       }
     };
@@ -209,7 +209,7 @@ export class OperatorTable implements ConsumerTable {
   }
 
   #lettersOf(group: Group): PartitionReader | undefined {
-    const rejection = this.#groups.deadTopics.refusal(group);
+    const rejection = this.#groups.deadTopics.rejection(group);
     if (rejection !== undefined) throw rejection;
     return lettersOf(this.#groups.deps.topics, group);
   }
@@ -267,7 +267,7 @@ function laneAt(group: Group, { topic, partition, offset }: LanePosition): Lane 
     (each) => Math.max(0, each.partition) === partition && topicOf(each) === topic,
   );
   for (const lane of source?.lanes.values() ?? []) {
-    if (lane.hasFront && lane.from === offset) return lane;
+    if (lane.hasHead && lane.from === offset) return lane;
   }
   throw rejected(
     `offset ${offset} in partition ${partition} of "${topic}" is not a record that the group "${group.name}" is handling or waiting for: proglog group describe lists those records`,

@@ -1,9 +1,9 @@
 /** Explains why a group's records are not delivered. The messages never quote records, so erasure can ignore them. */
 import type { GroupWait } from "#base";
-import { DEAD_LETTERS, hasRoomForLane, isRedriveDue } from "#groups/consumers/core";
+import { DEAD_LETTERS, hasCapacityForLane, isRedriveDue } from "#groups/consumers/core";
 import type { Group, Source } from "#groups/consumers/core";
 import type { PartitionReader, Topics } from "#server/service";
-import { logOf } from "./gone-fronts.ts";
+import { logOf } from "./gone-heads.ts";
 import type { GroupRecords } from "./group-records.ts";
 import * as limits from "./limits.ts";
 
@@ -28,7 +28,7 @@ export class Waits {
    * Reports that unfinished records were recently deleted. Call it for each response to a worker. Erasure and
    * compaction remove records intentionally, so they are not reported.
    */
-  ofDeletion(group: Group, topics: Topics): GroupWait[] {
+  deletionWaits(group: Group, topics: Topics): GroupWait[] {
     const { lastSkip, name, context } = group;
     group.lastSkip = undefined;
     const log = lastSkip && logOf(topics, lastSkip.source);
@@ -91,7 +91,7 @@ function waitsOf(group: Group, stopped: PartitionReader | undefined, nowMs: numb
     const message = `the group "${name}" is paused: resume it with proglog group resume`;
     waits.push({ reason: "paused", message });
   }
-  if (group.lacksLane && !hasRoomForLane(group)) {
+  if (group.lacksLane && !hasCapacityForLane(group)) {
     const limit =
       laneCount < group.context.limits.groupLanesMax
         ? "its share of the server's limit"

@@ -52,7 +52,7 @@ export interface WaitingOffsets {
 export interface Replacement {
   readonly member: Member;
   /** The member id that it replaces. */
-  readonly formerId: string;
+  readonly previousId: string;
   readonly request: RequestId;
 }
 

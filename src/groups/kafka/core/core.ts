@@ -16,11 +16,11 @@ import { endReplacements, join } from "./join.ts";
 import { ModernGroup } from "./modern/group.ts";
 import { consumerHeartbeat } from "./modern/heartbeat.ts";
 import { renewSession } from "./modern/sessions.ts";
-import { endMembers, flushMembers, refuseWaiting } from "./modern/storing.ts";
+import { endMembers, flushMembers, rejectWaiting } from "./modern/storing.ts";
 import { isAssigning, updateTargets } from "./modern/targets.ts";
-import { commit, deleteOffsets, endOffsets, flushOffsets, refuse } from "./offsets.ts";
+import { commit, deleteOffsets, endOffsets, flushOffsets, rejectOffsets } from "./offsets.ts";
 import { claim, type GroupUse, storeOwner, useOf } from "./owner.ts";
-import { refusalOf, refuseParked } from "./replies.ts";
+import { rejectionOf, rejectParked } from "./replies.ts";
 import type { StoredGroup } from "./stored.ts";
 import { endAssignment, heartbeat, sync } from "./sync.ts";
 
@@ -167,17 +167,17 @@ export class GroupCore {
   }
 
   #rejectUnknown(event: GroupRequest): void {
-    this.#group.reply(event.request, refusalOf(event, GROUP_ERROR.groupNotFound));
+    this.#group.reply(event.request, rejectionOf(event, GROUP_ERROR.groupNotFound));
   }
 
   #delete(event: DeleteEvent): void {
     const group = this.#group;
     if (group.state !== "empty" || group.hasMembers) {
-      group.reply(event.request, refusalOf(event, GROUP_ERROR.groupNotEmpty));
+      group.reply(event.request, rejectionOf(event, GROUP_ERROR.groupNotEmpty));
       return;
     }
     if (group.hasJournal) {
-      group.reply(event.request, refusalOf(event, GROUP_ERROR.coordinatorLoading));
+      group.reply(event.request, rejectionOf(event, GROUP_ERROR.coordinatorLoading));
       return;
     }
     // Flush queued offset commits first, so that the deletion removes them too.
@@ -249,15 +249,15 @@ export class GroupCore {
   #depose(): void {
     const group = this.#group;
     const errorCode = GROUP_ERROR.notCoordinator;
-    for (const member of group.members) refuseParked(group, member, errorCode);
-    if (group.modern !== undefined) refuseWaiting(group, group.modern);
+    for (const member of group.members) rejectParked(group, member, errorCode);
+    if (group.modern !== undefined) rejectWaiting(group, group.modern);
     const offsets = [...group.waiting.requests];
     for (const purpose of group.appends.values()) {
       if (purpose.kind === "offsets") offsets.push(...purpose.waiting);
       if (purpose.kind !== "deletion") continue;
       group.reply(purpose.request, { kind: "delete", errorCode });
     }
-    for (const waiting of offsets) refuse(group, waiting, errorCode);
+    for (const waiting of offsets) rejectOffsets(group, waiting, errorCode);
     group.appends.clear();
     group.pending.clear();
     group.deadlines.clear();

@@ -9,12 +9,12 @@ import * as limits from "./limits.ts";
 import { fetchErrorOf } from "./modern/fencing.ts";
 import { ModernGroup } from "./modern/group.ts";
 import type { GroupUse } from "./owner.ts";
-import { GroupQuota, type GroupsUsage, type OnRefused } from "./quota.ts";
-import { refusalOf } from "./replies.ts";
+import { GroupQuota, type GroupsUsage, type OnRejected } from "./quota.ts";
+import { rejectionOf } from "./replies.ts";
 import type { GroupTable } from "./table.ts";
 
 export interface GroupsOptions {
-  readonly onRefused?: OnRefused | undefined;
+  readonly onRejected?: OnRejected | undefined;
   /** See `limits.groupInitialDelayMs`, the default. 0 for a development server. */
   readonly initialDelayMs?: number;
   readonly sessionMs?: GroupHost["sessionMs"] | undefined;
@@ -120,7 +120,7 @@ export class Groups {
       topicNamed: this.#options.topicNamed ?? (() => undefined),
       nextToken: () => ++this.#lastToken,
       table,
-      quota: new GroupQuota(table, this.#options.onRefused),
+      quota: new GroupQuota(table, this.#options.onRejected),
     };
     this.#standing = host;
     for (const groupId of table.groupIds) {
@@ -150,7 +150,7 @@ export class Groups {
   handle(groupId: string, request: GroupRequest, nowMs: number, subject = ""): GroupsAction[] {
     const errorCode = this.#rejectionOf(groupId, request);
     if (errorCode !== undefined) {
-      return [{ kind: "reply", request: request.request, body: refusalOf(request, errorCode) }];
+      return [{ kind: "reply", request: request.request, body: rejectionOf(request, errorCode) }];
     }
     return this.#handle(this.#coreOf(groupId, nowMs), request, nowMs, subject);
   }
@@ -215,7 +215,7 @@ export class Groups {
   }
 
   /** Whether a request of this subject could be rejected for lack of capacity in the table. */
-  isShortOfRoom(groupId: string, subject: string): boolean {
+  isShortOfCapacity(groupId: string, subject: string): boolean {
     const owner = this.#cores.get(groupId)?.owner ?? this.#host?.table.owner(groupId);
     return this.#host?.quota.fits({ owner: owner || subject, subject }, "offsets", 1) === false;
   }

@@ -80,7 +80,7 @@ export {
 export { EPOCH, type ModernGroup, partitionsIn } from "./modern/group.ts";
 export type { TopicPartitions } from "./modern/partitions.ts";
 export { canGrowBy } from "./owner.ts";
-export { consumerError, refusalOf } from "./replies.ts";
+export { consumerError, rejectionOf } from "./replies.ts";
 export type * from "./stored.ts";
 export { CONSUMER, topicsOf } from "./subscription.ts";
 export { type AppliedEntry, byText, GroupTable, type PartitionOffset } from "./table.ts";

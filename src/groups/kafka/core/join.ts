@@ -5,7 +5,7 @@ import type { JoinEvent } from "./event.ts";
 import * as limits from "./limits.ts";
 import { type Member, memberBytes } from "./members.ts";
 import { rebalance } from "./rebalance.ts";
-import { joined, joinError, refuseParked, rejoined } from "./replies.ts";
+import { joined, joinError, rejectParked, rejoined } from "./replies.ts";
 import { NO_BYTES } from "./stored.ts";
 import type { GroupProtocol } from "./stored.ts";
 import { storeGroup } from "./storing.ts";
@@ -134,7 +134,7 @@ function joinAgain(group: GroupContext, member: Member, event: JoinEvent): void 
 }
 
 function update(group: GroupContext, member: Member, event: JoinEvent): void {
-  refuseParked(group, member, GROUP_ERROR.unknownMember);
+  rejectParked(group, member, GROUP_ERROR.unknownMember);
   group.members.update(member, () => Object.assign(member, settingsOf(event)));
   group.park(member, { kind: "join", request: event.request, version: event.version });
 }
@@ -144,7 +144,7 @@ function update(group: GroupContext, member: Member, event: JoinEvent): void {
  * id is rejected from now on.
  */
 function replace(group: GroupContext, previous: Member, id: string, event: JoinEvent): void {
-  refuseParked(group, previous, GROUP_ERROR.fencedInstance);
+  rejectParked(group, previous, GROUP_ERROR.fencedInstance);
   group.members.remove(previous);
   group.deadlines.delete(previous);
   const { clientId, clientHost, request, version } = event;
@@ -154,7 +154,7 @@ function replace(group: GroupContext, previous: Member, id: string, event: JoinE
   if (group.leader === previous.id) group.leader = id;
   if (member.isNew) group.deadlines.set(member, group.nowMs + limits.groupNewMemberMs);
   if (group.state === "stable" && group.members.vote() === group.protocol) {
-    group.replacements.push({ member, formerId: previous.id, request });
+    group.replacements.push({ member, previousId: previous.id, request });
     storeReplacements(group);
   } else {
     rebalance(group);
@@ -182,7 +182,7 @@ export function endReplacements(
 
 function endReplacement(
   group: GroupContext,
-  { member, formerId: previousId, request }: Replacement,
+  { member, previousId, request }: Replacement,
   isCommitted: boolean,
 ): void {
   const { parked } = member;
@@ -192,7 +192,7 @@ function endReplacement(
     group.release(member);
     group.reply(request, rejoined(group, member, previousId, parked.version));
   } else {
-    refuseParked(group, member, GROUP_ERROR.notCoordinator);
+    rejectParked(group, member, GROUP_ERROR.notCoordinator);
   }
   group.renew(member);
 }

@@ -52,7 +52,7 @@ export const groupAppendPauseMs = 1_000;
 /** A group looks for new topics and partitions at most this often. */
 export const groupLookUpEveryMs = 1_000;
 /** The units of assignor work per step, and the number of modern (KIP-848) groups that get a step per tick. */
-export const groupPiecesPerStep = 4_000;
+export const groupWorkUnitsPerStep = 4_000;
 export const groupStepsPerTick = 8;
 /** The bytes of stored members that a new leader decodes in one step. */
 export const groupRestoreStepBytes: number = 256 * KiB;

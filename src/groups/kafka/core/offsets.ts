@@ -9,7 +9,7 @@ import type {
   NamedPartition,
 } from "./event.ts";
 import * as limits from "./limits.ts";
-import { refusalOfMemberCommit } from "./modern/fencing.ts";
+import { rejectionOfMemberCommit } from "./modern/fencing.ts";
 import { offsetsReply, subscriptionOf } from "./replies.ts";
 import type { OffsetChange } from "./stored.ts";
 import { CONSUMER, topicsIn } from "./subscription.ts";
@@ -36,7 +36,7 @@ export function commit(group: GroupContext, event: CommitEvent): void {
     !quota.admits(group, "offsets", growth) ||
     !quota.admitsSize(group, sizeOf(changes), limits.groupEntryBytesMax)
   ) {
-    refuse(group, waiting, GROUP_ERROR.invalidCommitSize);
+    rejectOffsets(group, waiting, GROUP_ERROR.invalidCommitSize);
   } else if (event.isTransactional === true && changes.length > 0) {
     group.reply(event.request, { kind: "commit", errorCodes, entry: entryOf(group, changes) });
   } else {
@@ -85,13 +85,13 @@ export function endOffsets(
 ): void {
   for (const waiting of requests) {
     if (isCommitted) group.reply(waiting.request, offsetsReply(waiting.kind, waiting.errorCodes));
-    else refuse(group, waiting, GROUP_ERROR.notCoordinator);
+    else rejectOffsets(group, waiting, GROUP_ERROR.notCoordinator);
   }
   if (!group.isAppending("offsets")) flushOffsets(group);
 }
 
 /** Responds with `errorCode` for every partition that has no error yet. */
-export function refuse(group: GroupContext, waiting: WaitingOffsets, errorCode: number): void {
+export function rejectOffsets(group: GroupContext, waiting: WaitingOffsets, errorCode: number): void {
   const errorCodes = waiting.errorCodes.map((code) => (code === 0 ? errorCode : code));
   group.reply(waiting.request, offsetsReply(waiting.kind, errorCodes));
 }
@@ -108,7 +108,7 @@ function rejectionOfCommit(group: GroupContext, event: CommitEvent): number | un
     const since = isTransactional ? TRANSACTIONAL_NOT_FOUND_SINCE : NOT_FOUND_SINCE;
     return event.version >= since ? GROUP_ERROR.groupNotFound : GROUP_ERROR.illegalGeneration;
   }
-  if (group.modern !== undefined) return refusalOfMemberCommit(group.modern, event);
+  if (group.modern !== undefined) return rejectionOfMemberCommit(group.modern, event);
   const sender = group.senderOf(event);
   if (typeof sender === "number") return sender;
   if (!isMember && !isTransactional) return GROUP_ERROR.unknownMember;

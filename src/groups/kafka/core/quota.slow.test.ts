@@ -55,7 +55,7 @@ test("each refusal by the size of one group is reported", () => {
   const refused: string[] = [];
   lab.groups = new Groups({
     initialDelayMs: 0,
-    onRefused: (...given) => refused.push(given.join(" ")),
+    onRejected: (...given) => refused.push(given.join(" ")),
   });
   lab.groups.elected(lab.table, 0);
   assert.equal(join(lab, "joins", "a", limits.groupEntryBytesMax), GROUP_ERROR.groupFull);

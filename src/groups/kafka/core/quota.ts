@@ -6,7 +6,7 @@ import type { GroupTable } from "./table.ts";
 export type Growth = "offsets" | "members" | "assignments";
 
 /** Called for each request that exceeds a subject's share or a per-group limit. */
-export type OnRefused = (
+export type OnRejected = (
   limit: "group_offsets" | "group_members" | "group_size",
   subject: string,
 ) => void;
@@ -37,13 +37,13 @@ const NON_OWNER_RATIO_MAX = 1 / 2;
  */
 export class GroupQuota {
   readonly #table: GroupTable;
-  readonly #onRejected: OnRefused | undefined;
+  readonly #onRejected: OnRejected | undefined;
   /** The memory for groups with members or requests. */
   readonly held: UsageBySubject = new UsageBySubject();
   /** The growth of the table by entries that are not committed yet. */
   readonly reserved: UsageBySubject = new UsageBySubject();
 
-  constructor(table: GroupTable, onRejected?: OnRefused) {
+  constructor(table: GroupTable, onRejected?: OnRejected) {
     this.#onRejected = onRejected;
     this.#table = table;
   }

@@ -2,7 +2,7 @@ import { assert } from "#base";
 import { type GroupContext, PHASE } from "./context.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import type { Member } from "./members.ts";
-import { joined, refuseParked } from "./replies.ts";
+import { joined, rejectParked } from "./replies.ts";
 import { NO_BYTES } from "./stored.ts";
 import { storeGroup } from "./storing.ts";
 
@@ -31,7 +31,7 @@ export function dropAssignments(group: GroupContext, errorCode: number): void {
   for (const member of group.members) {
     member.assignment = NO_BYTES;
     if (member.parked?.kind !== "sync") continue;
-    refuseParked(group, member, errorCode);
+    rejectParked(group, member, errorCode);
     group.renew(member);
   }
 }
@@ -117,7 +117,7 @@ function removeUnsynced(group: GroupContext): void {
 
 /** Removes a member. The caller starts the next rebalance, which may cover several removals. */
 export function removeMember(group: GroupContext, member: Member): void {
-  refuseParked(group, member, GROUP_ERROR.unknownMember);
+  rejectParked(group, member, GROUP_ERROR.unknownMember);
   group.members.remove(member);
   group.deadlines.delete(member);
 }

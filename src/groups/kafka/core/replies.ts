@@ -56,7 +56,7 @@ export function rejoined(
 }
 
 /** Responds to a member's parked request with an error. */
-export function refuseParked(group: GroupContext, member: Member, errorCode: number): void {
+export function rejectParked(group: GroupContext, member: Member, errorCode: number): void {
   const parked = group.release(member);
   if (parked === undefined) return;
   const { request } = parked;
@@ -100,7 +100,7 @@ export function consumerError(
 }
 
 /** Builds a reply that fails the whole request with `errorCode`. */
-export function refusalOf(event: GroupRequest, errorCode: number): GroupReply {
+export function rejectionOf(event: GroupRequest, errorCode: number): GroupReply {
   switch (event.kind) {
     case "join":
       return joinError(errorCode, event.version, event.memberId);

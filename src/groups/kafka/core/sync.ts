@@ -4,7 +4,7 @@ import { GROUP_ERROR } from "./error-codes.ts";
 import type { HeartbeatEvent, SyncEvent } from "./event.ts";
 import type { Member } from "./members.ts";
 import { dropAssignments, rebalance } from "./rebalance.ts";
-import { refuseParked, syncError, synced } from "./replies.ts";
+import { rejectParked, syncError, synced } from "./replies.ts";
 import { NO_BYTES } from "./stored.ts";
 import { storeGroup } from "./storing.ts";
 
@@ -27,7 +27,7 @@ export function sync(group: GroupContext, event: SyncEvent): void {
   } else if (isOtherProtocol(group, event)) {
     group.reply(request, syncError(GROUP_ERROR.inconsistentProtocol));
   } else if (group.state === "completing") {
-    refuseParked(group, member, GROUP_ERROR.unknownMember);
+    rejectParked(group, member, GROUP_ERROR.unknownMember);
     member.mustSync = false;
     group.park(member, { kind: "sync", request });
     if (member.id === group.leader) assign(group, event);

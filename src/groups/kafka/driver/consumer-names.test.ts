@@ -65,11 +65,11 @@ test("a name is refused while its kind of group is unknown, and a refusal is log
     clock: systemClock,
   });
   await names.load();
-  assert.equal(names.refusal("free", ""), GROUP_ERROR.coordinatorLoading);
+  assert.equal(names.rejection("free", ""), GROUP_ERROR.coordinatorLoading);
   const topicsOf = (name: string): string[] => (name === "billing" ? ["orders"] : []);
   consumers.table = { topicsOf } as unknown as ConsumerTable;
-  assert.equal(names.refusal("free", ""), undefined);
+  assert.equal(names.rejection("free", ""), undefined);
   for (let at = 0; at < 3; at++)
-    assert.equal(names.refusal("billing", ""), GROUP_ERROR.invalidGroupId);
+    assert.equal(names.rejection("billing", ""), GROUP_ERROR.invalidGroupId);
   assert.deepEqual(events, ["kafka.group-refused"]);
 });

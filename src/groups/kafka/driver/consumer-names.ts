@@ -51,7 +51,7 @@ export class ConsumerNames {
   }
 
   /** Why a Kafka client cannot take a name that no Kafka group has; undefined if it can. */
-  refusal(name: string, subject: string): number | undefined {
+  rejection(name: string, subject: string): number | undefined {
     if (!this.isLoaded) return GROUP_ERROR.coordinatorLoading;
     if (this.#topicsOf(name).length === 0) return undefined;
     this.#logRejection(name, subject);
@@ -99,11 +99,11 @@ export class ConsumerNames {
   /** Logging is rate-limited, because some clients retry forever. */
   #logRejection(group: string, subject: string): void {
     const nowMs = this.#options.clock.monotonic();
-    if (nowMs - this.#loggedSinceMs >= limits.groupRefusalLogEveryMs) {
+    if (nowMs - this.#loggedSinceMs >= limits.groupRejectionLogEveryMs) {
       this.#logged.clear();
       this.#loggedSinceMs = nowMs;
     }
-    if (this.#logged.has(group) || this.#logged.size >= limits.groupRefusalsLoggedMax) return;
+    if (this.#logged.has(group) || this.#logged.size >= limits.groupRejectionsLoggedMax) return;
     this.#logged.add(group);
     this.#options.observer.log("warn", "kafka.group-refused", {
       group,

@@ -16,7 +16,7 @@ import {
   EPOCH,
   GROUP_ERROR,
   Groups,
-  refusalOf,
+  rejectionOf,
   topicsOf,
 } from "#groups/kafka/core";
 import type {
@@ -116,7 +116,7 @@ export class Coordinator {
       initialDelayMs: options.initialDelayMs,
       sessionMs: options.sessionMs,
       topicNamed: (name) => options.topics.named(name),
-      onRefused: (limit, subject) => reportLimit(options.observer, limit, subject),
+      onRejected: (limit, subject) => reportLimit(options.observer, limit, subject),
     });
     this.#consumers = new ConsumerNames(options);
     this.#patterns = new PatternMatches(options.topics);
@@ -190,7 +190,7 @@ export class Coordinator {
     });
     // No other request may change the group between this check and the request.
     const isDenied = (): boolean =>
-      access.groupRefusal(groupId, this.#claimsOf(groupId), own) !== undefined;
+      access.groupRejection(groupId, this.#claimsOf(groupId), own) !== undefined;
     const reply = isDenied()
       ? undefined
       : await this.#pass<Kind>(groupId, request, subject, onPassed);
@@ -204,7 +204,7 @@ export class Coordinator {
       request.kind === "consumerHeartbeat" &&
       [this.#claimsOf(groupId), own].some((claims) => access.lacksTopicOf(claims));
     const errorCode = lacksTopic ? GROUP_ERROR.topicDenied : GROUP_ERROR.groupDenied;
-    return refusalOf(request, errorCode) as ReplyTo<Kind>;
+    return rejectionOf(request, errorCode) as ReplyTo<Kind>;
   }
 
   /** Like `handle`. It first matches the member's pattern, and raises the feature level for the first member. */
@@ -253,13 +253,13 @@ export class Coordinator {
   ): Promise<ReplyTo<Kind>> {
     this.#state.follow();
     const isOther = this.table !== undefined && !this.has(groupId);
-    const errorCode = isOther ? this.#consumers.refusal(groupId, subject) : undefined;
+    const errorCode = isOther ? this.#consumers.rejection(groupId, subject) : undefined;
     if (errorCode !== undefined) {
-      return Promise.resolve(refusalOf(request, errorCode) as ReplyTo<Kind>);
+      return Promise.resolve(rejectionOf(request, errorCode) as ReplyTo<Kind>);
     }
     const reply = new Promise<ReplyTo<Kind>>((resolve) => {
       this.#replies.set(request.request, resolve as (reply: GroupReply) => void);
-      if (canGrowBy(request) && this.#groups.isShortOfRoom(groupId, subject)) this.updateUsage();
+      if (canGrowBy(request) && this.#groups.isShortOfCapacity(groupId, subject)) this.updateUsage();
       this.#carryOut(this.#groups.handle(groupId, request, this.#nowMs, subject));
     });
     if (request.kind === "commit" && this.#replies.has(request.request)) {
@@ -311,13 +311,13 @@ export class Coordinator {
   }
 
   /** Why a client may not read about a group; undefined if it may. Logs a denial. */
-  async refusalToRead(
+  async readRejection(
     groupId: string,
     access: CallAccess | undefined,
   ): Promise<ProglogError | undefined> {
     if (this.#isUndecided(groupId)) await this.#consumers.load();
     await access?.prepareFor({ topics: this.#claimsOf(groupId)?.topics ?? [] });
-    return access?.groupRefusal(groupId, this.#claimsOf(groupId));
+    return access?.groupRejection(groupId, this.#claimsOf(groupId));
   }
 
   /** Whether a request with this permission may use the group. Logs nothing. */

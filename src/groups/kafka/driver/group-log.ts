@@ -7,7 +7,7 @@ import {
   RecordCursor,
   withFetches,
 } from "#base";
-import type { AppendAnswer, AppendStream, AppendTarget, Clock, Observer } from "#base";
+import type { AppendResponse, AppendStream, AppendTarget, Clock, Observer } from "#base";
 import { encodeEmptyEntry, GroupTable } from "#groups/kafka/core";
 import type { AppliedEntry } from "#groups/kafka/core";
 import { scanTopic, StateGrowth } from "#server/service";
@@ -212,7 +212,7 @@ export class GroupLog {
     this.#growth.add(entry.payload.length);
   }
 
-  async #write(value: Uint8Array, key: Uint8Array | null = null): Promise<AppendAnswer> {
+  async #write(value: Uint8Array, key: Uint8Array | null = null): Promise<AppendResponse> {
     const expectedOffset = this.#next;
     this.#next += 1;
     this.#inFlight += 1;

@@ -12,8 +12,8 @@ export const groupReloadPauseMs = 100;
 /** How long a Kafka request waits for the native consumer groups to load before it fails with a retryable error. */
 export const consumersLoadWaitMs = 5_000;
 /** The interval before a rejected group name is logged again, and how many names are logged per interval. */
-export const groupRefusalLogEveryMs = 60_000;
-export const groupRefusalsLoggedMax = 100;
+export const groupRejectionLogEveryMs = 60_000;
+export const groupRejectionsLoggedMax = 100;
 /** The maximum number of cached patterns, and of topic names across all cached results. */
 export const groupPatternsKeptMax = 1_000;
 export const groupMatchesKeptMax = 500_000;

@@ -5,7 +5,7 @@ import { ERROR_CODES } from "#base";
 import * as apiLimits from "../../../api/codecs/limits.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
-import { answerOf } from "./messages.ts";
+import { responseSchemaOf } from "./messages.ts";
 import { withMethods } from "./methods.ts";
 import {
   complete,
@@ -342,7 +342,7 @@ const SCHEMAS: Readonly<Record<string, unknown>> = {
     description:
       "Offsets with committed records behind an open transaction, in at most 32 partitions.",
     type: "array",
-    items: answerOf("Range"),
+    items: responseSchemaOf("Range"),
   },
   NewRecord: newRecord,
   Offset: offset,
@@ -351,8 +351,8 @@ const SCHEMAS: Readonly<Record<string, unknown>> = {
   ProduceResponse: produceResponse,
   ProducerStamp: producerStamp,
   Record: record,
-  Server: answerOf("Server", { role: { type: "string", enum: ["voter", "learner"] } }),
-  Servers: answerOf("GetServersResponse"),
+  Server: responseSchemaOf("Server", { role: { type: "string", enum: ["voter", "learner"] } }),
+  Servers: responseSchemaOf("GetServersResponse"),
   Status: status,
   TopicOffsets: topicOffsets,
   WholeNumber: wholeNumber,

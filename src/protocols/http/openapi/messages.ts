@@ -46,7 +46,7 @@ export function bodyOf(
   };
 }
 
-export function answerOf(message: string, refined: Refinements = {}, echo?: string): Json {
+export function responseSchemaOf(message: string, refined: Refinements = {}, echo?: string): Json {
   const fields = jsonFieldsOf(message);
   const required = fields.filter((field) => isAlwaysSent(field) && field.type !== "bytes");
   const echoed =
@@ -112,7 +112,7 @@ export function valueOf(field: Field, usage: Usage): Json {
     case "map":
       return { type: "object", additionalProperties: TEXT };
     case "message":
-      return message in REFERRED ? ref(REFERRED[message] ?? "") : answerOf(message);
+      return message in REFERRED ? ref(REFERRED[message] ?? "") : responseSchemaOf(message);
     case "newRecord":
       return ref("NewRecord");
     case "record":

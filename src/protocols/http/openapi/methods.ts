@@ -9,7 +9,7 @@ import {
 } from "#api/methods";
 import type { ControlMethodName, Field } from "#api/methods";
 import { COMMENTS } from "./gen/comments.ts";
-import { answerOf, bodyOf, valueOf } from "./messages.ts";
+import { responseSchemaOf, bodyOf, valueOf } from "./messages.ts";
 import { inQuery, NOT_APPENDED, operation, ref, TEXT } from "./parts.ts";
 import type { Json } from "./parts.ts";
 
@@ -53,7 +53,7 @@ export const TOPIC_NAME: Json = {
  */
 export function withMethods(paths: Readonly<Record<string, Json>>): { paths: Json; schemas: Json } {
   const all = { ...paths };
-  const schemas: Record<string, Json> = { DurationCounts: answerOf("DurationCounts") };
+  const schemas: Record<string, Json> = { DurationCounts: responseSchemaOf("DurationCounts") };
   const contentOf = (message: string, schema: Json): Json => {
     const name = RELEASED_NAMES[message] ?? message;
     if (name !== "") schemas[name] = schema;
@@ -98,7 +98,7 @@ function operationOf(
           content: contentOf(request, bodyOf(request, {}, fields)),
         },
       }),
-    content: contentOf(response, answerOf(response, {}, echo)),
+    content: contentOf(response, responseSchemaOf(response, {}, echo)),
     errors: Object.fromEntries(statuses.map((status) => [status, ERRORS[status]])),
     ...(hasBody && { errorHeaders: NOT_APPENDED }),
   });

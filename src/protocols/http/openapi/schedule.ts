@@ -1,16 +1,16 @@
 /** The part of the OpenAPI document about delayed records. */
 import * as baseLimits from "../../../base/limits.ts";
-import { answerOf, bodyOf } from "./messages.ts";
+import { responseSchemaOf, bodyOf } from "./messages.ts";
 import { inQuery, json, NOT_APPENDED, operation, WHOLE } from "./parts.ts";
 import type { Json } from "./parts.ts";
 
 const SHORT_TEXT = { minLength: 1, maxLength: baseLimits.scheduleTextBytesMax };
 
 /** Schema refinements for the fields that schedule changes share with worker outputs. */
-export const OF_DELAY: Readonly<Record<string, Json>> = { partition: WHOLE, id: SHORT_TEXT };
+export const DELAY_REFINEMENTS: Readonly<Record<string, Json>> = { partition: WHOLE, id: SHORT_TEXT };
 
 const change = bodyOf("ScheduleChange", {
-  ...OF_DELAY,
+  ...DELAY_REFINEMENTS,
   cron: SHORT_TEXT,
   time_zone: SHORT_TEXT,
   overlap: { enum: ["skip"] },
@@ -22,7 +22,7 @@ export const SCHEDULE_SCHEMAS: Json = {
   ScheduleRequest: bodyOf("ScheduleRequest", {
     changes: { minItems: 1, maxItems: baseLimits.scheduleChangesMax, items: change },
   }),
-  ScheduleResponse: answerOf("ScheduleResponse"),
+  ScheduleResponse: responseSchemaOf("ScheduleResponse"),
 };
 
 const post = operation("schedule", {

@@ -1,7 +1,7 @@
 /** The OpenAPI description of searches. */
 import { SEARCH_FIELDS } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
-import { answerOf, bodyOf } from "./messages.ts";
+import { responseSchemaOf, bodyOf } from "./messages.ts";
 import { json, operation, WHOLE } from "./parts.ts";
 import type { Json } from "./parts.ts";
 
@@ -39,7 +39,7 @@ export const SEARCH_SCHEMAS: Json = {
       description: "Larger records are truncated to about this size.",
     },
   }),
-  SearchPage: answerOf("SearchResponse", { from: OFFSETS, to: OFFSETS, end: OFFSETS }),
+  SearchPage: responseSchemaOf("SearchResponse", { from: OFFSETS, to: OFFSETS, end: OFFSETS }),
 };
 
 /** `parameters` select the topic and its partitions. */

@@ -1,6 +1,6 @@
 /** The part of the OpenAPI document for the routes of `topic-routes.ts`. */
 import * as baseLimits from "../../../base/limits.ts";
-import { answerOf } from "./messages.ts";
+import { responseSchemaOf } from "./messages.ts";
 import { TOPIC_NAME } from "./methods.ts";
 import { described, inQuery, json, NOT_APPENDED, operation, ref } from "./parts.ts";
 import type { Json } from "./parts.ts";
@@ -41,7 +41,7 @@ const changeFields = {
 };
 
 export const TOPIC_SCHEMAS: Json = {
-  Topic: answerOf("Topic", { id: { format: "uuid" } }),
+  Topic: responseSchemaOf("Topic", { id: { format: "uuid" } }),
   TopicChange: { type: "object", properties: changeFields, additionalProperties: false },
   TopicCreation: {
     type: "object",
@@ -51,7 +51,7 @@ export const TOPIC_SCHEMAS: Json = {
     },
     additionalProperties: false,
   },
-  Topics: answerOf("ListTopicsResponse"),
+  Topics: responseSchemaOf("ListTopicsResponse"),
 };
 
 const NAME = [TOPIC_NAME];

@@ -1,10 +1,10 @@
 /** The part of the OpenAPI document for `POST /v1/work`. */
 import * as baseLimits from "../../../base/limits.ts";
 import { OUTPUT_FIELDS } from "../work.ts";
-import { answerOf, bodyOf } from "./messages.ts";
+import { responseSchemaOf, bodyOf } from "./messages.ts";
 import { complete, described, inQuery, json, operation, ref, TEXT } from "./parts.ts";
 import type { Json } from "./parts.ts";
-import { OF_DELAY } from "./schedule.ts";
+import { DELAY_REFINEMENTS } from "./schedule.ts";
 
 const NAME = { maxLength: baseLimits.consumerNameCharsMax };
 
@@ -24,7 +24,7 @@ const settings = bodyOf("WorkSettings", {
 });
 
 const withRecord = OUTPUT_FIELDS.filter(({ name }) => name !== "cancel");
-const output = { ...bodyOf("WorkOutput", OF_DELAY, withRecord), required: ["topic", "record"] };
+const output = { ...bodyOf("WorkOutput", DELAY_REFINEMENTS, withRecord), required: ["topic", "record"] };
 
 const cancellation = {
   description: "Removes a pending record together with the result.",
@@ -44,8 +44,8 @@ const request = bodyOf("WorkRequest", {
   settings,
 });
 
-const response = answerOf("WorkResponse", {
-  leases: { items: answerOf("Lease", { records: { minItems: 1 } }) },
+const response = responseSchemaOf("WorkResponse", {
+  leases: { items: responseSchemaOf("Lease", { records: { minItems: 1 } }) },
   refused: {
     items: {
       allOf: [

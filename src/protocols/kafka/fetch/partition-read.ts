@@ -388,11 +388,11 @@ export class PartitionRead {
   }
 
   /** Tells the read-ahead where the client will continue. */
-  noteAnswered(bytesMax: number): void {
+  noteServed(bytesMax: number): void {
     const { ahead, isolation } = this.#context;
     const stepBytes = Math.min(bytesMax, this.#bytesMax);
     if (this.isFromDisk && this.errorCode === KAFKA_ERROR.none && this.#ends !== undefined)
-      ahead.answered(this.#log as PartitionReader, this.#from, this.#next, stepBytes, isolation);
+      ahead.served(this.#log as PartitionReader, this.#from, this.#next, stepBytes, isolation);
   }
 
   /** Returns the response without `batches`. */

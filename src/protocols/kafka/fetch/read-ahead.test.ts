@@ -37,7 +37,7 @@ function connect(memory = new KafkaMemory(new Meter({ bytesMax: 1024 * MiB }))) 
   const account = memory.meter.open((reason) => assert.fail(reason));
   const ahead = new ReadAhead(memory, account, new AbortController().signal);
   const fetched = (log: Partition, ...offsets: number[]): void => {
-    for (const from of offsets) ahead.answered(reader(log), from, from + 1, MiB, "uncommitted");
+    for (const from of offsets) ahead.served(reader(log), from, from + 1, MiB, "uncommitted");
   };
   const take = (log: Partition, offset: number, isolation: Isolation = "uncommitted") =>
     ahead.take(reader(log), offset, isolation);

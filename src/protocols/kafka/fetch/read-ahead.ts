@@ -63,7 +63,7 @@ export class ReadAhead {
   }
 
   /** Notes that a response contains `[from, to)`, read from the disk. The client fetches `bytesMax` at a time. */
-  answered(
+  served(
     log: PartitionReader,
     from: number,
     to: number,

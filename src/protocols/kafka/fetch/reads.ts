@@ -163,7 +163,7 @@ export class FetchReads {
       const missingBytes = this.#add(read, batches instanceof Promise ? await batches : batches);
       if (missingBytes === 0) continue;
       // The batch is read again, because a request holds no records while it waits for memory.
-      await this.#memory.waitToAnswer(missingBytes);
+      await this.#memory.waitToRespond(missingBytes);
       this.#add(read, await this.#next(read, Infinity));
     }
   }
@@ -225,7 +225,7 @@ export class FetchReads {
     let bytesMax = Math.min(freeBytes, ownBytes);
     const firstBytes = batchSizeAt(first, 0);
     if (isFirst && firstBytes > bytesMax) {
-      if (!this.#memory.tryToAnswer(firstBytes)) return firstBytes;
+      if (!this.#memory.tryToRespond(firstBytes)) return firstBytes;
       bytesMax = firstBytes;
       // Respond now. Only the first batch may exceed the limits, and after a wait an earlier partition could precede
       // it.
@@ -233,7 +233,7 @@ export class FetchReads {
     }
     const { bytes, leftOut } = read.add(batches, bytesMax);
     this.#bytes += bytes;
-    this.#memory.growAnswerTo(this.#bytes);
+    this.#memory.growResponseTo(this.#bytes);
     if (leftOut !== undefined) {
       this.#droppedBytes += leftOut.length;
       if (bytes + leftOut.length > ownBytes) read.close();
@@ -246,7 +246,7 @@ export class FetchReads {
   }
 
   get #freeBytes(): number {
-    return Math.min(this.#maxBytes, this.#memory.answerBytesMax) - this.#bytes;
+    return Math.min(this.#maxBytes, this.#memory.responseBytesMax) - this.#bytes;
   }
 
   /** Resolves after the next commit to one of the partitions, and at the latest after `ms`. */
@@ -316,7 +316,7 @@ export class FetchReads {
     if (served.length === 0) return;
     const leftOut = this.#isFull ? this.#inNextOrder().filter(({ isLeftOut }) => isLeftOut) : [];
     if (leftOut.length === 0) {
-      for (const read of served) read.noteAnswered(maxBytes);
+      for (const read of served) read.noteServed(maxBytes);
       return;
     }
     for (const { log } of served) this.#context.ahead.drop(log as PartitionReader);

@@ -167,7 +167,7 @@ export class FetchSession {
   #tryToReserve(bytes: number): boolean {
     const change = bytes - this.#reservedBytes;
     if (change === 0) return true;
-    if (change > 0 && !this.#memory.makeRoomForSession(this.#subject, change)) return false;
+    if (change > 0 && !this.#memory.makeSpaceForSession(this.#subject, change)) return false;
     this.#reservedBytes = bytes;
     this.#memory.sessions.add(this.#subject, change);
     this.#account.hold(change);

@@ -5,7 +5,7 @@ import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import type { CREATE_ACLS, DELETE_ACLS, DESCRIBE_ACLS } from "../messages/index.ts";
 import { OPERATION } from "./authorized-operations.ts";
-import { answerEach } from "./elements.ts";
+import { mapElements } from "./elements.ts";
 
 type Filter = RequestOf<typeof DESCRIBE_ACLS>;
 
@@ -70,7 +70,7 @@ export async function describeAcls(
     { resourceType: number; resourceName: string; acls: Binding[] }
   >();
   const listed = new Set<string>();
-  await answerEach(call, lines, (line) => {
+  await mapElements(call, lines, (line) => {
     for (const binding of bindingsOf(line)) {
       const { resourceType, resourceName, principal, operation } = binding;
       const resourceKey = `${resourceType} ${resourceName}`;

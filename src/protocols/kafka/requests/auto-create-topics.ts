@@ -6,7 +6,7 @@ import { createByAppend } from "#server/service";
 import type { KafkaCall } from "../call.ts";
 import { inheritedSettings } from "../default-retention.ts";
 import * as limits from "../limits.ts";
-import { answerEach } from "./elements.ts";
+import { mapElements } from "./elements.ts";
 
 const OWN_PREFIX = "__proglog_";
 /** Kafka's internal topics. Tools would mistake a topic with such a name for broker state. */
@@ -27,7 +27,7 @@ export async function createMissing(names: ReadonlySet<string>, call: KafkaCall)
   const isMissing = (name: string): boolean =>
     call.topics.named(name) === undefined && isTopicName(name) && access?.allows(name) !== false;
   let ended: Promise<boolean> | undefined;
-  const wereMissing = await answerEach(call, names, async (name) => {
+  const wereMissing = await mapElements(call, names, async (name) => {
     if (!isMissing(name)) return false;
     if (name.startsWith(OWN_PREFIX) || KAFKA_INTERNAL.has(name)) {
       reportReserved(name, call.services.observer);

@@ -9,7 +9,7 @@ import type {
 } from "../messages/index.ts";
 import { clusterOperations } from "./authorized-operations.ts";
 import { controllerOf } from "./controller.ts";
-import { answerEach, answerPartitions } from "./elements.ts";
+import { mapElements, mapPartitions } from "./elements.ts";
 
 const ENDPOINT = { brokers: 1, controllers: 2 } as const;
 /** A placeholder for the data directory, whose real path is not revealed to clients. */
@@ -56,7 +56,7 @@ export async function describeLogDirs(
     else lists.push(partitions);
   }
   const names = topics !== null ? asked.keys() : [...call.topics.listed.names];
-  const described = await answerEach(call, names, (name) => {
+  const described = await mapElements(call, names, (name) => {
     const topic = call.topics.listed.named(name);
     if (topic === undefined || access?.allows(name) === false) return [];
     const sizes = topic.partitions.map(({ sizeBytes }, partitionIndex) => ({
@@ -95,7 +95,7 @@ export async function alterReplicaLogDirs(
   const asked = dirs.flatMap(({ path, topics }) =>
     topics.map(({ name: topicName, partitions }) => ({ path, topicName, partitions })),
   );
-  const results = await answerPartitions(call, asked, (partitionIndex, { path, topicName }) => ({
+  const results = await mapPartitions(call, asked, (partitionIndex, { path, topicName }) => ({
     partitionIndex,
     errorCode: errorOf(path, topicName, partitionIndex),
   }));
@@ -111,7 +111,7 @@ export async function electLeaders(
   const knownPartitionCode =
     call.brokers.leaderId === -1 ? KAFKA_ERROR.leaderNotAvailable : KAFKA_ERROR.electionNotNeeded;
   // A request for all partitions gets an empty list, because partitions that need no election are omitted.
-  const topics = await answerPartitions(call, topicPartitions ?? [], (partitionId, { topic }) => ({
+  const topics = await mapPartitions(call, topicPartitions ?? [], (partitionId, { topic }) => ({
     partitionId,
     errorCode: denial ?? partitionError(call, topic, partitionId) ?? knownPartitionCode,
   }));

@@ -20,13 +20,13 @@ import type {
   LIST_CONFIG_RESOURCES,
 } from "../messages/index.ts";
 import { inSyncMin, isListConfig, TOPIC_CONFIGS, TYPE, visibleNames } from "../topic-configs.ts";
-import { ANSWER_ELEMENTS_MAX, answerEach, checkElementCount, withoutRepeats } from "./elements.ts";
+import { RESPONSE_ELEMENTS_MAX, mapElements, checkElementCount, withoutRepeats } from "./elements.ts";
 import { shownNames } from "./metadata.ts";
 import {
   attemptEach,
   checkMayChange,
   checkSettings,
-  refusal,
+  rejection,
   settingsForLog,
   settingsOf,
 } from "./topic-changes.ts";
@@ -50,7 +50,7 @@ export async function describeConfigs(
   const own = String(brokerId(call.services.name));
   const shown = new ShownSettings();
   const asked = withoutRepeats(resources, nameOf);
-  const results = await answerEach(call, asked, (each): Result => {
+  const results = await mapElements(call, asked, (each): Result => {
     const { resourceType, resourceName, configurationKeys } = each;
     const reject = (errorCode: number, errorMessage: string): Result => ({
       resourceType,
@@ -91,7 +91,7 @@ export async function describeConfigs(
       return reject(KAFKA_ERROR.unknownTopicOrPartition, "there is no such topic");
     }
     if (shown.isFull) {
-      const text = `a response is limited to ${ANSWER_ELEMENTS_MAX} settings: request fewer topics at a time`;
+      const text = `a response is limited to ${RESPONSE_ELEMENTS_MAX} settings: request fewer topics at a time`;
       return reject(KAFKA_ERROR.policyViolation, text);
     }
     const configs = topicConfigs(
@@ -142,7 +142,7 @@ export class ShownSettings {
   #count = 0;
 
   get isFull(): boolean {
-    return this.#count >= ANSWER_ELEMENTS_MAX;
+    return this.#count >= RESPONSE_ELEMENTS_MAX;
   }
 
   add(configs: Config[]): Config[] {
@@ -242,16 +242,16 @@ function changedBy(
   const changed = new Map<string, string | null>();
   for (const { name, value, configOperation } of operations) {
     if (changed.has(name)) {
-      throw refusal(KAFKA_ERROR.invalidRequest, `the request lists ${name} more than once`);
+      throw rejection(KAFKA_ERROR.invalidRequest, `the request lists ${name} more than once`);
     }
     if (configOperation === OPERATION.delete) {
       changed.set(name, null);
     } else if (value === null) {
-      throw refusal(KAFKA_ERROR.invalidRequest, `${name} has no value`);
+      throw rejection(KAFKA_ERROR.invalidRequest, `${name} has no value`);
     } else if (configOperation === OPERATION.set) {
       changed.set(name, value);
     } else if (configOperation !== OPERATION.append && configOperation !== OPERATION.subtract) {
-      throw refusal(KAFKA_ERROR.invalidConfig, `unknown config operation ${configOperation}`);
+      throw rejection(KAFKA_ERROR.invalidConfig, `unknown config operation ${configOperation}`);
     } else if (isListConfig(name)) {
       const given = new Set(settingItems(value));
       const items = settingItems(present[name] ?? TOPIC_CONFIGS.get(name)?.value ?? "");
@@ -261,7 +261,7 @@ function changedBy(
           : items.filter((item) => !given.has(item));
       changed.set(name, [...next].join(","));
     } else {
-      throw refusal(KAFKA_ERROR.invalidConfig, `${name} is not a list`);
+      throw rejection(KAFKA_ERROR.invalidConfig, `${name} is not a list`);
     }
   }
   return settingsOf(Array.from(changed, ([name, value]) => ({ name, value })));
@@ -280,7 +280,7 @@ async function alterEach<Asked extends Resource>(
     const { resourceType, resourceName: name } = resource;
     if (resourceType !== RESOURCE.topic) {
       const text = "only topic settings can be changed: set server settings in the server's configuration file";
-      throw refusal(KAFKA_ERROR.invalidRequest, text);
+      throw rejection(KAFKA_ERROR.invalidRequest, text);
     }
     checkMayChange(call, name);
     // Catch up first, because the effect of a reset depends on the current settings, and a follower can be behind.

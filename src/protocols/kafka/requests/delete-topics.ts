@@ -5,8 +5,8 @@ import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import type { DELETE_TOPICS } from "../messages/index.ts";
-import { answerEach } from "./elements.ts";
-import { attemptEach, checkMayChange, refusal } from "./topic-changes.ts";
+import { mapElements } from "./elements.ts";
+import { attemptEach, checkMayChange, rejection } from "./topic-changes.ts";
 
 type Asked = RequestOf<typeof DELETE_TOPICS>["topics"][number];
 
@@ -19,7 +19,7 @@ export async function deleteTopics(
   const hasIds = topics.some(({ name }) => name === null);
   // A server that is behind would mistake the id of a deleted topic for the topic that now has its name.
   const isCurrent = hasIds && (await call.catchUp());
-  const items = await answerEach(call, asked, (topic) => ({ name: keyOf(topic, call), topic }));
+  const items = await mapElements(call, asked, (topic) => ({ name: keyOf(topic, call), topic }));
   const shown = new Map<string, Asked>();
   for (const { name: key, topic } of items) {
     const earlier = shown.get(key) ?? topic;
@@ -28,7 +28,7 @@ export async function deleteTopics(
   }
   const outcomes = await attemptEach(call, items, async ({ topic }) => {
     if ((topic.name === null) === (topic.topicId === NO_TOPIC_ID)) {
-      throw refusal(KAFKA_ERROR.invalidRequest, "a topic needs either a name or an id");
+      throw rejection(KAFKA_ERROR.invalidRequest, "a topic needs either a name or an id");
     }
     const name = topic.name ?? nameOf(topic.topicId, call, isCurrent);
     checkMayChange(call, name);
@@ -41,7 +41,7 @@ export async function deleteTopics(
   });
   await call.catchUp();
   return {
-    responses: await answerEach(call, outcomes, ({ name, deleted, errorCode, errorMessage }) => ({
+    responses: await mapElements(call, outcomes, ({ name, deleted, errorCode, errorMessage }) => ({
       ...(deleted ?? (shown.get(name) as Asked)),
       errorCode,
       errorMessage,
@@ -64,7 +64,7 @@ function keyOf({ name, topicId }: Asked, call: KafkaCall): string {
 function nameOf(topicId: string, call: KafkaCall, isCurrent: boolean): string {
   if (!isCurrent) throw new ProglogError("NOT_LEADER", "this server cannot reach the leader");
   const name = call.topicWithId(topicId);
-  if (name === undefined) throw refusal(KAFKA_ERROR.unknownTopicId, "no topic has this id");
+  if (name === undefined) throw rejection(KAFKA_ERROR.unknownTopicId, "no topic has this id");
   if (isAllowed(call.access(), name)) return name;
   throw new ProglogError("PERMISSION_DENIED", "the client may not administer this topic");
 }

@@ -13,7 +13,7 @@ import type {
   DESCRIBE_TRANSACTIONS,
   LIST_TRANSACTIONS,
 } from "../messages/index.ts";
-import { answerEach, answerPartitions } from "./elements.ts";
+import { mapElements, mapPartitions } from "./elements.ts";
 
 type Described = ResponseOf<typeof DESCRIBE_TRANSACTIONS>["transactionStates"][number];
 
@@ -42,7 +42,7 @@ export async function describeTransactions(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DESCRIBE_TRANSACTIONS>> {
   const maySee = viewOf(call);
-  const transactionStates = await answerEach(call, new Set(transactionalIds), (transactionalId) => {
+  const transactionStates = await mapElements(call, new Set(transactionalIds), (transactionalId) => {
     const reject = (errorCode: number): Described => ({ errorCode, transactionalId });
     const info = call.services.transactions.describe(transactionalId);
     if (!maySee(info)) return reject(KAFKA_ERROR.transactionalIdDenied);
@@ -98,7 +98,7 @@ export async function listTransactions(
     (producerIds.size === 0 || producerIds.has(info.producer.id)) &&
     (durationFilter < 0 || (info.open?.startedAtMs ?? Infinity) < beforeMs) &&
     maySee(info);
-  const listed = await answerEach(call, [...transactions.list("all")], (info) => {
+  const listed = await mapElements(call, [...transactions.list("all")], (info) => {
     const { transactionalId, producer, state } = info;
     const row = { transactionalId, producerId: producer.id, transactionState: STATES[state] };
     return isWanted(info) ? [row] : [];
@@ -141,7 +141,7 @@ export async function describeProducers(
   }));
   const access = call.access();
   const lists = new Map<PartitionReader, ActiveProducer[]>();
-  const topics = await answerPartitions(call, asked, (partitionIndex, { name }) => {
+  const topics = await mapPartitions(call, asked, (partitionIndex, { name }) => {
     const log = call.partition(name, partitionIndex, access);
     if (typeof log === "number") return { partitionIndex, errorCode: log };
     const activeProducers: ActiveProducer[] = [];

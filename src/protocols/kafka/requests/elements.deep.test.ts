@@ -37,7 +37,7 @@ import { FetchSession } from "../fetch/session.ts";
 import { KnownClients } from "../known-clients.ts";
 import { RequestMemory, KafkaMemory } from "../request-memory.ts";
 import { WireReader, WireWriter } from "../wire.ts";
-import { ANSWER_ELEMENTS_MAX } from "./elements.ts";
+import { RESPONSE_ELEMENTS_MAX } from "./elements.ts";
 import { HANDLERS } from "./index.ts";
 
 const COUNT: number = 10 * limits.kafkaElementsPerTurn;
@@ -113,7 +113,7 @@ async function ask<T extends ApiTable>(
   const offsetsOf = () => ({ at: () => undefined, all: () => [{ topicId: 7, partition: 0 }] });
   const handle = () => Promise.resolve({ errorCode: 0, errorCodes: [] });
   const describeGroup = (groupId: string) => ({ groupId, groupState: "Empty", members: [] });
-  const refusalToRead = () => Promise.resolve(undefined);
+  const readRejection = () => Promise.resolve(undefined);
   const coordinator = {
     table: {},
     knows: () => true,
@@ -121,7 +121,7 @@ async function ask<T extends ApiTable>(
     offsetsOf,
     handle,
     describe: describeGroup,
-    refusalToRead,
+    readRejection,
   };
   const services = {
     topics: log,
@@ -154,7 +154,7 @@ async function ask<T extends ApiTable>(
   const sent = new WireWriter();
   api.encodeRequest(sent, request as never, version);
   const reader = new WireReader(Buffer.concat(sent.finish()));
-  const write = await HANDLERS.get(api.key)?.decode(reader, version).answer(call);
+  const write = await HANDLERS.get(api.key)?.decode(reader, version).respond(call);
   const answer = new WireWriter();
   Array.from(write?.(answer) ?? []);
   return api.decodeResponse(new WireReader(Buffer.concat(answer.finish())), version);
@@ -239,7 +239,7 @@ describe("a short request does not get a long answer", () => {
   });
 
   test("OffsetFetch of too many partitions is refused", async () => {
-    const partitionIndexes = new Array<number>(ANSWER_ELEMENTS_MAX + 1).fill(0);
+    const partitionIndexes = new Array<number>(RESPONSE_ELEMENTS_MAX + 1).fill(0);
     const groups = [{ groupId: "g", topics: [{ name: "t", partitionIndexes }] }];
     await assert.rejects(ask(log, OFFSET_FETCH, { groups }), /the limit is 300000/);
   });

@@ -9,7 +9,7 @@ import { ownTurn, Pacer } from "../long-steps.ts";
  * The most elements that a response may have beyond those of its request, such as the settings of a topic. An element
  * can need more than a hundred bytes of memory.
  */
-export const ANSWER_ELEMENTS_MAX: number = 3 * baseLimits.partitionsMax;
+export const RESPONSE_ELEMENTS_MAX: number = 3 * baseLimits.partitionsMax;
 
 /**
  * Returns the total length of lists of numbers, or throws if it is too large. A number counts little when a
@@ -21,15 +21,15 @@ export function checkElementCount<List>(
   lengthOf: (list: List) => number,
 ): number {
   const count = lists.reduce((sum, list) => sum + lengthOf(list), 0);
-  if (count <= ANSWER_ELEMENTS_MAX) return count;
-  throw invalid(`${api} names ${count} elements; the limit is ${ANSWER_ELEMENTS_MAX}`);
+  if (count <= RESPONSE_ELEMENTS_MAX) return count;
+  throw invalid(`${api} names ${count} elements; the limit is ${RESPONSE_ELEMENTS_MAX}`);
 }
 
 /**
  * Maps the elements to their results, in order. A request can have 400,000 elements, so only
  * `limits.kafkaElementsPerTurn` start in one event loop turn, and the next group starts when they have finished.
  */
-export async function answerEach<Element, Result>(
+export async function mapElements<Element, Result>(
   call: Pick<KafkaCall, "subject">,
   elements: Iterable<Element>,
   resultOf: (element: Element) => Result | Promise<Result>,
@@ -53,7 +53,7 @@ function settled<Result>(begun: (Result | Promise<Result>)[]): Result[] | Promis
   return begun.some((each) => each instanceof Promise) ? Promise.all(begun) : (begun as Result[]);
 }
 
-/** Sums a number over the elements, and yields to the event loop as often as `answerEach`. */
+/** Sums a number over the elements, and yields to the event loop as often as `mapElements`. */
 export async function sumEach<Element>(
   call: Pick<KafkaCall, "subject">,
   elements: Iterable<Element>,
@@ -72,13 +72,13 @@ interface Partitioned {
   readonly partitions: readonly unknown[];
 }
 
-/** Like `answerEach`, for all partitions of several topics. */
-export async function answerPartitions<Topic extends Partitioned, Result>(
+/** Like `mapElements`, for all partitions of several topics. */
+export async function mapPartitions<Topic extends Partitioned, Result>(
   call: Pick<KafkaCall, "subject">,
   topics: readonly Topic[],
   resultOf: (partition: Topic["partitions"][number], topic: Topic) => Result | Promise<Result>,
 ): Promise<(Omit<Topic, "partitions"> & { readonly partitions: Result[] })[]> {
-  const results = await answerEach(call, pairsOf(topics), ([partition, topic]) =>
+  const results = await mapElements(call, pairsOf(topics), ([partition, topic]) =>
     resultOf(partition, topic),
   );
   let at = 0;

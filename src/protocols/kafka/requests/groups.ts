@@ -22,7 +22,7 @@ import type {
 } from "../messages/index.ts";
 import { groupOperations } from "./authorized-operations.ts";
 import { untilLeaderReached } from "./controller.ts";
-import { answerEach, answerPartitions, checkElementCount } from "./elements.ts";
+import { mapElements, mapPartitions, checkElementCount } from "./elements.ts";
 import {
   byPermission,
   committedIn,
@@ -75,7 +75,7 @@ function coordinatorOf(keyType: number, call: KafkaCall): Found {
   });
   if (keyType === TRANSACTION) {
     const isDenied =
-      !call.mayUseCluster("monitor") && call.access("EndTxn")?.refusalAtStart() !== undefined;
+      !call.mayUseCluster("monitor") && call.access("EndTxn")?.rejectionAtStart() !== undefined;
     if (isDenied) return reject(KAFKA_ERROR.transactionalIdDenied, "the client may not produce");
   } else if (keyType !== GROUP) {
     return reject(KAFKA_ERROR.invalidRequest, `unknown coordinator key type ${keyType}`);
@@ -213,7 +213,7 @@ export async function offsetDelete(
 ): Promise<ResponseOf<typeof OFFSET_DELETE>> {
   if (!call.isAllowedSomewhere) return { errorCode: KAFKA_ERROR.groupDenied, topics: [] };
   const { allowed, denied } = await byPermission(call, topics);
-  const placed = await answerPartitions(call, allowed, ({ partitionIndex }, topic) => ({
+  const placed = await mapPartitions(call, allowed, ({ partitionIndex }, topic) => ({
     topic: topic.name,
     ...partitionOf(call, topic, partitionIndex),
   }));
@@ -253,7 +253,7 @@ export async function offsetFetch(
   checkElementCount("OffsetFetch", named, ({ partitionIndexes }) => partitionIndexes.length);
   // A deposed leader may not have the latest commits.
   const barrierError = await call.topics.readBarrier(call.ending).then(
-    () => refusalOf(call),
+    () => rejectionOf(call),
     () => KAFKA_ERROR.notCoordinator,
   );
   const mustWait = requireStable && barrierError === KAFKA_ERROR.none;
@@ -268,7 +268,7 @@ export async function offsetFetch(
   const members = new Map(
     groups.filter((each) => each.memberEpoch >= 0).map((each) => [each.groupId, each]),
   );
-  const readable = await answerEach(call, asked, async (each) => {
+  const readable = await mapElements(call, asked, async (each) => {
     // Applications read offsets right after a commit that they do not await. That works in Kafka, where a commit needs
     // no fsync, so wait for the commits in flight.
     const commits =
@@ -339,7 +339,7 @@ async function fetched(
   call: KafkaCall,
   groups: readonly ReadableGroup[],
 ): Promise<FetchedTopics[]> {
-  const asked = await answerEach(call, groups, ({ offsets, topics, pending }) => {
+  const asked = await mapElements(call, groups, ({ offsets, topics, pending }) => {
     const unstable = pending && new Set(pending.map(keyOf));
     return (topics === null ? storedTopics(call, offsets) : withoutRepeatedPartitions(topics)).map(
       ({ name, topicId, partitionIndexes: partitions }) => ({
@@ -353,9 +353,9 @@ async function fetched(
   });
   const all = asked.flat();
   const errorCodes = await topicErrors(call, all);
-  const checked = all.map((topic, at) => ({ ...topic, refusal: errorCodes[at] as number }));
-  const responses = await answerPartitions(call, checked, (partitionIndex, topic) => {
-    const { offsets, unstable, refusal: rejection } = topic;
+  const checked = all.map((topic, at) => ({ ...topic, rejection: errorCodes[at] as number }));
+  const responses = await mapPartitions(call, checked, (partitionIndex, topic) => {
+    const { offsets, unstable, rejection: rejection } = topic;
     if (rejection !== KAFKA_ERROR.none) return nothingAt(partitionIndex, rejection);
     const { topicId } = partitionOf(call, topic, partitionIndex);
     if (topicId === undefined) return nothingAt(partitionIndex, KAFKA_ERROR.none);
@@ -424,9 +424,9 @@ export async function describeGroups(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DESCRIBE_GROUPS>> {
   const unknown = { groupState: "Dead", protocolType: "", protocolData: "", members: [] };
-  const rejection = refusalOf(call);
+  const rejection = rejectionOf(call);
   const { coordinator } = call;
-  const described = await answerEach(call, new Set(groups), async (groupId) => {
+  const described = await mapElements(call, new Set(groups), async (groupId) => {
     const errorCode = rejection === KAFKA_ERROR.none ? await errorAbout(groupId, call) : rejection;
     if (errorCode !== KAFKA_ERROR.none) return { errorCode, groupId, ...unknown };
     const group = coordinator.describe(groupId);
@@ -448,7 +448,7 @@ export async function listGroups(
   { statesFilter, typesFilter }: RequestOf<typeof LIST_GROUPS>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof LIST_GROUPS>> {
-  const rejection = refusalOf(call);
+  const rejection = rejectionOf(call);
   const isElsewhere = rejection === KAFKA_ERROR.notCoordinator;
   // Clients ask all servers, and each lists the groups that it coordinates. Without a leader, the groups would be
   // missing, so clients must retry.
@@ -464,7 +464,7 @@ export async function listGroups(
   const { table } = coordinator;
   await coordinator.prepareList();
   const isComplete = coordinator.knows();
-  const groups = await answerEach(call, coordinator.list(), (group) =>
+  const groups = await mapElements(call, coordinator.list(), (group) =>
     isWanted(group) ? [{ ...group, groupType: typeOf(group) }] : [],
   );
   // The list is incomplete if this server lost the leadership while building it.
@@ -481,7 +481,7 @@ export async function deleteGroups(
   { groupsNames }: RequestOf<typeof DELETE_GROUPS>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DELETE_GROUPS>> {
-  const results = await answerEach(call, new Set(groupsNames), async (groupId) => {
+  const results = await mapElements(call, new Set(groupsNames), async (groupId) => {
     const { errorCode } = await call.coordinator.handle<"delete">(
       groupId,
       { kind: "delete" },
@@ -492,10 +492,10 @@ export async function deleteGroups(
   return { results };
 }
 
-/** The error code for reading one group, or `none`. Call it after the general checks of `refusalOf` have passed. */
+/** The error code for reading one group, or `none`. Call it after the general checks of `rejectionOf` have passed. */
 export async function errorAbout(groupId: string, call: KafkaCall): Promise<number> {
   const { coordinator } = call;
-  const rejection = await coordinator.refusalToRead(groupId, call.access());
+  const rejection = await coordinator.readRejection(groupId, call.access());
   // Leadership may have moved since the last turn, and without the group table all groups would seem unknown.
   if (coordinator.table === undefined) return KAFKA_ERROR.notCoordinator;
   if (!coordinator.knows(groupId)) return KAFKA_ERROR.coordinatorLoading;
@@ -503,7 +503,7 @@ export async function errorAbout(groupId: string, call: KafkaCall): Promise<numb
 }
 
 /** The error code if this server cannot serve the client's group reads, or `none`. */
-export function refusalOf(call: KafkaCall): number {
+export function rejectionOf(call: KafkaCall): number {
   const { coordinator } = call;
   if (!call.isAllowedSomewhere) return KAFKA_ERROR.groupDenied;
   if (!call.topics.isLeading) return KAFKA_ERROR.notCoordinator;

@@ -6,7 +6,7 @@ import * as limits from "../limits.ts";
 import * as apis from "../messages/index.ts";
 import type { WireReader, WireWriter } from "../wire.ts";
 import * as acls from "./acls.ts";
-import * as sizes from "./answer-sizes.ts";
+import * as sizes from "./response-sizes.ts";
 import * as cluster from "./cluster.ts";
 import * as configs from "./configs.ts";
 import { afterElection } from "./controller.ts";
@@ -31,7 +31,7 @@ import * as users from "./users.ts";
 import { FEATURES, identityError } from "./versions.ts";
 
 /** Writes the response, in steps between which other work can run. */
-export type WriteAnswer = (writer: WireWriter) => Generator<void, void>;
+export type WriteResponse = (writer: WireWriter) => Generator<void, void>;
 
 export interface Handler {
   readonly api: Api;
@@ -55,7 +55,7 @@ export interface DecodedRequest {
   /** The memory of the decoded request, plus the processing state and response data that grow with the request. */
   readonly workBytes: number;
   /** Resolves to undefined if the client expects no response. */
-  answer(call: KafkaCall): Promise<WriteAnswer | undefined>;
+  respond(call: KafkaCall): Promise<WriteResponse | undefined>;
 }
 
 /**
@@ -70,7 +70,7 @@ interface HandlerOptions<Table extends ApiTable> extends Partial<
   /** The memory for each element of the request. */
   readonly elementBytes?: number;
   /** Estimates the additional memory of the response. Required if a response can be much larger than its request. */
-  readonly answerBytes?: (request: RequestOf<Api<Table>>, call: KafkaCall) => MaybeLater<number>;
+  readonly responseBytes?: (request: RequestOf<Api<Table>>, call: KafkaCall) => MaybeLater<number>;
 }
 
 type Respond<Table extends ApiTable> = (
@@ -85,19 +85,19 @@ function handler<Table extends ApiTable>(
   respond: Respond<Table>,
   options: HandlerOptions<Table> = {},
 ): Handler {
-  const { elementBytes = limits.kafkaElementBytes, answerBytes: responseBytes, ...flags } = options;
+  const { elementBytes = limits.kafkaElementBytes, responseBytes, ...flags } = options;
   const respondWithinMemory: Respond<Table> =
     responseBytes === undefined
       ? respond
       : async (request, call) => {
-          await call.memory.waitToAnswer(await responseBytes(request, call));
+          await call.memory.waitToRespond(await responseBytes(request, call));
           return respond(request, call);
         };
   // A separate function, so that a request with `isHandedOver` does not stay in memory while it waits.
   const encoded = async (
     pending: ReturnType<Respond<Table>>,
     version: number,
-  ): Promise<WriteAnswer | undefined> => {
+  ): Promise<WriteResponse | undefined> => {
     const response = await pending;
     if (response === undefined) return undefined;
     return (writer) => api.encodeResponseInSteps(writer, response as never, version);
@@ -116,7 +116,7 @@ function handler<Table extends ApiTable>(
       return {
         workBytes:
           limits.kafkaRequestCostBytes + elements * elementBytes + convertedBytes * CONVERTED_BYTES,
-        answer: (call) => {
+        respond: (call) => {
           const intercepted = call.services.intercept?.(request, call, respondWithinMemory);
           return encoded(intercepted ?? respondWithinMemory(request, call), version);
         },
@@ -133,7 +133,7 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
       elementBytes: limits.kafkaSessionPartitionBytes,
     }),
     handler(apis.LIST_OFFSETS, listOffsets),
-    handler(apis.METADATA, metadata, { answerBytes: sizes.metadata }),
+    handler(apis.METADATA, metadata, { responseBytes: sizes.metadata }),
     handler(apis.API_VERSIONS, apiVersions, { needsLogin: false }),
     handler(
       apis.SASL_HANDSHAKE,
@@ -151,60 +151,60 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
     handler(apis.HEARTBEAT, groups.heartbeat),
     handler(apis.LEAVE_GROUP, groups.leaveGroup),
     handler(apis.OFFSET_COMMIT, groups.offsetCommit, { isPipelined: true }),
-    handler(apis.OFFSET_FETCH, groups.offsetFetch, { answerBytes: sizes.offsetFetch }),
+    handler(apis.OFFSET_FETCH, groups.offsetFetch, { responseBytes: sizes.offsetFetch }),
     handler(apis.OFFSET_DELETE, groups.offsetDelete),
-    handler(apis.DESCRIBE_GROUPS, groups.describeGroups, { answerBytes: sizes.describeGroups }),
-    handler(apis.LIST_GROUPS, groups.listGroups, { answerBytes: sizes.listGroups }),
+    handler(apis.DESCRIBE_GROUPS, groups.describeGroups, { responseBytes: sizes.describeGroups }),
+    handler(apis.LIST_GROUPS, groups.listGroups, { responseBytes: sizes.listGroups }),
     handler(apis.DELETE_GROUPS, groups.deleteGroups),
     handler(apis.CONSUMER_GROUP_HEARTBEAT, consumerGroupHeartbeat),
     handler(apis.CONSUMER_GROUP_DESCRIBE, consumerGroupDescribe, {
-      answerBytes: sizes.consumerGroupDescribe,
+      responseBytes: sizes.consumerGroupDescribe,
     }),
     handler(apis.ADD_PARTITIONS_TO_TXN, transactions.addPartitionsToTxn, {
-      answerBytes: sizes.addPartitionsToTxn,
+      responseBytes: sizes.addPartitionsToTxn,
     }),
     handler(apis.ADD_OFFSETS_TO_TXN, transactions.addOffsetsToTxn),
     handler(apis.TXN_OFFSET_COMMIT, transactions.txnOffsetCommit),
     handler(apis.END_TXN, transactions.endTxn),
-    handler(apis.DESCRIBE_PRODUCERS, describeProducers, { answerBytes: sizes.describeProducers }),
+    handler(apis.DESCRIBE_PRODUCERS, describeProducers, { responseBytes: sizes.describeProducers }),
     handler(apis.DESCRIBE_TRANSACTIONS, describeTransactions, {
-      answerBytes: sizes.describeTransactions,
+      responseBytes: sizes.describeTransactions,
     }),
-    handler(apis.LIST_TRANSACTIONS, listTransactions, { answerBytes: sizes.listTransactions }),
+    handler(apis.LIST_TRANSACTIONS, listTransactions, { responseBytes: sizes.listTransactions }),
     handler(apis.CREATE_TOPICS, afterElection(topics.createTopics), {
-      answerBytes: sizes.createTopics,
+      responseBytes: sizes.createTopics,
     }),
-    handler(apis.DELETE_TOPICS, afterElection(deleteTopics), { answerBytes: sizes.deleteTopics }),
+    handler(apis.DELETE_TOPICS, afterElection(deleteTopics), { responseBytes: sizes.deleteTopics }),
     handler(apis.CREATE_PARTITIONS, afterElection(topics.createPartitions)),
     handler(apis.ALTER_PARTITION_REASSIGNMENTS, afterElection(alterPartitionReassignments)),
     handler(apis.LIST_PARTITION_REASSIGNMENTS, listPartitionReassignments),
     handler(apis.DELETE_RECORDS, topics.deleteRecords),
-    handler(apis.DESCRIBE_CONFIGS, configs.describeConfigs, { answerBytes: sizes.describeConfigs }),
+    handler(apis.DESCRIBE_CONFIGS, configs.describeConfigs, { responseBytes: sizes.describeConfigs }),
     handler(apis.ALTER_CONFIGS, afterElection(configs.alterConfigs)),
     handler(apis.INCREMENTAL_ALTER_CONFIGS, afterElection(configs.incrementalAlterConfigs)),
     handler(apis.DESCRIBE_CLUSTER, cluster.describeCluster),
     handler(apis.DESCRIBE_LOG_DIRS, cluster.describeLogDirs, {
-      answerBytes: sizes.describeLogDirs,
+      responseBytes: sizes.describeLogDirs,
     }),
-    handler(apis.DESCRIBE_ACLS, acls.describeAcls, { answerBytes: sizes.describeAcls }),
+    handler(apis.DESCRIBE_ACLS, acls.describeAcls, { responseBytes: sizes.describeAcls }),
     handler(apis.CREATE_ACLS, acls.createAcls),
     handler(apis.DELETE_ACLS, acls.deleteAcls),
     handler(apis.DESCRIBE_USER_SCRAM_CREDENTIALS, users.describeUserScramCredentials, {
-      answerBytes: sizes.describeUsers,
+      responseBytes: sizes.describeUsers,
     }),
     handler(apis.ALTER_USER_SCRAM_CREDENTIALS, users.alterUserScramCredentials),
     handler(apis.DESCRIBE_CLIENT_QUOTAS, users.describeClientQuotas),
     handler(apis.ALTER_CLIENT_QUOTAS, users.alterClientQuotas),
     handler(apis.DESCRIBE_TOPIC_PARTITIONS, describeTopicPartitions, {
-      answerBytes: sizes.describeTopicPartitions,
+      responseBytes: sizes.describeTopicPartitions,
     }),
     handler(apis.LIST_CONFIG_RESOURCES, configs.listConfigResources, {
-      answerBytes: sizes.listConfigResources,
+      responseBytes: sizes.listConfigResources,
     }),
     handler(apis.DESCRIBE_QUORUM, describeQuorum),
-    handler(apis.ELECT_LEADERS, cluster.electLeaders, { answerBytes: sizes.electLeaders }),
+    handler(apis.ELECT_LEADERS, cluster.electLeaders, { responseBytes: sizes.electLeaders }),
     handler(apis.ALTER_REPLICA_LOG_DIRS, cluster.alterReplicaLogDirs, {
-      answerBytes: sizes.alterReplicaLogDirs,
+      responseBytes: sizes.alterReplicaLogDirs,
     }),
   ].map((each) => [each.api.key, each]),
 );

@@ -15,7 +15,7 @@ import { clusterOperations, topicOperations } from "./authorized-operations.ts";
 import { createMissing } from "./auto-create-topics.ts";
 import { controllerOf } from "./controller.ts";
 import { needsDeadBrokers } from "./dead-brokers.ts";
-import { answerEach } from "./elements.ts";
+import { mapElements } from "./elements.ts";
 
 type Response = ResponseOf<typeof METADATA>;
 export type Topic = Response["topics"][number];
@@ -33,7 +33,7 @@ export async function metadata(
   const found =
     asked === undefined
       ? await allTopics(call, brokers)
-      : await answerEach(call, asked.names, (name) => topicNamed(name, call, brokers));
+      : await mapElements(call, asked.names, (name) => topicNamed(name, call, brokers));
   const described = request.includeTopicAuthorizedOperations
     ? await withOperations(found, call)
     : found;
@@ -44,7 +44,7 @@ export async function metadata(
     brokers: listed.filter(({ nodeId }) => own === undefined || nodeId === own),
     clusterId: brokers.clusterId,
     controllerId: own ?? controllerOf(call),
-    topics: [...described, ...(asked?.refused ?? [])],
+    topics: [...described, ...(asked?.rejected ?? [])],
     clusterAuthorizedOperations: request.includeClusterAuthorizedOperations
       ? clusterOperations(call)
       : undefined,
@@ -53,7 +53,7 @@ export async function metadata(
 
 export function withOperations(topics: readonly Topic[], call: KafkaCall): Promise<Topic[]> {
   const operationsOf = topicOperations(call);
-  return answerEach(call, topics, (topic) =>
+  return mapElements(call, topics, (topic) =>
     topic.name === null || topic.errorCode === KAFKA_ERROR.topicDenied
       ? topic
       : Object.assign({}, topic, { topicAuthorizedOperations: operationsOf(topic.name) }),
@@ -63,7 +63,7 @@ export function withOperations(topics: readonly Topic[], call: KafkaCall): Promi
 interface Asked {
   readonly names: ReadonlySet<string>;
   /** The error entries for topic ids that are unknown, or that the client may not see. */
-  readonly refused: readonly Topic[];
+  readonly rejected: readonly Topic[];
 }
 
 /** Resolves the requested topics. An id takes precedence, because the Java client sends an empty name with it. */
@@ -72,7 +72,7 @@ async function askedFor(
   call: KafkaCall,
 ): Promise<Asked> {
   const access = call.access();
-  const found = await answerEach(call, topics, ({ topicId, name }): string | Topic => {
+  const found = await mapElements(call, topics, ({ topicId, name }): string | Topic => {
     if (topicId === NO_TOPIC_ID && name !== null) return name;
     const known = call.topicWithId(topicId);
     if (known === undefined) return unnamed(topicId, KAFKA_ERROR.unknownTopicId);
@@ -81,7 +81,7 @@ async function askedFor(
   });
   return {
     names: new Set(found.filter((each) => typeof each === "string")),
-    refused: found.filter((each) => typeof each !== "string"),
+    rejected: found.filter((each) => typeof each !== "string"),
   };
 }
 
@@ -90,21 +90,21 @@ function unnamed(topicId: string, errorCode: number): Topic {
 }
 
 export function topicNamed(name: string, call: KafkaCall, brokers: Brokers): Topic {
-  if (!isTopicName(name)) return refusedTopic(name, KAFKA_ERROR.invalidTopic);
-  if (!isAllowed(call.access(), name)) return refusedTopic(name, KAFKA_ERROR.topicDenied);
+  if (!isTopicName(name)) return rejectedTopic(name, KAFKA_ERROR.invalidTopic);
+  if (!isAllowed(call.access(), name)) return rejectedTopic(name, KAFKA_ERROR.topicDenied);
   const topic = call.topics.named(name);
-  if (topic === undefined) return refusedTopic(name, KAFKA_ERROR.unknownTopicOrPartition);
+  if (topic === undefined) return rejectedTopic(name, KAFKA_ERROR.unknownTopicOrPartition);
   return topicOf(topic, call, brokers);
 }
 
-export function refusedTopic(name: string, errorCode: number): Topic {
+export function rejectedTopic(name: string, errorCode: number): Topic {
   return { errorCode, name, topicId: NO_TOPIC_ID, partitions: [] };
 }
 
 /** The names of the topics that are listed for this client. */
 export async function shownNames(call: KafkaCall): Promise<string[]> {
   const access = call.access();
-  const allowed = await answerEach(call, shownTopics(call.topics), ({ name }) =>
+  const allowed = await mapElements(call, shownTopics(call.topics), ({ name }) =>
     access?.allows(name) === false ? [] : [name],
   );
   return allowed.flat();
@@ -112,7 +112,7 @@ export async function shownNames(call: KafkaCall): Promise<string[]> {
 
 async function allTopics(call: KafkaCall, brokers: Brokers): Promise<Topic[]> {
   const access = call.access();
-  const allowed = await answerEach(call, shownTopics(call.topics), (topic) =>
+  const allowed = await mapElements(call, shownTopics(call.topics), (topic) =>
     access?.allows(topic.name) === false ? [] : [topicOf(topic, call, brokers)],
   );
   return allowed.flat();

@@ -8,8 +8,8 @@ import * as limits from "../limits.ts";
 import { ownTurn } from "../long-steps.ts";
 import type { CONSUMER_GROUP_DESCRIBE, CONSUMER_GROUP_HEARTBEAT } from "../messages/index.ts";
 import { groupOperations } from "./authorized-operations.ts";
-import { answerEach, checkElementCount } from "./elements.ts";
-import { errorAbout, refusalOf } from "./groups.ts";
+import { mapElements, checkElementCount } from "./elements.ts";
+import { errorAbout, rejectionOf } from "./groups.ts";
 
 /** From this version on, clients choose their member id (KIP-1082). */
 const OWN_ID_SINCE = 1;
@@ -33,7 +33,7 @@ export async function consumerGroupHeartbeat(
     return { errorCode: GROUP_ERROR.invalidRequest, errorMessage: "the group id is empty" };
   }
   checkElementCount(call.api, topicPartitions ?? [], ({ partitions }) => partitions.length);
-  const owned = await answerEach(call, topicPartitions ?? [], ({ topicId: id, partitions }) => {
+  const owned = await mapElements(call, topicPartitions ?? [], ({ topicId: id, partitions }) => {
     const topicId = call.topicNumberIn(id);
     return topicId === undefined ? [] : { topicId, partitions };
   });
@@ -64,7 +64,7 @@ export async function consumerGroupHeartbeat(
   }
   if (assignment === null) return { assignment, ...reply };
   // Deleted topics stay until the group revokes them, because clients confirm only an assignment that has changed.
-  const assigned = await answerEach(call, assignment, ({ topicId, partitions }) => ({
+  const assigned = await mapElements(call, assignment, ({ topicId, partitions }) => ({
     topicId: call.topicIdOf(topicId),
     partitions,
   }));
@@ -78,9 +78,9 @@ export async function consumerGroupDescribe(
   { groupIds, includeAuthorizedOperations }: RequestOf<typeof CONSUMER_GROUP_DESCRIBE>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof CONSUMER_GROUP_DESCRIBE>> {
-  const rejection = refusalOf(call);
+  const rejection = rejectionOf(call);
   const { modern } = call.coordinator;
-  const groups = await answerEach(call, new Set(groupIds), async (groupId): Promise<Described> => {
+  const groups = await mapElements(call, new Set(groupIds), async (groupId): Promise<Described> => {
     if (modern.modernBytesOf(groupId) > limits.kafkaLargeGroupBytes) await ownTurn(call.subject);
     const errorCode = rejection === GROUP_ERROR.none ? await errorAbout(groupId, call) : rejection;
     if (errorCode !== GROUP_ERROR.none) return { errorCode, groupId };
@@ -95,7 +95,7 @@ export async function consumerGroupDescribe(
       errorCode,
       groupId,
       assignmentEpoch: group.groupEpoch,
-      members: await answerEach(call, members, (member) => describeMember(member, call)),
+      members: await mapElements(call, members, (member) => describeMember(member, call)),
       authorizedOperations: includeAuthorizedOperations
         ? await groupOperations(groupId, call)
         : undefined,
@@ -124,7 +124,7 @@ async function assignmentOf(
   topics: readonly TopicPartitions[],
   call: KafkaCall,
 ): Promise<DescribedMember["assignment"]> {
-  const named = await answerEach(call, topics, ({ topicId, partitions }) => {
+  const named = await mapElements(call, topics, ({ topicId, partitions }) => {
     const topicName = call.topics.withId(topicId)?.name;
     return topicName === undefined
       ? []

@@ -5,7 +5,7 @@ import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import type { OFFSET_COMMIT } from "../messages/index.ts";
-import { answerEach, answerPartitions } from "./elements.ts";
+import { mapElements, mapPartitions } from "./elements.ts";
 
 /** The first versions that use topic ids: 10 for OffsetCommit and OffsetFetch, and 6 for TxnOffsetCommit. */
 const TOPIC_IDS_SINCE = 10;
@@ -50,7 +50,7 @@ export async function byPermission<Topic extends AskedTopic>(
 export function topicErrors(call: KafkaCall, topics: readonly TopicKey[]): Promise<number[]> {
   const access = call.access();
   const decided = new Map<string, boolean>();
-  return answerEach(call, topics, (topic) => {
+  return mapElements(call, topics, (topic) => {
     const name = nameOf(call, topic);
     if (name === undefined) return KAFKA_ERROR.unknownTopicId;
     if (access === undefined) return KAFKA_ERROR.none;
@@ -99,7 +99,7 @@ export async function committedIn(
   call: KafkaCall,
   topics: RequestOf<typeof OFFSET_COMMIT>["topics"],
 ): Promise<CommittedPartition[]> {
-  const placed = await answerPartitions(call, topics, (each, topic) => ({
+  const placed = await mapPartitions(call, topics, (each, topic) => ({
     topicId: partitionOf(call, topic, each.partitionIndex).topicId,
     partition: each.partitionIndex,
     offset: each.committedOffset,

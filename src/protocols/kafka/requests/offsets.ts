@@ -7,7 +7,7 @@ import type { KafkaCall } from "../call.ts";
 import { dataErrorOf, KAFKA_ERROR } from "../errors.ts";
 import * as serviceLimits from "../../../server/service/limits.ts";
 import type { LIST_OFFSETS, OFFSET_FOR_LEADER_EPOCH } from "../messages/index.ts";
-import { answerPartitions } from "./elements.ts";
+import { mapPartitions } from "./elements.ts";
 import { isolationOf } from "../isolation.ts";
 
 const NO_EPOCH = -1;
@@ -54,7 +54,7 @@ export async function listOffsets(
     turns: new Semaphore(1),
   };
   const { term } = call.topics.servers();
-  const responses = await answerPartitions(call, topics, async (asked, { name }) => {
+  const responses = await mapPartitions(call, topics, async (asked, { name }) => {
     const { partitionIndex, currentLeaderEpoch, timestamp } = asked;
     const log = call.partition(name, partitionIndex, access);
     const stale = epochError(currentLeaderEpoch, term);
@@ -88,7 +88,7 @@ export async function offsetForLeaderEpoch(
 ): Promise<ResponseOf<typeof OFFSET_FOR_LEADER_EPOCH>> {
   const access = call.access();
   const { term } = call.topics.servers();
-  const responses = await answerPartitions(call, topics, (asked, { topic }) => {
+  const responses = await mapPartitions(call, topics, (asked, { topic }) => {
     const { partition, currentLeaderEpoch, leaderEpoch } = asked;
     const log = call.partition(topic, partition, access);
     if (typeof log === "number") return { partition, errorCode: log };

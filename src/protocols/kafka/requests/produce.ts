@@ -14,7 +14,7 @@ import {
   ProglogError,
   readBatchHeader,
   settingOf,
-  transactionRefusalOf,
+  transactionRejectionOf,
 } from "#base";
 import type { TopicSettings, TransactionalAppend } from "#base";
 import type { CallAccess, PartitionReader } from "#server/service";
@@ -23,7 +23,7 @@ import type { KafkaCall } from "../call.ts";
 import { batchErrorOf, KAFKA_ERROR } from "../errors.ts";
 import * as limits from "../limits.ts";
 import type { INIT_PRODUCER_ID, PRODUCE } from "../messages/index.ts";
-import { blamedOnce, isRefusedRecord } from "../producer-order.ts";
+import { blamedOnce, isRejectedRecord } from "../producer-order.ts";
 import { initTransactions } from "./transactions.ts";
 
 type Topics = ResponseOf<typeof PRODUCE>["responses"];
@@ -158,7 +158,7 @@ async function append(
   const { order } = call.connection;
   const partition = `${topic}/${index}`;
   const header = readBatchHeader(batch);
-  const { stream, refusal: rejection } = order.begin(partition, header);
+  const { stream, rejection } = order.begin(partition, header);
   try {
     if (typeof log === "number") throw rejectionWith(log);
     checkSize(batch, settingsOf(call, log));
@@ -185,7 +185,7 @@ async function append(
     const { message: errorMessage } = error;
     // The Java client then reports the message for this record, and fails the other records as part of an invalid
     // batch.
-    const recordErrors = isRefusedRecord(error)
+    const recordErrors = isRejectedRecord(error)
       ? [{ batchIndex: Number(error.details["position"]), batchIndexErrorMessage: errorMessage }]
       : [];
     return {
@@ -221,11 +221,11 @@ function produceErrorOf(error: ProglogError, batch: Uint8Array, version: number)
   const { kafka } = error.details;
   if (kafka !== undefined) return Number(kafka);
   // The record may be valid, but its check is too costly. Clients do not retry after this code.
-  if (isRefusedRecord(error) && error.code === "RESOURCE_EXHAUSTED")
+  if (isRejectedRecord(error) && error.code === "RESOURCE_EXHAUSTED")
     return KAFKA_ERROR.policyViolation;
   // This batch was rejected because an earlier batch was a duplicate. Clients would treat that code as success.
   if (error.code === "DUPLICATE_SEQUENCE" && error.notAppended) return KAFKA_ERROR.requestTimedOut;
-  const isOutside = transactionRefusalOf(error) === "invalid-state" && isTransactionalBatch(batch);
+  const isOutside = transactionRejectionOf(error) === "invalid-state" && isTransactionalBatch(batch);
   if (isOutside && version >= ABORTABLE_SINCE) return KAFKA_ERROR.transactionAbortable;
   return hasWrongChecksum(error, batch) ? KAFKA_ERROR.corruptMessage : batchErrorOf(error);
 }

@@ -6,7 +6,7 @@ import { brokerId } from "../brokers.ts";
 import type { KafkaCall } from "../call.ts";
 import { dataErrorOf, KAFKA_ERROR } from "../errors.ts";
 import type { DESCRIBE_QUORUM } from "../messages/index.ts";
-import { answerPartitions } from "./elements.ts";
+import { mapPartitions } from "./elements.ts";
 
 type Response = ResponseOf<typeof DESCRIBE_QUORUM>;
 type Quorum = Response["topics"][number]["partitions"][number];
@@ -25,7 +25,7 @@ export async function describeQuorum(
   }
   const reject = async (errorCode: number, errorMessage: string): Promise<Response> => ({
     errorCode: KAFKA_ERROR.none,
-    topics: await answerPartitions(call, topics, ({ partitionIndex }) => ({
+    topics: await mapPartitions(call, topics, ({ partitionIndex }) => ({
       partitionIndex,
       errorCode,
       errorMessage,

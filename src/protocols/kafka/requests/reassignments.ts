@@ -9,7 +9,7 @@ import type {
   LIST_PARTITION_REASSIGNMENTS,
 } from "../messages/index.ts";
 import { factorSettings, factorsOf } from "../replicas.ts";
-import { answerEach, answerPartitions } from "./elements.ts";
+import { mapElements, mapPartitions } from "./elements.ts";
 import { attemptEach, checkMayChange, replicasProblem } from "./topic-changes.ts";
 import type { Outcome } from "./topic-changes.ts";
 
@@ -31,7 +31,7 @@ export async function alterPartitionReassignments(
       const topic = call.topics.named(name);
       if (topic === undefined) throw unknownTopic(name);
       const factors = factorsOf(topic, voters.length);
-      const accepted = await answerEach(call, partitions, (each) => {
+      const accepted = await mapElements(call, partitions, (each) => {
         const factor = factors[each.partitionIndex];
         const problem = problemOf(each, factor, voters, allowReplicationFactorChange);
         if (problem !== undefined) problems.set(each, problem);
@@ -46,7 +46,7 @@ export async function alterPartitionReassignments(
     return {};
   });
   const byName = new Map<string, Problem>(outcomes.map((each) => [each.name, each]));
-  const responses = await answerPartitions(call, topics, (each, { name }) => {
+  const responses = await mapPartitions(call, topics, (each, { name }) => {
     const topicOutcome = byName.get(name) as Problem;
     const { errorCode, errorMessage } = problems.get(each) ?? topicOutcome;
     return { partitionIndex: each.partitionIndex, errorCode, errorMessage };

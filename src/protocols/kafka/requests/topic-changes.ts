@@ -13,7 +13,7 @@ import type { KafkaCall } from "../call.ts";
 import type { GivenSettings } from "../default-retention.ts";
 import { adminErrorOf, KAFKA_ERROR } from "../errors.ts";
 import { configProblem } from "../topic-configs.ts";
-import { answerEach } from "./elements.ts";
+import { mapElements } from "./elements.ts";
 
 export function settingsOf(
   configs: readonly { readonly name: string; readonly value: string | null }[],
@@ -32,7 +32,7 @@ export function settingsForLog(settings: GivenSettings): Record<string, string> 
 }
 
 /** An error with a code that only Kafka has. */
-export function refusal(kafka: number, message: string): ProglogError {
+export function rejection(kafka: number, message: string): ProglogError {
   return new ProglogError("INVALID_ARGUMENT", message, { details: { kafka: String(kafka) } });
 }
 
@@ -53,10 +53,10 @@ export function attemptEach<Item extends { readonly name: string }, Result exten
 ): Promise<(Outcome & Partial<Result>)[]> {
   const byName = new Map<string, Item | "repeated">();
   for (const item of items) byName.set(item.name, byName.has(item.name) ? "repeated" : item);
-  return answerEach(call, byName, async ([name, item]): Promise<Outcome & Partial<Result>> => {
+  return mapElements(call, byName, async ([name, item]): Promise<Outcome & Partial<Result>> => {
     try {
       if (item === "repeated") {
-        throw refusal(KAFKA_ERROR.invalidRequest, "the request lists this name more than once");
+        throw rejection(KAFKA_ERROR.invalidRequest, "the request lists this name more than once");
       }
       const result = await work(item);
       return { name, errorCode: KAFKA_ERROR.none, errorMessage: null, ...result };
@@ -73,7 +73,7 @@ export function checkAs(kafka: number, run: () => void): void {
   try {
     run();
   } catch (error) {
-    throw refusal(kafka, ProglogError.from(error).message);
+    throw rejection(kafka, ProglogError.from(error).message);
   }
 }
 
@@ -84,7 +84,7 @@ export function checkMayChange(call: KafkaCall, name: string): void {
     throw new ProglogError("PERMISSION_DENIED", message);
   }
   if (!isInternalName(name, call.topics)) return;
-  throw refusal(
+  throw rejection(
     KAFKA_ERROR.invalidTopic,
     `clients cannot change "${name}", where the server stores ${internalContentOf(name).what}`,
   );
@@ -103,7 +103,7 @@ export function replicasProblem(
 /** The replication factor of an explicit replica assignment. Throws unless all replicas are voters. */
 export function assignedFactor(brokerIds: readonly number[], voters: readonly number[]): number {
   const problem = replicasProblem(brokerIds, voters);
-  if (problem !== undefined) throw refusal(KAFKA_ERROR.invalidReplicaAssignment, problem);
+  if (problem !== undefined) throw rejection(KAFKA_ERROR.invalidReplicaAssignment, problem);
   return new Set(brokerIds).size;
 }
 
@@ -117,7 +117,7 @@ export function checkSettings(
   for (const [name, value] of Object.entries(settings)) {
     if (value === null) continue;
     const problem = configProblem(name, value, votersCount);
-    if (problem !== undefined) throw refusal(KAFKA_ERROR.invalidConfig, problem);
+    if (problem !== undefined) throw rejection(KAFKA_ERROR.invalidConfig, problem);
     stored[name] = value;
   }
   checkAs(KAFKA_ERROR.invalidConfig, () => {

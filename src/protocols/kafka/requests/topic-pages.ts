@@ -3,8 +3,8 @@ import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import * as limits from "../limits.ts";
 import type { DESCRIBE_TOPIC_PARTITIONS } from "../messages/index.ts";
-import { answerEach } from "./elements.ts";
-import { refusedTopic, shownNames, topicNamed, withOperations } from "./metadata.ts";
+import { mapElements } from "./elements.ts";
+import { rejectedTopic, shownNames, topicNamed, withOperations } from "./metadata.ts";
 import type { Topic } from "./metadata.ts";
 
 type Response = ResponseOf<typeof DESCRIBE_TOPIC_PARTITIONS>;
@@ -17,7 +17,7 @@ export async function describeTopicPartitions(
   const asked = topics.map(({ name }) => name);
   const { topicName: firstName = "", partitionIndex: firstIndex = 0 } = cursor ?? {};
   if (firstIndex < 0 || (cursor !== null && asked.length > 0 && !asked.includes(firstName))) {
-    return { topics: asked.map((name) => refusedTopic(name, KAFKA_ERROR.invalidRequest)) };
+    return { topics: asked.map((name) => rejectedTopic(name, KAFKA_ERROR.invalidRequest)) };
   }
   const names = await lowestNames(
     call,
@@ -28,7 +28,7 @@ export async function describeTopicPartitions(
   const page: Topic[] = [];
   let left = Math.max(1, Math.min(responsePartitionLimit, limits.kafkaPagePartitionsMax));
   let nextCursor: Response["nextCursor"];
-  await answerEach(call, names, (topicName) => {
+  await mapElements(call, names, (topicName) => {
     if (left === 0 || page.length === limits.kafkaPagePartitionsMax) {
       nextCursor ??= { topicName, partitionIndex: 0 };
       return;
@@ -56,7 +56,7 @@ async function lowestNames(
   const count = limits.kafkaPagePartitionsMax + 1;
   let kept = new Set<string>();
   const lowest = (): string[] => [...kept].sort().slice(0, count);
-  await answerEach(call, names, (name) => {
+  await mapElements(call, names, (name) => {
     if (name >= first && kept.add(name).size === 2 * count) kept = new Set(lowest());
   });
   return lowest();

@@ -12,14 +12,14 @@ import { adminErrorOf, KAFKA_ERROR } from "../errors.ts";
 import type { CREATE_PARTITIONS, CREATE_TOPICS, DELETE_RECORDS } from "../messages/index.ts";
 import { factorSettings, factorsOf } from "../replicas.ts";
 import { ShownSettings, topicConfigs } from "./configs.ts";
-import { answerEach, answerPartitions } from "./elements.ts";
+import { mapElements, mapPartitions } from "./elements.ts";
 import {
   assignedFactor,
   attemptEach,
   checkAs,
   checkMayChange,
   checkSettings,
-  refusal,
+  rejection,
   settingsForLog,
   settingsOf,
 } from "./topic-changes.ts";
@@ -48,7 +48,7 @@ export async function createTopics(
     }
     const { partitions, factors } = shapeOf(topic, voters, newTopics.partitions);
     const empty = configs.find(({ value }) => value === null);
-    if (empty !== undefined) throw refusal(KAFKA_ERROR.invalidConfig, `${empty.name} has no value`);
+    if (empty !== undefined) throw rejection(KAFKA_ERROR.invalidConfig, `${empty.name} has no value`);
     const given = settingsOf(configs);
     checkSettings(given, voters.length);
     const settings = {
@@ -69,7 +69,7 @@ export async function createTopics(
   if (validateOnly) return { topics: created };
   await call.catchUp();
   return {
-    topics: await answerEach(call, created, (topic) =>
+    topics: await mapElements(call, created, (topic) =>
       topic.errorCode === KAFKA_ERROR.none
         ? { ...topic, topicId: call.topicId(topic.name) }
         : topic,
@@ -100,11 +100,11 @@ function shapeOf(
   }
   if (numPartitions !== DEFAULT || replicationFactor !== DEFAULT) {
     const text = "a replica assignment cannot be combined with a partition count or replication factor";
-    throw refusal(KAFKA_ERROR.invalidRequest, text);
+    throw rejection(KAFKA_ERROR.invalidRequest, text);
   }
   const indexes = new Set(assignments.map(({ partitionIndex }) => partitionIndex));
   if (assignments.some((_, index) => !indexes.has(index))) {
-    throw refusal(KAFKA_ERROR.invalidReplicaAssignment, "the assigned partitions must be numbered consecutively from 0");
+    throw rejection(KAFKA_ERROR.invalidReplicaAssignment, "the assigned partitions must be numbered consecutively from 0");
   }
   const factors = assignments
     .toSorted((a, b) => a.partitionIndex - b.partitionIndex)
@@ -115,7 +115,7 @@ function shapeOf(
 
 function checkReplicationFactor(factor: number, votersCount: number): void {
   if (factor === DEFAULT || (factor >= 1 && factor <= votersCount)) return;
-  throw refusal(
+  throw rejection(
     KAFKA_ERROR.invalidReplicationFactor,
     `the replication factor must be from 1 to ${votersCount}, the number of voters, not ${factor}`,
   );
@@ -132,7 +132,7 @@ export async function createPartitions(
     checkAs(KAFKA_ERROR.invalidPartitions, () => checkPartitionCount(count));
     if (call.topics.partition({ topic: name, partition: count - 1 }) !== undefined) {
       const text = `the topic "${name}" already has ${count} or more partitions`;
-      throw refusal(KAFKA_ERROR.invalidPartitions, text);
+      throw rejection(KAFKA_ERROR.invalidPartitions, text);
     }
     const { voters } = call.brokers;
     const added = (assignments ?? []).map(({ brokerIds }) => assignedFactor(brokerIds, voters));
@@ -155,7 +155,7 @@ export async function deleteRecords(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DELETE_RECORDS>> {
   const access = call.access();
-  const responses = await answerPartitions(
+  const responses = await mapPartitions(
     call,
     lastOfEach(topics),
     async ({ partitionIndex, offset }, { name }) => {

@@ -1,5 +1,5 @@
 /** The requests of transactional producers, apart from Produce. */
-import { DEFAULT_TOPIC, isInternalName, ProglogError, transactionRefusalOf } from "#base";
+import { DEFAULT_TOPIC, isInternalName, ProglogError, transactionRejectionOf } from "#base";
 import type { AddToTransaction, TopicPartition } from "#base";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
@@ -11,7 +11,7 @@ import type {
   INIT_PRODUCER_ID,
   TXN_OFFSET_COMMIT,
 } from "../messages/index.ts";
-import { answerPartitions } from "./elements.ts";
+import { mapPartitions } from "./elements.ts";
 import { byPermission, committedIn, withError, withErrors } from "./offset-topics.ts";
 
 /** The first versions that have a dedicated error code for a fenced producer. */
@@ -68,7 +68,7 @@ export async function addPartitionsToTxn(
   const access = call.access();
   const isProducer = call.isAllowedSomewhere;
   const partitions: TopicPartition[] = [];
-  const topics = await answerPartitions(call, request.topics, (partitionIndex, { name: topic }) => {
+  const topics = await mapPartitions(call, request.topics, (partitionIndex, { name: topic }) => {
     const errorCode = isProducer
       ? partitionError(call, topic, call.partition(topic, partitionIndex, access))
       : KAFKA_ERROR.transactionalIdDenied;
@@ -101,7 +101,7 @@ export async function addOffsetsToTxn(
 ): Promise<ResponseOf<typeof ADD_OFFSETS_TO_TXN>> {
   if (!call.isAllowedSomewhere) return { errorCode: KAFKA_ERROR.transactionalIdDenied };
   const access = call.access("TxnOffsetCommit");
-  const rejection = access && (await call.coordinator.refusalToRead(request.groupId, access));
+  const rejection = access && (await call.coordinator.readRejection(request.groupId, access));
   if (rejection !== undefined) return { errorCode: KAFKA_ERROR.groupDenied };
   return { errorCode: await add(request, [], call) };
 }
@@ -130,7 +130,7 @@ export async function txnOffsetCommit(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof TXN_OFFSET_COMMIT>> {
   const { groupId, topics, memberId, groupInstanceId: instanceId } = request;
-  if (call.access("EndTxn")?.refusalAtStart() !== undefined) {
+  if (call.access("EndTxn")?.rejectionAtStart() !== undefined) {
     return { topics: withError(topics, KAFKA_ERROR.transactionalIdDenied) };
   }
   if (!call.isAllowedSomewhere) return { topics: withError(topics, KAFKA_ERROR.groupDenied) };
@@ -182,7 +182,7 @@ function senderOf(
 /** Maps an error to Kafka's code. If the client has abandoned this connection, throws instead, which closes it. */
 function errorCodeOf(caught: unknown, call: KafkaCall, fencedSince: number): number {
   const error = ProglogError.from(caught);
-  if (transactionRefusalOf(error) === "old-connection") throw error;
+  if (transactionRejectionOf(error) === "old-connection") throw error;
   const errorCode = coordinatorErrorOf(error);
   // Log the reason, because clients show only a missing permission or an unavailable coordinator.
   if (errorCode === KAFKA_ERROR.transactionalIdDenied || "servers" in error.details) {

@@ -8,7 +8,7 @@ import type {
   DESCRIBE_CLIENT_QUOTAS,
   DESCRIBE_USER_SCRAM_CREDENTIALS,
 } from "../messages/index.ts";
-import { answerEach } from "./elements.ts";
+import { mapElements } from "./elements.ts";
 
 const MECHANISMS = [
   ["SCRAM-SHA-256", 1],
@@ -27,10 +27,10 @@ export async function describeUserScramCredentials(
   const users = call.services.authentication?.users();
   const asked = request.users ?? [];
   const repeats = new Map<string, boolean>();
-  await answerEach(call, asked.length > 0 ? asked : (users?.values() ?? []), ({ name }) =>
+  await mapElements(call, asked.length > 0 ? asked : (users?.values() ?? []), ({ name }) =>
     repeats.set(name, repeats.has(name)),
   );
-  const results = await answerEach(call, repeats, ([user, isRepeated]) => {
+  const results = await mapElements(call, repeats, ([user, isRepeated]) => {
     const keys = users?.get(user)?.keys;
     if (isRepeated) {
       const errorMessage = "the request lists this user more than once";
@@ -60,7 +60,7 @@ export async function alterUserScramCredentials(
   const errorMessage =
     "proglog's users are kept in a file: edit --kafka-users-file on each server, with lines from proglog kafka-user";
   const users = new Set<string>();
-  await answerEach(call, [...deletions, ...upsertions], ({ name }) => users.add(name));
+  await mapElements(call, [...deletions, ...upsertions], ({ name }) => users.add(name));
   return { results: Array.from(users, (user) => ({ user, errorCode, errorMessage })) };
 }
 

@@ -1,6 +1,6 @@
 /** Avro's binary encoding. One walk validates and decodes, so that both accept the same records. */
 import { readZigzag, skip, skipText } from "../binary.ts";
-import { checkDecodedLength, checkDepth, checkValueCount, refuse, within } from "../format.ts";
+import { checkDecodedLength, checkDepth, checkValueCount, reject, within } from "../format.ts";
 import type { Payload } from "../format.ts";
 import * as limits from "../limits.ts";
 import type { AvroSchema, AvroType } from "./schema.ts";
@@ -43,7 +43,7 @@ class AvroReader {
     // Confluent's serializers write the schema "bytes" without a length.
     if (type.kind === "bytes") this.#readBytes(type, input.end - input.at);
     else this.#read(type, 0);
-    if (input.at < input.end) refuse(`${input.end - input.at} bytes follow the end of the data`);
+    if (input.at < input.end) reject(`${input.end - input.at} bytes follow the end of the data`);
   }
 
   #read(type: AvroType, depth: number): void {
@@ -58,7 +58,7 @@ class AvroReader {
       case "int":
       case "long": {
         const value = readZigzag(input);
-        if (type.kind === "int" && value !== (value | 0)) refuse("an int has more than 32 bits");
+        if (type.kind === "int" && value !== (value | 0)) reject("an int has more than 32 bits");
         output?.add(input.at - at < 8 ? String(value) : longToJson(bytes.subarray(at, input.at)));
         break;
       }
@@ -67,7 +67,7 @@ class AvroReader {
         break;
       case "union":
         this.#read(
-          type.members[readZigzag(input)] ?? refuse("the union has no such branch"),
+          type.members[readZigzag(input)] ?? reject("the union has no such branch"),
           depth,
         );
         break;
@@ -75,7 +75,7 @@ class AvroReader {
         output?.add("null");
         break;
       case "boolean":
-        if ((bytes[skip(input, 1)] as number) > 1) refuse("a boolean is neither 0 nor 1");
+        if ((bytes[skip(input, 1)] as number) > 1) reject("a boolean is neither 0 nor 1");
         output?.add(String(bytes[at] === 1));
         break;
       case "float":
@@ -88,7 +88,7 @@ class AvroReader {
         break;
       case "enum": {
         const symbol = (type.json["symbols"] as string[])[readZigzag(input)];
-        if (symbol === undefined) refuse(`the enum ${type.name} has no such symbol`);
+        if (symbol === undefined) reject(`the enum ${type.name} has no such symbol`);
         output?.add(`"${symbol}"`);
         break;
       }
@@ -149,7 +149,7 @@ class AvroReader {
       } catch (caught) {
         throw within(index, caught);
       }
-      if (end !== undefined && end !== input.at) refuse("the declared size of an array or map block does not match its contents");
+      if (end !== undefined && end !== input.at) reject("the declared size of an array or map block does not match its contents");
     }
     this.#output?.add(isMap ? "}" : "]");
   }
@@ -176,7 +176,7 @@ function bytesToText({ json }: AvroType, bytes: Buffer): string {
   const scale = (json["scale"] ?? 0) as number;
   const isDecimal = json["logicalType"] === "decimal" && Number.isInteger(scale) && scale >= 0;
   if (!isDecimal) return bytes.toString("base64");
-  if (Math.max(scale, bytes.length) > DECIMAL_SIZE_MAX) refuse("a decimal is too long");
+  if (Math.max(scale, bytes.length) > DECIMAL_SIZE_MAX) reject("a decimal is too long");
   const value = BigInt.asIntN(8 * bytes.length, BigInt(`0x0${bytes.toString("hex")}`));
   const digits = String(value < 0 ? -value : value).padStart(scale + 1, "0");
   const text = scale === 0 ? digits : `${digits.slice(0, -scale)}.${digits.slice(-scale)}`;

@@ -1,5 +1,5 @@
 /** Parses and prints Avro schemas, following "Schema Declaration" in the Avro specification. */
-import { checkDepth, checkUnique, refuse, within } from "../format.ts";
+import { checkDepth, checkUnique, reject, within } from "../format.ts";
 import type { Schema } from "../format.ts";
 import {
   isList,
@@ -97,7 +97,7 @@ function parseType(given: unknown, scope: Scope, depth: number): AvroType {
   checkDepth(depth);
   if (isList(given)) {
     const branches = given.map((branch) => parseType(branch, scope, depth + 1));
-    if (branches.some(({ kind }) => kind === "union")) refuse("a union contains a union");
+    if (branches.some(({ kind }) => kind === "union")) reject("a union contains a union");
     checkUnique(
       "branch",
       branches.map(({ name }) => name),
@@ -106,42 +106,42 @@ function parseType(given: unknown, scope: Scope, depth: number): AvroType {
   }
   const json = isObject(given) ? given : { type: given };
   const { type } = json;
-  if (typeof type !== "string") refuse(`"type" must name a type, but is ${printJson(type)}`);
+  if (typeof type !== "string") reject(`"type" must name a type, but is ${printJson(type)}`);
   if (PRIMITIVE.test(type)) return typeOf(type as Primitive, json);
   if (json === given && (type === "array" || type === "map")) {
-    const member = json[memberKey(type)] ?? refuse(`the ${type} has no "${memberKey(type)}"`);
+    const member = json[memberKey(type)] ?? reject(`the ${type} has no "${memberKey(type)}"`);
     return typeOf(type, json, [parseType(member, scope, depth + 1)]);
   }
   if (json === given && /^(record|error|enum|fixed)$/.test(type)) {
     return parseNamed(type === "error" ? "record" : (type as Kind), json, scope, depth);
   }
   const known = scope.named.get(fullName(type, scope.namespace)) ?? scope.named.get(type);
-  return known ?? refuse(`the type "${type}" is not defined here or in a reference`);
+  return known ?? reject(`the type "${type}" is not defined here or in a reference`);
 }
 
 function parseNamed(kind: Kind, json: JsonObject, outer: Scope, depth: number): AvroType {
   const { name: given, size, symbols, fields, default: fallback } = json;
   const namespace = json["namespace"] ?? outer.namespace;
-  if (typeof given !== "string") refuse(`the ${kind} has no "name"`);
-  if (typeof namespace !== "string") refuse(`the namespace of "${given}" is not a string`);
+  if (typeof given !== "string") reject(`the ${kind} has no "name"`);
+  if (typeof namespace !== "string") reject(`the namespace of "${given}" is not a string`);
   const name = fullName(given, namespace);
   checkName(shortName(name), json);
-  if (PRIMITIVE.test(name) || outer.named.has(name)) refuse(`the type "${name}" is defined twice`);
+  if (PRIMITIVE.test(name) || outer.named.has(name)) reject(`the type "${name}" is defined twice`);
   const type: AvroType = { kind, name, json, owner: outer.owner, members: [], fields: [] };
   outer.named.set(name, type);
   if (kind === "fixed") {
-    if (!Number.isInteger(size) || (size as number) < 0) refuse(`"${name}" has no valid "size"`);
+    if (!Number.isInteger(size) || (size as number) < 0) reject(`"${name}" has no valid "size"`);
   } else if (kind === "enum") {
-    if (!isStrings(symbols)) refuse(`the enum "${name}" has no list of "symbols"`);
+    if (!isStrings(symbols)) reject(`the enum "${name}" has no list of "symbols"`);
     checkUnique(
       "symbol",
       symbols.map((symbol) => checkName(symbol)),
     );
     if (fallback !== undefined && !symbols.includes(fallback as string)) {
-      refuse(`the default of the enum "${name}" is not one of its symbols`);
+      reject(`the default of the enum "${name}" is not one of its symbols`);
     }
   } else {
-    if (!isList(fields) || !fields.every(isObject)) refuse(`"${name}" has no list of "fields"`);
+    if (!isList(fields) || !fields.every(isObject)) reject(`"${name}" has no list of "fields"`);
     const scope = { ...outer, namespace: namespaceOf(name) };
     type.fields = fields.map((field) => parseField(field, scope, depth));
     checkUnique(
@@ -163,8 +163,8 @@ function parseField(json: JsonObject, scope: Scope, depth: number): AvroField {
 
 function checkName(name: unknown, { aliases = [] }: JsonObject = {}): string {
   if (typeof name !== "string" || !NAME.test(name))
-    refuse(`${printJson(name)} is not a valid name`);
-  if (!isStrings(aliases)) refuse(`the aliases of "${name}" are not a list of names`);
+    reject(`${printJson(name)} is not a valid name`);
+  if (!isStrings(aliases)) reject(`the aliases of "${name}" are not a list of names`);
   return name;
 }
 

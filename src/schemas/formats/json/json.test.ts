@@ -113,7 +113,7 @@ test("patterns of other languages are read as these read them", () => {
     );
     const names = { patternProperties: { [pattern]: true }, additionalProperties: false };
     assert.deepEqual([fits(names, { [valid]: 1 }), fits(names, { [invalid]: 1 })], [true, false]);
-    assert.equal(jobs.parse(json({ pattern })).doubt, undefined);
+    assert.equal(jobs.parse(json({ pattern })).ambiguity, undefined);
   }
 });
 
@@ -127,7 +127,7 @@ test("a pattern without a translation has a doubt, and can still be used", () =>
     raw`\2`,
   ]) {
     for (const source of [{ items: { pattern } }, { patternProperties: { [pattern]: {} } }])
-      assert.match(jobs.parse(json(source)).doubt ?? "", /no certain meaning/, pattern);
+      assert.match(jobs.parse(json(source)).ambiguity ?? "", /no certain meaning/, pattern);
   }
   assert.ok(fits({ pattern: raw`\h` }, "h"));
   assert.match(readerOf(json({ pattern: raw`\h` })).problem('" "'), /no certain meaning \(\\h\)/);

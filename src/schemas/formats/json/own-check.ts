@@ -1,4 +1,4 @@
-import { type Path, Refusal } from "../format.ts";
+import { type Path, Rejection } from "../format.ts";
 import { parseJsonSchema } from "./schema.ts";
 import { checkOf, forgetResults } from "./validate.ts";
 
@@ -18,7 +18,7 @@ export function jsonCheckOf(
       return check(value);
     };
   } catch (caught) {
-    if (caught instanceof Refusal) return undefined;
+    if (caught instanceof Rejection) return undefined;
     throw caught;
   }
 }

@@ -41,7 +41,7 @@ export class Pattern {
   }
 
   /** Explains why `test` may interpret the pattern differently than its author intended. */
-  get doubt(): string | undefined {
+  get ambiguity(): string | undefined {
     return this.#ambiguity;
   }
 

@@ -1,5 +1,5 @@
 /** Parses JSON Schema drafts 4 to 2020-12, converts their keywords to the newest draft, and resolves references. */
-import { checkDepth, refuse, within } from "../format.ts";
+import { checkDepth, reject, within } from "../format.ts";
 import type { Schema } from "../format.ts";
 import { isList, isObject, isStrings, parseJson, printJson, withSortedKeys } from "../json-text.ts";
 import type { JsonObject } from "../json-text.ts";
@@ -39,7 +39,7 @@ export interface JsonSchema {
   readonly root: Rules;
   readonly withDefault: ReadonlySet<Rules>;
   /** The first `Pattern.doubt` in the schema. */
-  readonly doubt: string | undefined;
+  readonly ambiguity: string | undefined;
 }
 
 export const ANYTHING: Rules = {};
@@ -90,7 +90,7 @@ export function parseJsonSchema(schema: Schema): JsonSchema {
     text: schema.text,
     root,
     withDefault: parser.withDefault,
-    doubt: parser.doubts.get(schema),
+    ambiguity: parser.ambiguities.get(schema),
   };
 }
 
@@ -101,7 +101,7 @@ interface Located {
 
 class JsonSchemaParser {
   readonly withDefault = new Set<Rules>();
-  readonly doubts = new Map<Schema, string>();
+  readonly ambiguities = new Map<Schema, string>();
   readonly #documents = new Map<Schema, Located>();
   readonly #byUrl = new Map<string, Located>();
   readonly #parsed = new Map<unknown, { rules: Rules; scope: Scope }>();
@@ -131,7 +131,7 @@ class JsonSchemaParser {
     const finished = new Map<Rules, boolean>();
     const visit = (rules: Rules | undefined): void => {
       if (rules === undefined || finished.get(rules) === true) return;
-      if (finished.has(rules)) refuse('a "$ref" leads back to itself without descending into a property or item');
+      if (finished.has(rules)) reject('a "$ref" leads back to itself without descending into a property or item');
       finished.set(rules, false);
       const { $ref, not, allOf, anyOf, oneOf } = rules;
       [$ref, not, rules.if, allOf, anyOf, oneOf].flat().forEach(visit);
@@ -142,7 +142,7 @@ class JsonSchemaParser {
 
   #find(target: string, from: Scope): Rules {
     const missing = (): never =>
-      refuse(`the "$ref" ${target} is not in the schema or its references; URLs are not fetched`);
+      reject(`the "$ref" ${target} is not in the schema or its references; URLs are not fetched`);
     const [path] = target.split("#");
     const named = from.owner.references.find(({ name }) => name === path)?.schema;
     const [url, fragment] = urlOf(target, named === undefined ? from.base : ROOT_URL);
@@ -161,7 +161,7 @@ class JsonSchemaParser {
 
   parse(json: unknown, outer: Scope): Rules {
     if (typeof json === "boolean") return json ? ANYTHING : NOTHING;
-    if (!isObject(json)) refuse(`a schema must be an object or a boolean, not ${printJson(json)}`);
+    if (!isObject(json)) reject(`a schema must be an object or a boolean, not ${printJson(json)}`);
     const known = this.#parsed.get(json);
     if (known !== undefined) return known.rules;
     checkDepth(outer.depth);
@@ -191,7 +191,7 @@ class JsonSchemaParser {
 
   #pattern(text: unknown, format: unknown, { owner }: Scope): Pattern {
     const pattern = new Pattern(text as string, format);
-    if (pattern.doubt && !this.doubts.has(owner)) this.doubts.set(owner, pattern.doubt);
+    if (pattern.ambiguity && !this.ambiguities.has(owner)) this.ambiguities.set(owner, pattern.ambiguity);
     return pattern;
   }
 
@@ -209,7 +209,7 @@ class JsonSchemaParser {
   /** Validates a keyword's value as the metaschemas require. Returns undefined for a keyword that restricts nothing. */
   #readKeyword(key: string, value: unknown, scope: Scope): unknown {
     const must = (isValid: boolean, what: string): unknown =>
-      isValid ? value : refuse(`must be ${what}`);
+      isValid ? value : reject(`must be ${what}`);
     const child = (json: unknown, step: string | number): Rules => {
       try {
         const isNames = isStrings(json) && /^dependen(cies|tRequired)$/.test(key);
@@ -259,7 +259,7 @@ class JsonSchemaParser {
         return [identityOf(value)];
       case "$dynamicRef":
       case "$recursiveRef":
-        return refuse('this keyword is not supported; use "$ref"');
+        return reject('this keyword is not supported; use "$ref"');
       default:
         return undefined;
     }
@@ -294,11 +294,11 @@ function modernized({
 function draftOf(url: unknown): number | undefined {
   const found = typeof url === "string" ? /json-schema\.org\/draft[-/](\d+)/.exec(url) : null;
   if (found === null) return undefined;
-  return Number(found[1]) >= 4 ? Number(found[1]) : refuse("drafts before 4 are not supported");
+  return Number(found[1]) >= 4 ? Number(found[1]) : reject("drafts before 4 are not supported");
 }
 
 function urlOf(reference: string, base: string): [url: string, fragment: string] {
   const [path = "", fragment = ""] = reference.split("#");
-  if (path !== "" && !URL.canParse(path, base)) refuse(`"${reference}" is not a valid URL`);
+  if (path !== "" && !URL.canParse(path, base)) reject(`"${reference}" is not a valid URL`);
   return [path === "" ? base : new URL(path, base).href, decodeURIComponent(fragment)];
 }

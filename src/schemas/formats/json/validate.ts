@@ -1,6 +1,6 @@
 /** Validates JSON. Each schema becomes a list of closures, so a value pays only for the keywords in use. */
 import { skipText } from "../binary.ts";
-import { Refusal, refuse } from "../format.ts";
+import { Rejection, reject } from "../format.ts";
 import type { Path, Payload } from "../format.ts";
 import { checkJsonSize, isList, isObject } from "../json-text.ts";
 import type { JsonObject } from "../json-text.ts";
@@ -38,14 +38,14 @@ export function readJson(payload: Payload): { text: string; value: unknown } {
     return { text, value: JSON.parse(text) };
   } catch {
     // The parser's message quotes the record, which must not get into logs.
-    return refuse("it is not JSON");
+    return reject("it is not JSON");
   }
 }
 
 export function checkJson({ root }: JsonSchema, payload: Payload): void {
   const failure = checkOf(root)(readJson(payload).value);
   if (failure !== undefined)
-    throw Object.assign(new Refusal(failure.reason), { path: failure.path });
+    throw Object.assign(new Rejection(failure.reason), { path: failure.path });
 }
 
 export function checkOf(rules: Rules): Check {
@@ -165,7 +165,7 @@ function* valueChecks(rules: Rules): Generator<Check> {
       typeof value !== "number" || isMultiple(value, multipleOf) ? undefined : fail(reason);
   }
   for (const pattern of patterns) {
-    const reason = pattern.doubt ?? `must match ${pattern.text}`;
+    const reason = pattern.ambiguity ?? `must match ${pattern.text}`;
     yield (value) => (typeof value !== "string" || pattern.test(value) ? undefined : fail(reason));
   }
 }

@@ -3,10 +3,10 @@ import { create, createFileRegistry, fromBinary, toBinary } from "@bufbuild/prot
 import type { DescFile, FileRegistry } from "@bufbuild/protobuf";
 import { mergeFromText } from "@bufbuild/protobuf/txtpb";
 import * as pb from "@bufbuild/protobuf/wkt";
-import { checkUnique, refuse, within } from "../format.ts";
+import { checkUnique, reject, within } from "../format.ts";
 import type { Schema } from "../format.ts";
 import { builtInFile, isMetaOption, META_FILE } from "./built-in.ts";
-import { Names, refuseUndefined, scopesOf } from "./names.ts";
+import { Names, rejectUndefined, scopesOf } from "./names.ts";
 import { FIELD_NUMBER_MAX, parseProto } from "./parse.ts";
 import type { ParsedFile, WrittenOption } from "./parse.ts";
 
@@ -29,12 +29,12 @@ export function parseProtobuf(root: Schema): ProtoSchema {
   const byImports = imported.get(root.references) ?? new Map<string, Linked>();
   imported.set(root.references, byImports);
   const load = (name: string, schema: Schema | undefined): ProtoSchema => {
-    if (linked.has(name)) return linked.get(name) ?? refuse(`"${name}" imports itself`);
+    if (linked.has(name)) return linked.get(name) ?? reject(`"${name}" imports itself`);
     linked.set(name, undefined);
     const text =
       schema?.text ??
       builtInFile(name) ??
-      refuse(`the import "${name}" is not among the references`);
+      reject(`the import "${name}" is not among the references`);
     const parsed = readFile(text);
     parsed.file.name = name;
     checkUnique("import", parsed.file.dependency);
@@ -60,15 +60,15 @@ export function serializeProtobuf({ file }: ProtoSchema): string {
 }
 
 function readFile(text: string): ParsedFile {
-  if (text.trim() === "") refuse("it is empty");
+  if (text.trim() === "") reject("it is empty");
   if (!/^[\w+/]+=*$/.test(text)) return parseProto(text);
   let file: pb.FileDescriptorProto;
   try {
     file = fromBinary(pb.FileDescriptorProtoSchema, Buffer.from(text, "base64"));
   } catch {
-    refuse("it is neither the text of a .proto file nor a descriptor in base64");
+    reject("it is neither the text of a .proto file nor a descriptor in base64");
   }
-  if (file.syntax === "editions") refuse("editions are not supported; use proto2 or proto3");
+  if (file.syntax === "editions") reject("editions are not supported; use proto2 or proto3");
   return { file, options: [] };
 }
 
@@ -126,9 +126,9 @@ function link({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): P
   for (const [, of] of scopesOf(file)) {
     if ("field" in of) checkMembers(of, of.field, [...of.reservedRange, ...of.extensionRange], 1);
     for (const type of of.enumType) {
-      const first = type.value[0] ?? refuse(`the enum "${type.name}" has no values`);
+      const first = type.value[0] ?? reject(`the enum "${type.name}" has no values`);
       if (file.syntax === "proto3" && first.number !== 0)
-        refuse(`the first value of the enum "${type.name}" must be 0 in proto3`);
+        reject(`the first value of the enum "${type.name}" must be 0 in proto3`);
       checkMembers(type, type.value, type.reservedRange, 0);
     }
   }
@@ -151,9 +151,9 @@ function linkField(field: pb.FieldDescriptorProto, scope: string, names: Names):
   const { ENUM, GROUP, MESSAGE } = pb.FieldDescriptorProto_Type;
   const { number } = field;
   if (number < 1 || number > FIELD_NUMBER_MAX || (number >= 19_000 && number < 20_000)) {
-    refuse(`${number} is not a valid field number`);
+    reject(`${number} is not a valid field number`);
   }
-  if (field.type === GROUP) refuse("groups are not supported; use a message");
+  if (field.type === GROUP) reject("groups are not supported; use a message");
   if (field.extendee !== "") field.extendee = names.resolve(field.extendee, scope, ["message"]);
   if (field.typeName === "") return;
   field.typeName = names.resolve(field.typeName, scope);
@@ -177,7 +177,7 @@ function checkMembers(
       type.reservedName.includes(name) ||
       ranges.some(({ start, end }) => number >= start && number <= end - past)
     ) {
-      refuse(`the name or the number of "${type.name}.${name}" is reserved`);
+      reject(`the name or the number of "${type.name}.${name}" is reserved`);
     }
   }
 }
@@ -206,7 +206,7 @@ function setOption(
 ): void {
   const path = option.names.map((name) => {
     if (!name.startsWith("(")) return name;
-    const full = findOption(name, option, file, names) ?? refuseUndefined(name.slice(1, -1));
+    const full = findOption(name, option, file, names) ?? rejectUndefined(name.slice(1, -1));
     return `[${full.slice(1)}]`;
   });
   const text = `${path.join(" { ")}: ${option.value}${" }".repeat(path.length - 1)}`;

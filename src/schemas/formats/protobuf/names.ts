@@ -1,5 +1,5 @@
 import type { DescriptorProto, FileDescriptorProto } from "@bufbuild/protobuf/wkt";
-import { checkDepth, refuse } from "../format.ts";
+import { checkDepth, reject } from "../format.ts";
 import { IDENTIFIER } from "./tokens.ts";
 
 type Kind = "package" | "message" | "enum" | "extension" | "member";
@@ -43,11 +43,11 @@ export class Names {
 
   #add(scope: string, kind: Kind, list: readonly { readonly name: string }[]): void {
     for (const { name } of list) {
-      if (!IDENTIFIER.test(name)) refuse(`"${name}" is not a valid name`);
+      if (!IDENTIFIER.test(name)) reject(`"${name}" is not a valid name`);
       const full = `${scope}.${name}`;
       const known = this.#kinds.get(full);
       if (known && (known !== kind || kind !== "package"))
-        refuse(`"${full.slice(1)}" is defined twice`);
+        reject(`"${full.slice(1)}" is defined twice`);
       this.#kinds.set(full, kind);
     }
   }
@@ -68,10 +68,10 @@ export class Names {
   }
 
   resolve(name: string, from: string, kinds?: readonly Kind[]): string {
-    return this.find(name, from, kinds) ?? refuseUndefined(name);
+    return this.find(name, from, kinds) ?? rejectUndefined(name);
   }
 }
 
-export function refuseUndefined(name: string): never {
-  refuse(`"${name}" is not defined here or in an import`);
+export function rejectUndefined(name: string): never {
+  reject(`"${name}" is not defined here or in an import`);
 }

@@ -7,8 +7,8 @@ import {
   checkDecodedLength,
   checkDepth,
   checkValueCount,
-  Refusal,
-  refuse,
+  Rejection,
+  reject,
   within,
 } from "../format.ts";
 import type { Payload } from "../format.ts";
@@ -73,11 +73,11 @@ export function decodeProtobuf(schema: ProtoSchema, payload: Payload): string {
  */
 function messageOf(schema: ProtoSchema, payload: Payload): DescMessage {
   const { indexes, at, end } = payload;
-  const first = schema.file.messages[0] ?? refuse("the schema has no message");
+  const first = schema.file.messages[0] ?? reject("the schema has no message");
   if (indexes !== undefined) {
     if ((indexes[0] ?? 0) === 0) return first;
     const input = { bytes: Buffer.from(indexes), at: 0, end: indexes.length };
-    return readIndexes(schema, input) ?? refuse("the message indexes in its header do not match any message in the schema");
+    return readIndexes(schema, input) ?? reject("the message indexes in its header do not match any message in the schema");
   }
   const found = at < end ? readIndexes(schema, payload) : undefined;
   if (found === undefined) payload.at = at;
@@ -167,7 +167,7 @@ function checkMessage(
       const isSkipped = skipsUnknown && !isEntry && number > 0 && number <= FIELD_NUMBER_MAX;
       // A record names the schema it was written with, so reject unknown fields. Otherwise almost any message would
       // pass.
-      if (!isExtension && !isSkipped) refuse(`the schema has no field with the number ${number}`);
+      if (!isExtension && !isSkipped) reject(`the schema has no field with the number ${number}`);
       const start = input.at;
       skipValue(wireType, input);
       valueCount += isExtension ? input.at - start : 1;
@@ -178,12 +178,12 @@ function checkMessage(
       if (wireType === field.wireType) checkValue(field, input, depth);
       else if (wireType === DELIMITED && field.isList) {
         for (const list = delimited(input); list.at < list.end;) checkValue(field, list, depth);
-      } else refuse(`has the wire type ${wireType} instead of ${field.wireType}`);
+      } else reject(`has the wire type ${wireType} instead of ${field.wireType}`);
     } catch (caught) {
       throw within(field.name, caught);
     }
   }
-  if (missing) for (const { name } of missing) throw within(name, new Refusal("is required"));
+  if (missing) for (const { name } of missing) throw within(name, new Rejection("is required"));
 }
 
 function isInRanges(ranges: Layout["extensions"], number: number): boolean {
@@ -204,14 +204,14 @@ function checkValue(
   const int32 = input.bytes
     .subarray(start, input.at)
     .reduceRight((high, byte) => (high << 7) | (byte & 127), 0);
-  if (!values.has(int32)) refuse("the enum has no such value");
+  if (!values.has(int32)) reject("the enum has no such value");
 }
 
 function skipValue(wireType: number, input: Payload): void {
   if (wireType === VARINT) readVarint(input);
   else if (wireType === DELIMITED) skip(input, readVarint(input));
   else if (wireType === FIXED32 || wireType === FIXED64) skip(input, wireType === FIXED32 ? 4 : 8);
-  else refuse(`the wire type ${wireType} is not supported`);
+  else reject(`the wire type ${wireType} is not supported`);
 }
 
 function delimited(input: Payload): Payload {

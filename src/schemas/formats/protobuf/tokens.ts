@@ -1,4 +1,4 @@
-import { refuse } from "../format.ts";
+import { reject } from "../format.ts";
 
 /** White space or a comment; or else a string, a number, a word or any other character. */
 const TOKEN =
@@ -27,7 +27,7 @@ export class Tokens {
   }
 
   fail(reason: string): never {
-    refuse(`line ${this.#text.slice(0, this.#at).split("\n").length}: ${reason}`);
+    reject(`line ${this.#text.slice(0, this.#at).split("\n").length}: ${reason}`);
   }
 
   unexpected(expected: string): never {

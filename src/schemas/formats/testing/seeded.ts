@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { fromJson, toBinary } from "@bufbuild/protobuf";
 import { below, seededRandom } from "#base";
-import { Refusal } from "../format.ts";
+import { Rejection } from "../format.ts";
 import { parseProtobuf } from "../protobuf/link.ts";
 import { jobs, readerOf, reasons, schemaOf } from "./direct.ts";
 import type { DirectReader } from "./direct.ts";
@@ -37,7 +37,7 @@ function fuzz(reader: DirectReader, valid: Uint8Array, seed: number, count: numb
       JSON.parse(reader.decode(bytes));
     } catch (caught) {
       // Protobuf's JSON has no form for a time outside of the years 1 to 9999.
-      const isExpected = caught instanceof Refusal || String(caught).includes("Timestamp to JSON");
+      const isExpected = caught instanceof Rejection || String(caught).includes("Timestamp to JSON");
       if (!isExpected)
         assert.fail(`seed ${seed}, ${Buffer.from(bytes).toString("hex")}: ${String(caught)}`);
       rejections += 1;

@@ -2,7 +2,7 @@
 import { compareAvro } from "../avro/compare.ts";
 import { checkAvro, decodeAvro } from "../avro/read.ts";
 import { parseAvro, printAvro } from "../avro/schema.ts";
-import { checkDecodedLength, pathText, Refusal } from "../format.ts";
+import { checkDecodedLength, pathText, Rejection } from "../format.ts";
 import type { Format, Leniency, ParsedTexts, Payload, Schema, SchemaType } from "../format.ts";
 import { parseExactly, printJson, withSortedKeys } from "../json-text.ts";
 import { compareJson } from "../json/compare.ts";
@@ -24,7 +24,7 @@ export const FORMATS: Readonly<Record<SchemaType, Format<unknown>>> = {
   },
   JSON: {
     parse: parseJsonSchema,
-    doubt: ({ doubt: ambiguity }: JsonSchema) => ambiguity,
+    ambiguity: ({ ambiguity }: JsonSchema) => ambiguity,
     print: ({ text }: { text: string }, isSorted) =>
       printJson(isSorted ? withSortedKeys(parseExactly(text)) : parseExactly(text)),
     compare: compareJson,
@@ -79,7 +79,7 @@ export interface ReadResult {
  */
 export function problemOf(caught: unknown, isNamed = (_name: string): boolean => true): Problem {
   const { message } = caught as Error;
-  const isRejection = caught instanceof Refusal;
+  const isRejection = caught instanceof Rejection;
   if (!isRejection && /^(Array buffer allocation failed|Failed to allocate memory)/.test(message))
     throw caught;
   const path = isRejection ? caught.path : [];
@@ -176,8 +176,8 @@ export class Jobs {
       canonical: format.print(parsed, false),
       normalized: format.print(parsed, true),
     };
-    const ambiguity = format.doubt?.(parsed);
-    return ambiguity === undefined ? texts : { ...texts, doubt: shortened(ambiguity) };
+    const ambiguity = format.ambiguity?.(parsed);
+    return ambiguity === undefined ? texts : { ...texts, ambiguity: shortened(ambiguity) };
   }
 
   serialize(schema: Schema): string {

@@ -6,7 +6,7 @@ import { Jobs, problemOf } from "./jobs.ts";
 import type { Problem } from "./jobs.ts";
 import { ownStatFile } from "./processor-time.ts";
 
-export interface Answer {
+export interface ThreadResponse {
   readonly result?: unknown;
   readonly problem?: Problem;
   /** The thread's memory usage, which is reported occasionally in a separate message. */
@@ -33,7 +33,7 @@ const collector = new Collector();
 let reportedBytes = 0;
 let measuredAtMs = -Infinity;
 
-function runJob([name, given]: [keyof Jobs, unknown[]]): Answer {
+function runJob([name, given]: [keyof Jobs, unknown[]]): ThreadResponse {
   try {
     return { result: (jobs[name] as (...given: unknown[]) => unknown)(...given) };
   } catch (caught) {
@@ -53,7 +53,7 @@ function reportMemory(): void {
   reportedBytes = bytes;
   parentPort?.postMessage({
     memory: { bytes, liveBytes: collector.liveHeapBytes },
-  } satisfies Answer);
+  } satisfies ThreadResponse);
 }
 
 parentPort?.on("message", (job: [keyof Jobs, unknown[]]) => {
@@ -63,4 +63,4 @@ parentPort?.on("message", (job: [keyof Jobs, unknown[]]) => {
   // Defer the measurement until this handler has returned, so that the job's bytes can be collected.
   setImmediate(reportMemory);
 });
-parentPort?.postMessage({ result: ownStatFile() } satisfies Answer);
+parentPort?.postMessage({ result: ownStatFile() } satisfies ThreadResponse);

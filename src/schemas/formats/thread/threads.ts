@@ -17,7 +17,7 @@ import type { Schema } from "../format.ts";
 import * as limits from "../limits.ts";
 import { setThreadFlags } from "./flags.ts";
 import type { Jobs, Problem } from "./jobs.ts";
-import type { Answer } from "./main.ts";
+import type { ThreadResponse } from "./main.ts";
 import { processorClock } from "./processor-time.ts";
 import { threadProgram } from "./program.ts";
 
@@ -140,7 +140,7 @@ export class Thread {
       throw stopped(caught);
     }
     this.#worker
-      .on("message", (response: Answer) => this.#onResponse(response))
+      .on("message", (response: ThreadResponse) => this.#onResponse(response))
       .on("error", (error: NodeJS.ErrnoException) => {
         const isFull = error.code === "ERR_WORKER_OUT_OF_MEMORY";
         const reason = `checking it needs more than ${limits.threadHeapMiBMax} MiB`;
@@ -214,7 +214,7 @@ export class Thread {
     }
   }
 
-  #onResponse({ result, problem, memory }: Answer): void {
+  #onResponse({ result, problem, memory }: ThreadResponse): void {
     if (memory !== undefined) {
       this.#hold(memory.bytes);
       this.#hasTooManySchemas = memory.liveBytes > memoryPlan().schemaCacheBytes;

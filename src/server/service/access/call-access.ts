@@ -23,9 +23,9 @@ export interface Caller {
   /** The client's `address:port`. */
   readonly peer: string;
   /** The reason why the caller has none of these actions for a topic; undefined if it has one. */
-  refusal(actions: readonly Action[], topic: string): ProglogError | undefined;
-  /** Like `refusal`, but returns an error only if the caller has none of the actions for any topic. */
-  refusalEverywhere(actions: readonly Action[], topic: string): ProglogError | undefined;
+  rejection(actions: readonly Action[], topic: string): ProglogError | undefined;
+  /** Like `rejection`, but returns an error only if the caller has none of the actions for any topic. */
+  rejectionEverywhere(actions: readonly Action[], topic: string): ProglogError | undefined;
   /** Whether an action is allowed by a line that names this topic, or by a line for all topics if no line can deny. */
   isAllowedByName(actions: readonly Action[], topic: string): boolean;
   /** Whether a line denies an action for this topic in particular, or for it as the source of `derived`. */
@@ -83,8 +83,8 @@ const ALONE: Readonly<Record<Action, readonly Action[]>> = {
 const UNKNOWN_CALLER: Caller = {
   subject: "",
   peer: "",
-  refusal: () => denied("the caller of this connection is unknown"),
-  refusalEverywhere: () => denied("the caller of this connection is unknown"),
+  rejection: () => denied("the caller of this connection is unknown"),
+  rejectionEverywhere: () => denied("the caller of this connection is unknown"),
   isAllowedByName: () => false,
   isDeniedFor: () => true,
 };
@@ -127,7 +127,7 @@ export class CallAccess {
    * Returns an error if the caller may not perform this operation on any topic or group. Even if this check passes, the
    * topics and groups in the request must still be checked.
    */
-  refusalAtStart(): ProglogError | undefined {
+  rejectionAtStart(): ProglogError | undefined {
     const error = this.#rejectionEverywhere();
     // Log an allowed call here only for cluster operations: health checks are too frequent, and other calls are logged
     // once their topic or group is known.
@@ -142,7 +142,7 @@ export class CallAccess {
   }
 
   /** Why the caller may not use the topic; undefined if it may. An empty name means `default`. */
-  refusal(name: string): ProglogError | undefined {
+  rejection(name: string): ProglogError | undefined {
     const topic = name || DEFAULT_TOPIC;
     const error = this.#rejectionFor(this.#permission, topic);
     if (error !== undefined || topic !== this.#topic) this.#report("denied", topic, error);
@@ -152,7 +152,7 @@ export class CallAccess {
 
   /** Throws unless the caller may use the topic. */
   check(topic: string): void {
-    const rejection = this.refusal(topic);
+    const rejection = this.rejection(topic);
     if (rejection !== undefined) throw rejection;
   }
 
@@ -167,7 +167,7 @@ export class CallAccess {
   }
 
   /** Rechecks a previously allowed topic (by default the last one), because the policy may have changed. */
-  refusalAfterWait(topic: string | undefined = this.#topic): ProglogError | undefined {
+  rejectionAfterWait(topic: string | undefined = this.#topic): ProglogError | undefined {
     const error =
       topic === undefined ? this.#rejectionEverywhere() : this.#rejectionFor(this.#permission, topic);
     if (error !== undefined) this.#report("revoked", topic ?? DEFAULT_TOPIC, error);
@@ -176,7 +176,7 @@ export class CallAccess {
 
   /** Whether the caller may no longer use a topic that it was allowed to use. */
   isRevoked(topic: string): boolean {
-    return this.refusalAfterWait(topic) !== undefined;
+    return this.rejectionAfterWait(topic) !== undefined;
   }
 
   /** The next message of a stream is a request of its own, whose denial is logged again. */
@@ -188,7 +188,7 @@ export class CallAccess {
    * Returns an error if the caller may not use the group. Undefined `claims` mean that the group does not exist, so the
    * caller may create it. `added` holds the claims that the request would add to the group.
    */
-  groupRefusal(
+  groupRejection(
     group: string,
     claims: GroupClaims | undefined,
     added?: GroupClaims,
@@ -221,7 +221,7 @@ export class CallAccess {
     return this.#obstacleIn(claims && withFields(claims, { isTaken: true })) === undefined;
   }
 
-  /** Checks long topic lists over several event loop turns, and caches the result for `groupRefusal`. */
+  /** Checks long topic lists over several event loop turns, and caches the result for `groupRejection`. */
   async prepareFor({ topics }: Pick<GroupClaims, "topics">): Promise<void> {
     if (this.allowsAllGroups) return;
     const { consumers } = this.#context;
@@ -249,11 +249,11 @@ export class CallAccess {
     if (this.#permission === undefined) return undefinedMethod();
     const { scope, actions, operators } = this.#permission;
     if (scope === "none") return undefined;
-    if (scope === "cluster") return caller.refusal(actions, DEFAULT_TOPIC);
-    const error = caller.refusalEverywhere(actions, DEFAULT_TOPIC);
+    if (scope === "cluster") return caller.rejection(actions, DEFAULT_TOPIC);
+    const error = caller.rejectionEverywhere(actions, DEFAULT_TOPIC);
     if (error === undefined || operators.length === 0) return error;
     if (scope === "group") return this.#has(operators) ? undefined : error;
-    return caller.refusalEverywhere(operators, DEFAULT_TOPIC) && error;
+    return caller.rejectionEverywhere(operators, DEFAULT_TOPIC) && error;
   }
 
   #rejectionFor(permission: Permission | undefined, topic: string): ProglogError | undefined {
@@ -265,7 +265,7 @@ export class CallAccess {
     const isInternal = isInternalName(topic, this.#context.topics);
     // Deleting an internal topic deletes all groups, so this requires the permission for the cluster.
     if (isInternal && permission === OPERATIONS.administerTopic) {
-      return caller.refusal(actions, DEFAULT_TOPIC);
+      return caller.rejection(actions, DEFAULT_TOPIC);
     }
     // The name of a delayed-records topic does not show which ACL lines apply to its records, so they can be read only
     // through `ListDelayed`.
@@ -288,10 +288,10 @@ export class CallAccess {
   /** A line that denies an action on a topic also denies it on derived topics, which hold copies of its records. */
   #rejectionOfActions(actions: readonly Action[], topic: string): ProglogError | undefined {
     const { caller } = this;
-    const error = caller.refusal(actions, topic);
+    const error = caller.rejection(actions, topic);
     if (error !== undefined || !this.#isSourceDenied(actions, topic)) return error;
     const isLeft = (action: Action): boolean =>
-      caller.refusal(ALONE[action], topic) === undefined &&
+      caller.rejection(ALONE[action], topic) === undefined &&
       !this.#isSourceDenied(ALONE[action], topic);
     if (actions.some(isLeft)) return undefined;
     return denied(

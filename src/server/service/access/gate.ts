@@ -96,7 +96,7 @@ export class Gate {
    * subject's behalf.
    */
   mayProduce(subject: string, topic: string): boolean {
-    return this.callerAt(subject, "").refusal(OPERATIONS.produce.actions, topic) === undefined;
+    return this.callerAt(subject, "").rejection(OPERATIONS.produce.actions, topic) === undefined;
   }
 
   callerOf(socket: Duplex): Caller {
@@ -148,7 +148,7 @@ export class Gate {
     this.#context.consumers = new WeakMap();
     this.#context.hidden = new HiddenTopics();
     for (const [id, open] of this.#open) {
-      const error = open.access.refusalAfterWait();
+      const error = open.access.rejectionAfterWait();
       if (error === undefined) continue;
       this.#open.take(id);
       // Part of the stream may have been appended, so `notAppended` must not be set.

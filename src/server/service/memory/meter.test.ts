@@ -33,12 +33,12 @@ test("beyond the limit the connection that holds the most is closed, and its mem
 
 test("a slow reader is not closed while connections of the same size read nothing", () => {
   const { cut, of } = accounts(1_000, "abcd");
-  for (const name of "abcd") of(name).holdAnswer(240);
-  of("a").holdAnswer(-10);
-  of("c").holdAnswer(-10);
-  of("a").holdAnswer(100);
+  for (const name of "abcd") of(name).holdResponse(240);
+  of("a").holdResponse(-10);
+  of("c").holdResponse(-10);
+  of("a").holdResponse(100);
   assert.deepEqual(cut, ["b"]);
-  of("c").holdAnswer(201);
+  of("c").holdResponse(201);
   assert.deepEqual(cut, ["b", "d"]);
 });
 
@@ -78,7 +78,7 @@ test("a refused call counts until it is closed", () => {
   const cut: string[] = [];
   const account = meter.open((reason) => cut.push(reason));
   const refused = new Holding(account, 400);
-  assert.ok(refused.isRefused);
+  assert.ok(refused.isRejected);
   assert.equal(meter.free, 600);
   refused.end();
   assert.equal(meter.free, 1_000);
@@ -97,12 +97,12 @@ test("a call releases its memory once", () => {
   const account = of("a");
   const call = new Holding(account, 100);
   call.hold(150);
-  call.holdAnswer(30);
-  call.holdAnswer(-10);
+  call.holdResponse(30);
+  call.holdResponse(-10);
   assert.deepEqual([account.held, account.unread], [170, 20]);
   call.end();
   call.end();
-  call.holdAnswer(-20);
+  call.holdResponse(-20);
   assert.deepEqual([account.held, account.unread], [0, 0]);
 });
 

@@ -99,7 +99,7 @@ export class Meter {
    * of it. So one connection with very many calls cannot block the others. A subject can have many
    * connections, so it has a share too.
    */
-  hasRoomFor(bytes: number, callsBytes: number, subject = ""): boolean {
+  hasCapacityFor(bytes: number, callsBytes: number, subject = ""): boolean {
     if (!this.#calls.admits(subject, 1) || !this.#callsBytes.admits(subject, bytes)) return false;
     const free = this.callsBytesMax - this.#callsBytes.total - bytes;
     return (
@@ -193,7 +193,7 @@ export class Account {
    * is no memory for it.
    */
   begin(bytes: number): boolean {
-    if (this.#isClosed || !this.meter.hasRoomFor(bytes, this.#callsBytes, this.subject))
+    if (this.#isClosed || !this.meter.hasCapacityFor(bytes, this.#callsBytes, this.subject))
       return false;
     this.#calls += 1;
     this.#callsBytes += bytes;
@@ -217,7 +217,7 @@ export class Account {
   }
 
   /** Like `hold`, for a response: positive when it is created, negative when it is sent. */
-  holdAnswer(bytes: number): void {
+  holdResponse(bytes: number): void {
     if (this.#isClosed || bytes === 0) return;
     this.#unread += bytes;
     this.hold(bytes);
@@ -254,7 +254,7 @@ export class Holding {
   readonly #account: Account;
   readonly #callBytes: number;
   /** True if there was no memory for the call, which must then be failed with an error or closed. */
-  readonly isRefused: boolean;
+  readonly isRejected: boolean;
   #held = 0;
   #unread = 0;
   #isOver = false;
@@ -263,10 +263,10 @@ export class Holding {
   constructor(account: Account, bytes: number) {
     this.#account = account;
     this.#callBytes = bytes;
-    this.isRefused = !account.begin(bytes);
+    this.isRejected = !account.begin(bytes);
     // A rejected call still counts as held memory. Otherwise a client that does not read the errors could fill the
     // memory.
-    if (this.isRefused) this.hold(bytes);
+    if (this.isRejected) this.hold(bytes);
   }
 
   /** Adds to the held memory. A negative value releases memory. */
@@ -277,19 +277,19 @@ export class Holding {
   }
 
   /** Like `hold`, for a response: positive when it is created, negative when it is sent. */
-  holdAnswer(bytes: number): void {
+  holdResponse(bytes: number): void {
     if (this.#isOver) return;
     this.#unread += bytes;
-    this.#account.holdAnswer(bytes);
+    this.#account.holdResponse(bytes);
   }
 
   /** Releases all memory of the call. */
   end(): void {
     if (this.#isOver) return;
     this.#isOver = true;
-    if (!this.isRefused) this.#account.end(this.#callBytes);
+    if (!this.isRejected) this.#account.end(this.#callBytes);
     this.#account.hold(-this.#held);
-    this.#account.holdAnswer(-this.#unread);
+    this.#account.holdResponse(-this.#unread);
   }
 }
 

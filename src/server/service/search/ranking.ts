@@ -45,7 +45,7 @@ export class Ranking {
     const before = entries.findLastIndex((entry) => entry.rank <= rank);
     entries.splice(before + 1, 0, { record, bytes, rank });
     this.#bytes += bytes;
-    while (!fitsAnswer(entries.length, this.#bytes, this.#countMax)) {
+    while (!fitsResponse(entries.length, this.#bytes, this.#countMax)) {
       const last = entries.pop() as Entry;
       this.#bytes -= last.bytes;
       this.#droppedRank = last.rank;
@@ -54,6 +54,6 @@ export class Ranking {
   }
 }
 
-export function fitsAnswer(count: number, bytes: number, countMax: number): boolean {
-  return count <= 1 || (count <= countMax && bytes <= limits.searchAnswerBytesMax);
+export function fitsResponse(count: number, bytes: number, countMax: number): boolean {
+  return count <= 1 || (count <= countMax && bytes <= limits.searchResponseBytesMax);
 }

@@ -20,7 +20,7 @@ import { inPartition } from "../whole-topic.ts";
 import { copyRecord } from "./found-record.ts";
 import type { SizedRecord } from "./found-record.ts";
 import type { SearchRange } from "./range.ts";
-import { fitsAnswer, Ranking } from "./ranking.ts";
+import { fitsResponse, Ranking } from "./ranking.ts";
 import { TextFinder } from "./text-finder.ts";
 
 export interface ScanHost {
@@ -32,13 +32,13 @@ export interface ScanHost {
 }
 
 /** The memory of a response, or of the matches of one batch. */
-export const ANSWER_MEMORY_BYTES: number = limits.searchAnswerBytesMax + baseLimits.recordBytesMax;
+export const RESPONSE_MEMORY_BYTES: number = limits.searchResponseBytesMax + baseLimits.recordBytesMax;
 /** The memory for one step: one read, a small batch after decompression, and its matches. */
 const STEP_MEMORY_BYTES =
   baseLimits.readChunkBytes +
   baseLimits.batchBytesMax +
   baseLimits.smallInflatedBytesMax +
-  ANSWER_MEMORY_BYTES;
+  RESPONSE_MEMORY_BYTES;
 
 /** The fixed cost of scanning a record, expressed in bytes. */
 const RECORD_WORK_BYTES = 64;
@@ -211,7 +211,7 @@ export class SearchScan {
       const match = copyRecord(cursor, range.log, leaderEpoch, recordBytesMax);
       matches.push(match);
       matchesBytes += match.bytes;
-      if (!newestFirst && !fitsAnswer(matches.length, matchesBytes, this.#countMax)) break;
+      if (!newestFirst && !fitsResponse(matches.length, matchesBytes, this.#countMax)) break;
       while (newestFirst && this.#isSurplus(matches, matchesBytes)) {
         matchesBytes -= (matches.shift() as SizedRecord).bytes;
       }
@@ -231,7 +231,7 @@ export class SearchScan {
   /** Whether the matches are too many for a response even without the first. */
   #isSurplus(matches: Deque<SizedRecord>, bytes: number): boolean {
     const firstBytes = matches.at(0)?.bytes ?? 0;
-    return !fitsAnswer(matches.length - 1, bytes - firstBytes, this.#countMax);
+    return !fitsResponse(matches.length - 1, bytes - firstBytes, this.#countMax);
   }
 
   async #isInLarge(cursor: RecordCursor): Promise<boolean> {

@@ -23,7 +23,7 @@ import { offsetsSince } from "../topics.ts";
 import type { PartitionReader, ReadCaller } from "../topics.ts";
 import { findPartitions, inPartition } from "../whole-topic.ts";
 import { SearchRange } from "./range.ts";
-import { ANSWER_MEMORY_BYTES, SearchScan } from "./scan.ts";
+import { RESPONSE_MEMORY_BYTES, SearchScan } from "./scan.ts";
 import type { ScanHost } from "./scan.ts";
 
 export interface SearchCaller {
@@ -69,7 +69,7 @@ async function scanInSlot(
   let scan: SearchScan | undefined;
   const run = async (mayFetch: boolean): Promise<Scanned> => {
     host.signal.throwIfAborted();
-    if (scan === undefined) host.holding?.hold(ANSWER_MEMORY_BYTES);
+    if (scan === undefined) host.holding?.hold(RESPONSE_MEMORY_BYTES);
     scan ??= new SearchScan(host, request, ranges);
     return [await scan.run(mayFetch), scan.records];
   };
@@ -79,7 +79,7 @@ async function scanInSlot(
     if (!(error instanceof ColdRead)) throw error;
     return await coldSearches.run(host.subject, () => run(true), observer);
   } finally {
-    if (scan !== undefined) host.holding?.hold(-ANSWER_MEMORY_BYTES);
+    if (scan !== undefined) host.holding?.hold(-RESPONSE_MEMORY_BYTES);
   }
 }
 

@@ -181,7 +181,7 @@ export class LargeBatches {
    * Whether a reader may build a response of this size now. If not, `reader.wake` is called later. The meter would
    * close connections if all readers of a large record received it at the same time.
    */
-  hasRoomFor(reader: LargeReader, responseBytes: number): boolean {
+  hasCapacityFor(reader: LargeReader, responseBytes: number): boolean {
     if (this.#called.delete(reader)) return true;
     const bytes = Math.min(responseBytes, this.#batchBytesMax);
     const hasCapacity = this.#waitingResponses.size === 0 && this.#freeBytes >= bytes;

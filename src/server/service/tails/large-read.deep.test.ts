@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { packed } from "../../../../test/support/compressed.ts";
-import { recordToJsonPieces } from "#api/codecs";
+import { recordToJsonChunks } from "#api/codecs";
 import { batchEndOffset, encodeBatch, systemClock } from "#base";
 import type { PartitionReader } from "../topics.ts";
 import * as limits from "../limits.ts";
@@ -12,7 +12,7 @@ import type { BatchEncoding, RecordEncoding, Step } from "./large-read.ts";
 
 const RECORD_BYTES = 1_200_000;
 const WHOLE: RecordEncoding<string> = { encode: ({ offset }) => String(offset) };
-const IN_PIECES: RecordEncoding<string> = { ...WHOLE, encodeInPieces: recordToJsonPieces };
+const IN_PIECES: RecordEncoding<string> = { ...WHOLE, encodeInChunks: recordToJsonChunks };
 
 /** A partition with one batch of two oversized records. */
 class Partition {

@@ -14,7 +14,7 @@ export interface RecordEncoding<T> {
    * Like `encode`, but in one or more chunks, for an oversized record. The result must not keep the cursor or its
    * bytes: it calls `bytes` for each chunk.
    */
-  encodeInPieces?(cursor: RecordCursor, bytes: () => Uint8Array): Iterator<T, void>;
+  encodeInChunks?(cursor: RecordCursor, bytes: () => Uint8Array): Iterator<T, void>;
 }
 
 /** A reader that wants the whole batch, as it is stored. */
@@ -33,9 +33,9 @@ export interface Step<T> {
 
 /** A record that is written in chunks. */
 interface Unfinished<T> {
-  readonly pieces: Iterator<T, void>;
+  readonly chunks: Iterator<T, void>;
   /** The next chunk. It is encoded in advance, to detect which chunk is the last. */
-  piece: T;
+  nextChunk: T;
   readonly offset: number;
   /** The checksum of its batch. */
   readonly crc: number;
@@ -127,7 +127,7 @@ export class LargeRead<T> implements LargeReader {
   }
 
   #whole({ batch }: Content, encoding: BatchEncoding<T>): Step<T> | undefined {
-    if (!this.#all.hasRoomFor(this, batch.length)) return undefined;
+    if (!this.#all.hasCapacityFor(this, batch.length)) return undefined;
     return { chunk: encoding.encodeBatch(batch), nextOffset: this.endOffset, isPartial: false };
   }
 
@@ -146,24 +146,24 @@ export class LargeRead<T> implements LargeReader {
       if (!cursor.next()) return { chunk: undefined, nextOffset: this.endOffset, isPartial: false };
     }
     if (cursor.isOversized) {
-      const chunks = encoding.encodeInPieces?.(cursor, this.#bytes);
+      const chunks = encoding.encodeInChunks?.(cursor, this.#bytes);
       if (chunks !== undefined) {
         const nextChunk = chunks.next().value as T;
-        return this.#nextChunk({ pieces: chunks, piece: nextChunk, offset: cursor.offset, crc: this.#crc });
+        return this.#nextChunk({ chunks, nextChunk, offset: cursor.offset, crc: this.#crc });
       }
-      if (!this.#all.hasRoomFor(this, cursor.contentBytes)) return undefined;
+      if (!this.#all.hasCapacityFor(this, cursor.contentBytes)) return undefined;
     }
     const chunk = encoding.encode(cursor, this.#term);
     return { chunk, nextOffset: cursor.offset + 1, isPartial: false };
   }
 
   #nextChunk(record: Unfinished<T>): Step<T> {
-    const { piece: chunk, offset } = record;
+    const { nextChunk: chunk, offset } = record;
     if (record.crc !== this.#crc) throw changedWhileSent(offset);
-    const next = record.pieces.next();
+    const next = record.chunks.next();
     this.#unfinished = next.done === true ? undefined : record;
     if (next.done === true) return { chunk, nextOffset: offset + 1, isPartial: false };
-    record.piece = next.value;
+    record.nextChunk = next.value;
     return { chunk, nextOffset: offset, isPartial: true };
   }
 

@@ -53,9 +53,9 @@ export interface TailSink {
    * Called before each chunk. If it returns false, there is no memory for a response yet, and the sink calls
    * `TailStream.resume()` later.
    */
-  hasRoom?(): boolean;
-  /** Releases the memory that `hasRoom` reserved. Called instead of `write` if there turns out to be no chunk. */
-  releaseRoom?(): void;
+  hasCapacity?(): boolean;
+  /** Releases the memory that `hasCapacity` reserved. Called instead of `write` if there turns out to be no chunk. */
+  releaseCapacity?(): void;
   /**
    * Writes a chunk. Other streams share the buffer, so it must not be modified. If it returns
    * false, the sink is full, and gets nothing more before it calls `TailStream.resume()`.
@@ -188,7 +188,7 @@ export class TailStream extends TailEntry implements TailReader {
     this.#fetching = new AbortController();
     this.#tails.hold(this);
     this.#large?.close();
-    this.#sink.releaseRoom?.();
+    this.#sink.releaseCapacity?.();
     try {
       // Do not hand the fetch to the sink within a large batch, because a record may be partly written.
       if (this.#large === undefined && this.#sink.takesFetch?.(cold) === true) return;
@@ -212,7 +212,7 @@ export class TailStream extends TailEntry implements TailReader {
           this.#sink.caughtUp?.();
           return;
         }
-        if (this.#sink.hasRoom?.() === false) {
+        if (this.#sink.hasCapacity?.() === false) {
           this.#tails.hold(this);
           return;
         }
@@ -270,7 +270,7 @@ export class TailStream extends TailEntry implements TailReader {
   /** Returns false if the stream has to pause or has ended. */
   #skipTo(nextOffset: number): boolean {
     this.#offset = nextOffset;
-    this.#sink.releaseRoom?.();
+    this.#sink.releaseCapacity?.();
     const hasCapacity = this.#sink.skipped?.(nextOffset) ?? true;
     if (this.#ended || this.#endIfDone()) return false;
     if (!hasCapacity) this.#tails.hold(this);

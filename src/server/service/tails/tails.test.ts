@@ -240,8 +240,8 @@ test("a stream without records to send gives its room for them back", async () =
   for (const offset of [0, 1, 2]) removed.add(offset);
   let reserved = 0;
   const sink = Object.assign(new Sink(), {
-    hasRoom: (): boolean => (reserved += 1) > 0,
-    releaseRoom: (): void => void (reserved -= 1),
+    hasCapacity: (): boolean => (reserved += 1) > 0,
+    releaseCapacity: (): void => void (reserved -= 1),
   });
   tails.follow(sink, { ...records, offset: 0 });
   await settle();

@@ -295,8 +295,8 @@ export class WholeTopicStream implements ChangeListener {
 
   readonly #visitSink: TailSink = {
     // The sink may still be full from the last record of the previous visit.
-    hasRoom: () => !this.#isFull && this.#sink.hasRoom?.() !== false,
-    releaseRoom: () => this.#sink.releaseRoom?.(),
+    hasCapacity: () => !this.#isFull && this.#sink.hasCapacity?.() !== false,
+    releaseCapacity: () => this.#sink.releaseCapacity?.(),
     write: (chunk, isPartial = false) => {
       this.#advance(isPartial);
       if (!isPartial) this.#recordsLeft -= 1;

@@ -65,7 +65,7 @@ export interface ClaimRequest {
    * Set by a server, which starts a new archive in a location that an operator has emptied, even if its own late
    * uploads have arrived there.
    */
-  readonly beginsAnew?: { readonly former: FormerArchive | undefined };
+  readonly beginsAnew?: { readonly previous: PreviousArchive | undefined };
 }
 
 export interface Claimed {
@@ -77,7 +77,7 @@ export interface Claimed {
 }
 
 /** Why a log may not continue an archive: it has another owner, or other entries. */
-export function refusalOf(error: ProglogError): "foreign" | "diverged" | undefined {
+export function rejectionOf(error: ProglogError): "foreign" | "diverged" | undefined {
   const { reason } = error.details;
   return reason === "foreign" || reason === "diverged" ? reason : undefined;
 }
@@ -103,7 +103,7 @@ export function inspectForClaim(ports: CatalogPorts, request: ClaimRequest): Pro
     } catch (error) {
       const isHeadless = error instanceof ProglogError && error.details["reason"] === "headless";
       if (!isHeadless || log === undefined || beginsAnew === undefined) throw error;
-      const usedEpoch = await epochOfRemains(ports, log, beginsAnew.former, request.reliance);
+      const usedEpoch = await epochOfRemains(ports, log, beginsAnew.previous, request.reliance);
       return { usedEpoch, commitIndex: await compare(ports, request, {}) };
     }
   });
@@ -157,7 +157,7 @@ async function claimOnce(ports: CatalogPorts, request: ClaimRequest): Promise<Cl
   const catalog = new Catalog(ports, state, first.listing?.version);
   // A previous archive in this location may still have uploads and deletions in flight. Keys include the epoch, so a
   // higher epoch keeps those requests from touching the new archive's objects.
-  const previousEpoch = first.listing ? 0 : (request.beginsAnew?.former?.head.epoch ?? 0);
+  const previousEpoch = first.listing ? 0 : (request.beginsAnew?.previous?.head.epoch ?? 0);
   const epoch = Math.max(state.head.epoch, first.usedEpoch ?? 0, previousEpoch) + 1;
   const own = kind === "continuous" ? [{ epoch, end: Infinity }] : [];
   // A take-over for a restore has no log. It keeps the previous `goalIndex`, so that the restore still sees that the
@@ -349,7 +349,7 @@ export async function takeOverForStart(options: StartOptions): Promise<ArchiveVi
     // An owner that does not respond may just be restarting. A take-over is acceptable only if the owner's disk still
     // has all records.
     if (head.isOnlyCopy) throw reservedArchive(store, head);
-    options.onAsking?.(head.owner, limits.ownerAnswerMsMax);
+    options.onAsking?.(head.owner, limits.ownerResponseMsMax);
     if (await isOwnerRunning(ports, options.clock ?? systemClock))
       throw reservedArchive(store, head);
   }
@@ -359,7 +359,7 @@ export async function takeOverForStart(options: StartOptions): Promise<ArchiveVi
 }
 
 /** The archive as this process wrote it last. */
-export type FormerArchive = Pick<CatalogState, "head" | "packs">;
+export type PreviousArchive = Pick<CatalogState, "head" | "packs">;
 
 /**
  * If an operator empties an archive while its writer runs, late uploads leave objects there without a `head`. These
@@ -372,7 +372,7 @@ export type FormerArchive = Pick<CatalogState, "head" | "packs">;
 async function epochOfRemains(
   { store, signal }: CatalogPorts,
   log: ComparedLog,
-  previous: FormerArchive | undefined,
+  previous: PreviousArchive | undefined,
   reliance: Reliance | undefined,
 ): Promise<number> {
   // Check the store too: followers may have cold segments even if the leader has none.

@@ -22,7 +22,7 @@ export interface Reliance {
   readonly archiveId: string | undefined;
   isCold(fromIndex: number, toIndex: number): boolean;
   /** The indexes of the entries that a server has failed to find in the archive since the last call. */
-  takeDoubted(): readonly number[];
+  takeSuspectIndexes(): readonly number[];
 }
 
 /**

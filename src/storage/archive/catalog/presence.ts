@@ -21,18 +21,18 @@ const QUESTION_KEY = `${PROBE_PREFIX}owner`;
 const QUESTION = Uint8Array.of(1);
 
 /** Called by the owner, which shows that it is running by deleting the question object. */
-export async function answerQuestion(ports: CatalogPorts): Promise<void> {
+export async function respondToProbe(ports: CatalogPorts): Promise<void> {
   const { store, signal, retry } = ports;
   if (await isAsked(ports)) await retry(() => store.delete([QUESTION_KEY], { signal }));
 }
 
-/** Whether the owner responds within `ownerAnswerMsMax`. */
+/** Whether the owner responds within `ownerResponseMsMax`. */
 export async function isOwnerRunning(ports: CatalogPorts, clock: Clock): Promise<boolean> {
   const { store, signal, retry } = ports;
   await retry(() => store.put(QUESTION_KEY, bodyOf(QUESTION), { signal }));
   // Count only the time spent sleeping: while the store is failing, the owner cannot respond either.
-  for (let waitedMs = 0; waitedMs < limits.ownerAnswerMsMax; waitedMs += limits.ownerAnswerPollMs) {
-    await sleep(clock, limits.ownerAnswerPollMs, signal);
+  for (let waitedMs = 0; waitedMs < limits.ownerResponseMsMax; waitedMs += limits.ownerResponsePollMs) {
+    await sleep(clock, limits.ownerResponsePollMs, signal);
     if (!(await isAsked(ports))) return true;
   }
   await retry(() => store.delete([QUESTION_KEY], { signal }));

@@ -35,7 +35,7 @@ async function tiered(
     archiveId: undefined as string | undefined,
     coldEnd: 0,
     isCold: (fromIndex: number): boolean => fromIndex < reliance.coldEnd,
-    takeDoubted: () => [],
+    takeSuspectIndexes: () => [],
   };
   const ports = { store, clock: time.clock, random: seededRandom(1), reliance };
   const limits = { maintenanceIntervalMs: 1_000, checkIntervalMs: 1_000 };

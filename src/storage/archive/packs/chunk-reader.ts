@@ -14,7 +14,7 @@ export class ChunkReader {
   }
 
   /** The next `length` bytes, as views of the chunks. */
-  async *pieces(length: number): AsyncGenerator<Uint8Array, void, undefined> {
+  async *chunks(length: number): AsyncGenerator<Uint8Array, void, undefined> {
     for (let left = length; left > 0;) {
       if (await this.isAtEnd()) throw this.#cutOff();
       const chunk = this.#rest.subarray(0, left);
@@ -27,7 +27,7 @@ export class ChunkReader {
   /** The next `length` bytes, as a copy. */
   async bytes(length: number): Promise<Uint8Array> {
     const chunks: Uint8Array[] = [];
-    for await (const chunk of this.pieces(length)) chunks.push(chunk);
+    for await (const chunk of this.chunks(length)) chunks.push(chunk);
     return chunks.length === 1 ? new Uint8Array(chunks[0] as Uint8Array) : concatBytes(chunks);
   }
 

@@ -7,7 +7,7 @@ import {
   assert,
   concatBytes,
   ENTRY_TYPE,
-  formerBatchBytes,
+  originalBatchBytes,
   getU32,
   isEmptiedBatch,
   ProglogError,
@@ -175,7 +175,7 @@ export class EntryFacts {
       if (origin !== undefined) this.copied.add(origin, offsetsOf(batch));
     }
     if (type === ENTRY_TYPE.records) {
-      this.defaultBytes += formerBatchBytes(payload);
+      this.defaultBytes += originalBatchBytes(payload);
       this.#noteBatch(payload);
     } else if (type === ENTRY_TYPE.removal) {
       for (const each of decodeRemovals(payload).erasures) this.erasures.add({ ...each, index });

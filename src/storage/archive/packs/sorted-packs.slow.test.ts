@@ -61,7 +61,7 @@ describe("a cold reader of one partition", () => {
     const [time, store] = [new Time(), new MemoryStore()];
     const server = await (await Server.open(SIZES)).follow(program);
     const { log } = server;
-    const reliance = { archiveId: undefined, isCold: () => false, takeDoubted: () => [] };
+    const reliance = { archiveId: undefined, isCold: () => false, takeSuspectIndexes: () => [] };
     const ports = { store, clock: time.clock, random: seededRandom(1) };
     const limits = { maintenanceIntervalMs: 1_000, checkIntervalMs: 1_000 };
     const timing = { intervalMs: 1_000, retentionMs: 0, limits, beginsTiering: () => true };

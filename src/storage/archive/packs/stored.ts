@@ -178,7 +178,7 @@ export async function readObject(
     }
     const decoder = new FrameReader(row.before, damaged);
     const decode = decoderOf(row, decoder);
-    for await (const chunk of reader.pieces(log)) {
+    for await (const chunk of reader.chunks(log)) {
       // The digest covers the bytes as stored. An unsorted pack is hashed along with its frames, which keeps each step
       // short.
       if (isSorted(row)) hash?.update(chunk);
@@ -190,9 +190,9 @@ export async function readObject(
     const isSame = isSparse(row) ? isSamePlace : isSameCursor;
     if (!isSame(decoder.end() ?? row.before, row.after))
       throw damaged("its entries do not end where its row says");
-    for await (const chunk of reader.pieces(index + time + parts + copies)) hash?.update(chunk);
+    for await (const chunk of reader.chunks(index + time + parts + copies)) hash?.update(chunk);
     const end = isSparse(row) ? await nextSide("after", after) : undefined;
-    for await (const chunk of reader.pieces(runs)) hash?.update(chunk);
+    for await (const chunk of reader.chunks(runs)) hash?.update(chunk);
     if (!equalBytes(await reader.bytes(ROW_BYTES), encodeRow(row)))
       throw damaged("its row does not match the catalog");
     if (hash?.digest().equals(row.sha256) === false) throw damaged("its SHA-256 is wrong");
@@ -355,7 +355,7 @@ export async function* entriesAt(
   const reader = await open(access, objectOf(row), { from: to - leftBytes, to });
   const decode = decoderOf(row, decoder);
   try {
-    for await (const chunk of reader.pieces(leftBytes)) {
+    for await (const chunk of reader.chunks(leftBytes)) {
       leftBytes -= chunk.length;
       for await (const frames of inTurns(decode(chunk), access.signal)) {
         const entries = wantedIn(frames);
@@ -391,7 +391,7 @@ export const framesJob: Job<
     try {
       const reader = await open({ store: storeAt(store), signal: stop.signal }, object, range);
       try {
-        for await (const chunk of reader.pieces(bytes.length)) {
+        for await (const chunk of reader.chunks(bytes.length)) {
           bytes.set(chunk, received);
           received += chunk.length;
         }

@@ -115,7 +115,7 @@ async function receiveFrames(
   for (;;) {
     const length = await nextLength(reader, bytesMax - builder.entries.logBytes);
     if (length === 0) return;
-    for await (const chunk of reader.pieces(length)) {
+    for await (const chunk of reader.chunks(length)) {
       for (const taken of decoder.take(chunk)) {
         const isFirst = builder.entries.logBytes === 0;
         const frames = isFirst ? continuing(taken, cursorOfMarker(start)) : taken;

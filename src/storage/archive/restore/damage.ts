@@ -50,7 +50,7 @@ export function lastPointBefore(reading: Reading, error: unknown): ArchivePoint 
 }
 
 /** Advice with the restore command that skips unreadable packs; empty if this archive does not allow that. */
-export function passingAdvice({ view, store }: Reading): string {
+export function skipPacksAdvice({ view, store }: Reading): string {
   const { kind, owner, isOnlyCopy } = view.head;
   // Exclude backups, unless `head` was rebuilt, in which case its kind is only a guess.
   if (kind === "backup" && owner !== NO_OWNER) return "";
@@ -61,18 +61,18 @@ export function passingAdvice({ view, store }: Reading): string {
 }
 
 /**
- * `passingAdvice` for the object that an error names. Empty for a frozen last pack, because nothing can replace its
+ * `skipPacksAdvice` for the object that an error names. Empty for a frozen last pack, because nothing can replace its
  * state.
  */
 function adviceToSkip(reading: Reading, error: unknown): string {
   if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) return "";
-  if (error === reading.view.damage) return passingAdvice(reading);
+  if (error === reading.view.damage) return skipPacksAdvice(reading);
   const { key } = error.details;
   const packs = reading.view.packs.slice(0, isFrozen(error) ? -1 : undefined);
   const isNeeded = packs.some((row) => keyOf(row) === key) && !isEndSpared(reading, key);
   if (!isNeeded) return "";
   const canGiveUp = reading.view.head.isOnlyCopy && !isFrozen(error);
-  return `${canGiveUp ? `${GIVE_UP}. ` : ""}${passingAdvice(reading)}`;
+  return `${canGiveUp ? `${GIVE_UP}. ` : ""}${skipPacksAdvice(reading)}`;
 }
 
 /** Runs `work`, and adds advice to its `DATA_LOSS`: the last target before the damage, and how to restore past it. */

@@ -90,7 +90,7 @@ export class Downloads extends ForwardingStore {
    * Whether an error names a damaged object whose download may have been corrupted in transit. The next read of that
    * object then asks the store again, once.
    */
-  doubts(error: unknown): boolean {
+  evictIfSuspect(error: unknown): boolean {
     if (!hasCode(error, "DATA_LOSS")) return false;
     const { key = "" } = error.details;
     if (!this.#kept.has(key) || this.#suspectKeys.has(key)) return false;

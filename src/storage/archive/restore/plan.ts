@@ -13,7 +13,7 @@ import type { Chain, Link } from "./chain.ts";
 import {
   erasuresUnknown,
   lastPointBefore,
-  passingAdvice,
+  skipPacksAdvice,
   pointText,
   timeText,
   withAdvice,
@@ -114,7 +114,7 @@ async function planIn(
   if (link === undefined) throw await rejected(whyOutside(chain, index, end));
   const logStart = await chain.logStartAt(link, index);
   if (logStart < link.runStart && !allowsGap) {
-    const skipAdvice = target.kind === "end" ? passingAdvice(reading) : "";
+    const skipAdvice = target.kind === "end" ? skipPacksAdvice(reading) : "";
     const why = "at that point, the log contained older records that the archive does not have";
     throw await rejected(skipAdvice === "" ? why : `${why}. ${skipAdvice}`);
   }

@@ -106,7 +106,7 @@ export class Reading {
       try {
         return await commandPorts(this.#options).retry(work);
       } catch (error) {
-        if (this.store.doubts(error)) continue;
+        if (this.store.evictIfSuspect(error)) continue;
         if (!isMissingObject(error)) throw error;
         const view = continuing(this.#view, await existingView(this.#options));
         if (view === undefined) throw overtaken(this.store);
@@ -145,7 +145,7 @@ export async function readView(options: ReadOptions): Promise<ArchiveView | unde
   const { store, signal, retry } = commandPorts(options);
   for (;;) {
     const view = await retry(() => readIntactPart(store, { signal }));
-    if (!(options.store instanceof Downloads && options.store.doubts(view?.damage))) return view;
+    if (!(options.store instanceof Downloads && options.store.evictIfSuspect(view?.damage))) return view;
   }
 }
 

@@ -10,7 +10,7 @@ import {
   isDiskFull,
   partsIn,
 } from "#storage/log";
-import type { Frames, Log, Piece, PrefixMarker, Proven, Removed, SideState } from "#storage/log";
+import type { Frames, Log, SparseSnapshot, PrefixMarker, Proven, Removed, SideState } from "#storage/log";
 import * as logLimits from "../../log/limits.ts";
 import type { ArchiveView } from "../catalog/view.ts";
 import { resetCold, sideBefore } from "../cold-source/join-and-restore.ts";
@@ -131,7 +131,7 @@ export function appendRest(options: RestoreOptions, reading: Reading): Promise<v
 
 /** A sparse snapshot costs several fsyncs and a segment, so consecutive sparse packs share one. */
 interface OpenSparseSnapshot {
-  readonly piece: Piece;
+  readonly snapshot: SparseSnapshot;
   /** The time at which it begins, in ms since 1970. */
   readonly fromMs: number;
   sizeBytes: number;
@@ -139,7 +139,7 @@ interface OpenSparseSnapshot {
   end?: PrefixMarker;
 }
 
-function endsBefore({ piece: snapshot, fromMs, sizeBytes, end }: OpenSparseSnapshot, row: Row): boolean {
+function endsBefore({ snapshot, fromMs, sizeBytes, end }: OpenSparseSnapshot, row: Row): boolean {
   if (!isSparse(row)) return true;
   // After a failed download, the sparse snapshot already contains part of this pack, so it cannot end here.
   if (end?.firstIndex !== snapshot.cursor.index) return false;
@@ -186,7 +186,7 @@ class Restore {
       await this.#installSparseSnapshot();
       await this.#startSync();
     } finally {
-      await this.#open?.piece.drop();
+      await this.#open?.snapshot.drop();
       await this.#syncing;
     }
     if (log.lastAppendedAt !== plan.appendedAt) throw overtaken(store);
@@ -203,7 +203,7 @@ class Restore {
     const frames = async (step: Frames): Promise<void> => {
       await (isSparse(row) ? this.#write(row, step) : this.#append(step));
       readBytes += step.bytes.length;
-      const index = (this.#open?.piece.cursor.index ?? this.#next ?? 0) - 1;
+      const index = (this.#open?.snapshot.cursor.index ?? this.#next ?? 0) - 1;
       onProgress?.({ doneBytes: Math.min(readBytes, totalBytes), totalBytes, index });
     };
     const side = (marker: PrefixMarker): Promise<void> => this.#takeSide(row, marker);
@@ -225,24 +225,24 @@ class Restore {
     if (this.#open === undefined) {
       await this.#startSync();
       await this.#syncing;
-      const snapshot = await log.truncation.beginPiece(log.lastIndex + 1);
+      const snapshot = await log.truncation.beginSparseSnapshot(log.lastIndex + 1);
       // A log's first pack has no preceding timestamp, so fall back to the pack's end time.
-      this.#open = { piece: snapshot, fromMs: snapshot.cursor.appendedAt || row.after.appendedAt, sizeBytes: 0 };
+      this.#open = { snapshot, fromMs: snapshot.cursor.appendedAt || row.after.appendedAt, sizeBytes: 0 };
     }
     const open = this.#open;
-    const wanted = await this.#wantedOf(entries, open.piece.cursor.index);
-    await open.piece.write(wanted, row.after);
+    const wanted = await this.#wantedOf(entries, open.snapshot.cursor.index);
+    await open.snapshot.write(wanted, row.after);
     for (const { payload } of wanted) open.sizeBytes += ENTRY_HEADER_BYTES + payload.length;
   }
 
   async #installSparseSnapshot(): Promise<void> {
     if (this.#open === undefined) return;
     const { log, store } = this.#options;
-    const { piece: snapshot, end } = this.#open;
+    const { snapshot, end } = this.#open;
     // The sparse snapshot can end inside a sparse pack if a repair has replaced that pack.
     if (end?.firstIndex !== snapshot.cursor.index) throw overtaken(store);
     await snapshot.finish(end);
-    await log.truncation.installPiece(snapshot);
+    await log.truncation.installSparseSnapshot(snapshot);
     this.#open = undefined;
     this.#next = end.firstIndex;
     await snapshot.drop();

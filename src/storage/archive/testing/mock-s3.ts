@@ -48,7 +48,7 @@ export function reply(status: number, body = "", headers: Record<string, string>
   };
 }
 
-export function refuse(status: number, code: string, more = "", headers = {}): Reply {
+export function errorReply(status: number, code: string, more = "", headers = {}): Reply {
   return reply(
     status,
     `<?xml version="1.0"?>\n<Error><Code>${code}</Code>${more}</Error>`,

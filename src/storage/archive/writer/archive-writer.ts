@@ -12,8 +12,8 @@ import type { ArchiveStatus, BackgroundLoop, Clock, Observer, Random } from "#ba
 import type { IndexRange, KnownErasure } from "#storage/log";
 import { commandPorts, isDeposed } from "../catalog/catalog.ts";
 import type { CatalogPorts } from "../catalog/catalog.ts";
-import { checkOwner, claim, inspectForClaim, refusalOf } from "../catalog/claim.ts";
-import type { Claimed, ClaimRequest, FormerArchive } from "../catalog/claim.ts";
+import { checkOwner, claim, inspectForClaim, rejectionOf } from "../catalog/claim.ts";
+import type { Claimed, ClaimRequest, PreviousArchive } from "../catalog/claim.ts";
 import { NO_OWNER, readHeadSummary } from "../catalog/head.ts";
 import type { Reliance } from "../catalog/only-copy.ts";
 import { noArchive } from "../catalog/view.ts";
@@ -95,7 +95,7 @@ export class ArchiveWriter implements AsyncDisposable {
   /** The last reading of `head` outside a session. */
   #polled: { packsEnd: number; commitIndex: number; atMs: number; pauseMs: number } | undefined;
   /** The archive of the last session. */
-  #previous: FormerArchive | undefined;
+  #previous: PreviousArchive | undefined;
   #hasCheckedStore = false;
   #hasDiverged = false;
 
@@ -195,7 +195,7 @@ export class ArchiveWriter implements AsyncDisposable {
       if (mustExist && listing === undefined) throw noArchive(store);
       return undefined;
     } catch (error) {
-      if (error instanceof ProglogError && refusalOf(error) !== undefined) return error;
+      if (error instanceof ProglogError && rejectionOf(error) !== undefined) return error;
       throw error;
     }
   }
@@ -392,7 +392,7 @@ export class ArchiveWriter implements AsyncDisposable {
     // After a gap, the comparison is weaker (`compare` in `claim.ts`). A log that has failed the exact comparison must
     // not pass later, when retention has deleted the entries that differ.
     const allowsGap = !this.#hasDiverged;
-    const beginsAnew = { former: this.#previous };
+    const beginsAnew = { previous: this.#previous };
     const { source: log, reliance, isReserved } = this.#options;
     return { kind: "continuous", owner, log, allowsGap, beginsAnew, reliance, isReserved };
   }
@@ -412,14 +412,14 @@ export class ArchiveWriter implements AsyncDisposable {
     } else {
       this.#problems.set(task, error);
       this.#observer.count("archive_failures_total", 1, byTask(task));
-      if (previous?.code !== error.code || refusalOf(previous) !== refusalOf(error))
+      if (previous?.code !== error.code || rejectionOf(previous) !== rejectionOf(error))
         this.#report(task, error);
     }
     this.#changed();
   }
 
   #report(task: TaskName, error: ProglogError): void {
-    const rejection = refusalOf(error);
+    const rejection = rejectionOf(error);
     const fields = { task, code: error.code, reason: error.message };
     if (rejection === undefined) {
       this.#observer.log(needsOperator(error) ? "error" : "warn", "archive.failed", fields);

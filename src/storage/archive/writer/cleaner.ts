@@ -60,7 +60,7 @@ export interface CleanerOptions extends PackMergerOptions {
 
 /** Some consecutive packs, and a function that makes the one to replace them, if any. */
 interface Replacing {
-  readonly former: readonly Row[];
+  readonly originals: readonly Row[];
   readonly make: () => Promise<Proven<Pack> | undefined>;
 }
 
@@ -228,7 +228,7 @@ export class Cleaner {
     let hasYielded = false;
     for (let round = 0; round < logLimits.mergeRoundsMax && !hasYielded; round++) {
       const merges = merger.plan(index).map((inputs) => ({
-        former: inputs.map(({ row }) => row),
+        originals: inputs.map(({ row }) => row),
         make: () => merger.merge(inputs, state),
       }));
       if (merges.length === 0) break;
@@ -275,7 +275,7 @@ export class Cleaner {
     const rewrites = this.#rewritesOf(rows, state);
     const failures = new Map<Row, ProglogError>();
     await this.#replaceAll(this.#takeInTurn(rewrites), failures);
-    const nextIndex = (rewrites[0]?.former[0] ?? left[examinedPacksMax])?.before.index ?? Infinity;
+    const nextIndex = (rewrites[0]?.originals[0] ?? left[examinedPacksMax])?.before.index ?? Infinity;
     pass.nextIndex = nextIndex > index ? Infinity : nextIndex;
     throwFirst(failures);
     return rewrites.length > 0;
@@ -300,7 +300,7 @@ export class Cleaner {
     const { ports } = catalog;
     return [...rows].map((row) => {
       const options = () => ({ erasures: catalog.head.erasures, removed, pause });
-      return { former: [row], make: () => ports.retry(() => rewritePack(ports, row, options())) };
+      return { originals: [row], make: () => ports.retry(() => rewritePack(ports, row, options())) };
     });
   }
 
@@ -320,14 +320,14 @@ export class Cleaner {
         const row = await this.#upload(each).catch((error: unknown) => {
           if (!(error instanceof ProglogError)) throw error;
           const isPackError = error.code === "DATA_LOSS" || error.code === "UNSUPPORTED_COMPRESSION";
-          if (error instanceof ProofFailed) this.#options.onUnproven(each.former, error);
+          if (error instanceof ProofFailed) this.#options.onUnproven(each.originals, error);
           else if (!isPackError && !isFrozen(error)) throw error;
-          failures.set(each.former[0] as Row, error);
+          failures.set(each.originals[0] as Row, error);
         });
         if (row === undefined) continue;
-        uploaded.set(row, each.former);
+        uploaded.set(row, each.originals);
         count += 1;
-        for (const { sectionBytes } of each.former) bytes += sectionBytes.log;
+        for (const { sectionBytes } of each.originals) bytes += sectionBytes.log;
         const elapsedMs = clock.monotonic() - begunAtMs;
         if (
           elapsedMs < listAfterMs &&

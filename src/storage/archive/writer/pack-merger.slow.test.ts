@@ -330,7 +330,7 @@ test("a damaged or frozen pack stays, and the packs around it are merged", async
 
 /** The leader cannot repair the first packs. */
 function cold(): Options["reliance"] {
-  return { archiveId: undefined, isCold: (_, toIndex) => toIndex < 90, takeDoubted: () => [] };
+  return { archiveId: undefined, isCold: (_, toIndex) => toIndex < 90, takeSuspectIndexes: () => [] };
 }
 
 test("an only copy lists no result that it has not read back", async (t) => {

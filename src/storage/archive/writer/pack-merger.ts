@@ -145,7 +145,7 @@ export class PackMerger {
       (await ports
         .retry(() => mergePacks(ports, inputs, state, pause))
         .catch((error: unknown) => {
-          if (error instanceof ProofFailed) this.#leaveOut(rows, logLimits.mergeRefusedRetryMs);
+          if (error instanceof ProofFailed) this.#leaveOut(rows, logLimits.mergeRejectedRetryMs);
           if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) throw error;
           // Exclude the unreadable pack, so that the next plan merges the packs on either side of it.
           const isBad = (row: Row): boolean => keyOf(row) === error.details["key"];

@@ -77,11 +77,11 @@ export class ScrubSchedule {
     const end = endFor(object);
     this.#progress[end] = Math.max(this.#progress[end], object.nextIndex);
     if (isIntact) this.#progress.unproven.delete(object.key);
-    else this.doubt(object);
+    else this.markSuspect(object);
   }
 
   /** Marks an object as suspect. It stays due until it has been read and found intact. */
-  doubt({ key }: Scheduled): void {
+  markSuspect({ key }: Scheduled): void {
     this.#progress.unproven.add(key);
   }
 

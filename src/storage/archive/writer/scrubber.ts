@@ -112,7 +112,7 @@ export class Scrubber {
     const schedule = this.#schedule;
     if (this.#due.length === 0) {
       // Also schedule the losses that other tasks have found.
-      for (const loss of this.losses) schedule.doubt(loss);
+      for (const loss of this.losses) schedule.markSuspect(loss);
       this.#due = schedule.due(this.#needed()).reverse();
     }
     const object = this.#due.pop();

@@ -102,7 +102,7 @@ import type { Catalog } from "../catalog/catalog.ts";
 import type { Claimed } from "../catalog/claim.ts";
 import { markOnlyCopy } from "../catalog/only-copy.ts";
 import type { Reliance } from "../catalog/only-copy.ts";
-import { answerQuestion } from "../catalog/presence.ts";
+import { respondToProbe } from "../catalog/presence.ts";
 import { sweepTail } from "../catalog/sweep.ts";
 import { erasureTable, undefinedIfDamaged } from "../packs/cleanup.ts";
 import { inThreadFor } from "../packs/pack.ts";
@@ -389,7 +389,7 @@ export class Session {
     await this.#catalog.confirm();
     // A server that starts from an empty directory asks whether the owner still runs (`catalog/presence.ts`). It never
     // takes over an archive that is the only copy, so no response is needed in that case.
-    if (head.isReserved && !head.isOnlyCopy) await answerQuestion(ports);
+    if (head.isReserved && !head.isOnlyCopy) await respondToProbe(ports);
     return this.#options.limits.headPollMs;
   }
 
@@ -635,7 +635,7 @@ export class Session {
     this.#repairCount = repairCount;
     const { head, packs } = catalog;
     const [known, listed] = [new Set(this.#lostRows()), new Set(head.lostPacks)];
-    const missed = reliance?.takeDoubted() ?? [];
+    const missed = reliance?.takeSuspectIndexes() ?? [];
     const isMissed = ({ before, after }: Row): boolean =>
       missed.some((index) => before.index <= index && index < after.index);
     // A previous leader has listed these packs as lost, or a server has failed to fetch their entries. `lostPacks` is

@@ -181,7 +181,7 @@ function describesPrevious(head: SideHead, previous: FoundSegment | undefined): 
  * The cold segments between the log start and `first`. `findCold` treats them as deleted if their `.side` files are
  * missing, because the log start is known only after the active segment was read.
  */
-export async function findColdFront(
+export async function findLeadingCold(
   where: LogDirectory,
   first: SideHead,
   logStartIndex: number,

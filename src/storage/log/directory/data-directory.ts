@@ -21,8 +21,8 @@ import type { Meta } from "../format/meta-file.ts";
 import { spareSpaceDisk } from "../free-space.ts";
 import * as limits from "../limits.ts";
 import { unlinkIfThere } from "../segment/segment-files.ts";
-import { logDirectories, refuseSharedDirectory, unlessAbsent } from "./directory-owner.ts";
-import { lockDirectory, refuseLocked } from "./lock.ts";
+import { logDirectories, rejectSharedDirectory, unlessAbsent } from "./directory-owner.ts";
+import { lockDirectory, rejectIfLocked } from "./lock.ts";
 import type { DirectoryLock } from "./lock.ts";
 
 const META_FILE = "meta.json";
@@ -119,7 +119,7 @@ export interface DataDirectory extends AsyncDisposable {
  * - `LOCKED`: another process uses the directory.
  * - `UNSUPPORTED_FORMAT`: it is not a data directory, or has another version.
  * - `CONFIGURATION`: it belongs to another server or cluster, permissions are missing, other users
- *   have access (`refuseSharedDirectory`), or it contains symbolic links.
+ *   have access (`rejectSharedDirectory`), or it contains symbolic links.
  * - `STORAGE_FAILED`: the disk has failed.
  */
 export async function openDataDirectory(
@@ -135,7 +135,7 @@ export async function openDataDirectory(
     await makeDurably(disk, directory);
     const inside = isReal ? await logDirectories(join(directory, LOGS)) : [];
     if (isReal && !readOnly && !offline) {
-      for (const each of [directory, ...inside]) await refuseSharedDirectory(each);
+      for (const each of [directory, ...inside]) await rejectSharedDirectory(each);
     }
     const lock = isReal ? await take(directory, readOnly) : undefined;
     try {
@@ -215,7 +215,7 @@ async function take(directory: string, readOnly: boolean): Promise<DirectoryLock
     const { details } = ProglogError.from(error);
     if (!readOnly || !CANNOT_WRITE.includes(details["errno"])) throw error;
   }
-  await refuseLocked(directory);
+  await rejectIfLocked(directory);
   return undefined;
 }
 

@@ -20,7 +20,7 @@ const WRITABLE_BY_ALL = 0o002;
  * - A file system without owners and modes: shared folders of virtual machines, NFS with
  *   `all_squash`.
  */
-export async function refuseSharedDirectory(directory: string): Promise<void> {
+export async function rejectSharedDirectory(directory: string): Promise<void> {
   const user = process.geteuid?.();
   // Windows has no numeric user ids.
   if (user === undefined) return;

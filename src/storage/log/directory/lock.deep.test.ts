@@ -21,7 +21,7 @@ import { needsSymlinks } from "../../../../test/support/capabilities.ts";
 import { failCalls, systemError } from "../../../../test/support/file-errors.ts";
 import { skipUnless } from "../../../../test/support/require.ts";
 import { ProglogError } from "#base";
-import { lockByName, lockDirectory, refuseLocked } from "./lock.ts";
+import { lockByName, lockDirectory, rejectIfLocked } from "./lock.ts";
 
 const HOLDER = fileURLToPath(new URL("../testing/lock-holder.ts", import.meta.url));
 
@@ -117,18 +117,18 @@ test("another process is named in the error, and its lock ends with it", () =>
 
 test("a reader without write permission is refused while another process has the lock", () =>
   withDirectory(async (directory) => {
-    await refuseLocked(directory);
+    await rejectIfLocked(directory);
     const { child } = await startHolder(directory);
     try {
-      await assert.rejects(refuseLocked(directory), isLockedBy(child.pid));
+      await assert.rejects(rejectIfLocked(directory), isLockedBy(child.pid));
       assert.equal((await claims(directory)).length, 1);
     } finally {
       await end(child);
     }
-    await refuseLocked(directory);
+    await rejectIfLocked(directory);
     if (process.platform !== "linux") return;
     await using lock = await lockByName(directory);
-    await assert.rejects(refuseLocked(directory), isLockedBy(process.pid));
+    await assert.rejects(rejectIfLocked(directory), isLockedBy(process.pid));
     await lock.release();
   }));
 
@@ -141,7 +141,7 @@ test(
       t.mock.method(Socket.prototype, "connect", function (this: Socket): Socket {
         return this.destroy(systemError("EMFILE", "connect"));
       });
-      await assert.rejects(refuseLocked(directory), { code: "STORAGE_FAILED", message: /EMFILE/ });
+      await assert.rejects(rejectIfLocked(directory), { code: "STORAGE_FAILED", message: /EMFILE/ });
     }),
 );
 

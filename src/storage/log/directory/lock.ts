@@ -97,7 +97,7 @@ async function lockBySocketFile(directory: string): Promise<DirectoryLock> {
  * another process has or requests the lock. A process that starts later is not prevented from
  * taking it.
  */
-export async function refuseLocked(directory: string): Promise<void> {
+export async function rejectIfLocked(directory: string): Promise<void> {
   try {
     const folder = await openFolder(directory);
     try {
@@ -202,11 +202,11 @@ function readResponse(socketPath: string): Promise<ClaimResponse> {
       inTime = false;
       socket.destroy();
     };
-    const timer = setTimeout(hangUp, limits.lockAnswerTimeoutMs);
+    const timer = setTimeout(hangUp, limits.lockResponseTimeoutMs);
     socket.setEncoding("latin1");
     socket.on("data", (more: string) => {
       text += more;
-      if (text.length > limits.lockAnswerBytesMax) hangUp();
+      if (text.length > limits.lockResponseBytesMax) hangUp();
     });
     socket.on("error", (error: NodeJS.ErrnoException) => {
       // An accepted connection that is reset later proves that the process is alive.
@@ -270,7 +270,7 @@ class Claim {
     this.#sockets.add(socket);
     socket.on("close", () => this.#sockets.delete(socket));
     socket.on("error", () => undefined);
-    socket.setTimeout(limits.lockAnswerTimeoutMs, () => {
+    socket.setTimeout(limits.lockResponseTimeoutMs, () => {
       socket.destroy();
     });
     socket.unref();

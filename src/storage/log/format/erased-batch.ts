@@ -95,7 +95,7 @@ export async function dropRecords(
   const to = batchEndOffset(batch);
   if (ranges.some((range) => range.from <= from && range.to >= to)) return [gapInPlaceOf(batch)];
   const dropIn = async (records: Uint8Array): Promise<Uint8Array[]> => {
-    const { pieces: chunks, count, endOffset } = await recordsOutside(batch, records, ranges, from);
+    const { chunks, count, endOffset } = await recordsOutside(batch, records, ranges, from);
     if (count === 0) return [gapInPlaceOf(batch)];
     const { baseOffset, leaderEpoch } = readBatchHeader(batch);
     const header = new Uint8Array(batch.subarray(0, BATCH_OVERHEAD_BYTES));
@@ -119,7 +119,7 @@ async function recordsOutside(
   records: Uint8Array,
   ranges: readonly OffsetRange[],
   from: number,
-): Promise<{ pieces: Uint8Array[]; count: number; endOffset: number }> {
+): Promise<{ chunks: Uint8Array[]; count: number; endOffset: number }> {
   const chunks: Uint8Array[] = [];
   let copiedTo = 0;
   let count = 0;
@@ -134,7 +134,7 @@ async function recordsOutside(
     }
   });
   chunks.push(records.subarray(copiedTo));
-  return { pieces: chunks, count, endOffset };
+  return { chunks, count, endOffset };
 }
 
 /** `eraseRecords` for a compressed batch. Returns undefined if there is nothing to erase. */

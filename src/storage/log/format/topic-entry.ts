@@ -10,7 +10,7 @@ import {
   concatBytes,
   DEFAULT_TOPIC_ID,
   ENTRY_TYPE,
-  formerBatchBytes,
+  originalBatchBytes,
   getU32,
   getU64,
   hasErasedRecords,
@@ -118,13 +118,13 @@ export function isForOthers(
   return isOnly && (topicId !== id.topicId || partition !== id.partition);
 }
 
-export const FORMER_BYTES = 4;
+export const ORIGINAL_SIZE_BYTES = 4;
 const ORIGIN_BYTES = 20;
 const HAS_ORIGIN = 2 ** 31;
 
 function bytesOf({ batch, origin }: TopicPart): number {
   const isCopy = origin !== undefined;
-  if (hasErasedRecords(batch)) return batch.length + FORMER_BYTES + (isCopy ? ORIGIN_BYTES : 0);
+  if (hasErasedRecords(batch)) return batch.length + ORIGINAL_SIZE_BYTES + (isCopy ? ORIGIN_BYTES : 0);
   assert(!isCopy, "the batches of a copy have the attribute `erased`");
   return batch.length;
 }
@@ -152,15 +152,15 @@ export function encodeParts(parts: readonly TopicPart[]): Uint8Array {
       putU64(payload, at + 12, origin.appendedAt);
       at += ORIGIN_BYTES;
     }
-    putU32(payload, at, formerPartBytes(part) + (origin === undefined ? 0 : HAS_ORIGIN));
-    at += FORMER_BYTES;
+    putU32(payload, at, originalPartBytes(part) + (origin === undefined ? 0 : HAS_ORIGIN));
+    at += ORIGINAL_SIZE_BYTES;
   }
   return payload;
 }
 
 /** The size of a batch when it was appended. */
-export function formerPartBytes({ batch, formerBytes }: TopicPart): number {
-  return formerBytes ?? formerBatchBytes(batch);
+export function originalPartBytes({ batch, formerBytes }: TopicPart): number {
+  return formerBytes ?? originalBatchBytes(batch);
 }
 
 /** Whether entries of a type can have batches of topics. */
@@ -225,7 +225,7 @@ export function partsOf(payload: Uint8Array, start = 0): TopicPart[] {
 
 /** Splits a batch from its trailer, which has its original size and, in a copy, its origin. */
 export function withoutTrailer({ topicId, partition, batch: bytes }: TopicPart): TopicPart {
-  const originalSizeAt = bytes.length - FORMER_BYTES;
+  const originalSizeAt = bytes.length - ORIGINAL_SIZE_BYTES;
   const originalSize = getU32(bytes, originalSizeAt);
   if (originalSize < HAS_ORIGIN) {
     return { topicId, partition, batch: bytes.subarray(0, originalSizeAt), formerBytes: originalSize };

@@ -396,14 +396,14 @@ async function readSparse(
   const [first] = rows;
   const sorted = first && (await segment.sortedFile());
   if (first !== undefined && sorted !== undefined) {
-    const { roomBytes: maxBytes, limitOffset, onRead } = found;
+    const { remainingBytes: maxBytes, limitOffset, onRead } = found;
     const own = new FoundBatches(first.offset, { maxBytes, limitOffset, onRead });
     await new RunReads(segment, sorted, id, own).read();
     return { batches: own.batches, isComplete: own.wantsMore };
   }
   let bytes = 0;
   for (const group of groupsOf(rows)) {
-    if (!found.wantsMore || bytes >= found.roomBytes) return { batches, isComplete: false };
+    if (!found.wantsMore || bytes >= found.remainingBytes) return { batches, isComplete: false };
     const read = await readGroup(segment, group, id, found, true);
     if (read.isDamaged || read.isPostponed) return { batches, isComplete: false };
     for (const each of read.batches) {

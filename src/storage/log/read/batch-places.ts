@@ -120,7 +120,7 @@ function memoryOf({ rows }: Places): number {
 }
 
 /** The rows of the batches that fit into the read; at least one. */
-function wantedRows(chain: readonly Places[], { next, roomBytes: remainingBytes }: FoundBatches): Float64Array {
+function wantedRows(chain: readonly Places[], { next, remainingBytes }: FoundBatches): Float64Array {
   const wanted = new Float64Array(chain.reduce((sum, { rows }) => sum + rows.length, 0));
   let [end, bytes, offset] = [0, 0, next];
   for (const { rows } of chain) {

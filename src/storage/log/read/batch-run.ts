@@ -41,7 +41,7 @@ export class BatchRun implements PartitionId {
     let end = first;
     let bytes = 0;
     // This includes the first batch that does not fit, from which `found` learns that it is full.
-    while (end < this.#count && (end === first || bytes <= found.roomBytes))
+    while (end < this.#count && (end === first || bytes <= found.remainingBytes))
       bytes += this.#field(end++, BATCH_FIELD.length);
     const position = this.#field(first, BATCH_FIELD.position);
     const { buffer, byteOffset } = Buffer.from(
@@ -74,7 +74,7 @@ export class BatchRun implements PartitionId {
     const endOf = (row: number): number =>
       this.#field(row, BATCH_FIELD.position) + this.#field(row, BATCH_FIELD.length);
     const isTooMuch = (row: number): boolean =>
-      endOf(row) - position > found.roomBytes ||
+      endOf(row) - position > found.remainingBytes ||
       this.#field(row, BATCH_FIELD.endOffset) > found.limitOffset;
     const count = firstIndexWhere(this.#count - first, (at) => isTooMuch(first + at));
     if (count === 0) return 0;

@@ -1,6 +1,6 @@
 import { isCompactedAway, isEmptiedBatch } from "#base";
 import type { OffsetRange } from "../format/erased-batch.ts";
-import { formerPartBytes, offsetsOf } from "../format/topic-entry.ts";
+import { originalPartBytes, offsetsOf } from "../format/topic-entry.ts";
 import type { PartitionId, TopicPart } from "../format/topic-entry.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -47,7 +47,7 @@ export function foundBatch(part: TopicPart, entry: EntryPlace): FoundBatch {
   const { index, baseOffset } = entry;
   const { from, to } = offsetsOf(batch);
   const { appendedAt } = origin ?? entry;
-  const formerBytes = formerPartBytes(part);
+  const formerBytes = originalPartBytes(part);
   return { from, to, index, baseOffset, appendedAt, batch, formerBytes, origin };
 }
 
@@ -105,7 +105,7 @@ export class FoundBatches {
     return this.#maxBytes < limits.windowReadBytesMin;
   }
 
-  get roomBytes(): number {
+  get remainingBytes(): number {
     return this.#maxBytes - this.#bytes;
   }
 
@@ -128,7 +128,7 @@ export class FoundBatches {
   get expectedEnd(): number {
     const [first] = this.batches;
     if (first === undefined) return this.next;
-    return this.next + (this.roomBytes * (this.next - first.from)) / this.#bytes;
+    return this.next + (this.remainingBytes * (this.next - first.from)) / this.#bytes;
   }
 
   /** Whether the read should continue: it has capacity and time left, and has found no gap. */
@@ -166,7 +166,7 @@ export class FoundBatches {
     this.#bytes += length;
     this.next = batch.to;
     // Stop if another batch of the same large size would not fit, to avoid reading and verifying it for nothing.
-    const hasCapacity = this.roomBytes >= Math.max(1, this.largeBytes);
+    const hasCapacity = this.remainingBytes >= Math.max(1, this.largeBytes);
     this.#isFull = this.next >= this.limitOffset || !hasCapacity;
     return !this.#isFull;
   }

@@ -76,7 +76,7 @@ export async function readRows(
  * large as those already read.
  */
 function wantedOf(rows: readonly PartRow[], found: FoundBatches): readonly PartRow[] {
-  const { roomBytes: remainingBytes, expectedEnd, largeBytes } = found;
+  const { remainingBytes, expectedEnd, largeBytes } = found;
   if (largeBytes > 0) return rows.slice(0, Math.max(1, Math.floor(remainingBytes / largeBytes)));
   const end = (rows[0] as PartRow).position + remainingBytes;
   const count = rows.findIndex(({ position, offset }) => position >= end && offset >= expectedEnd);

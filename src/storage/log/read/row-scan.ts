@@ -26,7 +26,7 @@ export async function scanRows(
   const rows = await segment.partRows(id, found.next, limits.rowScanRowsMax, flow);
   const [first] = rows;
   if (first === undefined) return false;
-  const bytesMax = Math.min(found.roomBytes, limits.windowBytes) + limits.windowBatchBytesMax;
+  const bytesMax = Math.min(found.remainingBytes, limits.windowBytes) + limits.windowBatchBytesMax;
   // Copy the id into a plain object, because it is sent to a worker thread.
   const of = wholePartition(id);
   const range = {

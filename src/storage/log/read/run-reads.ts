@@ -42,7 +42,7 @@ export function takeRun(found: FoundBatches, run: Run, bytes: Uint8Array): boole
   const { topicId, partition, from, to, batchBytes } = run;
   const { buffer, byteOffset } = bytes;
   const cursor = new RunCursor(run, bytes);
-  const fits = from >= found.next && to <= found.limitOffset && batchBytes <= found.roomBytes;
+  const fits = from >= found.next && to <= found.limitOffset && batchBytes <= found.remainingBytes;
   if (found.joinsBatches && run.isPlain && fits && cursor.next())
     return found.takeJoined(new Uint8Array(buffer, byteOffset, batchBytes), run, cursor);
   while (cursor.next()) {
@@ -145,7 +145,7 @@ export class RunReads {
     const { next, limitOffset, batches, expectedBytes } = this.#found;
     const { position } = chunks[first] as SortedChunk;
     const plan: Plan = { loads: [], endPosition: position, isLast: false };
-    let { roomBytes: remainingBytes } = this.#found;
+    let { remainingBytes } = this.#found;
     let isEmpty = batches.length === 0;
     for (const chunk of chunks.slice(first)) {
       const follows = chunk.position - plan.endPosition <= FENCE_BYTES;

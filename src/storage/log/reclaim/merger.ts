@@ -173,8 +173,8 @@ export class Merger {
     const { options, segments, tiering, rewriter } = this.#deps;
     const newestMs = tiering().evicts ? segments.active.end.appendedAt : undefined;
     const { segmentBytesMax } = options;
-    const availableBytes = rewriter.roomBytes(kind);
-    const merges = planMerges(candidates, { segmentBytesMax, newestMs, roomBytes: availableBytes });
+    const availableBytes = rewriter.availableBytes(kind);
+    const merges = planMerges(candidates, { segmentBytesMax, newestMs, availableBytes });
     return merges.sort((a, b) => liveBytesOf(a) - liveBytesOf(b));
   }
 
@@ -187,7 +187,7 @@ export class Merger {
       const downloads = inputs.some(({ found }) => needsDownload(found));
       if (loop.signal.aborted || (downloads && tiering().awaitsEvictions)) break;
       // Stop if this merge does not fit, because the later ones are larger. `Reclaim` reports the lack of space.
-      if (liveBytesOf(inputs) >= rewriter.roomBytes({ downloads })) break;
+      if (liveBytesOf(inputs) >= rewriter.availableBytes({ downloads })) break;
       const mayStart = (): boolean => inputs.every(({ found }) => this.#mayMerge(found, loop));
       const merge = (): Promise<boolean> => this.#merge(inputs, { loop, rate, mayStart });
       // Ignore an unavailable archive here, because the fetcher reports it.
@@ -333,7 +333,7 @@ export class Merger {
       this.#leaveOut(cold, limits.mergeRetryMs);
       return;
     }
-    this.#leaveOut(inputs, limits.mergeRefusedRetryMs);
+    this.#leaveOut(inputs, limits.mergeRejectedRetryMs);
     const file = (inputs[0] as Segment).path("log");
     if (isUnexplained)
       result.failure.alert(observer, "log", { file, writer: "merge", segments: inputs.length });
@@ -346,7 +346,7 @@ export class Merger {
    */
   #mayBeBehind(cold: readonly Segment[]): boolean {
     const hasWaited = (segment: Segment): boolean =>
-      this.#deps.owners.hasWaited(segment, "catch-up", limits.mergeRefusedRetryMs);
+      this.#deps.owners.hasWaited(segment, "catch-up", limits.mergeRejectedRetryMs);
     return cold.length > 0 && !cold.map(hasWaited).includes(true);
   }
 

@@ -232,7 +232,7 @@ export class Reclaim {
     const waiting = due.values();
     const work = async (): Promise<void> => {
       for (const each of waiting) {
-        if (loop.signal.aborted || keptBytesOf(each) >= this.#rewriter.roomBytes()) break;
+        if (loop.signal.aborted || keptBytesOf(each) >= this.#rewriter.availableBytes()) break;
         if (await loop.attempt(() => this.#freeIn(each, rate)))
           this.#busyUntilMs = clock.monotonic() + 2 * baseLimits.retentionIntervalMs;
       }

@@ -103,7 +103,7 @@ export class Rewriter {
   ): Promise<T | "no-room" | "unavailable"> {
     const { segments, owners, space, options } = this.#deps;
     // Refresh the free space here, because without appends nothing else would notice that space was freed.
-    if (job.bytes >= this.roomBytes(job)) await space.refresh();
+    if (job.bytes >= this.availableBytes(job)) await space.refresh();
     const mayStart = (): boolean =>
       !job.loop.signal.aborted && !inputs.includes(segments.active) && job.mayStart?.() !== false;
     const claim = { bytes: 0, endLoan: (): void => undefined };
@@ -111,7 +111,7 @@ export class Rewriter {
       const chunkBytes = this.#sortPolicy.isAllowed
         ? await this.#sortPolicy.chunkBytesFor(inputs)
         : undefined;
-      if (job.bytes >= this.roomBytes(job)) return "no-room";
+      if (job.bytes >= this.availableBytes(job)) return "no-room";
       claim.bytes = Math.ceil(job.bytes);
       claim.endLoan = space.lend(usesReserve(job) ? claim.bytes : 0);
       this.#claimedBytes += claim.bytes;
@@ -133,7 +133,7 @@ export class Rewriter {
   }
 
   /** The disk space available for a new file. It includes the reserve unless the job downloads or is optional. */
-  roomBytes(job: Pick<RewriteJob, "downloads" | "isOptional"> = {}): number {
+  availableBytes(job: Pick<RewriteJob, "downloads" | "isOptional"> = {}): number {
     const { freeBytes, reserveBytes } = this.#deps.space;
     return freeBytes - this.#claimedBytes - (usesReserve(job) ? 0 : reserveBytes);
   }

@@ -15,7 +15,7 @@ import type { EditKind, RunSwap } from "../segment/segment-editor.ts";
 import { damagedFile, DELETIONS_FILE, readWhole, unlinkIfThere } from "../segment/segment-files.ts";
 import { closingSide, emptySegment, Segment } from "../segment/segment.ts";
 import { commitInstallation, finishInstallation } from "../sparse/install.ts";
-import { type CheckedPiece, Piece } from "../sparse/piece.ts";
+import { type CheckedSparseSnapshot, SparseSnapshot } from "../sparse/sparse-snapshot.ts";
 import type { Tiering } from "../tiering/tiering.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
 import type { AppendedState } from "./appended-state.ts";
@@ -102,18 +102,18 @@ export class LogTruncation {
    * Begins a sparse snapshot that follows the entries before `fromIndex`, which must already be written. The log's
    * entries do not change yet. Only one sparse snapshot is written at a time.
    */
-  async beginPiece(fromIndex: number): Promise<Piece> {
+  async beginSparseSnapshot(fromIndex: number): Promise<SparseSnapshot> {
     const { appender, appended } = this.#deps;
     // Seal the active segment, so that the sparse snapshot does not have to copy it.
     if (fromIndex === appender.lastIndex + 1 && !appended.awaitsRepair) await appender.endSegment();
-    return Piece.begin(this.#deps, fromIndex);
+    return SparseSnapshot.begin(this.#deps, fromIndex);
   }
 
   /**
    * Replaces the end of the log with a finished sparse snapshot, and commits its entries. The log continues after the
    * snapshot. After `UNAVAILABLE` or `RESOURCE_EXHAUSTED`, the log is unchanged.
    */
-  async installPiece(snapshot: Piece): Promise<void> {
+  async installSparseSnapshot(snapshot: SparseSnapshot): Promise<void> {
     const { segments, appender, reclaim } = this.#deps;
     const { replaced, sideAfter } = snapshot.checked;
     assert(sideAfter.firstIndex > appender.commitIndex, "committed entries are never truncated");
@@ -220,7 +220,7 @@ export class LogTruncation {
     await swap({ inputs, outputs: [segment], steps, publish });
   }
 
-  async #replaceEnd(swap: RunSwap, { replaced, file, sideAfter }: CheckedPiece): Promise<void> {
+  async #replaceEnd(swap: RunSwap, { replaced, file, sideAfter }: CheckedSparseSnapshot): Promise<void> {
     const { options, stateFile, segments, appender, start } = this.#deps;
     const { committed, appendedTopics } = this.#deps;
     const { firstIndex } = replaced;

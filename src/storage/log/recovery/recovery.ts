@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { hasCode, NO_MEMBERS, ProglogError, SPARSE_LEVEL } from "#base";
 import type { Observer } from "#base";
-import { findCold, findColdFront, storeRebuiltList } from "../cold/list-file.ts";
+import { findCold, findLeadingCold, storeRebuiltList } from "../cold/list-file.ts";
 import { durably } from "../disk/disk-errors.ts";
 import type { Hole } from "../disk/file-window.ts";
 import type { Control } from "../format/control-entries.ts";
@@ -123,7 +123,7 @@ async function recoverFrom(
   });
   const [first] = chain as [ChainLink];
   if (isPredecessorMissing(first, active))
-    chain.unshift(...(await findColdFront(options, first.head, active.control.logStart.index)));
+    chain.unshift(...(await findLeadingCold(options, first.head, active.control.logStart.index)));
   if (isPredecessorMissing(chain[0] as ChainLink, active)) {
     await active.file.close();
     const { firstIndex, previousFirstIndex } = (chain[0] as ChainLink).head;

@@ -47,8 +47,8 @@ interface Passed {
 interface PartitionHead {
   readonly lowestOffset: number;
   /** The end offset and size of the leading batches whose timestamps are too early to be trusted. */
-  doubtful?: Passed | undefined;
-  /** The oldest batch after the `doubtful` ones. */
+  untrusted?: Passed | undefined;
+  /** The oldest batch after the `untrusted` ones. */
   first?: Pick<FoundBatch, "appendedAt" | "formerBytes" | "to"> | undefined;
   /** The exact size of all batches below `lowestOffset`. The value in the topic table can be too small. */
   removedBytes?: number | undefined;
@@ -233,7 +233,7 @@ export class BatchRetention {
     const isExact = head.removedBytes !== undefined;
     const bytesBefore = head.removedBytes ?? partition.removedBytes;
     let removed: Passed = { offset: head.lowestOffset, bytes: 0 };
-    let passed = isTooLarge(partition, head, rule) ? removed : (head.doubtful ?? removed);
+    let passed = isTooLarge(partition, head, rule) ? removed : (head.untrusted ?? removed);
     let first: PartitionHead["first"];
     try {
       walk: for await (const batches of this.#read(partition, passed.offset, stableOffset, pass)) {
@@ -256,7 +256,7 @@ export class BatchRetention {
     const untrusted = { offset: passed.offset, bytes: passed.bytes - removed.bytes };
     if (offset === head.lowestOffset) {
       head.first = first;
-      head.doubtful = untrusted;
+      head.untrusted = untrusted;
       return undefined;
     }
     const bytes = bytesBefore + removed.bytes;
@@ -264,7 +264,7 @@ export class BatchRetention {
     this.#heads.set(partition, {
       lowestOffset: offset,
       first,
-      doubtful: untrusted,
+      untrusted,
       removedBytes: isExact ? bytes : undefined,
     });
     const removedBytes = offset === nextOffset ? appendedBytes : Math.min(bytes, appendedBytes);

@@ -6,7 +6,7 @@
  * segments of releases up to 0.5.0, after a truncation or a join, and for sparse segments after a restart. A local
  * segment is then read. For a cold one, the archive's catalog has the counts of the packs.
  */
-import { batchEndOffset, firstIndexWhere, formerBatchBytes, hasCode, ProglogError } from "#base";
+import { batchEndOffset, firstIndexWhere, originalBatchBytes, hasCode, ProglogError } from "#base";
 import type { DefaultSpan } from "../cold/source.ts";
 import type { LogStart } from "../format/log-start.ts";
 import * as limits from "../limits.ts";
@@ -84,7 +84,7 @@ export class DefaultSize {
         const batches = await readTwice(next, () => 0, read);
         const last = batches.at(-1);
         if (last === undefined) return;
-        for (const batch of batches) bytes += formerBatchBytes(batch);
+        for (const batch of batches) bytes += originalBatchBytes(batch);
         next = batchEndOffset(last);
       } catch (error) {
         // Damaged records count as empty, so that they do not hide the rest of the segment.

@@ -166,7 +166,7 @@ export class TotalSize {
       const { head, end, sizeBytes, isCold, damage } = segment;
       const next = this.#segments[at + 1]?.head;
       const sizes = sizesOf(segment, next ?? { topicBytes: this.#endTopicBytes });
-      const { formerBytes: originalBytes, topicBytes: inTopics, defaultBytesLow, defaultBytesHigh } = sizes;
+      const { originalBytes, topicBytes: inTopics, defaultBytesLow, defaultBytesHigh } = sizes;
       sums.fileBytes += sizeBytes;
       sums.formerBytes += originalBytes;
       sums.topicBytes += inTopics;

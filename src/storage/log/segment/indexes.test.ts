@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { OffsetIndex, TimeIndex, writePieces } from "./indexes.ts";
+import { OffsetIndex, TimeIndex, writeChunks } from "./indexes.ts";
 
 function filled(rows: number): OffsetIndex {
   const index = new OffsetIndex(3);
@@ -49,7 +49,7 @@ test("a large index is written in pieces, which form one file", async () => {
       file.set(bytes, position);
       return Promise.resolve();
     };
-    await writePieces({ write }, index.pieces(9000));
+    await writeChunks({ write }, index.pieces(9000));
     assert.deepEqual(OffsetIndex.decode(file, 3, 9000)?.columns(), index.columns());
     assert.ok(writes > 1);
   }

@@ -547,7 +547,7 @@ function* chunksOf(
 }
 
 /** Other work runs during each write, so a large index does not stall the event loop. */
-export async function writePieces(
+export async function writeChunks(
   file: Pick<DiskFile, "write">,
   chunks: Iterable<Uint8Array>,
 ): Promise<void> {

@@ -2,7 +2,7 @@
  * The size of a topic is the size that its batches had when they were appended. Entry headers, fences and control
  * entries belong to no topic. The topic table counts this for named topics, and `Segment.defaultBytes` for `default`.
  */
-import { BATCH_OVERHEAD_BYTES, ENTRY_TYPE, formerBatchBytes } from "#base";
+import { BATCH_OVERHEAD_BYTES, ENTRY_TYPE, originalBatchBytes } from "#base";
 import type { Entry } from "#base";
 import { ENTRY_HEADER_BYTES, FENCE_BYTES } from "../format/entry.ts";
 import type { SideHead } from "../format/side-file.ts";
@@ -13,12 +13,12 @@ export const FENCES_BYTES_MAX: number = 2 * FENCE_BYTES;
 
 /** What an entry adds to the size of `default`. */
 export function defaultBytesOf({ type, payload }: Entry): number {
-  return type === ENTRY_TYPE.records ? formerBatchBytes(payload) : 0;
+  return type === ENTRY_TYPE.records ? originalBatchBytes(payload) : 0;
 }
 
 /** The sizes in a segment before any rewrite or merge. */
 export interface SegmentSizes {
-  readonly formerBytes: number;
+  readonly originalBytes: number;
   /** The payloads of the entries with batches of named topics. */
   readonly topicBytes: number;
   /**
@@ -49,7 +49,7 @@ export function sizesOf(
     records * BATCH_OVERHEAD_BYTES,
   );
   return {
-    formerBytes: originalBytes,
+    originalBytes,
     topicBytes,
     defaultBytesLow: exactBytes ?? Math.min(restBytes, unfencedBytes),
     defaultBytesHigh: exactBytes ?? restBytes,

@@ -15,7 +15,7 @@ import type { SortedFile } from "../sorted/sorted-file.ts";
 import { topicsIn } from "../topics/log-state.ts";
 import { flagsOfTable, type TopicRow } from "../topics/topic-table.ts";
 import type { AbortedRanges } from "./aborted-ranges.ts";
-import { Indexes, writePieces } from "./indexes.ts";
+import { Indexes, writeChunks } from "./indexes.ts";
 import { KeptFile } from "./kept-file.ts";
 import { KnownLayout } from "./known-layout.ts";
 import { PartsFile, PartsIndex } from "./parts-index.ts";
@@ -597,8 +597,8 @@ export class Segment {
     const { offsets, times, parts } = indexes;
     // Do not store guessed terms of damaged entries: the file cannot mark them, so they would look exact when loaded.
     if (!indexes.assumesTerms(this.#end))
-      await this.writeCache("index", (file) => writePieces(file, offsets.pieces(this.#sizeBytes)));
-    await this.writeCache("time", (file) => writePieces(file, times.pieces(this.#sizeBytes)));
+      await this.writeCache("index", (file) => writeChunks(file, offsets.pieces(this.#sizeBytes)));
+    await this.writeCache("time", (file) => writeChunks(file, times.pieces(this.#sizeBytes)));
     if (parts !== undefined && (await this.#writeParts(parts, featureLevel))) indexes.dropParts();
   }
 

@@ -20,7 +20,7 @@ type Writable<T> = { -readonly [Key in keyof T]: T[Key] };
 /** Adjacent blocks, which are read together. */
 interface Stretch extends Writable<LiveRead> {
   /** The blocks whose last entry, at `to`, is large and probably belongs to another partition. */
-  doubted: Wanted[];
+  uncertainBlocks: Wanted[];
 }
 
 /** Entries to read: from the index `from` up to but not including `to`, with about this size. */
@@ -54,7 +54,7 @@ export async function* liveReads(
   const isMissing = ({ id, end }: Wanted): boolean => id !== undefined && found.endOf(id) < end;
   for (const stretch of stretches) {
     yield stretch;
-    const { to, toAtMost, endPosition, doubted: uncertainBlocks, next } = stretch;
+    const { to, toAtMost, endPosition, uncertainBlocks, next } = stretch;
     if (!uncertainBlocks.some(isMissing)) continue;
     const bytes = baseLimits.indexIntervalBytes;
     yield { from: to, to: toAtMost, bytes, position: endPosition, endPosition, toAtMost, next };
@@ -157,15 +157,15 @@ function addTo(stretches: Stretch[], block: Wanted, gapBytesMax: number): void {
   }
   if (likelyTo > last.to) {
     last.to = likelyTo;
-    last.doubted = [];
+    last.uncertainBlocks = [];
   }
   last.endPosition = Math.max(last.endPosition, position + bytes);
   last.bytes = Math.max(last.endPosition - last.position, baseLimits.indexIntervalBytes);
-  if (to > last.to) last.doubted.push(block);
-  last.toAtMost = last.to + Math.min(1, last.doubted.length);
+  if (to > last.to) last.uncertainBlocks.push(block);
+  last.toAtMost = last.to + Math.min(1, last.uncertainBlocks.length);
 }
 
 function emptyStretch(from: number, position: number): Stretch {
   const [to, endPosition] = [from, position];
-  return { from, to, toAtMost: to, position, endPosition, bytes: 0, doubted: [], next: undefined };
+  return { from, to, toAtMost: to, position, endPosition, bytes: 0, uncertainBlocks: [], next: undefined };
 }

@@ -267,7 +267,7 @@ export class Merge {
   get #originalBytes(): number {
     return this.#inputs.reduce((sum, input, at) => {
       const { head } = this.#inputs[at + 1] ?? this.#next;
-      return sum + sizesOf(input, head).formerBytes;
+      return sum + sizesOf(input, head).originalBytes;
     }, 0);
   }
 }

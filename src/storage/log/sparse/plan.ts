@@ -25,7 +25,7 @@ export interface MergeRule {
   /** The time of the newest entry, if the result may become cold. */
   readonly newestMs: number | undefined;
   /** The free disk space for a result. Default: unlimited. */
-  readonly roomBytes?: number;
+  readonly availableBytes?: number;
 }
 
 export interface MergeEstimate {
@@ -94,7 +94,7 @@ function longestFrom<T extends MergeCandidate>(candidates: readonly T[], rule: M
     totalBytes += liveBytes;
     if (liveBytes > 0) fromMs ??= each.fromMs;
     if (at > 0 && totalBytes > rule.segmentBytesMax) return candidates.slice(0, countIfFull);
-    if (at > 0 && totalBytes > (rule.roomBytes ?? Infinity) * limits.mergeRoomFractionMax) break;
+    if (at > 0 && totalBytes > (rule.availableBytes ?? Infinity) * limits.mergeFreeSpaceFractionMax) break;
     if (at > 0 && spansTooLong(fromMs, each, rule)) break;
     // Retention treats a longer time between the ends of two segments as a clock error, and does not count it.
     if (at > 0 && each.toMs - (candidates[0] as T).fromMs > limits.clockErrorMsMin) break;

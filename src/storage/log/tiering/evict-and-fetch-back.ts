@@ -59,7 +59,7 @@ export function droppableIn(parts: LogParts): Removed | undefined {
 export interface FetchBackOptions {
   readonly source: ColdSource;
   /** Throws if the disk is nearly full. The size of a gap between packs is not known in advance. */
-  readonly checkRoom: () => Promise<unknown>;
+  readonly checkSpace: () => Promise<unknown>;
   readonly signal: AbortSignal;
 }
 
@@ -157,7 +157,7 @@ export class Moves {
    *
    * The file has skips where the indexes or the packs have them. It is sparse then, like the result of a merge.
    */
-  async fetchBack(owner: Owner, { source, checkRoom: checkSpace, signal }: FetchBackOptions): Promise<void> {
+  async fetchBack(owner: Owner, { source, checkSpace, signal }: FetchBackOptions): Promise<void> {
     const { options, segments, editor, appender, committed } = this.#deps;
     const cold = owner.segments[0] as Segment;
     const start =
@@ -208,7 +208,7 @@ export class Moves {
     { end, cold }: Segment,
     skips: readonly Entry[],
     file: Replacement,
-    checkSpace: FetchBackOptions["checkRoom"],
+    checkSpace: FetchBackOptions["checkSpace"],
   ): Promise<void> {
     const { fetcher, appender } = this.#deps;
     const { writer } = file;

@@ -295,7 +295,7 @@ export class Tiering {
 
   /** Notes that a replica could not find this entry in the archive, so that the archive's writer checks its pack. */
   doubt(index: number): void {
-    if (this.#suspectIndexes.size < limits.doubtedEntriesMax) this.#suspectIndexes.add(index);
+    if (this.#suspectIndexes.size < limits.suspectedEntriesMax) this.#suspectIndexes.add(index);
   }
 
   /** Returns the indexes that `doubt` has recorded, and clears them. */
@@ -573,7 +573,7 @@ export class Tiering {
     const checkSpace = (): Promise<number> => this.#checkSpace(segment, this.#spareBytes);
     this.#isListStale = true;
     // Records may be erased during the download, so `reclaim` must check the new file.
-    await this.#moves.fetchBack(owner, { source, checkRoom: checkSpace, signal }).finally(() => {
+    await this.#moves.fetchBack(owner, { source, checkSpace, signal }).finally(() => {
       if (!segment.isCold) reclaim.lookAgain();
     });
     // The leader needs time to read the pack and to list it as lost in `head`. Until then the

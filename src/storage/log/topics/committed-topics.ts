@@ -7,7 +7,7 @@ import type { LogStart } from "../format/log-start.ts";
 import {
   decodeRemovals,
   decodeTopicChange,
-  FORMER_BYTES,
+  ORIGINAL_SIZE_BYTES,
   hasParts,
   offsetsOf,
   PART_HEAD_BYTES,
@@ -311,7 +311,7 @@ function hasBareHeader(entry: Entry): boolean {
   for (let at = partsStart(entry); at < payload.length;) {
     const { batchBytes } = readPartHead(payload, at);
     // A gap batch is followed by its original size.
-    if (batchBytes <= BATCH_OVERHEAD_BYTES + FORMER_BYTES) return true;
+    if (batchBytes <= BATCH_OVERHEAD_BYTES + ORIGINAL_SIZE_BYTES) return true;
     at += PART_HEAD_BYTES + batchBytes;
   }
   return false;

@@ -22,7 +22,7 @@ import type { OffsetRange } from "../format/erased-batch.ts";
 import {
   comparePartitions,
   DEFAULT_PARTITION,
-  formerPartBytes,
+  originalPartBytes,
   offsetsOf,
   partsIn,
   payloadWithParts,
@@ -288,11 +288,11 @@ export function checkErasure(
     throw invalid(message);
   }
   if (to > highWatermark) throw offsetOutOfRange(to - 1, { lowestOffset, highWatermark });
-  checkRoomForErasures(erasures, erasures.countWith(erasure) - erasures.count);
+  checkErasureCapacity(erasures, erasures.countWith(erasure) - erasures.count);
 }
 
 /** Throws `RESOURCE_EXHAUSTED` unless the log can remember `count` more ranges. */
-export function checkRoomForErasures(erasures: Erasures, count: number): void {
+export function checkErasureCapacity(erasures: Erasures, count: number): void {
   if (count <= 0 || erasures.count + count <= limits.erasedRangesMax) return;
   throw limitError(
     "erased_ranges",
@@ -434,7 +434,7 @@ async function partsWithout(entry: Entry, erasures: Erasures): Promise<Entry> {
     partsIn(entry).map(async (part) => {
       const { topicId, partition, origin } = part;
       const batch = await eraseIn(origin ?? part, part.batch, erasures);
-      return { topicId, partition, batch, formerBytes: formerPartBytes(part), origin };
+      return { topicId, partition, batch, formerBytes: originalPartBytes(part), origin };
     }),
   );
   const payload = payloadWithParts(entry, parts);

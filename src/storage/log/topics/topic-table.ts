@@ -13,7 +13,7 @@ import {
   putU64,
   unsupportedFormat,
 } from "#base";
-import type { CompactionRound, Entry, Piece, TopicSettings } from "#base";
+import type { CompactionRound, Entry, ArenaChunk, TopicSettings } from "#base";
 import { decodeCompaction } from "../format/compaction-entry.ts";
 import type { CompactionBegin, CompactionSwitch } from "../format/compaction-entry.ts";
 import type { SideState } from "../format/control-entries.ts";
@@ -24,7 +24,7 @@ import {
   decodeSettings,
   decodeTopicChange,
   encodeSettings,
-  formerPartBytes,
+  originalPartBytes,
   NO_SETTINGS,
   offsetsOf,
   hasParts,
@@ -149,9 +149,9 @@ export class StoredTopic {
   settings: TopicSettings;
   /** The encoded rows of its partitions. */
   rows: Arena;
-  place: Piece;
+  place: ArenaChunk;
   /** Its encoded name and settings. */
-  text: Piece;
+  text: ArenaChunk;
   /** The transactions of the table that contains this topic. */
   readonly transactions: TransactionTable;
   /** Created lazily, because there may be 100,000 topics. */
@@ -341,7 +341,7 @@ export class TopicTable implements SideState {
       const row = this.#rowOf(part);
       if (row === undefined) continue;
       const { bytes } = this.#rows;
-      const appendedBytes = getU64(bytes, row + ROW.appendedBytes) + formerPartBytes(part);
+      const appendedBytes = getU64(bytes, row + ROW.appendedBytes) + originalPartBytes(part);
       const { from, to } = offsetsOf(part.batch);
       putU64(bytes, row + ROW.nextOffset, to);
       putU64(bytes, row + ROW.appendedBytes, appendedBytes);
@@ -561,7 +561,7 @@ export class TopicTable implements SideState {
   }
 
   /** Allocates rows for `count` partitions. The caller must fill in the rows before `from`. */
-  #addRows(topicId: number, from: number, count: number): Piece {
+  #addRows(topicId: number, from: number, count: number): ArenaChunk {
     const place = this.#rows.add(count * ROW_BYTES);
     const { bytes } = this.#rows;
     for (let partition = from; partition < count; partition++) {
@@ -571,7 +571,7 @@ export class TopicTable implements SideState {
     return place;
   }
 
-  #addText(topicId: number, name: string, encodedSettings: Uint8Array): Piece {
+  #addText(topicId: number, name: string, encodedSettings: Uint8Array): ArenaChunk {
     const text = this.#texts.add(TOPIC_BYTES + name.length + encodedSettings.length);
     const { bytes } = this.#texts;
     putU64(bytes, text.at, topicId);
@@ -612,7 +612,7 @@ export class TopicTable implements SideState {
   }
 
   /** The arena ranges of all topics and copies, in the order of their ids. */
-  *#arenaRanges(kind: "place" | "text"): Generator<Piece> {
+  *#arenaRanges(kind: "place" | "text"): Generator<ArenaChunk> {
     const copies = [...this.copies].reverse();
     for (const topic of this.all) {
       while ((copies.at(-1)?.topicId ?? Infinity) < topic.id) {

@@ -148,7 +148,7 @@ export class Model {
   #report(held: Held, outcome: WorkOutcome, offset: number): void {
     const { partition, lease } = held;
     const wasValid = held.validUntilMs > this.#fixture.nowMs;
-    const { isFirstDone, refusal: rejection } = this.#fixture.report(lease, outcome, offset);
+    const { isFirstDone, rejection } = this.#fixture.report(lease, outcome, offset);
     assert.ok(!wasValid || rejection === undefined, "a valid lease is accepted");
     if (isFirstDone) {
       assert.ok(!this.#firstDone.has(`${partition} ${offset}`), "outputs are appended once");
@@ -219,7 +219,7 @@ function pendingOf({ lanes }: Source): number {
   return [...lanes.values()].reduce((sum, { count }) => sum + count, 0);
 }
 
-/** Omits `from` and `hasFront`, because the scanner's updates to them are not stored immediately. */
+/** Omits `from` and `hasHead`, because the scanner's updates to them are not stored immediately. */
 function textsOf(lanes: Iterable<LaneValue>): string[] {
   return Array.from(lanes, (lane) => {
     const { key, count, leasedTo, suspectTo, endedSerial, sinceMs, lease } = lane;

@@ -32,7 +32,7 @@ import type {
 } from "#base";
 import type { Dispatcher } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
-import { failureOf, refusalOf, topicDeleted } from "#server/service";
+import { failureOf, rejectionOf, topicDeleted } from "#server/service";
 import type { WorkCaller } from "#server/service";
 import { placeOutput } from "../attachments.ts";
 import type { Attachment, Attachments } from "../attachments.ts";
@@ -108,7 +108,7 @@ export class Delays implements PlanContext {
   }
 
   /** Even a call with only duplicates needs an entry, to show that this server still leads. */
-  get hasAnswers(): boolean {
+  get hasResponses(): boolean {
     return this.#decided.length > 0;
   }
 
@@ -138,7 +138,7 @@ export class Delays implements PlanContext {
         }
         const steps = changes.reduce((sum, { cron }) => sum + stepsOf(cron), 0);
         const hasCron = changes.some(({ cron }) => cron !== undefined);
-        const plan = (): Plan => planChanges(this, topic, changes, { formers: previousSchedules, subject });
+        const plan = (): Plan => planChanges(this, topic, changes, { previousSchedules, subject });
         const results = await this.#submit({ topic, subject, steps, hasCron, plan });
         return await withOriginalResults(topic, results);
       } finally {
@@ -245,7 +245,7 @@ export class Delays implements PlanContext {
   committed(offsetOf: (attachment: Attachment) => number | undefined): void {
     for (const occurrence of this.#occurrences.splice(0))
       this.#storeOffset(occurrence, offsetOf(occurrence.attachment));
-    if (this.hasAnswers)
+    if (this.hasResponses)
       for (const [call, results] of this.#decided.splice(0)) call.resolve(results);
   }
 
@@ -262,7 +262,7 @@ export class Delays implements PlanContext {
 
   /** The calls of an entry in flight wait for its outcome, which a deposed leader learns from its successor. */
   close(error: ProglogError): void {
-    for (const each of this.#queue) if ("plan" in each) each.reject(refusalOf(error));
+    for (const each of this.#queue) if ("plan" in each) each.reject(rejectionOf(error));
     this.topics.close(error);
   }
 
@@ -318,7 +318,7 @@ export class Delays implements PlanContext {
   /** Resolves when the entry with the decision is committed. */
   #submit(decision: Decision): Promise<readonly PlannedResult[]> {
     return new Promise((resolve, reject) => {
-      if (this.topics.closed !== undefined) throw refusalOf(this.topics.closed);
+      if (this.topics.closed !== undefined) throw rejectionOf(this.topics.closed);
       const { topic, subject, steps, plan, hasCron = false } = decision;
       this.#queue.push(subject, { topic, subject, steps, plan, hasCron, resolve, reject });
       this.#requestRound();
@@ -440,7 +440,7 @@ export class Delays implements PlanContext {
   }
 
   #rejection(caught: unknown, subject: string): ProglogError {
-    return reported(this.deps.observer, refusalOf(caught), subject);
+    return reported(this.deps.observer, rejectionOf(caught), subject);
   }
 }
 

@@ -33,12 +33,12 @@ export interface Plan {
 }
 
 /** For each change with `overlap`, the existing schedule with the same id. */
-export type Formers = ReadonlyMap<ScheduleChange, Watch>;
+export type PreviousSchedules = ReadonlyMap<ScheduleChange, Watch>;
 
 /** A call of `Schedule`, as opposed to the output of a handler. */
 interface DirectCall {
   readonly subject: string;
-  readonly formers: Formers;
+  readonly previousSchedules: PreviousSchedules;
 }
 
 /** Throws the reason to reject all changes. The markers must be loaded if a change has a `dedupeId`. */
@@ -54,7 +54,7 @@ export function planChanges(
   const firsts = new Map<string, ScheduleResult>();
   const results = changes.map((change): PlannedResult => {
     const { id, dedupeId, dedupeMs = baseLimits.dedupeMsDefault } = change;
-    const watch = call?.formers.get(change);
+    const watch = call?.previousSchedules.get(change);
     if (dedupeId === undefined)
       return planChange(context, topic, change, nowMs, attachments, watch);
     const first = firsts.get(dedupeId);

@@ -11,7 +11,7 @@ import type {
   WorkResponse,
   WorkResult,
 } from "#base";
-import { inflateInPieces } from "#storage/compression";
+import { inflateInChunks } from "#storage/compression";
 import { ClusterLog } from "#cluster/replica";
 import type { Replica } from "#cluster/replica";
 import { FakeClock } from "../../../../cluster/replica/testing/harness.ts";
@@ -151,7 +151,7 @@ export function withRig(run: (rig: Rig) => Promise<void>, partitions = 1): Promi
         rig.consumers.close();
       }
     },
-    { inflate: inflateInPieces, compaction: {} },
+    { inflate: inflateInChunks, compaction: {} },
   );
 }
 

@@ -29,10 +29,10 @@ export function isRecent(member: ModernMember, epoch: number): boolean {
  * that connection. This function also records the connection.
  */
 export function mayBeDelayed({ connections }: ModernMember, connection = 0): boolean {
-  const isSuspected = connection < connections.last && connection !== connections.doubted;
+  const isSuspected = connection < connections.last && connection !== connections.suspected;
   Object.assign(
     connections,
-    isSuspected ? { doubted: connection } : { last: connection, doubted: 0 },
+    isSuspected ? { suspected: connection } : { last: connection, suspected: 0 },
   );
   return isSuspected;
 }
@@ -41,7 +41,7 @@ export function mayBeDelayed({ connections }: ModernMember, connection = 0): boo
  * A commit can race with the heartbeat that raises the epoch. Rejecting it would abort a transaction, so an older epoch
  * is enough for partitions that the member has held since then.
  */
-export function refusalOfMemberCommit(modern: ModernGroup, event: CommitEvent): number | undefined {
+export function rejectionOfMemberCommit(modern: ModernGroup, event: CommitEvent): number | undefined {
   const { generationId: epoch, version, isTransactional = false } = event;
   const member = modern.members.get(event.memberId);
   if (member === undefined) return GROUP_ERROR.unknownMember;

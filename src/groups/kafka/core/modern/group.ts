@@ -18,7 +18,7 @@ export interface ModernMember extends MemberState {
   /** The member is removed unless it has confirmed `revoking` by this time. */
   revokeByMs: number;
   /** The connections of the member's last accepted heartbeat, and of the last heartbeat that `mayBeDelayed` flagged. */
-  readonly connections: { last: number; doubted: number };
+  readonly connections: { last: number; suspected: number };
   /** The sequence number of the member's last journal change, and the member's encoded size. */
   lastChange: number;
   storedBytes: number;
@@ -116,7 +116,7 @@ export function newMember(id: string, state: MemberState): ModernMember {
     target: new Set(state.assigned.keys()),
     isAcknowledged: false,
     revokeByMs: Infinity,
-    connections: { last: 0, doubted: 0 },
+    connections: { last: 0, suspected: 0 },
     lastChange: 0,
     storedBytes: 0,
     ...state,

@@ -13,7 +13,7 @@ import { encodeMember, type MemberSettings } from "./member-codec.ts";
 import { byTopic, isSubset, keysOf } from "./partitions.ts";
 import { reconcile, type Report } from "./reconcile.ts";
 import { endSession, renewSession } from "./sessions.ts";
-import { isSameSubscription, NO_SETTINGS, refusalOfFields, settingsAfter } from "./settings.ts";
+import { isSameSubscription, NO_SETTINGS, rejectionOfFields, settingsAfter } from "./settings.ts";
 import { admitsGrowth, replyAfter, storeMember } from "./storing.ts";
 import { isAssigning, outdateTargets, updateTargets } from "./targets.ts";
 
@@ -32,7 +32,7 @@ const UNRELEASED = consumerError(
 
 export function consumerHeartbeat(group: GroupContext, event: Heartbeat): void {
   const modern = group.modern ?? new ModernGroup();
-  const rejection = refusalOfFields(event);
+  const rejection = rejectionOfFields(event);
   const body = rejection ?? respond(group, modern, event);
   // The response to a member that has left waits until its removal is committed.
   const change = modern.members.get(event.memberId)?.lastChange ?? modern.journal.last;

@@ -24,7 +24,7 @@ export const NO_SETTINGS: MemberSettings = {
 };
 
 /** The error response to a heartbeat with invalid fields; undefined if they are valid. */
-export function refusalOfFields(event: Heartbeat): ConsumerHeartbeatReply | undefined {
+export function rejectionOfFields(event: Heartbeat): ConsumerHeartbeatReply | undefined {
   const problem = problemOf(event);
   if (problem !== undefined) return consumerError(GROUP_ERROR.invalidRequest, problem);
   if (event.assignor === null || Object.hasOwn(ASSIGNORS, event.assignor)) return undefined;

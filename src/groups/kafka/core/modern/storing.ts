@@ -71,12 +71,12 @@ export function endMembers(
     flushMembers(group, modern);
     return;
   }
-  refuseWaiting(group, modern);
+  rejectWaiting(group, modern);
   group.deadlines.set(RESUME, group.nowMs + limits.groupAppendPauseMs);
 }
 
 /** Rejects the requests that wait for the journal. To a member, this is like a lost response. */
-export function refuseWaiting(group: GroupContext, { journal }: ModernGroup): void {
+export function rejectWaiting(group: GroupContext, { journal }: ModernGroup): void {
   const errorCode = GROUP_ERROR.notCoordinator;
   for (const { request, body } of journal.takeWaiting()) {
     const isLeave = body.kind === "leave";

@@ -16,7 +16,7 @@ export interface Outgoing {
   readonly signal: AbortSignal | undefined;
 }
 
-export interface Answer {
+export interface S3Response {
   readonly status: number;
   readonly headers: http.IncomingHttpHeaders;
   /** Throws if the body is truncated. Leaving the loop closes the connection. */
@@ -41,7 +41,7 @@ export class HttpClient {
   }
 
   /** Resolves when the response headers have arrived. Errors of the body's source are passed on unchanged. */
-  send(outgoing: Outgoing): Promise<Answer> {
+  send(outgoing: Outgoing): Promise<S3Response> {
     throwIfAborted(outgoing.signal);
     const { method, url, headers, body } = outgoing;
     const protocol = url.protocol === "https:" ? https : http;
@@ -93,7 +93,7 @@ class S3Exchange {
     this.#clock = clock;
   }
 
-  start(asksFirst: boolean): Promise<Answer> {
+  start(asksFirst: boolean): Promise<S3Response> {
     return new Promise((resolve, reject) => {
       this.#reject = reject;
       this.#unsubscribe = onAbort(this.#outgoing.signal, (error) => this.#fail(error));

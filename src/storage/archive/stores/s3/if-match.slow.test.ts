@@ -4,7 +4,7 @@ import { buffer } from "node:stream/consumers";
 import { describe, test, type TestContext } from "node:test";
 import { commandPorts } from "../../catalog/catalog.ts";
 import { listLastPack } from "../../restore/left-out.ts";
-import { refuse, reply, type Reply, startMockS3 } from "../../testing/mock-s3.ts";
+import { errorReply, reply, type Reply, startMockS3 } from "../../testing/mock-s3.ts";
 import { checkConditions } from "../conditions.ts";
 import type { ObjectStore, Retry } from "../object-store.ts";
 import { openStore } from "../open-store.ts";
@@ -32,12 +32,12 @@ async function storeWith(t: TestContext, dialect: Dialect, failingPut = 0): Prom
     if (method === "POST") return reply(200, "<DeleteResult/>");
     if (url.includes("?")) return reply(200, EMPTY_LIST);
     if (method === "GET") {
-      return stored ? reply(200, stored.toString(), etagOf(stored)) : refuse(404, "NoSuchKey");
+      return stored ? reply(200, stored.toString(), etagOf(stored)) : errorReply(404, "NoSuchKey");
     }
     const isAccepted = accepts(dialect, headers["if-match"], stored?.toString("hex"));
     if (isAccepted) objects.set(url, body);
-    if (++puts === failingPut) return refuse(500, "InternalError");
-    return isAccepted ? reply(200, "", etagOf(body)) : refuse(412, "PreconditionFailed");
+    if (++puts === failingPut) return errorReply(500, "InternalError");
+    return isAccepted ? reply(200, "", etagOf(body)) : errorReply(412, "PreconditionFailed");
   };
   s3.replyWith((response, request) => {
     void buffer(request).then((body) => replyTo(request, body)(response, request));

@@ -6,8 +6,8 @@ import type { ObjectBody, StoreAddress } from "../object-store.ts";
 import { bucketUrl, encodePart, REGION, type S3Address } from "./address.ts";
 import { type CredentialProvider, type Credentials, isSameCredentials } from "./credentials.ts";
 import { DownloadTurns } from "./download-turns.ts";
-import { type Answer, HttpClient } from "./exchange.ts";
-import { type Refusal, rejectsCredentials } from "./refusal.ts";
+import { type S3Response, HttpClient } from "./exchange.ts";
+import { type Rejection, rejectsCredentials } from "./rejection.ts";
 import { parseXml, textOf, type XmlElement } from "./xml.ts";
 
 const ENCRYPTION_HEADER = "x-amz-server-side-encryption";
@@ -94,7 +94,7 @@ export class S3Client {
     return { kind: "s3", bucket: this.#address, credentials, encryption, skewMs: this.#skewMs };
   }
 
-  async send(request: S3Request): Promise<Answer | Refusal> {
+  async send(request: S3Request): Promise<S3Response | Rejection> {
     const md5 = request.body && (await md5Of(request.body, request.signal)).toString("base64");
     const encryption = request.method === "PUT" ? this.#options.encryption : {};
     const digest = md5 === undefined ? {} : { "content-md5": md5 };
@@ -107,7 +107,7 @@ export class S3Client {
         return this.#confirmed(response, encryption[ENCRYPTION_HEADER]);
       }
       const error = errorIn(await readXml(response));
-      const rejection = this.refusalOf(response.status, error, credentials);
+      const rejection = this.rejectionOf(response.status, error, credentials);
       if (corrections === CORRECTIONS_MAX) return rejection;
       if (rejection.code === "RequestTimeTooSkewed") {
         if (!this.#correctTime(response)) return rejection;
@@ -123,19 +123,19 @@ export class S3Client {
    * Checks that the response confirms the encryption, because a store may ignore unknown headers. The first upload is a
    * probe, so this fails before any records are stored.
    */
-  async #confirmed(response: Answer, encryption: string | undefined): Promise<Answer | Refusal> {
+  async #confirmed(response: S3Response, encryption: string | undefined): Promise<S3Response | Rejection> {
     if (encryption === undefined || response.headers[ENCRYPTION_HEADER] === encryption) return response;
     const error = await readXml(response);
-    if (error?.name === "Error") return this.refusalOf(response.status, error);
+    if (error?.name === "Error") return this.rejectionOf(response.status, error);
     throw notEncrypted(encryption);
   }
 
   /** Takes only code and message: other elements of an error repeat the request and its token. */
-  refusalOf(
+  rejectionOf(
     status: number,
     error: XmlElement | undefined,
     credentials: Credentials | undefined = this.#credentials,
-  ): Refusal {
+  ): Rejection {
     const quoted = (name: string): string => {
       const { secretAccessKey, sessionToken } = credentials ?? {};
       let text = textOf(error, name) ?? "";
@@ -147,7 +147,7 @@ export class S3Client {
     return { status, code: quoted("Code"), message: quoted("Message").replace(/\.$/, "") };
   }
 
-  async #sendOnce(request: S3Request, credentials: Credentials): Promise<Answer> {
+  async #sendOnce(request: S3Request, credentials: Credentials): Promise<S3Response> {
     const { method, key, body, signal } = request;
     const path = (key ?? "").split("/").map(encodePart).join("/");
     const query = Object.entries(request.query ?? {}).map(
@@ -174,7 +174,7 @@ export class S3Client {
     return this.#http.send({ method, url: signed.url, headers, body, signal });
   }
 
-  #correctTime(response: Answer): boolean {
+  #correctTime(response: S3Response): boolean {
     const serverMs = Date.parse(response.headers.date ?? "");
     if (Number.isNaN(serverMs)) return false;
     this.#skewMs = serverMs - this.#options.clock.now();
@@ -184,7 +184,7 @@ export class S3Client {
     return true;
   }
 
-  #correctRegion(response: Answer, error: XmlElement | undefined, used: string): boolean {
+  #correctRegion(response: S3Response, error: XmlElement | undefined, used: string): boolean {
     if (![301, 307, 400].includes(response.status)) return false;
     const region = response.headers["x-amz-bucket-region"] ?? textOf(error, "Region");
     if (typeof region !== "string" || !REGION.test(region) || region === used) return false;
@@ -199,12 +199,12 @@ function errorIn(root: XmlElement | undefined): XmlElement | undefined {
   return elements.find((element) => element?.name === "Error");
 }
 
-export function isRefusal(result: Answer | Refusal): result is Refusal {
+export function isRejection(result: S3Response | Rejection): result is Rejection {
   return "code" in result;
 }
 
 /** The body as XML; undefined if it is something else. */
-export async function readXml(response: Answer): Promise<XmlElement | undefined> {
+export async function readXml(response: S3Response): Promise<XmlElement | undefined> {
   const bytes = await bytesOf(response, xmlBytesMax);
   if (bytes !== undefined) return parseXml(Buffer.from(bytes).toString());
   throw new ProglogError("UNAVAILABLE", `a response from S3 is longer than ${xmlBytesMax} bytes`);

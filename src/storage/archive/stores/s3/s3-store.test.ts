@@ -4,7 +4,7 @@ import { type Clock, systemClock } from "#base";
 import {
   MOCK_SECRET,
   type MockS3,
-  refuse,
+  errorReply,
   reply,
   type Reply,
   startMockS3,
@@ -147,17 +147,17 @@ describe("the S3 client", () => {
       s3.replyWith((response, request) =>
         (request.headers.authorization?.includes(`=${key}/`) ? STORED : refusal)(response, request),
       );
-    accept("new", refuse(400, "ExpiredToken"));
+    accept("new", errorReply(400, "ExpiredToken"));
     await assert.rejects(put(), { code: "CONFIGURATION", message: /Renew the credentials/ });
     assert.equal(s3.requests.length, 1);
     for (const code of ["ExpiredToken", "InvalidAccessKeyId", "AccessDenied"]) {
       [file, reads] = [code, 0];
-      accept(file, refuse(403, code));
+      accept(file, errorReply(403, code));
       await Promise.all([put(), put(), put()]);
       await put();
       assert.equal(reads, 1, code);
     }
-    accept("new", refuse(503, "SlowDown"));
+    accept("new", errorReply(503, "SlowDown"));
     await assert.rejects(put(), UNAVAILABLE);
     assert.equal(reads, 1);
   });
@@ -178,8 +178,8 @@ describe("the S3 client", () => {
     const noKms = "<Message>KMS is not configured</Message>";
     for (const [answer, code, message] of [
       [STORED, "CONFIGURATION", /without confirming the encryption aws:kms/],
-      [refuse(200, "InternalError"), "UNAVAILABLE", /InternalError/],
-      [refuse(501, "NotImplemented", noKms), "CONFIGURATION", /Check --archive-encryption/],
+      [errorReply(200, "InternalError"), "UNAVAILABLE", /InternalError/],
+      [errorReply(501, "NotImplemented", noKms), "CONFIGURATION", /Check --archive-encryption/],
     ] as const) {
       s3.replyWith(answer);
       await assert.rejects(store.put("packs/a", text("a")), { code, message });
@@ -190,24 +190,24 @@ describe("the S3 client", () => {
 
   test("only 412 and a missing key fail a condition; a race decides nothing", async (t) => {
     const { s3, store } = await setUp(t);
-    for (const failed of [refuse(412, "PreconditionFailed"), refuse(404, "NoSuchKey")]) {
+    for (const failed of [errorReply(412, "PreconditionFailed"), errorReply(404, "NoSuchKey")]) {
       s3.replyWith(STORED, failed);
       assert.equal(await store.swap("head", BYTE, '"0"'), undefined);
     }
-    s3.replyWith(refuse(404, "NoSuchKey"), STORED);
+    s3.replyWith(errorReply(404, "NoSuchKey"), STORED);
     assert.equal(await store.swap("head", BYTE, '"0"'), undefined, "the object is missing");
     const cases: [Reply, string, RegExp][] = [
-      [refuse(409, "ConditionalRequestConflict"), "UNAVAILABLE", /Conflict/],
-      [refuse(503, "SlowDown"), "UNAVAILABLE", /SlowDown/],
-      [refuse(400, "RequestTimeout"), "UNAVAILABLE", /RequestTimeout/],
+      [errorReply(409, "ConditionalRequestConflict"), "UNAVAILABLE", /Conflict/],
+      [errorReply(503, "SlowDown"), "UNAVAILABLE", /SlowDown/],
+      [errorReply(400, "RequestTimeout"), "UNAVAILABLE", /RequestTimeout/],
       [reply(502, "<html>Bad gateway"), "UNAVAILABLE", /status 502/],
-      [refuse(200, "InternalError", "", ETAG), "UNAVAILABLE", /InternalError/],
+      [errorReply(200, "InternalError", "", ETAG), "UNAVAILABLE", /InternalError/],
       [reply(200), "UNAVAILABLE", /no ETag/],
       [(response) => response.destroy(), "UNAVAILABLE", /connection/],
-      [refuse(501, "NotImplemented"), "CONFIGURATION", /must support If-Match/],
-      [refuse(404, "NoSuchBucket"), "CONFIGURATION", /Create the bucket/],
-      [refuse(403, "AccessDenied"), "CONFIGURATION", /s3:PutObject/],
-      [refuse(507, "XMinioStorageFull"), "RESOURCE_EXHAUSTED", /Free space/],
+      [errorReply(501, "NotImplemented"), "CONFIGURATION", /must support If-Match/],
+      [errorReply(404, "NoSuchBucket"), "CONFIGURATION", /Create the bucket/],
+      [errorReply(403, "AccessDenied"), "CONFIGURATION", /s3:PutObject/],
+      [errorReply(507, "XMinioStorageFull"), "RESOURCE_EXHAUSTED", /Free space/],
     ];
     for (const [answer, code, message] of cases) {
       s3.replyWith(answer);
@@ -230,9 +230,9 @@ describe("the S3 client", () => {
       () => keysIn(store, "packs/"),
     ];
     for (const answer of [
-      ...codes.split(" ").map((code) => refuse(400, code)),
-      refuse(403, "RequestThrottled"),
-      refuse(429, "QuotaExceeded"),
+      ...codes.split(" ").map((code) => errorReply(400, code)),
+      errorReply(403, "RequestThrottled"),
+      errorReply(429, "QuotaExceeded"),
       reply(400, `<ErrorResponse>${error}</ErrorResponse>`),
       ...[429, 503, 509].map((status) => reply(status)),
     ]) {
@@ -240,17 +240,17 @@ describe("the S3 client", () => {
       for (const call of [...writes, () => store.get("packs/a")])
         await assert.rejects(call, UNAVAILABLE);
     }
-    s3.replyWith(refuse(200, "Throttling"));
+    s3.replyWith(errorReply(200, "Throttling"));
     for (const call of writes) await assert.rejects(call, UNAVAILABLE);
     s3.replyWith(reply(200, `<DeleteResult>${error}</DeleteResult>`));
     await assert.rejects(store.delete(["packs/a"]), UNAVAILABLE);
-    s3.replyWith(refuse(400, "Throttling"));
+    s3.replyWith(errorReply(400, "Throttling"));
     await assert.rejects(store.put("packs/a", bodyOf(LONG)), UNAVAILABLE);
   });
 
   test("a frozen object is neither missing nor a problem of the credentials", async (t) => {
     const { s3, store } = await setUp(t);
-    s3.replyWith(refuse(403, "InvalidObjectState"));
+    s3.replyWith(errorReply(403, "InvalidObjectState"));
     await assert.rejects(store.get("packs/a"), {
       code: "CONFIGURATION",
       message: /shop\/packs\/a .* has frozen this object .* is not lost/,
@@ -269,7 +269,7 @@ describe("the S3 client", () => {
 
   test("a failed listing names the archive, not the key of a probe", async (t) => {
     const { s3, store } = await setUp(t);
-    s3.replyWith(refuse(404, "NoSuchBucket"));
+    s3.replyWith(errorReply(404, "NoSuchBucket"));
     await assert.rejects(checkConditions(store), { message: /^listing s3:..bucket.shop failed/ });
   });
 
@@ -285,25 +285,25 @@ describe("the S3 client", () => {
   test("messages have no secrets and no control characters", async (t) => {
     const { s3, store } = await setUp(t, { env: { AWS_SESSION_TOKEN: "my-token" } });
     const more = `<Message>my-token ${MOCK_SECRET}&#27;[2J</Message><Token-0>my-token</Token-0>`;
-    s3.replyWith(refuse(400, "InvalidToken", more));
+    s3.replyWith(errorReply(400, "InvalidToken", more));
     await assert.rejects(store.get("packs/a"), /\(\[secret\] \[secret\]\\u001b\[2J\)\. Check AWS/);
   });
 
   test("takes the bucket's region from a redirect, and does not follow its Location", async (t) => {
     const { s3, store } = await setUp(t);
     const headers = { "x-amz-bucket-region": "eu-west-1", location: "http://127.0.0.1:1/" };
-    const malformed = refuse(400, "AuthorizationHeaderMalformed", "<Region>eu-north-1</Region>");
-    s3.replyWith(refuse(301, "PermanentRedirect", "", headers), STORED, malformed, STORED);
+    const malformed = errorReply(400, "AuthorizationHeaderMalformed", "<Region>eu-north-1</Region>");
+    s3.replyWith(errorReply(301, "PermanentRedirect", "", headers), STORED, malformed, STORED);
     for (let count = 0; count < 3; count++) await store.put("packs/a", text("a"));
     const regions = s3.requests.map((request) => request.headers.authorization?.split("/")[2]);
     assert.deepEqual(regions, ["us-east-1", "eu-west-1", "eu-west-1", "eu-north-1", "eu-north-1"]);
-    s3.replyWith(refuse(301, "PermanentRedirect", "", headers));
+    s3.replyWith(errorReply(301, "PermanentRedirect", "", headers));
     await assert.rejects(store.get("packs/a"), { code: "CONFIGURATION", message: /the region/ });
   });
 
   test("signs with the server's time if the clock is wrong, and warns", async (t) => {
     const { s3, store, warnings } = await setUp(t, { clock: { ...systemClock, now: () => 0 } });
-    const skewed = refuse(403, "RequestTimeTooSkewed", "", {
+    const skewed = errorReply(403, "RequestTimeTooSkewed", "", {
       date: "Tue, 01 Jan 2030 10:00:00 GMT",
     });
     s3.replyWith(skewed, STORED, skewed);
@@ -348,7 +348,7 @@ describe("the S3 client", () => {
       reply(200, `<ListBucketResult>${LAST}<Contents><Key>shop/a</Key>`),
       reply(200, `<ListBucketResult>${LAST}</Other>`),
       reply(200, `<html>${LAST}</html>`),
-      refuse(200, "InternalError"),
+      errorReply(200, "InternalError"),
       page(["shop/a"], ""),
       page(["shop/a"], next("same")),
       page(["other/a"], LAST),
@@ -412,7 +412,7 @@ describe("the S3 client", () => {
   test("a long upload is not read if it is rejected, and is sent if nothing answers Expect", async (t) => {
     const clock = handClock();
     const { s3, store } = await setUp(t, { clock });
-    s3.replyWith(refuse(403, "AccessDenied"));
+    s3.replyWith(errorReply(403, "AccessDenied"));
     const unread = {
       ...bodyOf(LONG),
       md5: new Uint8Array(16),
@@ -428,7 +428,7 @@ describe("the S3 client", () => {
 
   test("a store that ignores a condition is rejected, and the probe is deleted", async (t) => {
     const { s3, store } = await setUp(t);
-    const [failed, deleted] = [refuse(412, "PreconditionFailed"), reply(200, "<DeleteResult/>")];
+    const [failed, deleted] = [errorReply(412, "PreconditionFailed"), reply(200, "<DeleteResult/>")];
     s3.replyWith(page([], LAST), STORED, STORED, deleted);
     await assert.rejects(checkConditions(store), {
       code: "CONFIGURATION",
@@ -445,7 +445,7 @@ describe("the S3 client", () => {
 
 test("a connection is used again, except after a refused body", async (t) => {
   const { s3, store } = await setUp(t);
-  s3.replyWith(STORED, refuse(412, "PreconditionFailed"), STORED);
+  s3.replyWith(STORED, errorReply(412, "PreconditionFailed"), STORED);
   for (let count = 0; count < 3; count++) await store.swap("probe-1", BYTE, undefined);
   const [first, second, third] = s3.requests.map(({ socket }) => socket);
   assert.deepEqual([second === first, third === second], [true, false]);

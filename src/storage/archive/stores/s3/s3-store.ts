@@ -17,9 +17,9 @@ import type {
 } from "../object-store.ts";
 import { NO_RETRY } from "../object-store.ts";
 import type { S3Address } from "./address.ts";
-import type { Answer } from "./exchange.ts";
-import { refusalError } from "./refusal.ts";
-import { isRefusal, readXml, S3Client, type S3ClientOptions, type S3Request } from "./s3-client.ts";
+import type { S3Response } from "./exchange.ts";
+import { rejectionError } from "./rejection.ts";
+import { isRejection, readXml, S3Client, type S3ClientOptions, type S3Request } from "./s3-client.ts";
 import { escapeXml, textOf, type XmlElement } from "./xml.ts";
 
 /** Objects below a prefix of a bucket. The version of an object is its ETag. */
@@ -52,10 +52,10 @@ export class S3Store implements ObjectStore {
     let response = await this.#client.send({ ...request, headers });
     // The range begins after the end of the object. Request the whole object, and read only the response headers.
     if (response.status === 416) response = await this.#client.send(request);
-    if (isRefusal(response)) {
+    if (isRejection(response)) {
       // Any other 404, such as that of a wrong endpoint, must not look like an empty archive.
       if (response.code === "NoSuchKey") return undefined;
-      throw refusalError(action, response, key);
+      throw rejectionError(action, response, key);
     }
     const [, first = "0", total = response.status === 200 ? response.headers["content-length"] : ""] =
       /^bytes (\d+)-\d+\/(\d+)$/.exec(response.headers["content-range"] ?? "") ?? [];
@@ -144,7 +144,7 @@ export class S3Store implements ObjectStore {
       const failure = children.find(
         (child) => child.name === "Error" && textOf(child, "Code") !== "NoSuchKey",
       );
-      if (failure !== undefined) throw refusalError(action, this.#client.refusalOf(200, failure));
+      if (failure !== undefined) throw rejectionError(action, this.#client.rejectionOf(200, failure));
     }
   }
 
@@ -165,11 +165,11 @@ export class S3Store implements ObjectStore {
     const headers = { "content-type": "application/octet-stream", ...condition };
     const request = { key: this.#address.prefix + key, headers, body, signal };
     const response = await this.#client.send({ method: "PUT", ...request });
-    if (isRefusal(response)) {
+    if (isRejection(response)) {
       // `If-Match` on a missing object gives 404. A race gives 409, which does not show whether the condition holds.
       const hasFailed = response.status === 412 || response.code === "NoSuchKey";
       if (condition !== undefined && hasFailed) return undefined;
-      throw refusalError(action, response);
+      throw rejectionError(action, response);
     }
     this.#throwIfError(action, await readXml(response));
     const { etag } = response.headers;
@@ -182,7 +182,7 @@ export class S3Store implements ObjectStore {
    * R2 has no versioning, but returns a version id for each PUT, so a GET must confirm it. `checkConditions`
    * makes both requests. `GetBucketVersioning` would need another permission.
    */
-  #warnIfVersioned(getResponse: Answer): void {
+  #warnIfVersioned(getResponse: S3Response): void {
     if (this.#hasWrittenVersionId && hasVersionId(getResponse)) {
       this.#warn(
         `the bucket ${this.#address.bucket} has versioning enabled, so it keeps deleted objects and erased ` +
@@ -193,7 +193,7 @@ export class S3Store implements ObjectStore {
 
   async #callXml(action: string, request: S3Request, rootName: string): Promise<XmlElement> {
     const response = await this.#client.send(request);
-    if (isRefusal(response)) throw refusalError(action, response);
+    if (isRejection(response)) throw rejectionError(action, response);
     const root = await readXml(response);
     this.#throwIfError(action, root);
     if (root?.name !== rootName) throw unexpected(action, `the response is not a complete ${rootName}`);
@@ -202,7 +202,7 @@ export class S3Store implements ObjectStore {
 
   /** S3 can fail after it has sent the status 200. */
   #throwIfError(action: string, root: XmlElement | undefined): void {
-    if (root?.name === "Error") throw refusalError(action, this.#client.refusalOf(200, root));
+    if (root?.name === "Error") throw rejectionError(action, this.#client.rejectionOf(200, root));
   }
 
   #nameOf(key: string): string {
@@ -215,7 +215,7 @@ function unexpected(action: string, what: string): ProglogError {
   return new ProglogError("UNAVAILABLE", message);
 }
 
-function hasVersionId({ headers }: Answer): boolean {
+function hasVersionId({ headers }: S3Response): boolean {
   return (headers["x-amz-version-id"] ?? "null") !== "null";
 }
 
@@ -236,7 +236,7 @@ function decodeKey(text: string | undefined): string | undefined {
  * object.
  */
 async function* part(
-  response: Answer,
+  response: S3Response,
   skipBytes: number,
   lengthBytes: number,
   action: string,

@@ -2,9 +2,9 @@
 // @generated from file cluster/v1/cluster.proto (package cluster.v1, syntax proto3)
 /* eslint-disable */
 
-// The operator's API of proglog: members, leadership, topics, retention and consumer groups. Any server accepts
-// these calls, and forwards changes to the leader. The permission `administer` for the cluster allows all methods.
-// docs/security.md has the permissions that are enough for one topic or group.
+// proglog's admin API: members, leadership, topics, retention and consumer groups. Any server accepts these calls, and
+// forwards changes to the leader. The permission `administer` for the cluster allows all methods. docs/security.md
+// lists the permissions that suffice for one topic or group.
 //
 // The HTTP API, its OpenAPI document and the types of the clients are generated from this file, with its comments.
 // JSON has the fields in the order in which they are written here.
@@ -71,7 +71,7 @@ export type Member = Message<"cluster.v1.Member"> & {
   release?: ServerRelease | undefined;
 
   /**
-   * Only in a status. Absent if the member has not reported it, as with release 0.6.0 and earlier.
+   * Set only in status responses. Absent if the member has not reported it, as with release 0.6.0 and earlier.
    *
    * @generated from field: optional cluster.v1.MemoryStatus memory = 9;
    */
@@ -153,14 +153,14 @@ export const ServerReleaseSchema: GenMessage<ServerRelease> = /*@__PURE__*/
  */
 export type Retention = Message<"cluster.v1.Retention"> & {
   /**
-   * The approximate maximum size of the topic; 0: unlimited.
+   * The approximate maximum size of the topic, or 0 for no limit.
    *
    * @generated from field: uint64 retention_bytes = 1;
    */
   retentionBytes: bigint;
 
   /**
-   * The maximum age of records; 0: unlimited.
+   * The maximum age of records, or 0 for no limit.
    *
    * @generated from field: uint64 retention_ms = 2;
    */
@@ -272,7 +272,7 @@ export type GetStatusResponse = Message<"cluster.v1.GetStatusResponse"> & {
   archive?: Archive | undefined;
 
   /**
-   * What needs attention on the responding server and, if it is the leader, in the cluster.
+   * Problems that need attention on the responding server and, if it is the leader, in the cluster.
    *
    * @generated from field: repeated cluster.v1.Warning warnings = 20;
    */
@@ -307,7 +307,7 @@ export const GetStatusResponseSchema: GenMessage<GetStatusResponse> = /*@__PURE_
  */
 export type Archive = Message<"cluster.v1.Archive"> & {
   /**
-   * Without credentials.
+   * The archive's location, without credentials.
    *
    * @generated from field: string location = 1;
    */
@@ -321,7 +321,7 @@ export type Archive = Message<"cluster.v1.Archive"> & {
   state: ArchiveState;
 
   /**
-   * The last index that is known to be in the archive; 0: none.
+   * The last index that is known to be in the archive, or 0 if there is none.
    *
    * @generated from field: uint64 archived_index = 3;
    */
@@ -335,7 +335,7 @@ export type Archive = Message<"cluster.v1.Archive"> & {
   lagMs?: bigint | undefined;
 
   /**
-   * The last failure, unless a success has followed it.
+   * The last failure. A later success clears it.
    *
    * @generated from field: string problem = 5;
    */
@@ -390,7 +390,7 @@ export const WarningSchema: GenMessage<Warning> = /*@__PURE__*/
   messageDesc(file_cluster_v1_cluster, 7);
 
 /**
- * All topics together, `default` included, on the responding server.
+ * Totals for all topics, including `default`, on the responding server.
  *
  * @generated from message cluster.v1.Storage
  */
@@ -406,7 +406,7 @@ export type Storage = Message<"cluster.v1.Storage"> & {
   partitions: number;
 
   /**
-   * The size of its segments.
+   * The total size of the server's segments.
    *
    * @generated from field: uint64 size_bytes = 3;
    */
@@ -420,7 +420,7 @@ export type Storage = Message<"cluster.v1.Storage"> & {
   retentionTotalBytes: bigint;
 
   /**
-   * Only with the setting `local-bytes`, or while segments are cold.
+   * Present only if `local-bytes` is set, or while cold segments exist.
    *
    * @generated from field: optional cluster.v1.Tiering tiering = 5;
    */
@@ -455,7 +455,7 @@ export type Tiering = Message<"cluster.v1.Tiering"> & {
   localBytes: bigint;
 
   /**
-   * The segments whose records are only in the archive.
+   * The size of the segments whose records are only in the archive.
    *
    * @generated from field: uint64 cold_bytes = 3;
    */
@@ -686,7 +686,7 @@ export type MemberStatus = Message<"cluster.v1.MemberStatus"> & {
   silentMs?: number | undefined;
 
   /**
-   * Absent if neither this server nor the leader knows it.
+   * The member's release. Absent if neither this server nor the leader knows it.
    *
    * @generated from field: optional cluster.v1.ServerRelease release = 7;
    */
@@ -829,14 +829,14 @@ export type CallSchemaRegistryRequest = Message<"cluster.v1.CallSchemaRegistryRe
   method: string;
 
   /**
-   * With its query, such as `/subjects?deleted=true`.
+   * The path and query string, such as `/subjects?deleted=true`.
    *
    * @generated from field: string path = 2;
    */
   path: string;
 
   /**
-   * JSON, or empty.
+   * The JSON request body. Can be empty.
    *
    * @generated from field: string body = 3;
    */
@@ -855,14 +855,14 @@ export const CallSchemaRegistryRequestSchema: GenMessage<CallSchemaRegistryReque
  */
 export type CallSchemaRegistryResponse = Message<"cluster.v1.CallSchemaRegistryResponse"> & {
   /**
-   * The status of HTTP. Errors that the REST API does not define are those of the call.
+   * The HTTP status code. An error that the REST API does not define fails the call itself instead.
    *
    * @generated from field: uint32 status = 1;
    */
   status: number;
 
   /**
-   * JSON, but the text of a schema if the path ends with `/schema`.
+   * The JSON response body, or the schema's text if the path ends with `/schema`.
    *
    * @generated from field: string body = 2;
    */
@@ -881,7 +881,7 @@ export const CallSchemaRegistryResponseSchema: GenMessage<CallSchemaRegistryResp
  */
 export type GetPermissionsRequest = Message<"cluster.v1.GetPermissionsRequest"> & {
   /**
-   * At most 50. They need not exist.
+   * At most 50 topic names. They need not exist.
    *
    * @generated from field: repeated string topics = 1;
    */
@@ -909,7 +909,7 @@ export type ClientPermissions = Message<"cluster.v1.ClientPermissions"> & {
   subject: string;
 
   /**
-   * Whether it may read the status.
+   * Whether the caller may read the status.
    *
    * @generated from field: bool monitor = 2;
    */
@@ -923,7 +923,7 @@ export type ClientPermissions = Message<"cluster.v1.ClientPermissions"> & {
   createTopics: boolean;
 
   /**
-   * For each topic that the request names, in that order.
+   * The permissions for each requested topic, in request order.
    *
    * @generated from field: repeated cluster.v1.TopicPermissions topics = 4;
    */
@@ -970,7 +970,7 @@ export type TopicPermissions = Message<"cluster.v1.TopicPermissions"> & {
   administer: boolean;
 
   /**
-   * Whether it may reset, redrive and delete groups of this topic.
+   * Whether the caller may reset, redrive and delete groups of this topic.
    *
    * @generated from field: bool change_groups = 5;
    */
@@ -989,7 +989,7 @@ export const TopicPermissionsSchema: GenMessage<TopicPermissions> = /*@__PURE__*
  */
 export type TransferLeadershipRequest = Message<"cluster.v1.TransferLeadershipRequest"> & {
   /**
-   * The new leader. Empty: any voter that has caught up.
+   * The new leader. Default: any voter that has caught up.
    *
    * @generated from field: string to = 1;
    */
@@ -1115,7 +1115,7 @@ export const RemoveMemberResponseSchema: GenMessage<RemoveMemberResponse> = /*@_
  */
 export type GetTopicTotalsRequest = Message<"cluster.v1.GetTopicTotalsRequest"> & {
   /**
-   * Only topics whose names begin with this.
+   * Only topics whose names begin with this prefix.
    *
    * @generated from field: string prefix = 1;
    */
@@ -1129,21 +1129,21 @@ export type GetTopicTotalsRequest = Message<"cluster.v1.GetTopicTotalsRequest"> 
   after: string;
 
   /**
-   * 0: as many as the server allows.
+   * The maximum number of results. 0 means the server's maximum.
    *
    * @generated from field: uint64 limit = 3;
    */
   limit: bigint;
 
   /**
-   * Only topics whose names contain this, in upper or lower case.
+   * Only topics whose names contain this text, ignoring case.
    *
    * @generated from field: string contains = 4;
    */
   contains: string;
 
   /**
-   * What all topics are sorted by. Default: the name, which also orders equal numbers.
+   * The sort field of the whole list. Default: the name, which also breaks ties.
    *
    * @generated from field: cluster.v1.TopicSort sort = 5;
    */
@@ -1234,15 +1234,15 @@ export type TopicTotals = Message<"cluster.v1.TopicTotals"> & {
   settings: { [key: string]: string };
 
   /**
-   * Present if `cleanup.policy` has `compact`. `disabled`: no records are removed by key until the
-   * topic gets `compaction.enabled=true`. That value is reported here, and not in `settings`.
+   * Present if `cleanup.policy` includes `compact`. If it is `disabled`, no records are removed by key until you set
+   * `compaction.enabled=true`. That setting is reported here, and not in `settings`.
    *
    * @generated from field: cluster.v1.CompactionState compaction = 4;
    */
   compaction: CompactionState;
 
   /**
-   * The server stores its own state there, and clients cannot change it.
+   * Whether the server stores its own state in this topic. Clients cannot change an internal topic.
    *
    * @generated from field: bool is_internal = 5;
    */
@@ -1271,7 +1271,7 @@ export type TopicTotals = Message<"cluster.v1.TopicTotals"> & {
   appendedRecords: bigint;
 
   /**
-   * The approximate size of its records. The log does not count it for `default`.
+   * The approximate size of the topic's records. It is not tracked for `default`.
    *
    * @generated from field: optional uint64 size_bytes = 9;
    */
@@ -1297,14 +1297,14 @@ export type CreateTopicRequest = Message<"cluster.v1.CreateTopicRequest"> & {
   name: string;
 
   /**
-   * 0 means 1.
+   * The number of partitions. 0 means 1.
    *
    * @generated from field: uint32 partitions = 2;
    */
   partitions: number;
 
   /**
-   * With the names of Kafka's settings, such as retention.ms.
+   * Topic settings by their Kafka names, such as retention.ms.
    *
    * @generated from field: map<string, string> settings = 3;
    */
@@ -1348,14 +1348,14 @@ export type SetTopicRequest = Message<"cluster.v1.SetTopicRequest"> & {
   name: string;
 
   /**
-   * The new number of partitions; 0 keeps it. It cannot decrease.
+   * The new number of partitions; 0 leaves it unchanged. It cannot decrease.
    *
    * @generated from field: uint32 partitions = 2;
    */
   partitions: number;
 
   /**
-   * An empty value removes a setting. Others keep their values.
+   * An empty value removes a setting. Omitted settings keep their values.
    *
    * @generated from field: map<string, string> settings = 3;
    */
@@ -1399,14 +1399,16 @@ export type DeleteTopicRequest = Message<"cluster.v1.DeleteTopicRequest"> & {
   name: string;
 
   /**
-   * If not 0, the call fails unless the topic has this epoch, so a later topic with the name stays. 0.2.0 ignores it.
+   * If not 0, the call fails unless the topic has this epoch, which protects a topic that was recreated under the same
+   * name. Release 0.2.0 ignores this field.
    *
    * @generated from field: uint64 topic_epoch = 2;
    */
   topicEpoch: bigint;
 
   /**
-   * Fail if the server stores its own state in the topic, unless that state is damaged. 0.4.0 ignores it.
+   * Fail if the server stores its own state in the topic, unless that state is damaged. Release 0.4.0 ignores this
+   * field.
    *
    * @generated from field: optional bool spare_internal = 3;
    */
@@ -1609,7 +1611,7 @@ export type EraseRecordsRequest = Message<"cluster.v1.EraseRecordsRequest"> & {
   from: bigint;
 
   /**
-   * The offset after the last one; 0: only one record.
+   * The exclusive end offset. 0 erases only the record at `from`.
    *
    * @generated from field: uint64 to = 2;
    */
@@ -1638,24 +1640,24 @@ export const EraseRecordsRequestSchema: GenMessage<EraseRecordsRequest> = /*@__P
  */
 export type EraseRecordsResponse = Message<"cluster.v1.EraseRecordsResponse"> & {
   /**
-   * The tombstones that were appended, so that no former value of a key in a compacted topic is current
-   * again. They have the keys of erased records. Servers up to version 0.3.0 append none.
+   * The number of tombstones that were appended to keep a key in a compacted topic from reverting to its previous
+   * value. They have the keys of erased records. Servers up to version 0.3.0 append none.
    *
    * @generated from field: uint32 tombstones = 1;
    */
   tombstones: number;
 
   /**
-   * The topic is not compacted, and a record had a key. A table of the topic shows the key's former value,
-   * if there is one.
+   * True if the topic is not compacted and an erased record had a key. A table of the topic then shows the key's
+   * previous value, if there is one.
    *
    * @generated from field: bool may_revive = 2;
    */
   mayRevive: boolean;
 
   /**
-   * The records are erased, but these sentences name a tombstone that is missing, or errors of consumers
-   * that may still quote them.
+   * Describes any problems that remain after the records were erased: a missing tombstone, or consumer errors that may
+   * still quote the records.
    *
    * @generated from field: repeated string incomplete = 3;
    */
@@ -1674,7 +1676,7 @@ export const EraseRecordsResponseSchema: GenMessage<EraseRecordsResponse> = /*@_
  */
 export type EraseKeyRequest = Message<"cluster.v1.EraseKeyRequest"> & {
   /**
-   * Required. The empty key is a key too; records without a key are never erased.
+   * Required. The key to erase. The empty key is valid; records without a key are never erased.
    *
    * @generated from field: optional bytes key = 1;
    */
@@ -1700,7 +1702,8 @@ export const EraseKeyRequestSchema: GenMessage<EraseKeyRequest> = /*@__PURE__*/
  */
 export type EraseKeyResponse = Message<"cluster.v1.EraseKeyResponse"> & {
   /**
-   * The erased records of the topic, with tombstones, delayed records, and those of open and aborted transactions.
+   * The number of records erased in the topic, including tombstones, delayed records, and records in open and aborted
+   * transactions.
    *
    * @generated from field: uint64 records = 1;
    */
@@ -1714,15 +1717,16 @@ export type EraseKeyResponse = Message<"cluster.v1.EraseKeyResponse"> & {
   deadLetters: bigint;
 
   /**
-   * Erased records and dead letters that were deleted or compacted away before, and still stored.
+   * The number of erased records and dead letters that had already been deleted or compacted away, but were still
+   * stored.
    *
    * @generated from field: uint64 removed_records = 3;
    */
   removedRecords: bigint;
 
   /**
-   * Empty if the erasure is complete. Otherwise, the places that may still have records of the key, as
-   * sentences. Remove the cause, and repeat the call.
+   * Empty if the erasure is complete. Otherwise, describes each place that may still hold records with the key. Remove
+   * the cause, and repeat the call.
    *
    * @generated from field: repeated string incomplete = 4;
    */
@@ -1741,14 +1745,14 @@ export const EraseKeyResponseSchema: GenMessage<EraseKeyResponse> = /*@__PURE__*
  */
 export type GiveUpRecordsRequest = Message<"cluster.v1.GiveUpRecordsRequest"> & {
   /**
-   * The call fails if more records than this are lost. 0 changes nothing, and only names them.
+   * The call fails if more records than this are lost. 0 is a dry run, which only lists the lost records.
    *
    * @generated from field: uint64 records_max = 1;
    */
   recordsMax: bigint;
 
   /**
-   * Required if the answer has `archive_is_absent`.
+   * Must be true if the response has `archive_is_absent`.
    *
    * @generated from field: bool archive_is_gone = 2;
    */
@@ -1767,14 +1771,14 @@ export const GiveUpRecordsRequestSchema: GenMessage<GiveUpRecordsRequest> = /*@_
  */
 export type GiveUpRecordsResponse = Message<"cluster.v1.GiveUpRecordsResponse"> & {
   /**
-   * At most 10,000, by topic, partition and offset.
+   * At most 10,000 ranges, sorted by topic, partition and offset.
    *
    * @generated from field: repeated cluster.v1.LostRecords ranges = 1;
    */
   ranges: LostRecords[];
 
   /**
-   * The number of all lost offsets.
+   * The total number of lost offsets.
    *
    * @generated from field: uint64 records = 2;
    */
@@ -1786,14 +1790,15 @@ export type GiveUpRecordsResponse = Message<"cluster.v1.GiveUpRecordsResponse"> 
   givenUp: boolean;
 
   /**
-   * The leader's location has no archive, or another one. With a wrong setting, the records are not lost.
+   * The leader's archive location holds no archive, or a different one. If the location is merely misconfigured, the
+   * records are not lost.
    *
    * @generated from field: bool archive_is_absent = 4;
    */
   archiveIsAbsent: boolean;
 
   /**
-   * Voters that do not answer. Their disks may have some of the records.
+   * Voters that do not respond. Their disks may have some of the records.
    *
    * @generated from field: repeated string silent_servers = 5;
    */
@@ -1827,7 +1832,7 @@ export type LostRecords = Message<"cluster.v1.LostRecords"> & {
   from: bigint;
 
   /**
-   * The first offset after them.
+   * The exclusive end offset.
    *
    * @generated from field: uint64 to = 4;
    */
@@ -1863,21 +1868,21 @@ export const ListDelayedRequestSchema: GenMessage<ListDelayedRequest> = /*@__PUR
  */
 export type DelayedRecords = Message<"cluster.v1.DelayedRecords"> & {
   /**
-   * The pending records and schedules.
+   * The number of pending records and schedules.
    *
    * @generated from field: uint64 count = 1;
    */
   count: bigint;
 
   /**
-   * `count` is an estimate, because the leader does not have all of them in memory.
+   * `count` is an estimate, because the leader does not have all pending records in memory.
    *
    * @generated from field: bool approximate = 2;
    */
   approximate: boolean;
 
   /**
-   * The earliest first.
+   * The pending records, earliest first.
    *
    * @generated from field: repeated cluster.v1.DelayedRecord records = 3;
    */
@@ -1903,7 +1908,7 @@ export type DelayedRecord = Message<"cluster.v1.DelayedRecord"> & {
   id: string;
 
   /**
-   * When it is due, in milliseconds since 1970.
+   * When the record is due, in milliseconds since 1970.
    *
    * @generated from field: uint64 at_ms = 2;
    */
@@ -1945,15 +1950,14 @@ export type DelayedRecord = Message<"cluster.v1.DelayedRecord"> & {
   timeZone: string;
 
   /**
-   * Why the leader could not append it on time. Usually empty; otherwise the leader retries at
-   * `at_ms`.
+   * Why the leader could not append the record on time. Usually empty; otherwise the leader retries at `at_ms`.
    *
    * @generated from field: string problem = 8;
    */
   problem: string;
 
   /**
-   * "skip" for a schedule that leaves out occurrences while the previous one is unfinished.
+   * "skip" for a schedule that skips occurrences while the previous one is unfinished.
    *
    * @generated from field: string overlap = 9;
    */
@@ -1979,14 +1983,14 @@ export type ListPendingRequest = Message<"cluster.v1.ListPendingRequest"> & {
   after: string;
 
   /**
-   * Default: 100. At most 500 are returned.
+   * The page size. Default: 100. At most 500 records are returned.
    *
    * @generated from field: uint32 limit = 2;
    */
   limit: number;
 
   /**
-   * Only the schedules.
+   * List only schedules.
    *
    * @generated from field: bool schedules = 3;
    */
@@ -2010,7 +2014,7 @@ export const ListPendingRequestSchema: GenMessage<ListPendingRequest> = /*@__PUR
  */
 export type PendingPage = Message<"cluster.v1.PendingPage"> & {
   /**
-   * All pending records and schedules of the topic.
+   * The total number of pending records and schedules in the topic.
    *
    * @generated from field: uint64 count = 1;
    */
@@ -2024,21 +2028,21 @@ export type PendingPage = Message<"cluster.v1.PendingPage"> & {
   scheduleCount: bigint;
 
   /**
-   * The counts may be estimates, because the leader does not have all of them in memory.
+   * The counts may be estimates, because the leader does not have all pending records in memory.
    *
    * @generated from field: bool approximate = 3;
    */
   approximate: boolean;
 
   /**
-   * The earliest first.
+   * The pending records, earliest first.
    *
    * @generated from field: repeated cluster.v1.DelayedRecord records = 4;
    */
   records: DelayedRecord[];
 
   /**
-   * Empty on the last page.
+   * The cursor to pass as `after` for the next page. Empty on the last page.
    *
    * @generated from field: string next = 5;
    */
@@ -2081,7 +2085,7 @@ export const GetPendingRequestSchema: GenMessage<GetPendingRequest> = /*@__PURE_
  */
 export type GetPendingResponse = Message<"cluster.v1.GetPendingResponse"> & {
   /**
-   * It has no value unless the record is pending.
+   * The pending record. Not set if no pending record has this id.
    *
    * @generated from field: optional cluster.v1.PendingMessage record = 1;
    */
@@ -2107,7 +2111,7 @@ export type PendingMessage = Message<"cluster.v1.PendingMessage"> & {
   id: string;
 
   /**
-   * When it is due, in milliseconds since 1970.
+   * When the record is due, in milliseconds since 1970.
    *
    * @generated from field: uint64 at_ms = 2;
    */
@@ -2135,14 +2139,14 @@ export type PendingMessage = Message<"cluster.v1.PendingMessage"> & {
   headers: PendingHeader[];
 
   /**
-   * 0 if it gets the time of its release.
+   * The record's timestamp, or 0 if it will be timestamped on release.
    *
    * @generated from field: int64 timestamp_ms = 6;
    */
   timestampMs: bigint;
 
   /**
-   * It has no value if the key chooses the partition.
+   * The target partition. Not set if the key determines the partition.
    *
    * @generated from field: optional uint32 partition = 7;
    */
@@ -2211,7 +2215,7 @@ export const PendingHeaderSchema: GenMessage<PendingHeader> = /*@__PURE__*/
   messageDesc(file_cluster_v1_cluster, 58);
 
 /**
- * It needs either `delay_ms` or `at_ms`.
+ * Set either `delay_ms` or `at_ms`.
  *
  * @generated from message cluster.v1.RescheduleRequest
  */
@@ -2224,14 +2228,14 @@ export type RescheduleRequest = Message<"cluster.v1.RescheduleRequest"> & {
   id: string;
 
   /**
-   * From now on. With 0, the record is in the topic before the answer.
+   * The new delay, measured from now. With 0, the record is appended before the response is sent.
    *
    * @generated from field: optional uint64 delay_ms = 2;
    */
   delayMs?: bigint | undefined;
 
   /**
-   * In milliseconds since 1970.
+   * The new due time, in milliseconds since 1970.
    *
    * @generated from field: optional uint64 at_ms = 3;
    */
@@ -2279,7 +2283,7 @@ export const TryCancelRequestSchema: GenMessage<TryCancelRequest> = /*@__PURE__*
  */
 export type PendingChange = Message<"cluster.v1.PendingChange"> & {
   /**
-   * If false, nothing was changed: the record was released or cancelled before, or has never existed.
+   * If false, nothing was changed: the record was already released or cancelled, or never existed.
    *
    * @generated from field: bool was_pending = 1;
    */
@@ -2315,7 +2319,7 @@ export const ListRefusalsRequestSchema: GenMessage<ListRefusalsRequest> = /*@__P
  */
 export type Refusals = Message<"cluster.v1.Refusals"> & {
   /**
-   * The newest first.
+   * The validation errors, newest first.
    *
    * @generated from field: repeated cluster.v1.Refusal refusals = 1;
    */
@@ -2349,7 +2353,7 @@ export type Refusal = Message<"cluster.v1.Refusal"> & {
   count: bigint;
 
   /**
-   * The time of the last one, in milliseconds since 1970.
+   * The time of the last rejection, in milliseconds since 1970.
    *
    * @generated from field: uint64 last_at_ms = 3;
    */
@@ -2368,7 +2372,7 @@ export const RefusalSchema: GenMessage<Refusal> = /*@__PURE__*/
  */
 export type ListGroupsRequest = Message<"cluster.v1.ListGroupsRequest"> & {
   /**
-   * Only groups whose names begin with this.
+   * Only groups whose names begin with this prefix.
    *
    * @generated from field: string prefix = 1;
    */
@@ -2382,21 +2386,21 @@ export type ListGroupsRequest = Message<"cluster.v1.ListGroupsRequest"> & {
   after?: string | undefined;
 
   /**
-   * 0: as many as the server allows.
+   * The maximum number of results. 0 means the server's maximum.
    *
    * @generated from field: uint32 limit = 3;
    */
   limit: number;
 
   /**
-   * Only groups whose names contain this, in upper or lower case.
+   * Only groups whose names contain this text, ignoring case.
    *
    * @generated from field: string contains = 4;
    */
   contains: string;
 
   /**
-   * What all groups are sorted by. Default: the name, which also orders equal numbers.
+   * The sort field of the whole list. Default: the name, which also breaks ties.
    *
    * @generated from field: cluster.v1.GroupSort sort = 5;
    */
@@ -2507,22 +2511,21 @@ export type GroupSummary = Message<"cluster.v1.GroupSummary"> & {
   members: number;
 
   /**
-   * The sum over all partitions with a committed offset or a member.
+   * The total lag of all partitions with a committed offset or a member.
    *
    * @generated from field: uint64 lag_records = 4;
    */
   lagRecords: bigint;
 
   /**
-   * The subject whose group quota it counts against. Empty without authentication, or if it is not
-   * known yet.
+   * The subject whose group quota this group counts against. Empty without authentication, or if it is not known yet.
    *
    * @generated from field: string owner = 5;
    */
   owner: string;
 
   /**
-   * The size that counts against that quota.
+   * The size that counts against the owner's group quota.
    *
    * @generated from field: uint32 size_bytes = 6;
    */
@@ -2550,7 +2553,7 @@ export type GroupSummary = Message<"cluster.v1.GroupSummary"> & {
   postponedLanes: number;
 
   /**
-   * It is paused in at least one topic.
+   * Whether the group is paused in at least one topic.
    *
    * @generated from field: bool paused = 11;
    */
@@ -2569,7 +2572,7 @@ export const GroupSummarySchema: GenMessage<GroupSummary> = /*@__PURE__*/
  */
 export type ListReadersRequest = Message<"cluster.v1.ListReadersRequest"> & {
   /**
-   * At most 50. They need not exist.
+   * At most 50 topic names. They need not exist.
    *
    * @generated from field: repeated string topics = 1;
    */
@@ -2593,7 +2596,7 @@ export const ListReadersRequestSchema: GenMessage<ListReadersRequest> = /*@__PUR
  */
 export type ListReadersResponse = Message<"cluster.v1.ListReadersResponse"> & {
   /**
-   * By topic, in the order of the request, and then by group.
+   * Sorted by topic in request order, and then by group.
    *
    * @generated from field: repeated cluster.v1.TopicReader readers = 1;
    */
@@ -2615,7 +2618,7 @@ export type ListReadersResponse = Message<"cluster.v1.ListReadersResponse"> & {
   problem?: string | undefined;
 
   /**
-   * For each topic that keeps unfinished records beyond a retention limit: the oldest of them.
+   * The oldest unfinished record of each topic that keeps such records beyond a retention limit.
    *
    * @generated from field: repeated cluster.v1.RetentionHold holds = 4;
    */
@@ -2679,7 +2682,7 @@ export const RetentionHoldSchema: GenMessage<RetentionHold> = /*@__PURE__*/
   messageDesc(file_cluster_v1_cluster, 70);
 
 /**
- * A group of consumers, or a group of Kafka clients that has committed an offset in the topic.
+ * A worker group, or a Kafka group that has committed an offset in the topic.
  *
  * @generated from message cluster.v1.TopicReader
  */
@@ -2770,7 +2773,7 @@ export type DescribeGroupResponse = Message<"cluster.v1.DescribeGroupResponse"> 
   state: string;
 
   /**
-   * "consumer" for consumers. Empty for a group that has only committed offsets.
+   * The Kafka protocol type, which is "consumer" for consumers. Empty for a group that has only committed offsets.
    *
    * @generated from field: string protocol_type = 3;
    */
@@ -2828,7 +2831,7 @@ export const DescribeGroupResponseSchema: GenMessage<DescribeGroupResponse> = /*
   messageDesc(file_cluster_v1_cluster, 73);
 
 /**
- * The state of consumers in one topic. A lane is the unfinished records that must keep their order.
+ * The state of a worker group in one topic. A lane is a sequence of unfinished records that must keep their order.
  *
  * @generated from message cluster.v1.GroupTopic
  */
@@ -2869,7 +2872,7 @@ export type GroupTopic = Message<"cluster.v1.GroupTopic"> & {
   leasedRecords: bigint;
 
   /**
-   * Lanes whose first record waits for its next attempt.
+   * The number of lanes whose first record is waiting for its next attempt.
    *
    * @generated from field: uint32 waiting_lanes = 6;
    */
@@ -2883,7 +2886,7 @@ export type GroupTopic = Message<"cluster.v1.GroupTopic"> & {
   deadTopic: string;
 
   /**
-   * Dead letters that are neither redriven nor discarded.
+   * The number of dead letters that are neither redriven nor discarded.
    *
    * @generated from field: uint64 dead_records = 8;
    */
@@ -2898,7 +2901,7 @@ export type GroupTopic = Message<"cluster.v1.GroupTopic"> & {
   deadKeptMs?: bigint | undefined;
 
   /**
-   * Records that were erased, or removed by retention, before the group had finished them.
+   * The number of records that were erased, or removed by retention, before the group had finished them.
    *
    * @generated from field: uint64 skipped_records = 9;
    */
@@ -2913,7 +2916,7 @@ export type GroupTopic = Message<"cluster.v1.GroupTopic"> & {
   lanes: GroupLane[];
 
   /**
-   * Workers get no new leases.
+   * Whether the group is paused in this topic, so that workers get no new leases.
    *
    * @generated from field: bool paused = 12;
    */
@@ -2956,7 +2959,7 @@ export const GroupTopicSchema: GenMessage<GroupTopic> = /*@__PURE__*/
   messageDesc(file_cluster_v1_cluster, 74);
 
 /**
- * The leader keeps these in memory. Subtract two responses only if they have the same `since_ms`.
+ * The leader keeps these counters in memory. Subtract two responses only if they have the same `since_ms`.
  *
  * @generated from message cluster.v1.GroupCounters
  */
@@ -2998,7 +3001,8 @@ export const GroupCountersSchema: GenMessage<GroupCounters> = /*@__PURE__*/
  */
 export type GroupWait = Message<"cluster.v1.GroupWait"> & {
   /**
-   * `paused`, `keys-full`, `slow-handler`, `open-transaction`, `unreadable` or `redrive-behind`. Later versions can have more.
+   * `paused`, `keys-full`, `slow-handler`, `open-transaction`, `unreadable` or `redrive-behind`. Later versions may add
+   * reasons.
    *
    * @generated from field: string reason = 1;
    */
@@ -3033,7 +3037,7 @@ export type GroupRange = Message<"cluster.v1.GroupRange"> & {
   from: bigint;
 
   /**
-   * The offset after the last one.
+   * The exclusive end offset.
    *
    * @generated from field: uint64 to = 2;
    */
@@ -3068,14 +3072,14 @@ export type GroupLane = Message<"cluster.v1.GroupLane"> & {
   offset: bigint;
 
   /**
-   * The record is a dead letter that is handled again: `partition` and `offset` are those in `dead_topic`.
+   * The record is a redriven dead letter, so `partition` and `offset` refer to `dead_topic`.
    *
    * @generated from field: bool redriven = 3;
    */
   redriven: boolean;
 
   /**
-   * The worker that has the lease. Without one, the lane waits.
+   * The worker that holds the lease. Not set while the lane is waiting.
    *
    * @generated from field: optional string worker = 4;
    */
@@ -3117,7 +3121,7 @@ export type GroupLane = Message<"cluster.v1.GroupLane"> & {
   error: string;
 
   /**
-   * Servers up to release 0.3.0 omit it.
+   * The lane's state. Servers up to release 0.3.0 omit it.
    *
    * @generated from field: cluster.v1.GroupLaneState state = 10;
    */
@@ -3219,8 +3223,8 @@ export type GroupPartition = Message<"cluster.v1.GroupPartition"> & {
   end: bigint;
 
   /**
-   * The records from `committed`, or from the lowest offset, to `end`. Deleted records do not
-   * count. Only a 0.2.0 server omits it, if no offset is committed.
+   * The number of records from `committed`, or from the lowest offset, to `end`. Deleted records do not count. Only a
+   * 0.2.0 server omits it, if no offset is committed.
    *
    * @generated from field: optional uint64 lag_records = 5;
    */
@@ -3260,14 +3264,14 @@ export type ResetGroupRequest = Message<"cluster.v1.ResetGroupRequest"> & {
   group: string;
 
   /**
-   * Can be empty if consumers use the name for only one topic.
+   * The topic name. Can be empty if a worker group consumes only one topic.
    *
    * @generated from field: string topic = 2;
    */
   topic: string;
 
   /**
-   * Absent: all partitions of the topic.
+   * The partition to reset. Default: all partitions of the topic.
    *
    * @generated from field: optional uint32 partition = 3;
    */
@@ -3302,7 +3306,7 @@ export type ResetGroupRequest = Message<"cluster.v1.ResetGroupRequest"> & {
   } | { case: undefined; value?: undefined };
 
   /**
-   * The new order of a group of consumers. By default it stays.
+   * The new order of a worker group. Default: unchanged.
    *
    * @generated from field: cluster.v1.GroupOrder order = 7;
    */
@@ -3488,14 +3492,14 @@ export type SkipRecordRequest = Message<"cluster.v1.SkipRecordRequest"> & {
   group: string;
 
   /**
-   * The topic of the group. Can be empty if the name has only one.
+   * The topic of the group. Can be empty if the group consumes only one topic.
    *
    * @generated from field: string topic = 2;
    */
   topic: string;
 
   /**
-   * Can be absent if there is only one.
+   * The record's partition. Optional if the topic has only one partition.
    *
    * @generated from field: optional uint32 partition = 3;
    */
@@ -3559,7 +3563,7 @@ export type GetJobStateRequest = Message<"cluster.v1.GetJobStateRequest"> & {
   group: string;
 
   /**
-   * Can be absent if the topic has only one.
+   * The record's partition. Optional if the topic has only one partition.
    *
    * @generated from field: optional uint32 partition = 2;
    */
@@ -3604,7 +3608,7 @@ export type WaitForJobsRequest = Message<"cluster.v1.WaitForJobsRequest"> & {
   jobs: JobPosition[];
 
   /**
-   * The longest wait, at most 30,000. Default: no wait.
+   * The maximum time to wait, up to 30,000 ms. Default: no wait.
    *
    * @generated from field: uint32 wait_ms = 3;
    */
@@ -3630,7 +3634,7 @@ export const WaitForJobsRequestSchema: GenMessage<WaitForJobsRequest> = /*@__PUR
  */
 export type JobPosition = Message<"cluster.v1.JobPosition"> & {
   /**
-   * Can be absent if the topic has only one.
+   * The record's partition. Optional if the topic has only one partition.
    *
    * @generated from field: optional uint32 partition = 1;
    */
@@ -3671,13 +3675,14 @@ export const EndedJobsSchema: GenMessage<EndedJobs> = /*@__PURE__*/
   messageDesc(file_cluster_v1_cluster, 93);
 
 /**
- * What has become of a record in a worker group.
+ * The state of a record in a worker group.
  *
  * @generated from message cluster.v1.JobReport
  */
 export type JobReport = Message<"cluster.v1.JobReport"> & {
   /**
-   * `unknown` if there is no such record, if the group has skipped it, or if the evidence has been deleted.
+   * `unknown` if there is no such record, if the group has skipped it, or if the data that would show its outcome has
+   * been deleted.
    *
    * @generated from field: cluster.v1.JobState state = 1;
    */
@@ -3705,7 +3710,7 @@ export type JobReport = Message<"cluster.v1.JobReport"> & {
   attempts: number;
 
   /**
-   * The last error. That of a dead letter needs the permission `consume` for the dead-letter queue.
+   * The last error. To see a dead letter's error, you need the permission `consume` for the dead-letter queue.
    *
    * @generated from field: string error = 5;
    */
@@ -3727,7 +3732,7 @@ export const JobReportSchema: GenMessage<JobReport> = /*@__PURE__*/
   messageDesc(file_cluster_v1_cluster, 94);
 
 /**
- * If one of its changes is refused, none is made.
+ * The changes are atomic: if one is rejected, none is applied.
  *
  * @generated from message cluster.v1.ChangeGroupRequest
  */
@@ -3802,7 +3807,7 @@ export const ChangeGroupRequestSchema: GenMessage<ChangeGroupRequest> = /*@__PUR
  */
 export type GroupRecord = Message<"cluster.v1.GroupRecord"> & {
   /**
-   * Can be absent if there is only one.
+   * The record's partition. Optional if the topic has only one partition.
    *
    * @generated from field: optional uint32 partition = 1;
    */
@@ -3882,14 +3887,14 @@ export const ChangeGroupResponseSchema: GenMessage<ChangeGroupResponse> = /*@__P
  */
 export type ListTransactionsRequest = Message<"cluster.v1.ListTransactionsRequest"> & {
   /**
-   * Only transactions with records in this topic, and only its partitions. Empty: all.
+   * Only transactions with records in this topic, and only that topic's partitions. Empty means all topics.
    *
    * @generated from field: string in_topic = 1;
    */
   inTopic: string;
 
   /**
-   * 0: as many as the server allows.
+   * The maximum number of results. 0 means the server's maximum.
    *
    * @generated from field: uint32 limit = 2;
    */
@@ -3995,14 +4000,14 @@ export type Transaction = Message<"cluster.v1.Transaction"> & {
   hasOffsets: boolean;
 
   /**
-   * The number of partitions in which it has records.
+   * The number of partitions in which the transaction has records.
    *
    * @generated from field: uint32 partition_count = 9;
    */
   partitionCount: number;
 
   /**
-   * The first few partitions in which it has records.
+   * The first few partitions in which the transaction has records.
    *
    * @generated from field: repeated cluster.v1.TransactionPartition partitions = 10;
    */
@@ -4061,7 +4066,7 @@ export type AbortTransactionRequest = Message<"cluster.v1.AbortTransactionReques
   transactionalId: string;
 
   /**
-   * Aborts only this transaction of the id. 0: whichever is open.
+   * Aborts only the transaction with this `first_index`. 0 aborts whichever transaction the producer has open.
    *
    * @generated from field: uint64 first_index = 2;
    */
@@ -4110,7 +4115,7 @@ export type BackupRequest = Message<"cluster.v1.BackupRequest"> & {
    */
   request: {
     /**
-     * Passes a read barrier. The answer is `state`.
+     * Waits for a read barrier. The response is `state`.
      *
      * @generated from field: bool barrier = 1;
      */
@@ -4118,7 +4123,7 @@ export type BackupRequest = Message<"cluster.v1.BackupRequest"> & {
     case: "barrier";
   } | {
     /**
-     * An index. The answer is `cursor`.
+     * Requests the position before the entry at this index. The response is `cursor`.
      *
      * @generated from field: uint64 cursor_at = 2;
      */
@@ -4126,7 +4131,7 @@ export type BackupRequest = Message<"cluster.v1.BackupRequest"> & {
     case: "cursorAt";
   } | {
     /**
-     * The answers are `chunk`s, and then `pack_end`.
+     * Requests a range of entries as a pack. The responses are `chunk`s, followed by `pack_end`.
      *
      * @generated from field: cluster.v1.BackupRange pack = 3;
      */
@@ -4151,7 +4156,8 @@ export const BackupRequestSchema: GenMessage<BackupRequest> = /*@__PURE__*/
   messageDesc(file_cluster_v1_cluster, 104);
 
 /**
- * Committed entries. The pack ends earlier at the end of a segment, and later in a sparse one.
+ * A range of committed entries. The pack stops early at the end of a segment, and can extend past `last_index` in a
+ * sparse segment.
  *
  * @generated from message cluster.v1.BackupRange
  */
@@ -4237,7 +4243,7 @@ export type BackupState = Message<"cluster.v1.BackupState"> & {
   firstIndex: bigint;
 
   /**
-   * It includes everything that was acknowledged before the request.
+   * The commit index, which covers everything that was acknowledged before the request.
    *
    * @generated from field: uint64 commit_index = 4;
    */
@@ -4270,7 +4276,7 @@ export type BackupCursor = Message<"cluster.v1.BackupCursor"> & {
   offset: bigint;
 
   /**
-   * Of the entry before it.
+   * The term of the preceding entry.
    *
    * @generated from field: uint64 term = 3;
    */
@@ -4282,7 +4288,8 @@ export type BackupCursor = Message<"cluster.v1.BackupCursor"> & {
   appendedAtMs: bigint;
 
   /**
-   * Set if the entry before it is skipped. The offset is then between this and `offset`, and the time is unknown.
+   * Set if the preceding entry is skipped. The true offset is then between `offset_min` and `offset`, and the time is
+   * unknown.
    *
    * @generated from field: optional uint64 offset_min = 5;
    */
@@ -4497,7 +4504,7 @@ export const GroupSortSchema: GenEnum<GroupSort> = /*@__PURE__*/
  */
 export const GroupKind = {
   /**
-   * A server of release 0.2.0, which has only groups of Kafka clients.
+   * Sent by 0.2.0 servers, which have only Kafka groups.
    *
    * @generated from enum value: GROUP_KIND_UNSPECIFIED = 0;
    */
@@ -4509,7 +4516,7 @@ export const GroupKind = {
   KAFKA: 1,
 
   /**
-   * Consumers, which call log.v1.Log/Work.
+   * proglog workers, which call log.v1.Log/Work.
    *
    * @generated from enum value: GROUP_KIND_CONSUMER = 2;
    */
@@ -4530,7 +4537,7 @@ export const GroupKindSchema: GenEnum<GroupKind> = /*@__PURE__*/
   enumDesc(file_cluster_v1_cluster, 5);
 
 /**
- * Which records wait for each other: those of one key, those of one partition, or none.
+ * Which records are handled in order: those of one key, those of one partition, or none.
  *
  * @generated from enum cluster.v1.GroupOrder
  */
@@ -4557,7 +4564,7 @@ export const GroupOrder = {
 } as const;
 
 /**
- * Which records wait for each other: those of one key, those of one partition, or none.
+ * Which records are handled in order: those of one key, those of one partition, or none.
  *
  * @generated from enum cluster.v1.GroupOrder
  */
@@ -4627,7 +4634,7 @@ export const GroupPosition = {
   END: 2,
 
   /**
-   * Deletes the committed offsets, so that the group no longer reads the topic. The answer has no partitions.
+   * Deletes the committed offsets, so that the group no longer reads the topic. The response has no partitions.
    *
    * @generated from enum value: GROUP_POSITION_NONE = 3;
    */
@@ -4703,8 +4710,7 @@ export const JobStateSchema: GenEnum<JobState> = /*@__PURE__*/
  */
 export const Cluster: GenService<{
   /**
-   * The status of the cluster as the leader knows it; without a leader, as the called server knows
-   * it.
+   * Returns the leader's view of the cluster, or the called server's view if there is no leader.
    *
    * @generated from rpc cluster.v1.Cluster.GetStatus
    */
@@ -4734,7 +4740,7 @@ export const Cluster: GenService<{
     output: typeof ClientPermissionsSchema;
   },
   /**
-   * Carries one request of the schema registry's REST API, with the same permissions.
+   * Executes one schema registry REST request, with the same permissions.
    *
    * @generated from rpc cluster.v1.Cluster.CallSchemaRegistry
    */
@@ -4744,7 +4750,7 @@ export const Cluster: GenService<{
     output: typeof CallSchemaRegistryResponseSchema;
   },
   /**
-   * Transfers the leadership to another voter. Answers when that voter is the leader.
+   * Transfers the leadership to another voter. Responds once that voter is the leader.
    *
    * @generated from rpc cluster.v1.Cluster.TransferLeadership
    */
@@ -4754,8 +4760,7 @@ export const Cluster: GenService<{
     output: typeof TransferLeadershipResponseSchema;
   },
   /**
-   * Adds a server that gossip knows. It joins as a learner, and becomes a voter once it has caught
-   * up.
+   * Adds a server that gossip has discovered. It joins as a learner, and becomes a voter once it has caught up.
    *
    * @generated from rpc cluster.v1.Cluster.AddMember
    */
@@ -4795,7 +4800,7 @@ export const Cluster: GenService<{
     output: typeof CreateTopicResponseSchema;
   },
   /**
-   * Changes the settings of a topic, or gives it more partitions.
+   * Changes the settings of a topic, or adds partitions.
    *
    * @generated from rpc cluster.v1.Cluster.SetTopic
    */
@@ -4815,8 +4820,8 @@ export const Cluster: GenService<{
     output: typeof DeleteTopicResponseSchema;
   },
   /**
-   * Deletes all records of a topic, and keeps the topic. All partitions are emptied at once, also of the records of
-   * open transactions. New records get the next offsets.
+   * Deletes all records of a topic, and keeps the topic. All partitions are emptied atomically, including the records
+   * of open transactions. New records get the next offsets.
    *
    * @generated from rpc cluster.v1.Cluster.TruncateTopic
    */
@@ -4846,8 +4851,8 @@ export const Cluster: GenService<{
     output: typeof DeleteBeforeResponseSchema;
   },
   /**
-   * Erases the content of records on all servers. They keep their offsets and times, and have neither
-   * key nor value nor headers.
+   * Erases the content of records on all servers. They keep their offsets and timestamps, but lose their keys, values
+   * and headers.
    *
    * @generated from rpc cluster.v1.Cluster.EraseRecords
    */
@@ -4868,8 +4873,9 @@ export const Cluster: GenService<{
     output: typeof EraseKeyResponseSchema;
   },
   /**
-   * Names the cold records that neither the archive nor a voter has, and gives them up if the request confirms
-   * it. It reads what is left of their segments, so allow for a long deadline. After a failure, repeat the call.
+   * Lists the cold records that are missing from the archive and from all voters, and abandons them if the request
+   * confirms the loss. It reads the remains of their segments, so allow for a long deadline. After a failure, repeat
+   * the call.
    *
    * @generated from rpc cluster.v1.Cluster.GiveUpRecords
    */
@@ -4889,8 +4895,8 @@ export const Cluster: GenService<{
     output: typeof DelayedRecordsSchema;
   },
   /**
-   * Lists the pending records or the schedules of a topic, in pages. It needs the permission `consume`. This and
-   * the next three methods can read all pending records of the topic, so allow for a long deadline.
+   * Lists the pending records or the schedules of a topic, in pages. It needs the permission `consume`. ListPending,
+   * GetPending, Reschedule and TryCancel may read all pending records of the topic, so allow for a long deadline.
    *
    * @generated from rpc cluster.v1.Cluster.ListPending
    */
@@ -4900,7 +4906,7 @@ export const Cluster: GenService<{
     output: typeof PendingPageSchema;
   },
   /**
-   * Returns the whole pending record or schedule with an id. It needs the permission `consume`.
+   * Returns the complete pending record or schedule with the given id. It needs the permission `consume`.
    *
    * @generated from rpc cluster.v1.Cluster.GetPending
    */
@@ -4920,7 +4926,7 @@ export const Cluster: GenService<{
     output: typeof PendingChangeSchema;
   },
   /**
-   * Removes a pending record or a schedule, and says whether there was one. It needs the permission `produce`.
+   * Removes a pending record or a schedule, and reports whether it was pending. It needs the permission `produce`.
    *
    * @generated from rpc cluster.v1.Cluster.TryCancel
    */
@@ -4951,7 +4957,7 @@ export const Cluster: GenService<{
     output: typeof ListGroupsResponseSchema;
   },
   /**
-   * Lists the groups that read some topics, with their lag in each.
+   * Lists the groups that read the given topics, with their lag in each.
    *
    * @generated from rpc cluster.v1.Cluster.ListReaders
    */
@@ -4981,8 +4987,8 @@ export const Cluster: GenService<{
     output: typeof ResetGroupResponseSchema;
   },
   /**
-   * Deletes a consumer group without members, with its committed offsets.
-   * If consumers use the name for several topics, delete each by ResetGroup with GROUP_POSITION_NONE.
+   * Deletes a consumer group without members, with its committed offsets. If a worker group consumes several topics,
+   * delete it from each topic by calling ResetGroup with GROUP_POSITION_NONE.
    *
    * @generated from rpc cluster.v1.Cluster.DeleteGroup
    */
@@ -5033,7 +5039,7 @@ export const Cluster: GenService<{
     output: typeof JobReportSchema;
   },
   /**
-   * Waits until at least one of some records is finished, dead or unknown. It needs the permission `consume`.
+   * Waits until at least one of the given records is finished, dead or unknown. It needs the permission `consume`.
    *
    * @generated from rpc cluster.v1.Cluster.WaitForJobs
    */
@@ -5072,8 +5078,8 @@ export const Cluster: GenService<{
  */
 export const Backups: GenService<{
   /**
-   * Sends the committed entries of the called server, which need not be the leader. Requests are
-   * answered in their order. `proglog backup` is its client.
+   * Sends the committed entries of the called server, which need not be the leader. Responses are sent in request
+   * order. `proglog backup` is its client.
    *
    * @generated from rpc cluster.v1.Backups.Backup
    */

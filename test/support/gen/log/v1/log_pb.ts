@@ -2,10 +2,9 @@
 // @generated from file log/v1/log.proto (package log.v1, syntax proto3)
 /* eslint-disable */
 
-// The client API of proglog. The first five methods, their messages and the field numbers below ten
-// are those of the book "Distributed Services with Go" by Travis Jeffery, so that a client
-// generated from the book's definition works unchanged. Additions of proglog have field numbers
-// from ten on, or are separate messages.
+// The client API of proglog. The first five methods, their messages and the field numbers below ten are those of the
+// book "Distributed Services with Go" by Travis Jeffery, so that a client generated from the book's definition works
+// unchanged. proglog's additions have field numbers of ten or higher, or are separate messages.
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
@@ -186,9 +185,9 @@ export type ProduceRequest = Message<"log.v1.ProduceRequest"> & {
   create: boolean;
 
   /**
-   * The number of partitions for which the client chose `partition`; 0: any. If the topic has another
-   * number, the request fails with UNKNOWN_LOG and the details `placed_for` and `partitions`.
-   * Servers up to version 0.3.0 ignore it.
+   * The partition count that the client assumed when it chose `partition`, or 0 to skip the check. If the topic has a
+   * different count, the request fails with UNKNOWN_LOG and the details `placed_for` and `partitions`. Servers up to
+   * version 0.3.0 ignore it.
    *
    * @generated from field: uint32 partition_count = 24;
    */
@@ -209,7 +208,7 @@ export const ProduceRequestSchema: GenMessage<ProduceRequest> = /*@__PURE__*/
  */
 export type ProduceGroup = Message<"log.v1.ProduceGroup"> & {
   /**
-   * Chosen by the client, and returned with the result. Groups may be answered in any order.
+   * Chosen by the client, and returned with the result. Results may arrive in any order.
    *
    * @generated from field: uint64 id = 1;
    */
@@ -271,7 +270,7 @@ export type ProduceResult = Message<"log.v1.ProduceResult"> & {
   status: Uint8Array;
 
   /**
-   * Only with a status: true if the record is certainly not in the log.
+   * Set only with `status`. True if the record is certainly not in the log.
    *
    * @generated from field: bool not_appended = 3;
    */
@@ -315,14 +314,14 @@ export type ProduceResponse = Message<"log.v1.ProduceResponse"> & {
   duplicate: boolean;
 
   /**
-   * For `records`: the topic has replaced their own timestamps by `timestamp_ms`.
+   * For a request with `records`, true if the topic has replaced the records' own timestamps with `timestamp_ms`.
    *
    * @generated from field: bool replaced_timestamps = 13;
    */
   replacedTimestamps: boolean;
 
   /**
-   * Tells a topic from earlier ones with the same name: later ones have a higher epoch. 0: "default".
+   * Distinguishes the topic from earlier ones with the same name, which have lower epochs. 0 for the topic "default".
    *
    * @generated from field: uint64 topic_epoch = 20;
    */
@@ -363,14 +362,14 @@ export type ConsumeRequest = Message<"log.v1.ConsumeRequest"> & {
   minOffset?: bigint | undefined;
 
   /**
-   * End the stream after this number of records, for ConsumeBatches of offsets; 0: no limit.
+   * End the stream after this many records. ConsumeBatches counts offsets instead. 0 means no limit.
    *
    * @generated from field: uint64 max_records = 13;
    */
   maxRecords: bigint;
 
   /**
-   * End the stream after about this number of bytes; 0: no limit.
+   * End the stream after about this many bytes. 0 means no limit.
    *
    * @generated from field: uint64 max_bytes = 14;
    */
@@ -382,15 +381,15 @@ export type ConsumeRequest = Message<"log.v1.ConsumeRequest"> & {
   partition: number;
 
   /**
-   * Only the topic with this epoch. If another one has its name now, the request fails.
+   * The expected topic epoch. The request fails if the topic has since been recreated.
    *
    * @generated from field: uint64 topic_epoch = 22;
    */
   topicEpoch: bigint;
 
   /**
-   * The topic with this epoch, or a later one with its name. `min_offset` is an offset of this one,
-   * and does not apply to a later one.
+   * The lowest acceptable topic epoch. `min_offset` applies only to this epoch, and is ignored if the topic has since
+   * been recreated.
    *
    * @generated from field: uint64 topic_epoch_min = 23;
    */
@@ -570,18 +569,18 @@ export type ProduceBatchRequest = Message<"log.v1.ProduceBatchRequest"> & {
   create: boolean;
 
   /**
-   * The number of partitions for which the client chose `partition`; 0: any. If the topic has another
-   * number, the request fails with UNKNOWN_LOG and the details `placed_for` and `partitions`.
-   * Servers up to version 0.3.0 ignore it.
+   * The partition count that the client assumed when it chose `partition`, or 0 to skip the check. If the topic has a
+   * different count, the request fails with UNKNOWN_LOG and the details `placed_for` and `partitions`. Servers up to
+   * version 0.3.0 ignore it.
    *
    * @generated from field: uint32 partition_count = 24;
    */
   partitionCount: number;
 
   /**
-   * Instead of all other fields: at most 512 requests, which count as if each were a message of its
-   * own. Only for ProduceBatches, after `accepts_several`. A server that does not know this field
-   * rejects the message, because it has no batch.
+   * Up to 512 requests, each treated as a separate message. Replaces all other fields. Allowed only in ProduceBatches,
+   * after the server has sent `accepts_several`. A server that does not know this field rejects the message, because it
+   * has no batch.
    *
    * @generated from field: repeated log.v1.ProduceBatchRequest several = 30;
    */
@@ -625,22 +624,22 @@ export type ProduceBatchResponse = Message<"log.v1.ProduceBatchResponse"> & {
   topicEpoch: bigint;
 
   /**
-   * The topic's number of partitions, as far as this server knows. 0: not stated.
+   * The topic's number of partitions, as far as this server knows, or 0 if it is not reported.
    *
    * @generated from field: uint32 partition_count = 24;
    */
   partitionCount: number;
 
   /**
-   * Instead of all other fields: the answers to the next requests. Only on a stream whose client
-   * has used `several` itself.
+   * The responses to the next requests. Replaces all other fields. Sent only on a stream whose client has used
+   * `several` itself.
    *
    * @generated from field: repeated log.v1.ProduceBatchResponse several = 30;
    */
   several: ProduceBatchResponse[];
 
   /**
-   * In the first message of a stream: its requests may have `several`.
+   * Set in the first response of a stream if the client may use `several` in its requests.
    *
    * @generated from field: bool accepts_several = 31;
    */
@@ -711,7 +710,7 @@ export type Partition = Message<"log.v1.Partition"> & {
   next: bigint;
 
   /**
-   * The approximate size of its records.
+   * The approximate size of the partition's records.
    *
    * @generated from field: uint64 size_bytes = 3;
    */
@@ -751,14 +750,14 @@ export type PartitionCompaction = Message<"log.v1.PartitionCompaction"> & {
   records: bigint;
 
   /**
-   * The first offset that no round of compaction has covered.
+   * The first offset that no compaction round has covered.
    *
    * @generated from field: uint64 waiting_from = 2;
    */
   waitingFrom: bigint;
 
   /**
-   * The approximate size of the records from there on.
+   * The approximate size of the records from `waiting_from` onwards.
    *
    * @generated from field: uint64 waiting_bytes = 3;
    */
@@ -787,13 +786,13 @@ export const PartitionCompactionSchema: GenMessage<PartitionCompaction> = /*@__P
   messageDesc(file_log_v1_log, 18);
 
 /**
- * A finished round of compaction in one partition.
+ * A finished compaction round in one partition.
  *
  * @generated from message log.v1.CompactionRound
  */
 export type CompactionRound = Message<"log.v1.CompactionRound"> & {
   /**
-   * When it took effect, in milliseconds since 1970.
+   * When the round took effect, in milliseconds since 1970.
    *
    * @generated from field: uint64 time_ms = 1;
    */
@@ -883,7 +882,7 @@ export const TopicSchema: GenMessage<Topic> = /*@__PURE__*/
  */
 export type ListTopicsRequest = Message<"log.v1.ListTopicsRequest"> & {
   /**
-   * Only topics whose names begin with this.
+   * Only topics whose names begin with this prefix.
    *
    * @generated from field: string prefix = 1;
    */
@@ -897,7 +896,7 @@ export type ListTopicsRequest = Message<"log.v1.ListTopicsRequest"> & {
   after: string;
 
   /**
-   * At most this number of topics; 0: as many as the server allows.
+   * The maximum number of topics. 0 means the server's maximum.
    *
    * @generated from field: uint32 limit = 3;
    */
@@ -930,21 +929,21 @@ export type ListTopicsResponse = Message<"log.v1.ListTopicsResponse"> & {
   more: boolean;
 
   /**
-   * The size of removed records that still use space on the disk of the answering server.
+   * The size of removed records that still use space on the disk of the responding server.
    *
    * @generated from field: uint64 reclaimable_bytes = 3;
    */
   reclaimableBytes: bigint;
 
   /**
-   * The space that this server has given back within segments that are still needed.
+   * The space that this server has reclaimed within segments that are still needed.
    *
    * @generated from field: uint64 reclaimed_bytes = 4;
    */
   reclaimedBytes: bigint;
 
   /**
-   * Ranges of erased records whose content may still be on the disk of this server.
+   * The number of erased ranges whose content may still be on the disk of this server.
    *
    * @generated from field: uint32 pending_erasures = 5;
    */
@@ -963,8 +962,8 @@ export const ListTopicsResponseSchema: GenMessage<ListTopicsResponse> = /*@__PUR
  */
 export type ConsumeBatchResponse = Message<"log.v1.ConsumeBatchResponse"> & {
   /**
-   * One or more whole RecordBatches. The first may begin before the requested offset. Batches without
-   * records cover the offsets of aborted records and of the markers of transactions.
+   * One or more whole RecordBatches. The first may begin before the requested offset. Batches without records cover the
+   * offsets of aborted records and of transaction markers.
    *
    * @generated from field: bytes batches = 1;
    */
@@ -981,7 +980,7 @@ export type ConsumeBatchResponse = Message<"log.v1.ConsumeBatchResponse"> & {
   topicEpoch: bigint;
 
   /**
-   * Absent up to version 0.3.0.
+   * The partition of the batches. Absent up to version 0.3.0.
    *
    * @generated from field: uint32 partition = 21;
    */
@@ -1007,16 +1006,17 @@ export type ConsumeTopicRequest = Message<"log.v1.ConsumeTopicRequest"> & {
   offsets: bigint[];
 
   /**
-   * For each of these, the offset before which the stream ends; the last batch may reach beyond it. Empty: the
-   * stream continues with new records, and reads all further partitions from their start.
+   * The exclusive end offset for each partition in `offsets`. The last batch may extend beyond it. If the list is
+   * empty, the stream continues with new records, and reads all further partitions from their start.
    *
    * @generated from field: repeated uint64 end_offsets = 2;
    */
   endOffsets: bigint[];
 
   /**
-   * Partitions that the client has read before. When one has new records, they follow the batch with the
-   * offset before them, if that still exists. By comparing it, the client can detect a restored log.
+   * Partitions that the client has read before. When such a partition has new records, the server first resends the
+   * batch with the preceding offset, if it still exists. The client can compare that batch with the one it read, to
+   * detect a restored log.
    *
    * @generated from field: repeated uint32 resumed = 3;
    */
@@ -1028,7 +1028,7 @@ export type ConsumeTopicRequest = Message<"log.v1.ConsumeTopicRequest"> & {
   log: string;
 
   /**
-   * These two are as in ConsumeRequest.
+   * `topic_epoch` and `decode` have the same meaning as in ConsumeRequest.
    *
    * @generated from field: uint64 topic_epoch = 22;
    */
@@ -1076,9 +1076,9 @@ export const ConsumeTopicResponseSchema: GenMessage<ConsumeTopicResponse> = /*@_
  */
 export type CreateProducerRequest = Message<"log.v1.CreateProducerRequest"> & {
   /**
-   * A known name keeps its id and gets a higher epoch, which fences the earlier producer with that
-   * name. Empty: a new id. 257 asterisks: a transient producer, which the servers replace before any
-   * other. Servers up to version 0.5.0 reject that name.
+   * A known name keeps its id and gets a higher epoch, which fences the earlier producer with that name. An empty name
+   * gets a new id. A name of 257 asterisks registers a transient producer, which the servers evict before any other.
+   * Servers up to version 0.5.0 reject that name.
    *
    * @generated from field: string name = 1;
    */
@@ -1208,16 +1208,16 @@ export type GetOffsetsResponse = Message<"log.v1.GetOffsetsResponse"> & {
   stable?: bigint | undefined;
 
   /**
-   * With `stable`: the offset after the last record that is neither aborted nor in an open transaction.
-   * If it is higher, a read that ends at `stable` lacks committed records. Absent up to version 0.3.0.
+   * The offset after the last record that is neither aborted nor in an open transaction. Set only with `stable`. If it
+   * is higher than `stable`, a read that ends at `stable` misses committed records. Absent up to version 0.3.0.
    *
    * @generated from field: optional uint64 visible_end = 6;
    */
   visibleEnd?: bigint | undefined;
 
   /**
-   * Another number after each erasure in the partition: a cache of its records must read them again.
-   * 0 if the log remembers none, and up to version 0.3.0.
+   * Changes after each erasure in the partition, which tells a cache to reload its records. 0 if the log has no known
+   * erasure, and up to version 0.3.0.
    *
    * @generated from field: uint64 last_erasure = 7;
    */
@@ -1229,7 +1229,7 @@ export type GetOffsetsResponse = Message<"log.v1.GetOffsetsResponse"> & {
   topicEpoch: bigint;
 
   /**
-   * All partitions of the topic at one moment, without `at_timestamp` and `consistency`.
+   * A snapshot of the offsets of all partitions, without `at_timestamp` and `consistency`.
    *
    * @generated from field: repeated log.v1.GetOffsetsResponse partitions = 30;
    */
@@ -1255,53 +1255,53 @@ export type WorkRequest = Message<"log.v1.WorkRequest"> & {
   group: string;
 
   /**
-   * The same in all calls of a worker, and unique in its group. Empty: each call is a worker of its
-   * own. Workers whose names are equal up to their last "#" share a process.
+   * The worker's name, which must be the same in all its calls and unique in its group. If it is empty, each call
+   * counts as a separate worker. Workers whose names are equal up to their last "#" share a process.
    *
    * @generated from field: string worker = 2;
    */
   worker: string;
 
   /**
-   * A repeated call returns the leases of the first one, and ends it if it still waits. Empty: the
-   * call is never repeated.
+   * Identifies the call across retries. A retry returns the leases of the original call, and ends that call if it is
+   * still waiting. Leave it empty if you never retry the call.
    *
    * @generated from field: string request_id = 3;
    */
   requestId: string;
 
   /**
-   * At most 1,000. They are applied in this order, before leases are chosen.
+   * At most 1,000 results. They are applied in this order, before leases are chosen.
    *
    * @generated from field: repeated log.v1.WorkResult results = 4;
    */
   results: WorkResult[];
 
   /**
-   * At most 1,000. Default: 0, which takes no lease.
+   * The maximum number of leases to acquire, up to 1,000. Default: 0, which takes no lease.
    *
    * @generated from field: uint32 max_leases = 5;
    */
   maxLeases: number;
 
   /**
-   * The most records in one lease, up to 1,000; 0 means 1. Only one in the order ORDER_NONE.
-   * With more in the order ORDER_KEY, a record can be handled again after later ones of its key.
+   * The maximum number of records per lease, up to 1,000; 0 means 1. ORDER_NONE allows only one. With ORDER_KEY and
+   * more than one, a record can be redelivered after later records with its key were handled.
    *
    * @generated from field: uint32 run_records = 6;
    */
   runRecords: number;
 
   /**
-   * The most records in all leases, which the worker handles as one batch. From 1 to 1,000. Servers
-   * up to version 0.3.0 ignore it.
+   * The maximum number of records across all leases, which the worker handles as one batch. From 1 to 1,000. Servers up
+   * to version 0.3.0 ignore it.
    *
    * @generated from field: optional uint32 max_records = 9;
    */
   maxRecords?: number | undefined;
 
   /**
-   * How long to wait for a lease, up to 30,000. A call with results does not wait.
+   * How long to wait for a lease, up to 30,000 ms. A call with results does not wait.
    *
    * @generated from field: uint32 wait_ms = 7;
    */
@@ -1320,7 +1320,7 @@ export type WorkRequest = Message<"log.v1.WorkRequest"> & {
   log: string;
 
   /**
-   * Only the topic with this epoch. If another one has its name now, the request fails.
+   * The expected topic epoch. The request fails if the topic has since been recreated.
    *
    * @generated from field: uint64 topic_epoch = 22;
    */
@@ -1335,8 +1335,8 @@ export const WorkRequestSchema: GenMessage<WorkRequest> = /*@__PURE__*/
   messageDesc(file_log_v1_log, 30);
 
 /**
- * `from` and `order` are stored with a new group. The others apply to the leases and results of
- * the call. Attempts and delays that the call with a result does not state are those of its lease.
+ * `from` and `order` are stored with a new group. The other settings apply to the leases and results of this call. If a
+ * call reports a result but omits the attempts or delays, the values of the result's lease apply.
  *
  * @generated from message log.v1.WorkSettings
  */
@@ -1367,8 +1367,8 @@ export type WorkSettings = Message<"log.v1.WorkSettings"> & {
   } | { case: undefined; value?: undefined };
 
   /**
-   * Which records wait for each other. Default: that of the group, and ORDER_KEY for a new one. Another
-   * one than the group's is refused.
+   * Which records are handled in order. Default: the group's order, or ORDER_KEY for a new group. An order that differs
+   * from the group's is rejected.
    *
    * @generated from field: log.v1.WorkSettings.Order order = 4;
    */
@@ -1379,7 +1379,7 @@ export type WorkSettings = Message<"log.v1.WorkSettings"> & {
    */
   attemptLimit: {
     /**
-     * The failures after which a record becomes a dead letter. Default: 10.
+     * The number of failures after which a record becomes a dead letter. Default: 10.
      *
      * @generated from field: uint32 attempts = 5;
      */
@@ -1387,8 +1387,7 @@ export type WorkSettings = Message<"log.v1.WorkSettings"> & {
     case: "attempts";
   } | {
     /**
-     * A record never becomes a dead letter by failing. It holds up the later records of its key or
-     * partition instead.
+     * A failing record never becomes a dead letter. It blocks the later records of its key or partition instead.
      *
      * @generated from field: bool unlimited_attempts = 6;
      */
@@ -1418,16 +1417,16 @@ export type WorkSettings = Message<"log.v1.WorkSettings"> & {
   leaseMs?: number | undefined;
 
   /**
-   * The records that all calls with this setting lease in a second, from 0.001. Servers up to version
-   * 0.3.0 ignore it.
+   * The rate limit in leased records per second, shared by all calls with this setting. At least 0.001. Servers up to
+   * version 0.3.0 ignore it.
    *
    * @generated from field: optional double rate_per_second = 10;
    */
   ratePerSecond?: number | undefined;
 
   /**
-   * The call gets no lease while the group has so many; with `max_records`, so many calls with leases.
-   * Servers up to version 0.3.0 ignore it.
+   * The call gets no lease while the group holds this many leases. With `max_records`, all leases of one call count as
+   * one. Servers up to version 0.3.0 ignore it.
    *
    * @generated from field: optional uint32 group_concurrency = 11;
    */
@@ -1442,7 +1441,7 @@ export const WorkSettingsSchema: GenMessage<WorkSettings> = /*@__PURE__*/
   messageDesc(file_log_v1_log, 31);
 
 /**
- * One for each partition.
+ * One offset per partition.
  *
  * @generated from message log.v1.WorkSettings.Offsets
  */
@@ -1487,7 +1486,7 @@ export const WorkSettings_EdgeSchema: GenEnum<WorkSettings_Edge> = /*@__PURE__*/
   enumDesc(file_log_v1_log, 31, 0);
 
 /**
- * Which records wait for each other: those of one key, those of one partition, or none.
+ * Which records are handled in order: those of one key, those of one partition, or none.
  *
  * @generated from enum log.v1.WorkSettings.Order
  */
@@ -1514,7 +1513,7 @@ export const WorkSettings_Order = {
 } as const;
 
 /**
- * Which records wait for each other: those of one key, those of one partition, or none.
+ * Which records are handled in order: those of one key, those of one partition, or none.
  *
  * @generated from enum log.v1.WorkSettings.Order
  */
@@ -1545,14 +1544,14 @@ export type WorkResult = Message<"log.v1.WorkResult"> & {
   offset: bigint;
 
   /**
-   * What happened to the record at `offset`. The records of the lease below it are done.
+   * What happened to the record at `offset`. All earlier records of the lease count as done.
    *
    * @generated from field: log.v1.WorkResult.Outcome outcome = 3;
    */
   outcome: WorkResult_Outcome;
 
   /**
-   * With OUTCOME_FAIL and OUTCOME_RELEASE. At most 7 days.
+   * The delay before redelivery, for OUTCOME_FAIL and OUTCOME_RELEASE. At most 7 days.
    *
    * @generated from field: optional uint32 delay_ms = 4;
    */
@@ -1566,7 +1565,7 @@ export type WorkResult = Message<"log.v1.WorkResult"> & {
   error: string;
 
   /**
-   * Only with OUTCOME_DONE. At most 10,000, and 1 MiB, in one call.
+   * Records to append, allowed only with OUTCOME_DONE. At most 10,000 records and 1 MiB per call.
    *
    * @generated from field: repeated log.v1.WorkOutput outputs = 6;
    */
@@ -1581,48 +1580,50 @@ export const WorkResultSchema: GenMessage<WorkResult> = /*@__PURE__*/
   messageDesc(file_log_v1_log, 32);
 
 /**
- * What happened to the record at `offset`. The records of the lease below it are done.
+ * What happened to the record at `offset`. All earlier records of the lease count as done.
  *
  * @generated from enum log.v1.WorkResult.Outcome
  */
 export const WorkResult_Outcome = {
   /**
-   * Refused.
+   * The server rejects this value.
    *
    * @generated from enum value: OUTCOME_UNSPECIFIED = 0;
    */
   UNSPECIFIED: 0,
 
   /**
-   * It is finished. The lease ends if this is its last record.
+   * The record is finished. The lease ends if this is its last record.
    *
    * @generated from enum value: OUTCOME_DONE = 1;
    */
   DONE: 1,
 
   /**
-   * It used an attempt. The lease ends, and the record waits for `delay_ms` or the backoff.
+   * The record failed, which counts as an attempt. The lease ends, and the record waits for `delay_ms` or the
+   * backoff.
    *
    * @generated from enum value: OUTCOME_FAIL = 2;
    */
   FAIL: 2,
 
   /**
-   * It becomes a dead letter. The lease ends.
+   * The record becomes a dead letter. The lease ends.
    *
    * @generated from enum value: OUTCOME_REJECT = 3;
    */
   REJECT: 3,
 
   /**
-   * It used no attempt. The lease ends, and the record waits for `delay_ms`, if there is one.
+   * The record is released without counting an attempt. The lease ends, and the record waits for `delay_ms`, if there
+   * is one.
    *
    * @generated from enum value: OUTCOME_RELEASE = 4;
    */
   RELEASE: 4,
 
   /**
-   * Its handler still runs. The time of the lease begins again.
+   * The handler is still running. The lease is renewed.
    *
    * @generated from enum value: OUTCOME_EXTEND = 5;
    */
@@ -1630,7 +1631,7 @@ export const WorkResult_Outcome = {
 } as const;
 
 /**
- * What happened to the record at `offset`. The records of the lease below it are done.
+ * What happened to the record at `offset`. All earlier records of the lease count as done.
  *
  * @generated from enum log.v1.WorkResult.Outcome
  */
@@ -1643,7 +1644,7 @@ export const WorkResult_OutcomeSchema: GenEnum<WorkResult_Outcome> = /*@__PURE__
   enumDesc(file_log_v1_log, 32, 0);
 
 /**
- * A record that is appended together with its result, and therefore once.
+ * A record that is appended atomically with its result, and therefore exactly once.
  *
  * @generated from message log.v1.WorkOutput
  */
@@ -1656,7 +1657,8 @@ export type WorkOutput = Message<"log.v1.WorkOutput"> & {
   record?: Record | undefined;
 
   /**
-   * In place of `record` and `partition`, without `cron` and `dedupe_id`. Servers of release 0.3.0 refuse it.
+   * A delayed output, which replaces `record` and `partition`. It cannot have `cron` or `dedupe_id`. Servers of release
+   * 0.3.0 reject it.
    *
    * @generated from field: log.v1.ScheduleChange delayed = 2;
    */
@@ -1670,7 +1672,7 @@ export type WorkOutput = Message<"log.v1.WorkOutput"> & {
   log: string;
 
   /**
-   * Default: the partition of the key; for a record without a key, any.
+   * Default: the partition of the key, or any partition if the record has no key.
    *
    * @generated from field: optional uint32 partition = 20;
    */
@@ -1698,22 +1700,22 @@ export type WorkResponse = Message<"log.v1.WorkResponse"> & {
   leases: Lease[];
 
   /**
-   * Results that were not applied as they were sent: the error is LEASE_LOST, or says why an output cannot
-   * be appended. In that case, the record has failed.
+   * Results that were not applied as they were sent: the error is LEASE_LOST, or says why an output cannot be appended.
+   * In the latter case, the record has failed.
    *
    * @generated from field: repeated log.v1.WorkRefusal refused = 2;
    */
   refused: WorkRefusal[];
 
   /**
-   * The unfinished records of the group.
+   * The number of records that the group has not finished.
    *
    * @generated from field: uint64 lag_records = 3;
    */
   lagRecords: bigint;
 
   /**
-   * Present if there is no lag: what the group gets after the end of open transactions.
+   * The records that the group will receive once open transactions end. Present only if there is no lag.
    *
    * @generated from field: log.v1.HeldBack held_back = 4;
    */
@@ -1748,8 +1750,8 @@ export const WorkResponseSchema: GenMessage<WorkResponse> = /*@__PURE__*/
  */
 export type WorkWait = Message<"log.v1.WorkWait"> & {
   /**
-   * "paused", "keys-full", "slow-handler", "open-transaction", "unreadable" or "records-deleted". Later versions can
-   * have more.
+   * "paused", "keys-full", "slow-handler", "open-transaction", "unreadable" or "records-deleted". Later versions may
+   * add reasons.
    *
    * @generated from field: string reason = 1;
    */
@@ -1771,7 +1773,7 @@ export const WorkWaitSchema: GenMessage<WorkWait> = /*@__PURE__*/
   messageDesc(file_log_v1_log, 35);
 
 /**
- * What a read leaves out because of open transactions. Servers up to version 0.3.0 never send it.
+ * The records that a read omits because of open transactions. Servers up to version 0.3.0 never send it.
  *
  * @generated from message log.v1.HeldBack
  */
@@ -1831,14 +1833,14 @@ export const HeldBack_RangeSchema: GenMessage<HeldBack_Range> = /*@__PURE__*/
  */
 export type Lease = Message<"log.v1.Lease"> & {
   /**
-   * The token for results.
+   * The token that identifies this lease in results.
    *
    * @generated from field: string lease = 1;
    */
   lease: string;
 
   /**
-   * The group's topic, or that of its dead letters after a redrive.
+   * The group's topic, or its dead-letter topic for redriven records.
    *
    * @generated from field: string topic = 2;
    */
@@ -1852,14 +1854,14 @@ export type Lease = Message<"log.v1.Lease"> & {
   partition: number;
 
   /**
-   * Of the first record, from 1. The other records are at their first attempt.
+   * The attempt number of the first record, starting at 1. The other records are at their first attempt.
    *
    * @generated from field: uint32 attempt = 4;
    */
   attempt: number;
 
   /**
-   * At least one, by offset. Erased records leave gaps.
+   * At least one record, in offset order. Erased records leave gaps.
    *
    * @generated from field: repeated log.v1.Record records = 5;
    */
@@ -1885,7 +1887,7 @@ export type WorkRefusal = Message<"log.v1.WorkRefusal"> & {
   lease: string;
 
   /**
-   * LEASE_LOST, or why an output cannot be appended. In that case, the record has failed.
+   * LEASE_LOST, or why an output cannot be appended. In the latter case, the record has failed.
    *
    * @generated from field: string code = 2;
    */
@@ -1914,7 +1916,7 @@ export const WorkRefusalSchema: GenMessage<WorkRefusal> = /*@__PURE__*/
  */
 export type SearchRequest = Message<"log.v1.SearchRequest"> & {
   /**
-   * Records must contain this text of at most 256 bytes. Empty: all records are found.
+   * Records must contain this text of at most 256 bytes. An empty text matches all records.
    *
    * @generated from field: string text = 1;
    */
@@ -1928,7 +1930,7 @@ export type SearchRequest = Message<"log.v1.SearchRequest"> & {
   ignoreCase: boolean;
 
   /**
-   * Where the text is looked for. Empty: in all of them.
+   * The fields to search. Empty means all fields.
    *
    * @generated from field: repeated log.v1.SearchRequest.Field fields = 3;
    */
@@ -1949,21 +1951,21 @@ export type SearchRequest = Message<"log.v1.SearchRequest"> & {
   to?: SearchRequest_Bound | undefined;
 
   /**
-   * Go from the end of the range to its start.
+   * Search backwards from the end of the range.
    *
    * @generated from field: bool newest_first = 6;
    */
   newestFirst: boolean;
 
   /**
-   * 0, or more than 1,000, means 1,000.
+   * The maximum number of records to return. 0, or more than 1,000, means 1,000.
    *
    * @generated from field: uint32 max_records = 7;
    */
   maxRecords: number;
 
   /**
-   * Larger records are cut to about this size. 0 means the maximum, 1 MiB.
+   * Larger records are truncated to about this size. 0 means the maximum, 1 MiB.
    *
    * @generated from field: uint32 max_record_bytes = 8;
    */
@@ -1990,7 +1992,7 @@ export type SearchRequest = Message<"log.v1.SearchRequest"> & {
   topicEpoch: bigint;
 
   /**
-   * Instead of `partition`.
+   * Search all partitions instead of `partition`.
    *
    * @generated from field: bool all_partitions = 24;
    */
@@ -2063,7 +2065,7 @@ export const SearchRequest_BoundSchema: GenMessage<SearchRequest_Bound> = /*@__P
  */
 export const SearchRequest_Field = {
   /**
-   * Refused.
+   * The server rejects this value.
    *
    * @generated from enum value: FIELD_UNSPECIFIED = 0;
    */
@@ -2080,7 +2082,7 @@ export const SearchRequest_Field = {
   VALUE: 2,
 
   /**
-   * Their names and values.
+   * Header names and values.
    *
    * @generated from enum value: FIELD_HEADERS = 3;
    */
@@ -2112,7 +2114,7 @@ export type SearchResponse = Message<"log.v1.SearchResponse"> & {
   records: FoundRecord[];
 
   /**
-   * The part of the range that is not searched yet. Send it, `to` and `topic_epoch` to continue.
+   * The start of the range that is not searched yet. Send it with `to` and `topic_epoch` to continue.
    *
    * @generated from field: repeated uint64 from = 2;
    */
@@ -2133,7 +2135,7 @@ export type SearchResponse = Message<"log.v1.SearchResponse"> & {
   end: bigint[];
 
   /**
-   * The number of offsets that this answer covers.
+   * The number of offsets that this response covers.
    *
    * @generated from field: uint64 searched = 5;
    */
@@ -2147,7 +2149,7 @@ export type SearchResponse = Message<"log.v1.SearchResponse"> & {
   remaining: bigint;
 
   /**
-   * Offsets of the range whose records were deleted before the search reached them.
+   * The number of offsets in the range whose records were deleted before the search reached them.
    *
    * @generated from field: uint64 deleted = 7;
    */
@@ -2187,14 +2189,14 @@ export const SearchResponseSchema: GenMessage<SearchResponse> = /*@__PURE__*/
  */
 export const SearchResponse_Limit = {
   /**
-   * The range is searched completely.
+   * The whole range was searched.
    *
    * @generated from enum value: LIMIT_NONE = 0;
    */
   NONE: 0,
 
   /**
-   * The number or the size of the records in the answer.
+   * The response has reached its maximum record count or size.
    *
    * @generated from enum value: LIMIT_ANSWER = 1;
    */
@@ -2246,7 +2248,7 @@ export type FoundRecord = Message<"log.v1.FoundRecord"> & {
   sizeBytes: bigint;
 
   /**
-   * Key and value may lack their ends, and headers may be missing.
+   * The record was truncated: its key and value may be incomplete, and headers may be missing.
    *
    * @generated from field: bool cut = 4;
    */
@@ -2272,7 +2274,7 @@ export const FoundRecordSchema: GenMessage<FoundRecord> = /*@__PURE__*/
  */
 export type ScheduleRequest = Message<"log.v1.ScheduleRequest"> & {
   /**
-   * Applied in this order, all or none.
+   * The changes are applied atomically, in this order.
    *
    * @generated from field: repeated log.v1.ScheduleChange changes = 1;
    */
@@ -2314,7 +2316,7 @@ export type ScheduleChange = Message<"log.v1.ScheduleChange"> & {
   record?: Record | undefined;
 
   /**
-   * In place of `record`: removes the pending record with `id`.
+   * Removes the pending record with `id`. Set it instead of `record`.
    *
    * @generated from field: bool cancel = 2;
    */
@@ -2342,14 +2344,14 @@ export type ScheduleChange = Message<"log.v1.ScheduleChange"> & {
   atMs?: bigint | undefined;
 
   /**
-   * Five fields. The record is appended at each of these times. It needs `id`.
+   * A five-field cron expression. The record is appended at each matching time. Requires `id`.
    *
    * @generated from field: string cron = 6;
    */
   cron: string;
 
   /**
-   * For `cron`. Default: "UTC".
+   * The time zone of `cron`. Default: "UTC".
    *
    * @generated from field: string time_zone = 7;
    */
@@ -2370,15 +2372,15 @@ export type ScheduleChange = Message<"log.v1.ScheduleChange"> & {
   dedupeMs?: bigint | undefined;
 
   /**
-   * For `cron`. With "skip", an occurrence is left out while a consumer group has not finished the previous one.
-   * Over gRPC, servers up to version 0.4.0 ignore it. They refuse the change if you also append ";skip" to `cron`.
+   * With "skip", an occurrence of `cron` is skipped while a consumer group has not finished the previous one. Over
+   * gRPC, servers up to version 0.4.0 ignore it. They reject the change if you also append ";skip" to `cron`.
    *
    * @generated from field: string overlap = 10;
    */
   overlap: string;
 
   /**
-   * Default: the partition of the key when the record is due; for a record without a key, any.
+   * Default: the partition of the key when the record is due, or any partition if the record has no key.
    *
    * @generated from field: optional uint32 partition = 20;
    */
@@ -2397,7 +2399,7 @@ export const ScheduleChangeSchema: GenMessage<ScheduleChange> = /*@__PURE__*/
  */
 export type ScheduleResponse = Message<"log.v1.ScheduleResponse"> & {
   /**
-   * One for each change.
+   * One result per change.
    *
    * @generated from field: repeated log.v1.ScheduleResult results = 1;
    */
@@ -2416,14 +2418,14 @@ export const ScheduleResponseSchema: GenMessage<ScheduleResponse> = /*@__PURE__*
  */
 export type ScheduleResult = Message<"log.v1.ScheduleResult"> & {
   /**
-   * Empty if the record has no delay.
+   * The id of the pending record. Empty if the record has no delay.
    *
    * @generated from field: string id = 1;
    */
   id: string;
 
   /**
-   * When the record is due; for a duplicate, when the first one is or was.
+   * When the record is due. For a duplicate, the due time of the original record.
    *
    * @generated from field: uint64 at_ms = 2;
    */
@@ -2505,7 +2507,7 @@ export const RoleSchema: GenEnum<Role> = /*@__PURE__*/
  */
 export const Log: GenService<{
   /**
-   * Appends one record. Answers when it is durable.
+   * Appends one record. Responds once it is durable.
    *
    * @generated from rpc log.v1.Log.Produce
    */
@@ -2525,7 +2527,7 @@ export const Log: GenService<{
     output: typeof ConsumeResponseSchema;
   },
   /**
-   * Reads all records from an offset on, and continues with new ones at the end of the log.
+   * Reads all records starting at an offset, and continues with new ones at the end of the log.
    *
    * @generated from rpc log.v1.Log.ConsumeStream
    */
@@ -2535,7 +2537,7 @@ export const Log: GenService<{
     output: typeof ConsumeResponseSchema;
   },
   /**
-   * Appends a stream of records. Requests are pipelined, and answered in order.
+   * Appends a stream of records. Requests are pipelined, and responses are sent in request order.
    *
    * @generated from rpc log.v1.Log.ProduceStream
    */
@@ -2555,8 +2557,8 @@ export const Log: GenService<{
     output: typeof GetServersResponseSchema;
   },
   /**
-   * Appends whole record batches (Kafka's RecordBatch, magic 2). Requests are pipelined, and
-   * answered in order.
+   * Appends whole record batches (Kafka's RecordBatch, magic 2). Requests are pipelined, and responses are sent in
+   * request order.
    *
    * @generated from rpc log.v1.Log.ProduceBatches
    */
@@ -2566,8 +2568,7 @@ export const Log: GenService<{
     output: typeof ProduceBatchResponseSchema;
   },
   /**
-   * Reads whole record batches from an offset on, and continues with new ones at the end of the
-   * log.
+   * Reads whole record batches starting at an offset, and continues with new ones at the end of the log.
    *
    * @generated from rpc log.v1.Log.ConsumeBatches
    */
@@ -2587,7 +2588,7 @@ export const Log: GenService<{
     output: typeof CreateProducerResponseSchema;
   },
   /**
-   * The lowest and the next offset of the log, and the first offset at or after a time.
+   * Returns the lowest and the next offset of the log, and the first offset at or after a time.
    *
    * @generated from rpc log.v1.Log.GetOffsets
    */
@@ -2597,9 +2598,9 @@ export const Log: GenService<{
     output: typeof GetOffsetsResponseSchema;
   },
   /**
-   * Many calls of Produce on one stream. Requests that are sent together share a message. Each
-   * request has its own result, and a failure does not affect the others. When the server ends the
-   * stream, it has answered every group that it received.
+   * Multiplexes many Produce calls on one stream. Requests that are sent together share a message. Each request has its
+   * own result, and a failure does not affect the others. When the server ends the stream, it has responded to every
+   * group that it received.
    *
    * @generated from rpc log.v1.Log.ProduceGroups
    */
@@ -2609,8 +2610,7 @@ export const Log: GenService<{
     output: typeof ProduceGroupResultSchema;
   },
   /**
-   * Appends batches to several partitions of topics: all of them, or none. The topic "default"
-   * cannot take part.
+   * Appends batches atomically to several partitions, of one or more topics. The topic "default" cannot take part.
    *
    * @generated from rpc log.v1.Log.ProduceAll
    */
@@ -2620,7 +2620,7 @@ export const Log: GenService<{
     output: typeof ProduceAllResponseSchema;
   },
   /**
-   * Lists the topics that the caller may use, except "default", in the order of their names.
+   * Lists the topics that the caller may use, except "default", sorted by name.
    *
    * @generated from rpc log.v1.Log.ListTopics
    */
@@ -2630,8 +2630,7 @@ export const Log: GenService<{
     output: typeof ListTopicsResponseSchema;
   },
   /**
-   * The call of a consumer's worker: reports results, and takes leases on further records. Answers
-   * when both are committed.
+   * Reports a worker's results, and leases further records to it. Responds once both are committed.
    *
    * @generated from rpc log.v1.Log.Work
    */
@@ -2641,8 +2640,8 @@ export const Log: GenService<{
     output: typeof WorkResponseSchema;
   },
   /**
-   * Calls of Work on one stream, which saves a busy worker the cost of a call. The server takes one
-   * request at a time. An error ends the stream, and later requests are not read.
+   * Carries Work calls on one stream, which saves a busy worker the per-call overhead. The server processes one request
+   * at a time. An error ends the stream, and later requests are not read.
    *
    * @generated from rpc log.v1.Log.WorkStream
    */
@@ -2652,7 +2651,7 @@ export const Log: GenService<{
     output: typeof WorkResponseSchema;
   },
   /**
-   * One page of a search for a text, or of the newest records, in one partition or in all.
+   * Returns one page of text search results, or of the newest records, from one partition or all partitions.
    *
    * @generated from rpc log.v1.Log.Search
    */
@@ -2662,7 +2661,7 @@ export const Log: GenService<{
     output: typeof SearchResponseSchema;
   },
   /**
-   * Appends records later, by a schedule or without duplicates, or cancels pending ones. The first call
+   * Appends records after a delay, on a schedule or with deduplication, or cancels pending records. The first call
    * raises the log to feature level 5.
    *
    * @generated from rpc log.v1.Log.Schedule
@@ -2673,7 +2672,8 @@ export const Log: GenService<{
     output: typeof ScheduleResponseSchema;
   },
   /**
-   * Reads whole record batches from all partitions of a topic, in round robin. Not up to version 0.3.0.
+   * Reads whole record batches from all partitions of a topic, in round robin. Servers up to version 0.3.0 do not
+   * support it.
    *
    * @generated from rpc log.v1.Log.ConsumeTopic
    */

@@ -15,7 +15,7 @@ import type { Account } from "./meter.ts";
  * Half of the memory can be hundreds of megabytes, which take seconds to copy. So a connection gets only
  * `limits.answersBytesPerTurn` in one turn of the event loop.
  */
-export class AnswerSlots {
+export class ResponseSlots {
   readonly #account: Account;
   readonly #waiting = new LinkedList<Waiter>();
   /** Reserved slots whose responses are not counted yet. */
@@ -68,7 +68,7 @@ export class AnswerSlots {
    * memory and is closed.
    */
   force(): void {
-    for (let count = 0; count < limits.answersForcedPerCheck; count++) this.#admit();
+    for (let count = 0; count < limits.responsesForcedPerCheck; count++) this.#admit();
   }
 
   #reserved(signal: AbortSignal): Promise<void> {
@@ -90,11 +90,11 @@ export class AnswerSlots {
     // Treat a closed account as full. It no longer counts responses, so it would otherwise admit all of them.
     if (isClosed) return true;
     const coming = this.#reservedCount * baseLimits.recordBytesMax;
-    return unread + coming >= Math.max(limits.answersBytesMin, meter.free - coming);
+    return unread + coming >= Math.max(limits.responseBytesMin, meter.free - coming);
   }
 
   #isTurnOver(): boolean {
-    return this.#producedBytes >= limits.answersBytesPerTurn;
+    return this.#producedBytes >= limits.responseBytesPerTurn;
   }
 
   /** The size of a response is known only after it is produced, so only a few are admitted at a time. */
@@ -110,7 +110,7 @@ export class AnswerSlots {
     setImmediate(() => {
       this.#isTurnAwaited = false;
       this.#producedBytes = 0;
-      this.#admitWaiting(limits.answersBytesPerTurn / baseLimits.recordBytesMax);
+      this.#admitWaiting(limits.responseBytesPerTurn / baseLimits.recordBytesMax);
     });
   }
 
@@ -136,14 +136,14 @@ class Waiter extends Linked {
 }
 
 /** One stream's slot, which the stream must reserve before each part of its response. */
-export class AnswerSlot {
-  readonly #slots: AnswerSlots;
+export class ResponseSlot {
+  readonly #slots: ResponseSlots;
   readonly #onReserved: () => void;
   #isReserved = false;
   #waiter: Linked | undefined;
 
   /** `onReserved` is called when a slot is reserved after `reserve` returned false. */
-  constructor(slots: AnswerSlots, onReserved: () => void) {
+  constructor(slots: ResponseSlots, onReserved: () => void) {
     this.#slots = slots;
     this.#onReserved = onReserved;
   }

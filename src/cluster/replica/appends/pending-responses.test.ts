@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ProglogError } from "#base";
-import type { AppendAnswer, AppendStream } from "#base";
-import { Answers } from "./answers.ts";
+import type { AppendResponse, AppendStream } from "#base";
+import { PendingResponses } from "./pending-responses.ts";
 import { Proposal, ProposalQueue } from "./proposals.ts";
 
 const overwritten = new ProglogError("UNAVAILABLE", "overwritten", { notAppended: true });
@@ -18,7 +18,7 @@ describe("appends in progress when the leader was replaced", () => {
     readonly queue: ProposalQueue;
   } {
     const queue = new ProposalQueue();
-    const answers = new Answers(queue);
+    const answers = new PendingResponses(queue);
     const outcomes: string[] = [];
     const stream: AppendStream = {};
     for (const index of [5, 6, 7]) {
@@ -34,14 +34,14 @@ describe("appends in progress when the leader was replaced", () => {
       );
       queue.push(proposal);
       queue.shift();
-      const answer: AppendAnswer = {
+      const answer: AppendResponse = {
         baseOffset: index,
         recordCount: 1,
         term: 2,
         timestampMs: 0,
         duplicate: false,
       };
-      Object.assign(proposal, { answer, waitIndex: index });
+      Object.assign(proposal, { response: answer, waitIndex: index });
       answers.add(proposal);
     }
     answers.hold(overwritten);
@@ -59,7 +59,7 @@ describe("appends in progress when the leader was replaced", () => {
     assert.deepEqual(outcomes, ["5 committed"]);
     commit([2, 2, 2, 3], 8);
     assert.deepEqual(outcomes, ["5 committed", "6 committed", "7 committed"]);
-    assert.equal(queue.unanswered, 0);
+    assert.equal(queue.pendingCount, 0);
   });
 
   test("fail as not appended when another entry replaced them, or an earlier entry has a later term", () => {
@@ -76,7 +76,7 @@ describe("appends in progress when the leader was replaced", () => {
     assert.deepEqual(outcomes, ["5 committed", "6 committed"]);
     fail();
     assert.deepEqual(outcomes.slice(2), ["7 lost"]);
-    assert.equal(queue.unanswered, 0);
+    assert.equal(queue.pendingCount, 0);
   });
 
   test("have an unknown outcome if the log starts after them", () => {

@@ -1,7 +1,7 @@
 import type { Clock, Observer, Refusal } from "#base";
 import * as limits from "./limits.ts";
 
-export interface RefusedAppend {
+export interface RejectedAppend {
   readonly topic: string;
   readonly topicId: number;
   readonly client: string;
@@ -13,13 +13,13 @@ export interface RefusedAppend {
  * Logs why records were rejected, and keeps the last reasons of each topic in memory. Some Kafka clients drop the text
  * of an error, so their users can find it only here.
  */
-export class RefusalLog {
+export class RejectionLog {
   readonly #observer: Observer;
   readonly #clock: Pick<Clock, "now" | "monotonic">;
   /** Keyed by topic id, so that a recreated topic starts empty. Both topics and rejections are in LRU order. */
   readonly #byTopic = new Map<number, Refusal[]>();
   /** The rejections logged in the interval that ends at `#endsAtMs`. */
-  #logged: RefusedAppend[] = [];
+  #logged: RejectedAppend[] = [];
   #endsAtMs = -Infinity;
   #omitted = 0;
 
@@ -28,7 +28,7 @@ export class RefusalLog {
     this.#clock = clock;
   }
 
-  add(rejected: RefusedAppend): void {
+  add(rejected: RejectedAppend): void {
     this.#keep(rejected);
     this.#log(rejected);
   }
@@ -38,29 +38,29 @@ export class RefusalLog {
     return this.#byTopic.get(topicId)?.toReversed() ?? [];
   }
 
-  #keep({ topicId, reason }: RefusedAppend): void {
+  #keep({ topicId, reason }: RejectedAppend): void {
     const earlier = this.#byTopic.get(topicId) ?? [];
     const count = 1 + (earlier.find((each) => each.reason === reason)?.count ?? 0);
     const rejections = earlier.filter((each) => each.reason !== reason);
     rejections.push({ reason, count, lastAtMs: Math.floor(this.#clock.now()) });
     this.#byTopic.delete(topicId);
-    this.#byTopic.set(topicId, rejections.slice(-limits.keptRefusalsMax));
+    this.#byTopic.set(topicId, rejections.slice(-limits.keptRejectionsMax));
     const [oldest = topicId] = this.#byTopic.keys();
-    if (this.#byTopic.size > limits.refusalTopicsMax) this.#byTopic.delete(oldest);
+    if (this.#byTopic.size > limits.rejectionTopicsMax) this.#byTopic.delete(oldest);
   }
 
-  #log(rejected: RefusedAppend): void {
+  #log(rejected: RejectedAppend): void {
     const { topic, client, reason } = rejected;
     const nowMs = this.#clock.monotonic();
     if (nowMs >= this.#endsAtMs) {
-      this.#endsAtMs = nowMs + limits.refusalLogIntervalMs;
+      this.#endsAtMs = nowMs + limits.rejectionLogIntervalMs;
       this.#logged = [];
     }
     // Each topic has its own limit, so that a flood of rejections in one topic does not hide those in another.
     const own = this.#logged.filter((each) => each.topic === topic);
     if (
-      this.#logged.length >= limits.loggedRefusalsMax ||
-      own.length >= limits.loggedRefusalsPerTopicMax ||
+      this.#logged.length >= limits.loggedRejectionsMax ||
+      own.length >= limits.loggedRejectionsPerTopicMax ||
       own.some((each) => each.client === client && each.reason === reason)
     ) {
       this.#omitted += 1;

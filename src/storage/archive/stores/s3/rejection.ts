@@ -1,7 +1,7 @@
 import { type ErrorCode, ProglogError } from "#base";
 
 /** An error response from S3. Its texts are safe to show. */
-export interface Refusal {
+export interface Rejection {
   readonly status: number;
   /** The S3 error code, such as `NoSuchKey`. Empty if the response is not an S3 error. */
   readonly code: string;
@@ -62,7 +62,7 @@ const RETRYABLE_CODES: ReadonlySet<string> = new Set([
 ]);
 const RETRYABLE_STATUSES: ReadonlySet<number> = new Set([307, 408, 409]);
 
-function codeOf({ status, code }: Refusal): ErrorCode {
+function codeOf({ status, code }: Rejection): ErrorCode {
   // S3 passes the throttling of its key service on as `KMS.ThrottlingException`.
   if (status === 429 || THROTTLING.has(code.replace(/^KMS\./, ""))) return "UNAVAILABLE";
   if (status === 507 || /Quota|StorageFull/.test(code)) return "RESOURCE_EXHAUSTED";
@@ -72,11 +72,11 @@ function codeOf({ status, code }: Refusal): ErrorCode {
 }
 
 /** Whether other credentials may be accepted. A revoked session gets `AccessDenied`. */
-export function rejectsCredentials({ code }: Refusal): boolean {
+export function rejectsCredentials({ code }: Rejection): boolean {
   return code === "AccessDenied" || Object.hasOwn(KEY_ADVICE, code);
 }
 
-function adviceFor({ code, message }: Refusal): string {
+function adviceFor({ code, message }: Rejection): string {
   // Match on the text, because stores use different codes for unsupported encryption and for an unknown KMS key.
   const isEncryption = code !== "AccessDenied" && /kms|encryption/i.test(`${code} ${message}`);
   if (isEncryption) return CHECK_ENCRYPTION;
@@ -84,7 +84,7 @@ function adviceFor({ code, message }: Refusal): string {
 }
 
 /** `action` is a phrase such as "reading s3://bucket/head". For a read, `key` is the object's key. */
-export function refusalError(action: string, rejection: Refusal, key = ""): ProglogError {
+export function rejectionError(action: string, rejection: Rejection, key = ""): ProglogError {
   const { status, code, message } = rejection;
   const errorCode = codeOf(rejection);
   const advice =

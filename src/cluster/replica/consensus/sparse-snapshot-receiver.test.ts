@@ -4,7 +4,7 @@ import { addTraffic, newLog, rigOf } from "../../../../test/log/sparse-rig.ts";
 import { ENTRY_TYPE, silentObserver, systemClock } from "#base";
 import type { Entry } from "#base";
 import type { Raft, RaftEnvelope } from "#cluster/raft";
-import { PieceReceiver } from "./piece-receiver.ts";
+import { SparseSnapshotReceiver } from "./sparse-snapshot-receiver.ts";
 
 test("a piece waits until the disk has replaced the entries of a deposed leader before it", async () => {
   const [{ log: leader }, { log }] = [await newLog(), await newLog()];
@@ -29,7 +29,7 @@ test("a piece waits until the disk has replaced the entries of a deposed leader 
   const offer = { message: { kind: "installSnapshot", term: core.term, snapshot } } as RaftEnvelope;
   const isPassedOn = async (): Promise<boolean> => {
     let isStepped = false;
-    const receiver = new PieceReceiver({
+    const receiver = new SparseSnapshotReceiver({
       log,
       clock: systemClock,
       observer: silentObserver,

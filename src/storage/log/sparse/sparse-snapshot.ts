@@ -21,8 +21,8 @@ import { newSalt, type Segment } from "../segment/segment.ts";
 
 type SparseSnapshotDeps = Pick<LogParts, "options" | "reader" | "segments">;
 
-/** A finished sparse snapshot, ready for `LogTruncation.installPiece`. */
-export interface CheckedPiece {
+/** A finished sparse snapshot, ready for `LogTruncation.installSparseSnapshot`. */
+export interface CheckedSparseSnapshot {
   /** The first segment that the snapshot replaces. All later segments are replaced too. */
   readonly replaced: Segment;
   readonly file: ProvenFile;
@@ -30,7 +30,7 @@ export interface CheckedPiece {
 }
 
 /** A sparse snapshot that is being written. It does not modify the log. Always call `drop` when done. */
-export class Piece {
+export class SparseSnapshot {
   readonly #deps: SparseSnapshotDeps;
   readonly #fromIndex: number;
   readonly #replaced: Segment;
@@ -38,7 +38,7 @@ export class Piece {
   /** The number of records of `default` in the snapshot, and their size. */
   #defaultRecords = 0;
   #defaultBytes = 0;
-  #checked: CheckedPiece | undefined;
+  #checked: CheckedSparseSnapshot | undefined;
 
   private constructor(deps: SparseSnapshotDeps, fromIndex: number, replaced: Segment, file: Replacement) {
     this.#deps = deps;
@@ -51,13 +51,13 @@ export class Piece {
    * A sparse snapshot replaces whole segments, because state is stored only at segment boundaries. So it begins with a
    * copy of this log's entries before `fromIndex` in the same segment.
    */
-  static async begin(deps: SparseSnapshotDeps, fromIndex: number): Promise<Piece> {
+  static async begin(deps: SparseSnapshotDeps, fromIndex: number): Promise<SparseSnapshot> {
     const { options, segments, reader } = deps;
     const replaced = segments.forIndex(fromIndex);
     if (replaced === undefined || fromIndex > replaced.end.index)
       throw unusableSnapshot("it does not continue the log");
     const file = await Replacement.open(replaced, { options, purpose: "piece" });
-    const snapshot = new Piece(deps, fromIndex, replaced, file);
+    const snapshot = new SparseSnapshot(deps, fromIndex, replaced, file);
     try {
       await file.writeFences(replaced.start);
       while (snapshot.cursor.index < fromIndex) {
@@ -85,7 +85,7 @@ export class Piece {
     );
   }
 
-  get checked(): CheckedPiece {
+  get checked(): CheckedSparseSnapshot {
     assert(this.#checked !== undefined, "a piece is finished before it is installed");
     return this.#checked;
   }

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { silentObserver } from "#base";
 import type { Fields, Observer } from "#base";
 import * as limits from "./limits.ts";
-import { RefusalLog } from "./refusals.ts";
+import { RejectionLog } from "./rejections.ts";
 
 function rig() {
   const events: Fields[] = [];
@@ -12,7 +12,7 @@ function rig() {
     ...silentObserver,
     log: (_level, _event, fields = {}) => void events.push(fields),
   };
-  const log = new RefusalLog(observer, { now: () => time.ms, monotonic: () => time.ms });
+  const log = new RejectionLog(observer, { now: () => time.ms, monotonic: () => time.ms });
   const refuse = (topicId: number, reason: string, client = ""): void =>
     log.add({ topic: `t${topicId}`, topicId, client, reason });
   return { events, time, log, refuse };
@@ -22,7 +22,7 @@ test("a repeated refusal is counted, and logged once in an interval for each cli
   const { events, time, log, refuse } = rig();
   for (const reason of ["a", "b", "a"]) refuse(1, reason);
   refuse(1, "a", "shop");
-  time.ms = limits.refusalLogIntervalMs;
+  time.ms = limits.rejectionLogIntervalMs;
   refuse(1, "a");
   assert.deepEqual(
     events.map(({ subject, reason, omitted }) => [subject, reason, omitted]),
@@ -43,9 +43,9 @@ test("floods are bounded, and that of one topic does not hide another", () => {
   const { events, log, refuse } = rig();
   for (let at = 0; at < 1_000; at++) refuse(0, `item ${at}`);
   refuse(1, "other");
-  assert.equal(events.length, limits.loggedRefusalsPerTopicMax + 1);
-  assert.equal(log.of(0).length, limits.keptRefusalsMax);
-  for (let id = 1; id <= limits.refusalTopicsMax; id++) refuse(id, "other");
-  assert.equal(events.length, limits.loggedRefusalsMax);
+  assert.equal(events.length, limits.loggedRejectionsPerTopicMax + 1);
+  assert.equal(log.of(0).length, limits.keptRejectionsMax);
+  for (let id = 1; id <= limits.rejectionTopicsMax; id++) refuse(id, "other");
+  assert.equal(events.length, limits.loggedRejectionsMax);
   assert.deepEqual([log.of(0).length, log.of(1).length], [0, 1]);
 });

@@ -1,4 +1,4 @@
-import { type BatchAnswer, NO_RECORD_MESSAGE, type RequestedTopic } from "#api/codecs";
+import { type BatchResponse, NO_RECORD_MESSAGE, type RequestedTopic } from "#api/codecs";
 import { type AppendOutcome, Deque, type ErrorCode, partitionCountIn, ProglogError } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { timedOutInQueue } from "../call-limit.ts";
@@ -10,18 +10,18 @@ import type { Registration } from "./registration.ts";
 import { StampedBatch } from "./stamped-batch.ts";
 
 /** The part of a client's `Calls` that is needed here. */
-export interface LaneCalls {
+export interface PartitionQueueCalls {
   readonly timeoutMs: number;
   readonly retry: RetryPolicy;
   readonly budget: RetryBudget;
   acknowledged(
     target: RequestedTopic,
-    response: Pick<BatchAnswer, "baseOffset" | "recordCount" | "topicEpoch">,
+    response: Pick<BatchResponse, "baseOffset" | "recordCount" | "topicEpoch">,
   ): void;
 }
 
-export interface LaneHost {
-  readonly calls: LaneCalls;
+export interface PartitionQueueHost {
+  readonly calls: PartitionQueueCalls;
   readonly groups: Pick<ProduceGroups, "send">;
   readonly registration: Registration;
   sendUnstamped(call: PlainCall): void;
@@ -53,8 +53,8 @@ const PRODUCER_ERRORS: ReadonlySet<ErrorCode> = new Set([
  * is retired.
  * 6. An unstamped call waits until no batch is open, or it would overtake calls that are sent again.
  */
-export class Lane {
-  readonly #host: LaneHost;
+export class PartitionQueue {
+  readonly #host: PartitionQueueHost;
   readonly #key: string;
   #queue = new Deque<PlainCall>();
   readonly #batches: StampedBatch[] = [];
@@ -65,7 +65,7 @@ export class Lane {
   /** How often the servers have rejected the producer since the last stored batch. */
   #renewals = 0;
 
-  constructor(host: LaneHost, key: string) {
+  constructor(host: PartitionQueueHost, key: string) {
     this.#host = host;
     this.#key = key;
   }

@@ -7,7 +7,7 @@ import { startOfJson } from "./record-json.ts";
 type Chunks = Generator<string, void, undefined>;
 
 /** Base64 encodes three bytes at a time, so the chunk size must be a multiple of three. */
-const BASE64_CHUNK_BYTES = limits.jsonPieceBytes - (limits.jsonPieceBytes % 3);
+const BASE64_CHUNK_BYTES = limits.jsonChunkBytes - (limits.jsonChunkBytes % 3);
 /** The maximum number of continuation bytes in a UTF-8 character. */
 const CONTINUATIONS_MAX = 3;
 
@@ -18,7 +18,7 @@ const CONTINUATIONS_MAX = 3;
  * The generator holds only positions. It calls `bytes` whenever it needs `cursor.bytes`, so that the
  * caller can free them between two chunks, and decompress them again.
  */
-export function recordToJsonPieces(
+export function recordToJsonChunks(
   cursor: RecordCursor,
   bytes: () => Uint8Array,
   source?: TopicPartition,
@@ -48,7 +48,7 @@ function* joined(parts: Chunks): Chunks {
   let chunk = "";
   for (const part of parts) {
     chunk += part;
-    if (chunk.length < limits.jsonPieceBytes) continue;
+    if (chunk.length < limits.jsonChunkBytes) continue;
     yield chunk;
     chunk = "";
   }
@@ -100,7 +100,7 @@ class RecordBytes {
   /** Returns the end of the next chunk, which never splits a UTF-8 character. */
   #chunkEnd(start: number, end: number): number {
     const bytes = this.#bytes();
-    let at = Math.min(start + limits.jsonPieceBytes, end);
+    let at = Math.min(start + limits.jsonChunkBytes, end);
     const last = Math.min(at + CONTINUATIONS_MAX, end);
     while (at < last && ((bytes[at] as number) & 0xc0) === 0x80) at += 1;
     return at;

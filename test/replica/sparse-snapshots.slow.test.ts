@@ -169,11 +169,11 @@ test("a follower continues after its log has refused a piece", async () => {
   await using rig = await behind();
   await stall(rig);
   const { truncation } = rig.follower.opened;
-  const installPiece = truncation.installPiece.bind(truncation);
+  const installSparseSnapshot = truncation.installSparseSnapshot.bind(truncation);
   let calls = 0;
   const refusal = new ProglogError("UNAVAILABLE", "the log has changed");
-  truncation.installPiece = (piece) =>
-    ++calls > 1 ? installPiece(piece) : Promise.reject(refusal);
+  truncation.installSparseSnapshot = (piece) =>
+    ++calls > 1 ? installSparseSnapshot(piece) : Promise.reject(refusal);
   rig.cluster.lose = () => false;
   await rig.expectWhole(rig.follower);
   assert.equal(calls, 2);

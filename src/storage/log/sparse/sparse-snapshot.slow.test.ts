@@ -51,7 +51,7 @@ for (const count of [0, 6, 10]) {
 
 test("entries that do not continue a piece are refused, and the log is unchanged", async () => {
   const { source, disk, log } = await pair(3);
-  const piece = await log.truncation.beginPiece(4);
+  const piece = await log.truncation.beginSparseSnapshot(4);
   const later = await source.entries.read(30, { maxBytes: 1 });
   await assert.rejects(piece.write(later), { code: "UNAVAILABLE" });
   const marker = (await source.entries.markerAfter(4)) ?? assert.fail();
@@ -73,7 +73,7 @@ test("after a crash at any disk call of an installation, the log has its former 
       const follower = await reopen(rig, disk);
       disk.stopAfter(disk.callCount + at);
       const installing = pieceOf(source, follower, 11).then(async (piece) => {
-        await follower.truncation.installPiece(piece ?? assert.fail());
+        await follower.truncation.installSparseSnapshot(piece ?? assert.fail());
         return true;
       });
       isDone = (await Promise.race([installing, disk.stopped])) === true;

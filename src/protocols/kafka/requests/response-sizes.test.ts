@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { NO_TOPIC_ID } from "#server/service";
 import type { KafkaCall } from "../call.ts";
 import { factorSettings } from "../replicas.ts";
-import { metadata } from "./answer-sizes.ts";
+import { metadata } from "./response-sizes.ts";
 
 test("the memory for metadata covers a large replication factor that another port has stored", async () => {
   const topic = { name: "wide", partitionCount: 1_000, settings: factorSettings([1, 99]) };

@@ -4,7 +4,7 @@ import { formatAddress } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 
 /** Why a connection was rejected. */
-export interface Refusal {
+export interface Rejection {
   readonly reason: string;
   /**
    * `address:port` of the client, if the operator can fix the problem. Undefined for frequent
@@ -45,7 +45,7 @@ const HANDSHAKE_PROBLEMS: readonly (readonly [code: RegExp, reason: string])[] =
 ];
 
 /** The reason for a failed TLS handshake. `socket` may already be closed. */
-export function tlsRefusal(error: Error, socket: TLSSocket): Refusal {
+export function tlsRejection(error: Error, socket: TLSSocket): Rejection {
   const { code = "" } = error as NodeJS.ErrnoException;
   // Node's types declare an `Error`, but the value is the code of the failed verification.
   const certificate = socket.authorizationError as unknown;

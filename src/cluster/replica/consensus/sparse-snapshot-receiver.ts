@@ -24,15 +24,15 @@
 import { Deferred, problemOf, ProglogError, sleep, withFields } from "#base";
 import type { Clock, Entry, Observer } from "#base";
 import { cursorOfMarker } from "#storage/log";
-import type { Log, Piece, PrefixMarker, TermRun } from "#storage/log";
+import type { Log, SparseSnapshot, PrefixMarker, TermRun } from "#storage/log";
 import type { EntryId, InstallSnapshot, Raft, RaftEnvelope, ReplicaId } from "#cluster/raft";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
 /** The data of a snapshot that the core has accepted. */
 export interface ReceivedMarker extends PrefixMarker {
-  readonly piece?: {
-    readonly file: Piece;
+  readonly sparseSnapshot?: {
+    readonly file: SparseSnapshot;
     readonly fromIndex: number;
     /** The terms from `fromIndex` on. */
     readonly termRuns: readonly TermRun[];
@@ -40,20 +40,20 @@ export interface ReceivedMarker extends PrefixMarker {
 }
 
 /** See `PeerEntries.ask`. */
-export type FetchPiece = (
+export type FetchSparseSnapshot = (
   leader: ReplicaId,
   fromIndex: number,
   toIndex: number,
   bytes: number,
 ) => Promise<readonly Entry[] | undefined>;
 
-export interface PieceReceiverDeps {
+export interface SparseSnapshotReceiverDeps {
   readonly log: Pick<Log, "entries" | "space" | "truncation">;
   readonly clock: Clock;
   readonly observer: Observer;
   /** Returns undefined while the core is being replaced. */
   readonly core: () => Raft | undefined;
-  readonly fetch: FetchPiece;
+  readonly fetch: FetchSparseSnapshot;
   /** Passes a message to the core, and its storage task to the persister. */
   readonly step: (envelope: RaftEnvelope) => void;
 }
@@ -62,8 +62,8 @@ interface Offer extends RaftEnvelope {
   readonly message: InstallSnapshot & { readonly snapshot: { readonly pieceAfter: EntryId } };
 }
 
-export class PieceReceiver {
-  readonly #deps: PieceReceiverDeps;
+export class SparseSnapshotReceiver {
+  readonly #deps: SparseSnapshotReceiverDeps;
   readonly #closed = new AbortController();
   /** The latest message that waits for the running transfer. */
   #next: Offer | undefined;
@@ -71,7 +71,7 @@ export class PieceReceiver {
   /** Set while the persister has the file. */
   #installing: Deferred<void> | undefined;
 
-  constructor(deps: PieceReceiverDeps) {
+  constructor(deps: SparseSnapshotReceiverDeps) {
     this.#deps = deps;
   }
 
@@ -140,13 +140,13 @@ export class PieceReceiver {
     if (!fits() || writtenTerm !== first?.termAt(fromIndex - 1)) return;
     if (marker.firstIndex !== snapshot.index + 1 || marker.previousTerm !== snapshot.term)
       throw new ProglogError("UNAVAILABLE", "the leader's sparse snapshot does not end at its marker");
-    const file = await log.truncation.beginPiece(fromIndex);
+    const file = await log.truncation.beginSparseSnapshot(fromIndex);
     try {
       const termRuns = await this.#fill(file, offer, fits);
       if (termRuns === undefined) return;
       await file.finish(marker);
       if (!fits() || !file.fitsLog) return;
-      const data: ReceivedMarker = withFields(marker, { piece: { file, fromIndex, termRuns } });
+      const data: ReceivedMarker = withFields(marker, { sparseSnapshot: { file, fromIndex, termRuns } });
       const installing = (this.#installing = new Deferred());
       const whole = withFields(message, { snapshot: withFields(snapshot, { data }) });
       step(withFields(offer, { message: whole }));
@@ -172,7 +172,7 @@ export class PieceReceiver {
   }
 
   /** Writes the leader's entries, one response at a time. Returns undefined if the snapshot is no longer needed. */
-  async #fill(file: Piece, offer: Offer, fits: () => boolean): Promise<TermRun[] | undefined> {
+  async #fill(file: SparseSnapshot, offer: Offer, fits: () => boolean): Promise<TermRun[] | undefined> {
     const { log, clock, fetch } = this.#deps;
     const end = cursorOfMarker(offer.message.snapshot.data as PrefixMarker);
     const termRuns: TermRun[] = [];
@@ -184,7 +184,7 @@ export class PieceReceiver {
       const bytes = baseLimits.raftMessageBytesMax * 2 ** failures;
       const entries = (await fetch(offer.from, next, end.index - 1, bytes)) ?? [];
       if (entries.length === 0) {
-        if (++failures >= limits.pieceRequestsMax)
+        if (++failures >= limits.sparseSnapshotRequestsMax)
           throw new ProglogError("UNAVAILABLE", `the leader did not send entry ${next}`);
         await sleep(clock, limits.repairRetryMs, this.#closed.signal);
         continue;

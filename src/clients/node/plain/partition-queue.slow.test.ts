@@ -14,14 +14,14 @@ import {
   rejected,
   seededRandom,
 } from "#base";
-import type { AppendAnswer } from "#base";
+import type { AppendResponse } from "#base";
 import { LogServer } from "../../../../test/support/log-server.ts";
 import { ServedLog } from "../../../../test/support/served-log.ts";
 import { connect } from "../index.ts";
 import * as limits from "../limits.ts";
 
-type Append = () => Promise<AppendAnswer>;
-type Fault = (append: Append, values: readonly string[]) => Promise<AppendAnswer>;
+type Append = () => Promise<AppendResponse>;
+type Fault = (append: Append, values: readonly string[]) => Promise<AppendResponse>;
 
 const LOST = new ProglogError("UNAVAILABLE", "the outcome is unknown");
 const losesResponse: Fault = (append) => append().then(() => Promise.reject(LOST));
@@ -267,7 +267,7 @@ test("under random faults, valid calls succeed, once and in their order", async 
   const random = seededRandom(1);
   const delayed: Append[] = [];
   const { produce, stored } = await start(t, [], async (append, values) => {
-    const run = (): Promise<AppendAnswer> => validates(append, values);
+    const run = (): Promise<AppendResponse> => validates(append, values);
     for (let turns = below(random, 4); turns > 0; turns--) await nextTurn();
     if (chance(random, 0.2))
       delayed

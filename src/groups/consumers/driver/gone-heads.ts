@@ -2,7 +2,7 @@
  * Frees the lanes whose first record was erased, deleted or compacted away. Otherwise a waiting lane would check its
  * record only at its next attempt, which can be hours away, and the later records of its key would wait too.
  */
-import { forgetError, isOpen, isWaiting, skipFront } from "#groups/consumers/core";
+import { forgetError, isOpen, isWaiting, skipHead } from "#groups/consumers/core";
 import type { Lane, Source, SourceRecords } from "#groups/consumers/core";
 import { findPartition } from "#server/service";
 import type { PartitionReader, Topics } from "#server/service";
@@ -31,7 +31,7 @@ interface Removals {
  * Tracks one group's lanes whose first record may be gone. Use it within a round, and only while the group's topics
  * exist.
  */
-export class GoneFronts {
+export class GoneHeads {
   readonly #topics: Topics;
   readonly #seen = new Map<Source, Removals>();
   /** Lanes whose records below the given offset may be gone. A leased lane stays here: its handler may still run. */
@@ -55,7 +55,7 @@ export class GoneFronts {
       // Only a read shows whether a compaction round has kept a record.
       const unsureTo = seen?.compactedTo === compactedTo ? 0 : compactedTo;
       for (const lane of source.lanes.values()) {
-        const { from, hasFront: hasHead, lease } = lane;
+        const { from, hasHead, lease } = lane;
         if (!hasHead) continue;
         // Always check a lane with a leased run, because any of the run's records could be the next to fail.
         const isRun = lease !== undefined && lease.to > from + 1;
@@ -72,11 +72,11 @@ export class GoneFronts {
     for (const [lane, to] of this.#suspects) {
       const { source, from } = lane;
       const { group } = source;
-      if (steps >= consumerLimits.groupStepsPerTurn || !group.context.changes.hasRoom) {
+      if (steps >= consumerLimits.groupStepsPerTurn || !group.context.changes.hasCapacity) {
         group.wake();
         break;
       }
-      if (!isOpen(lane) || !lane.hasFront || from >= to) {
+      if (!isOpen(lane) || !lane.hasHead || from >= to) {
         this.#suspects.delete(lane);
         continue;
       }
@@ -89,7 +89,7 @@ export class GoneFronts {
         const records = recordsOf(source);
         const kind = isErased ? "gone" : records.recordAt(from, "front")?.kind;
         if (kind === undefined) break;
-        if (kind === "gone") skipFront(lane, records);
+        if (kind === "gone") skipHead(lane, records);
       }
       this.#suspects.delete(lane);
     }

@@ -14,7 +14,7 @@ interface ConfirmationRound {
  * depend on are committed, and a quorum has confirmed that this replica was still the leader after the request arrived.
  * The same holds for responses about topics and transactions that need no entry.
  */
-export class Refusals {
+export class PendingRejections {
   readonly #queue: ProposalQueue;
   #rounds: ConfirmationRound[] = [];
   /** The proposals added since the last `seal`. */

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
-import { AnswerSlots } from "./answer-slots.ts";
+import { ResponseSlots } from "./response-slots.ts";
 import { Meter } from "./meter.ts";
 import type { Account } from "./meter.ts";
 
@@ -11,19 +11,19 @@ const MIB = baseLimits.recordBytesMax;
 
 interface Connection {
   readonly account: Account;
-  readonly slots: AnswerSlots;
+  readonly slots: ResponseSlots;
 }
 
 function open(meter: Meter = new Meter({ bytesMax: 64 * MIB })): Connection {
   const account = meter.open(() => assert.fail("no connection is closed"));
-  return { account, slots: new AnswerSlots(account) };
+  return { account, slots: new ResponseSlots(account) };
 }
 
 /** Reserves and fills slots of 1 MiB until there is no more room. */
 async function fill({ account, slots }: Connection): Promise<number> {
   let count = 0;
   for (; slots.reserve(); count++) {
-    account.holdAnswer(MIB);
+    account.holdResponse(MIB);
     slots.release();
     await nextTurn();
   }
@@ -47,7 +47,7 @@ test("a waiting answer is produced after another was sent, and a call that ends 
       () => signal,
       () => {
         made.push(at);
-        connection.account.holdAnswer(MIB);
+        connection.account.holdResponse(MIB);
         return Promise.resolve();
       },
     ),
@@ -55,10 +55,10 @@ test("a waiting answer is produced after another was sent, and a call that ends 
   const ended = new Error("the call has ended");
   calls[0].abort(ended);
   await assert.rejects(answers[0] as Promise<void>, ended);
-  connection.account.holdAnswer(-MIB);
+  connection.account.holdResponse(-MIB);
   await answers[1];
   assert.deepEqual(made, [1]);
-  connection.account.holdAnswer(-MIB);
+  connection.account.holdResponse(-MIB);
   await answers[2];
   assert.equal(connection.account.unread, 32 * MIB);
 });
@@ -69,7 +69,7 @@ test("a connection that reads nothing gets some answers without room", async () 
   let count = 0;
   for (let waiting = 0; waiting < 100; waiting++) slots.wait(() => (count += 1));
   slots.force();
-  assert.equal(count, limits.answersForcedPerCheck);
+  assert.equal(count, limits.responsesForcedPerCheck);
 });
 
 /** Requests answers of 1 MiB, one after the other. The result has the number produced so far. */
@@ -77,7 +77,7 @@ function request({ account, slots }: Connection, count: number): { produced: num
   const state = { produced: 0 };
   const produce = (): void => {
     state.produced += 1;
-    account.holdAnswer(MIB);
+    account.holdResponse(MIB);
     slots.release();
   };
   for (let at = 0; at < count; at++) {
@@ -90,7 +90,7 @@ function request({ account, slots }: Connection, count: number): { produced: num
 test("large answers are produced over several turns of the event loop", async () => {
   const state = request(open(new Meter({ bytesMax: 1_024 * MIB })), 100);
   for (let turn = 1; turn <= 100; turn++) {
-    assert.ok(state.produced * MIB <= turn * 2 * limits.answersBytesPerTurn, `turn ${turn}`);
+    assert.ok(state.produced * MIB <= turn * 2 * limits.responseBytesPerTurn, `turn ${turn}`);
     await nextTurn();
   }
   assert.equal(state.produced, 100);

@@ -1,7 +1,7 @@
 /** Parses the responses of a schema registry, for its clients. */
 import { type ErrorCode, ProglogError } from "../errors.ts";
 
-export interface RegistryAnswer {
+export interface RegistryHttpResponse {
   readonly status: number;
   readonly body: string;
 }
@@ -29,7 +29,7 @@ const CODES: Readonly<Record<number, ErrorCode>> = {
 };
 
 /** Parses a response. Throws for an error response, with the registry's code as `details.error_code`. */
-export function registryJson({ status, body }: RegistryAnswer): unknown {
+export function registryJson({ status, body }: RegistryHttpResponse): unknown {
   let json: { readonly message?: unknown; readonly error_code?: unknown } | null = null;
   try {
     json = JSON.parse(body) as object | null;

@@ -19,7 +19,7 @@ export interface Committed {
  * an earlier term is then either below it in this log, or it can never be committed: terms do not
  * decrease along a log, and every leader has all committed entries (Raft, sections 5.3 and 5.4).
  */
-export class Answers {
+export class PendingResponses {
   readonly #queue: ProposalQueue;
   readonly #waiting = new Deque<Proposal>();
   /**
@@ -97,14 +97,14 @@ export class Answers {
     this.#heldCount = 0;
     for (let head = this.#waiting.shift(); head !== undefined; head = this.#waiting.shift()) {
       if (head.waitIndex <= committedIndex) this.#queue.settle(head);
-      else this.#queue.fail(head, head.refusal === undefined ? error : rejection);
+      else this.#queue.fail(head, head.rejection === undefined ? error : rejection);
     }
   }
 }
 
 /** The outcome of an append of an earlier leadership, according to the committed log. */
 function outcomeOf(
-  { answer: response, waitIndex }: Proposal,
+  { response, waitIndex }: Proposal,
   { commitIndex, termAt }: Committed,
 ): "committed" | "dead" | "open" | "gone" {
   // A rejected proposal appended nothing.

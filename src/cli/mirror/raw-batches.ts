@@ -8,7 +8,7 @@ import { endOf } from "../topic-shape.ts";
  * Collects consecutive raw batches for one append. This bypasses the producer, which cannot send gap batches or
  * oversized records.
  */
-export class Pieces {
+export class RawBatches {
   readonly #target: Topic;
   readonly #signal: AbortSignal;
   #batches: Uint8Array[] = [];
@@ -24,8 +24,8 @@ export class Pieces {
   }
 
   fits({ length }: Uint8Array): boolean {
-    const hasCapacity = this.#bytes + length <= limits.mirrorPiecesBytesMax;
-    return hasCapacity && this.#batches.length < limits.mirrorPiecesMax;
+    const hasCapacity = this.#bytes + length <= limits.mirrorRawBatchesBytesMax;
+    return hasCapacity && this.#batches.length < limits.mirrorRawBatchesMax;
   }
 
   /** Returns the number of offsets that the batch covers. */

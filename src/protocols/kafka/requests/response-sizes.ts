@@ -29,7 +29,7 @@ import type {
 } from "../messages/index.ts";
 import { statedFactors } from "../replicas.ts";
 import { TOPIC_CONFIGS } from "../topic-configs.ts";
-import { answerPartitions, checkElementCount, sumEach } from "./elements.ts";
+import { mapPartitions, checkElementCount, sumEach } from "./elements.ts";
 
 /** The estimated memory of a response row: an object with a few numbers, its array slot and its encoding. */
 const ROW_BYTES = 160;
@@ -210,7 +210,7 @@ export async function describeProducers(
   );
   const asked = topics.map(({ name, partitionIndexes: partitions }) => ({ name, partitions }));
   const known = new Set<PartitionReader>();
-  await answerPartitions(call, asked, (partition, { name: topic }) => {
+  await mapPartitions(call, asked, (partition, { name: topic }) => {
     const log = call.topics.partition({ topic, partition });
     if (log !== undefined) known.add(log);
   });
