@@ -56,8 +56,9 @@ function readCache() {
 
 /** A file is compiled again if its text, the compiler or this script has changed. */
 function keyOf(file) {
-  if (!keys.has(file))
+  if (!keys.has(file)) {
     keys.set(file, createHash("sha256").update(tools).update(fs.readFileSync(file)).digest("hex"));
+  }
   return keys.get(file);
 }
 

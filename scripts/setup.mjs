@@ -319,9 +319,12 @@ async function setUp(mode) {
   if (mode === "--prepare") {
     // npm has just installed what the user asked for, which may exclude the compiler (--omit=dev).
     if (!fs.existsSync(compiler)) {
-      if (!fs.existsSync(main))
+      if (!fs.existsSync(main)) {
         say("dist/ is missing: compiling it needs the development packages");
-    } else if (!isBuilt(buildWanted())) await withLock(buildIfChanged);
+      }
+    } else if (!isBuilt(buildWanted())) {
+      await withLock(buildIfChanged);
+    }
     return;
   }
   const wantsBuild = mode === "--build";

@@ -164,8 +164,9 @@ async function main(): Promise<number> {
     cpuMinutes: round(cpuMinutes),
     hoursPerCpuMinute: round(simulatedHours / cpuMinutes),
   };
-  if (args.json) print(JSON.stringify(summary));
-  else {
+  if (args.json) {
+    print(JSON.stringify(summary));
+  } else {
     for (const [name, value] of Object.entries(summary)) print(`${name.padEnd(18)} ${value}`);
   }
   return total.violations > 0 ? 1 : 0;

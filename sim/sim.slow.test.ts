@@ -35,7 +35,9 @@ for (const subject of SUBJECTS) {
     test("a seed always gives the same run, and different seeds give different runs", async () => {
       const of = (seed: number, isStrict: boolean): Promise<RunResult> =>
         run({ seed, subject, replicas: 5, minutes: MINUTES[subject], isStrict });
-      const [first, again, other] = [await of(9, true), await of(9, false), await of(8, false)];
+      const first = await of(9, true);
+      const again = await of(9, false);
+      const other = await of(8, false);
       assert.deepEqual(first, again);
       assert.notEqual(first.transcript, other.transcript);
     });

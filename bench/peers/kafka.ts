@@ -44,7 +44,8 @@ export class KafkaSetup {
     count: number,
     more: readonly string[] = [],
   ): Promise<KafkaSetup[]> {
-    const [java, classPath] = [findProgram("java"), kafkaClassPath()];
+    const java = findProgram("java");
+    const classPath = kafkaClassPath();
     const nodes: { id: number; address: string; controller: string }[] = [];
     for (let id = 1; id <= count; id++) {
       const address = `127.0.0.1:${await freePort()}`;

@@ -37,12 +37,14 @@ const overKafka: Consumer = async function* ({ kafkaAddresses, topic }, partitio
       const { responses } = await socket.ask(FETCH, 12, { maxWaitMs: 500, minBytes: 1, topics });
       const response = responses[0]?.partitions[0];
       if (response?.errorCode === KAFKA_ERROR.notLeader) break;
-      if (response?.errorCode !== 0)
+      if (response?.errorCode !== 0) {
         throw new Error(`a fetch has failed with ${response?.errorCode}`);
+      }
       const { buffer, byteOffset, length } = response.records ?? new Uint8Array(0);
       const view = new DataView(buffer, byteOffset, length);
-      for (let at = 0; at < length; at += BATCH.afterLength + view.getInt32(at + BATCH.length))
+      for (let at = 0; at < length; at += BATCH.afterLength + view.getInt32(at + BATCH.length)) {
         fetchOffset = Number(view.getBigInt64(at)) + view.getInt32(at + BATCH.lastOffsetDelta) + 1;
+      }
       yield length;
       if (fetchOffset >= response.highWatermark) return;
     }
@@ -52,8 +54,9 @@ const overKafka: Consumer = async function* ({ kafkaAddresses, topic }, partitio
 
 const overGrpc: Consumer = async function* ({ address, topic }, partition, from) {
   await using client = connect(`ipv4:${address}`);
-  for await (const { value } of client.topic(topic, { partition }).records({ from }))
+  for await (const { value } of client.topic(topic, { partition }).records({ from })) {
     yield value?.length ?? 0;
+  }
 };
 
 const overHttp: Consumer = async function* ({ address, topic }, partition, from) {
@@ -76,8 +79,9 @@ async function consume(backlog: Backlog, n: number): Promise<void> {
         backlog,
         n % partitions,
         Math.floor((n * records) / consumers),
-      ))
+      )) {
         receivedBytes[n] += bytes;
+      }
     } catch (error) {
       // After an election, the server is a follower. While it lags, it redirects readers, but these must stay with it.
       if (!String(error).includes("read from another")) throw error;

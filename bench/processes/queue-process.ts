@@ -7,7 +7,8 @@ import { type SystemName, SYSTEMS } from "../peers/queues/systems.ts";
 import { answerParent } from "./answer-parent.ts";
 
 /** The producer and the worker of one system. Each call names a queue, which its first call creates. */
-const [system, place] = [argv[2] as SystemName, JSON.parse(argv[3] ?? "{}") as QueuePlace];
+const system = argv[2] as SystemName;
+const place = JSON.parse(argv[3] ?? "{}") as QueuePlace;
 const queues = new Map<string, Loads>();
 let delays: DelayLoads | undefined;
 

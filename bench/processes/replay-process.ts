@@ -8,8 +8,9 @@ const client = connect(`ipv4:${argv[2]}`);
 /** Reads the range once, and returns the bytes. */
 async function read([from, to]: readonly [number, number]): Promise<number> {
   let bytes = 0;
-  for await (const batches of client.topic(argv[3] ?? "").batches({ from, limit: to - from }))
+  for await (const batches of client.topic(argv[3] ?? "").batches({ from, limit: to - from })) {
     for (const { length } of batches) bytes += length;
+  }
   return bytes;
 }
 

@@ -69,8 +69,9 @@ answerParent(
     start: (replay: Replay) => {
       const { protocol, consumers, partitions, records } = replay;
       // The second half of the backlog may be in the server's memory.
-      for (let n = 0; n < consumers; n++)
+      for (let n = 0; n < consumers; n++) {
         void CONSUMERS[protocol](replay, n % partitions, Math.floor((n * records) / consumers / 2));
+      }
     },
     receivedBytes: () => receivedBytes,
   },

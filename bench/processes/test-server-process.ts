@@ -18,7 +18,8 @@ const RESETS = 9;
 const KAFKA_TESTS = 100;
 
 async function timed(run: () => Promise<unknown>): Promise<Took> {
-  const [startMs, before] = [performance.now(), process.cpuUsage()];
+  const startMs = performance.now();
+  const before = process.cpuUsage();
   await run();
   const { user, system } = process.cpuUsage(before);
   return { ms: performance.now() - startMs, cpuMs: (user + system) / 1_000 };
@@ -45,7 +46,8 @@ async function resets(): Promise<Resets> {
   const start = async (): Promise<unknown> => (server = await startTestServer(OPTIONS));
   const firstStart = await timed(start);
   const jobs = server.client().topic("jobs");
-  const [ofResets, ofStarts]: [Took[], Took[]] = [[], []];
+  const ofResets: Took[] = [];
+  const ofStarts: Took[] = [];
   for (let round = 0; round < RESETS; round++) {
     await jobs.produce({ value: "now" });
     await jobs.produce({ value: "later" }, { delayMs: 60_000 });
@@ -63,7 +65,8 @@ async function resets(): Promise<Resets> {
 /** A consume-and-produce application with the defaults of kafkajs. */
 async function startBilling(server: TestServer) {
   const kafka = new Kafka({ brokers: [server.kafka], logLevel: logLevel.NOTHING });
-  const [producer, consumer] = [kafka.producer(), kafka.consumer({ groupId: "billing" })];
+  const producer = kafka.producer();
+  const consumer = kafka.consumer({ groupId: "billing" });
   await Promise.all([producer.connect(), consumer.connect()]);
   await consumer.subscribe({ topic: "orders" });
   await consumer.run({

@@ -5,7 +5,8 @@ import { format, resolveConfig } from "prettier";
 export function readSection(file: string, name: string): string[] {
   const text = readOrEmpty(file);
   const begin = `<!-- ${name}: begin -->`;
-  const [from, to] = [text.indexOf(begin), text.indexOf(`<!-- ${name}: end -->`)];
+  const from = text.indexOf(begin);
+  const to = text.indexOf(`<!-- ${name}: end -->`);
   return from >= 0 && to > from
     ? text
         .slice(from + begin.length, to)
@@ -23,10 +24,12 @@ export async function writeSection(
   name: string,
   lines: readonly string[],
 ): Promise<void> {
-  const [begin, end] = [`<!-- ${name}: begin -->`, `<!-- ${name}: end -->`];
+  const begin = `<!-- ${name}: begin -->`;
+  const end = `<!-- ${name}: end -->`;
   const before = readOrEmpty(file);
   const section = [begin, "", ...lines, "", end].join("\n");
-  const [from, to] = [before.indexOf(begin), before.indexOf(end)];
+  const from = before.indexOf(begin);
+  const to = before.indexOf(end);
   const after =
     from >= 0 && to > from
       ? before.slice(0, from) + section + before.slice(to + end.length)

@@ -9,7 +9,8 @@ import type { RowContext } from "../support/row.ts";
  * Runs one row in its own process, so that rows do not affect each other through the heap, compiled
  * code or open handles.
  */
-const [name, context] = [argv[2] as RowName, JSON.parse(argv[3] ?? "{}") as RowContext];
+const name = argv[2] as RowName;
+const context = JSON.parse(argv[3] ?? "{}") as RowContext;
 
 async function results(): Promise<readonly RowResult[]> {
   try {

@@ -76,8 +76,9 @@ export class AgentCluster implements AsyncDisposable {
       const servers = await this.#listing();
       const voters = servers.filter(({ role }) => role === "voter");
       if (voters.length === length && servers.some(({ isLeader }) => isLeader)) return;
-      if (performance.now() > end)
+      if (performance.now() > end) {
         throw new Error(`${voters.length} of ${length} servers are voters`);
+      }
       await sleep(LOOK_MS);
     }
   }
@@ -92,8 +93,9 @@ export class AgentCluster implements AsyncDisposable {
           clients.map(async (client) => (await client.offsets()).next),
         );
         if (ends.every((next) => next === ends[0])) return;
-        if (performance.now() > end)
+        if (performance.now() > end) {
           throw new Error(`the servers have different records: ${ends.join(", ")}`);
+        }
         await sleep(LOOK_MS);
       }
     } finally {

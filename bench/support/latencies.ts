@@ -33,7 +33,8 @@ export async function latencyRounds(
 ): Promise<Latencies> {
   const measured = { ours: [] as number[][], limits: [] as number[][][] };
   for (let round = 0; round <= rounds; round++) {
-    const [value, limit] = [await ours(), await limits()];
+    const value = await ours();
+    const limit = await limits();
     if (round === 0) continue;
     measured.ours.push(value);
     measured.limits.push(limit);

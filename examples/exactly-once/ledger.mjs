@@ -11,8 +11,9 @@ export const SCHEMA = `
 export async function book(pool, payment) {
   const account = new TextDecoder().decode(payment.key);
   const { id, cents } = payment.json();
-  if (typeof id !== "string" || id === "")
+  if (typeof id !== "string" || id === "") {
     throw new Error("a payment needs a unique string as its id");
+  }
   const database = await pool.connect();
   try {
     await database.query("begin");

@@ -57,8 +57,9 @@ test("the id identifies a payment, even if a restored log reuses offsets", async
   });
   t.after(() => restored.close());
   async function pay(topic, ids) {
-    for (const id of ids)
+    for (const id of ids) {
       await topic.produce({ key: "ada", value: JSON.stringify({ id, cents: 5 }) });
+    }
     const booked = [];
     for await (const payment of topic.records()) booked.push(await book(pool, payment));
     return booked;

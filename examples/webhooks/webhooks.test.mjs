@@ -15,7 +15,8 @@ async function start(t, { statuses = [], remindMs }) {
   const client = server.client();
   const receiver = createServer((_, response) => response.writeHead(statuses.shift() ?? 200).end());
   const url = await listen(receiver);
-  const [ids, database] = [[], new EventEmitter()];
+  const ids = [];
+  const database = new EventEmitter();
   const store = (records) => {
     ids.push(...records.map((record) => record.json().id));
     database.emit("change");
@@ -34,8 +35,9 @@ async function start(t, { statuses = [], remindMs }) {
       assert.equal((await fetch(frontUrl, { method: "POST", body })).status, 200);
     },
     async stored(count) {
-      while (ids.length < count)
+      while (ids.length < count) {
         await once(database, "change", { signal: AbortSignal.timeout(30_000) });
+      }
       return ids;
     },
   };

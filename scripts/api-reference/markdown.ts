@@ -117,8 +117,9 @@ export class PagePrinter {
     const { name, type, typeParameters } = declaration;
     const head = name + generics(typeParameters);
     const text = this.#comment(ownCommentOf(declaration));
-    if (declaration.kindOf(ReflectionKind.Variable))
+    if (declaration.kindOf(ReflectionKind.Variable)) {
       return [code(`const ${head}: ${typeText(type)}`), text];
+    }
     if (type !== undefined) return [code(`type ${head} = ${typeText(type)}`), text];
     const has = (symbol: string): boolean =>
       declaration.getChildByName([`[${symbol}]`]) !== undefined;

@@ -63,8 +63,9 @@ export function namedTypesIn(types: readonly (SomeType | undefined)[]): Declarat
       if (reflection?.isDeclaration() === true) found.add(reflection);
     },
     reflection({ declaration: literal }) {
-      for (const each of [literal, ...(literal.children ?? [])].flatMap(typesUsedBy))
+      for (const each of [literal, ...(literal.children ?? [])].flatMap(typesUsedBy)) {
         found.add(each);
+      }
     },
   });
   for (const type of types) type?.visit(visitor);

@@ -55,8 +55,9 @@ function methodsToShow(types: readonly DeclarationReflection[]): Set<Declaration
   const methods = types.flatMap(membersOf).filter(isMethod);
   const byOrigin = new Map<string, DeclarationReflection>();
   for (const method of methods) {
-    if (!isInherited(method) || !byOrigin.has(originOf(method)))
+    if (!isInherited(method) || !byOrigin.has(originOf(method))) {
       byOrigin.set(originOf(method), method);
+    }
   }
   return new Set(byOrigin.values());
 }

@@ -124,8 +124,9 @@ function valueOf(field: DescField, isRequest: boolean): Exception & { type: Fiel
 
 /** The value 0 has no word if it only says that there is no value. */
 function wordsOf({ name, values }: DescEnum): Pick<Exception, "words" | "hasZeroWord"> {
-  if (values.some(({ number }, at) => number !== at))
+  if (values.some(({ number }, at) => number !== at)) {
     throw new Error(`${name} must count from 0 without gaps`);
+  }
   const words = values.map(({ localName }) => localName.toLowerCase());
   const isUnset = words[0] === "unspecified" || words[0] === "none";
   return isUnset ? { words: words.slice(1) } : { words, hasZeroWord: true };

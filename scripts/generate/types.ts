@@ -74,8 +74,9 @@ function declarationOf(field: ShapeField, { name: owner, isRequest, isControl }:
 export function valueTypeOf(field: ShapeField, isControl: boolean): string {
   if (field.convertedTo !== undefined) return field.convertedTo;
   // In a request, a text stands for its bytes.
-  if (field.type === "bytes" && isControl && field.key.includes("Request."))
+  if (field.type === "bytes" && isControl && field.key.includes("Request.")) {
     return "Uint8Array | string";
+  }
   if (field.type !== "enum") return wireTypeOf(field, isControl);
   const name = (field.member as DescField).enum?.name;
   return (name && exportedName(name, isControl)) ?? unionOf(field);

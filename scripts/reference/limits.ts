@@ -16,7 +16,8 @@ const DAY_MS = 86_400_000;
 /** A size in its largest unit. */
 function bytes(size: number): string {
   const units = ["bytes", "KiB", "MiB", "GiB"];
-  let [amount, unit] = [size, 0];
+  let amount = size;
+  let unit = 0;
   for (; amount >= 1024 && unit < 3; unit++) amount /= 1024;
   return `${count(amount)} ${units[unit] ?? ""}`;
 }

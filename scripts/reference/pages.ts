@@ -53,8 +53,10 @@ function routeList(): string {
 export async function regenerated(path: string, page: string): Promise<string> {
   let text = page;
   for (const [name, generate] of Object.entries(PAGES[path] ?? {})) {
-    const [begin, end] = [`<!-- ${name}: begin -->`, `<!-- ${name}: end -->`];
-    const [from, to] = [text.indexOf(begin), text.indexOf(end)];
+    const begin = `<!-- ${name}: begin -->`;
+    const end = `<!-- ${name}: end -->`;
+    const from = text.indexOf(begin);
+    const to = text.indexOf(end);
     if (from < 0 || to < from) throw new Error(`${path} has no marks ${begin} and ${end}`);
     text = `${text.slice(0, from)}${begin}\n\n${generate()}\n\n${text.slice(to)}`;
   }

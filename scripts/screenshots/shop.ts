@@ -102,7 +102,8 @@ const FAILING = new Map([
 
 async function bill(record: Delivery): Promise<void> {
   const { order } = record.json<{ order: number }>();
-  const [rejection, failure] = [REJECTED.get(order), FAILING.get(order)];
+  const rejection = REJECTED.get(order);
+  const failure = FAILING.get(order);
   // A stack would put the paths of this machine into the picture.
   if (failure !== undefined) throw Object.assign(new Error(failure), { stack: "" });
   if (rejection !== undefined) record.reject(rejection);

@@ -132,11 +132,12 @@ export class Archiver implements Companion {
       source: this.#source,
       clock: process.clock,
     });
-    if (lastIndex < commitIndex)
+    if (lastIndex < commitIndex) {
       stage.report(
         "A2",
         `a backup ends at ${lastIndex}, and began at the commit index ${commitIndex}`,
       );
+    }
     stage.backups.count(ancestorAt(stage.history.lastOf(log), lastIndex));
     return lastIndex;
   }

@@ -95,8 +95,9 @@ export class Auditor {
     const end = view && this.endOf(view);
     // Nothing lists the newest tail objects, so a claim can end the tail before a lost one.
     for (const { row, kind } of harms) {
-      if (kind === "lost" && row?.kind === "tail" && row.after.index > (view?.head.packsEnd ?? 0))
+      if (kind === "lost" && row?.kind === "tail" && row.after.index > (view?.head.packsEnd ?? 0)) {
         counted = ancestorAt(counted, row.before.index - 1) ?? counted;
+      }
     }
     if (counted !== undefined && ancestorAt(end, counted.entry.index) !== counted) {
       const message = `entry ${counted.entry.index} was archived, and the archive that ends at ${end?.entry.index ?? 0} lacks it`;
@@ -112,8 +113,9 @@ export class Auditor {
     const after = (tail.at(-1) ?? packs.at(-1))?.after;
     if (after === undefined) return undefined;
     const node = this.#history.find(after.index - 1, after.term, after.appendedAt, this.counted);
-    if (node?.isCommitted !== true)
+    if (node?.isCommitted !== true) {
       this.#report("A1", `the archive ends with entry ${after.index - 1}, which is not committed`);
+    }
     return node;
   }
 
@@ -155,11 +157,12 @@ export class Auditor {
       for (const { topicId, partition, from, values } of facts.batches) {
         const lowestOffset = topics.get(topicId)?.partitions[partition]?.lowestOffset ?? Infinity;
         if (from + values.length > lowestOffset) continue;
-        if (values.some((value) => value !== "" && Buffer.from(entry.payload).includes(value)))
+        if (values.some((value) => value !== "" && Buffer.from(entry.payload).includes(value))) {
           this.#report(
             "A6",
             `a restore to index ${index} writes the removed record of entry ${entry.index}`,
           );
+        }
       }
     };
   }
@@ -167,8 +170,9 @@ export class Auditor {
   /** `erasedBefore`: `erasedValues` when the restore began. */
   async checkRestored(restored: Restored, erasedBefore: ReadonlySet<string>): Promise<void> {
     const found = await this.#difference(restored, erasedBefore);
-    if (found !== undefined)
+    if (found !== undefined) {
       this.#report(found[0], `a restore to index ${restored.index} ${found[1]}`);
+    }
   }
 
   async #difference(
@@ -177,15 +181,17 @@ export class Auditor {
   ): Promise<Difference | undefined> {
     const end = this.endOf(view);
     const node = ancestorAt(end, index);
-    if (node === undefined || node !== this.#history.lastOf(log, node))
+    if (node === undefined || node !== this.#history.lastOf(log, node)) {
       return ["A1", "ends with another entry"];
+    }
     const nodes = lineageOf(node);
     const erased = new Set([...erasedBefore, ...this.#erasedIn(view, end)]);
     const topics = topicsAfter(nodes);
     const names = [...log.topics.all].map(({ id, name }) => `${id} ${name}`).sort();
     const expected = [...topics].flatMap(([id, { name }]) => (id === 0 ? [] : `${id} ${name}`));
-    if (names.join() !== expected.sort().join())
+    if (names.join() !== expected.sort().join()) {
       return ["A1", `has the topics "${names.join()}" instead of "${expected.join()}"`];
+    }
     for (const [topicId, { name, partitions }] of topics) {
       for (const [partition, model] of partitions.entries()) {
         const [rule, what] =
@@ -222,7 +228,8 @@ export class Auditor {
       const from = next;
       for (const record of batches.flatMap((batch) => decodeBatch(batch))) {
         if (record.offset < from) continue;
-        const [value, appended = ""] = [textOf(record.value), values[next]];
+        const value = textOf(record.value);
+        const appended = values[next] ?? "";
         const mayBe = value === "" ? this.#history.erasedValues.has(appended) : value === appended;
         if (record.offset !== next || !mayBe) return ["A1", `has "${value}" at offset ${next}`];
         if (value !== "" && erased.has(value)) return ["A3", `has the erased offset ${next}`];

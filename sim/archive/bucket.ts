@@ -139,8 +139,9 @@ export class Bucket {
           );
         const send = (): void => {
           const { arrivesMs, failsMs } = this.#fate();
-          if (failsMs === undefined) store.answered(request);
-          else {
+          if (failsMs === undefined) {
+            store.answered(request);
+          } else {
             store.failed(request, this.#world.nowMs + failsMs);
             answer(failsMs, () => reject(storeDown()));
           }

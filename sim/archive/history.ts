@@ -149,8 +149,9 @@ export function topicsAfter(nodes: readonly Node[]): Map<number, ModelTopic> {
     } else if (facts?.kind === "delete") {
       topics.delete(facts.topicId);
     } else if (facts?.kind === "append") {
-      for (const { topicId, partition, values } of facts.batches)
+      for (const { topicId, partition, values } of facts.batches) {
         topics.get(topicId)?.partitions[partition]?.values.push(...values);
+      }
     } else if (facts?.kind === "remove") {
       for (const { topicId, partition, offset } of facts.removals) {
         const found = topics.get(topicId)?.partitions[partition];

@@ -48,8 +48,9 @@ export class Load {
 
   startBursts(): void {
     const burst = async (replica: Replica): Promise<void> => {
-      for (let round = 0; round < BURST.rounds; round++)
+      for (let round = 0; round < BURST.rounds; round++) {
         for (const to of TARGETS.slice(1)) await this.append(replica, to, 1);
+      }
     };
     this.#stops.push(this.#every(BURST.perMinute, burst));
   }
@@ -100,8 +101,9 @@ export class Load {
         Math.max(lowestOffset, highWatermark - below(random, 3)),
       );
     } else if (draw < 13) {
-      if (to !== DEFAULT_TARGET)
+      if (to !== DEFAULT_TARGET) {
         await replica.appends.changeTopic({ kind: "delete", name: to.topic });
+      }
     } else if (draw < 15) {
       this.#producer = { ...(await replica.appends.createProducer("")), sequence: 0 };
     } else if (draw < 18) {

@@ -61,8 +61,9 @@ export class Operator {
       retentionMs === 0 || stage.world.clock().now() - appendedAt < retentionMs - SKEW_MS;
     const isPromised = isKept && stage.isLossless && auditor === stage.archive;
     // A repair cannot bring back the records that the log has removed.
-    if (isPromised && auditor.harms.length === 0 && refusal?.code === "INVALID_ARGUMENT")
+    if (isPromised && auditor.harms.length === 0 && refusal?.code === "INVALID_ARGUMENT") {
       stage.report("A4", refusal.message);
+    }
   }
 
   /** Harms an object in a copy of the archive, and restores that copy as its refusals advise. */
@@ -116,18 +117,20 @@ export class Operator {
     const advised = Number(/--to-index (\d+)/.exec(refusal.message)?.[1] ?? NaN);
     const hasFlag = refusal.message.includes(FLAG);
     if (!isBefore && Number.isNaN(advised)) return;
-    if (hasFlag || !isBefore)
+    if (hasFlag || !isBefore) {
       refusal = await this.restore(
         auditor,
         isBefore ? target : { kind: "index", index: advised },
         copy,
         hasFlag,
       );
-    if (refusal !== undefined && refusal.code !== "UNAVAILABLE")
+    }
+    if (refusal !== undefined && refusal.code !== "UNAVAILABLE") {
       stage.report(
         "A8",
         `${copy.harm.key} is ${kind}, and index ${isBefore ? index : advised} is refused: ${refusal.message}`,
       );
+    }
   }
 
   /** Restores to the ends of the packs with the least content: a later deletion may have taken it. */
@@ -184,8 +187,9 @@ export class Operator {
         ...auditor.harms.filter(({ kind }) => kind === "lost"),
         ...(mayForget ? [copy.harm] : []),
       ];
-      for (const value of forgotten.flatMap((each) => auditor.erasedInTail(each, plan.view)))
+      for (const value of forgotten.flatMap((each) => auditor.erasedInTail(each, plan.view))) {
         erasedBefore.delete(value);
+      }
       if (copy !== undefined) this.#checkDownloads(client, copy.harm);
       await auditor.checkRestored({ ...plan, log, producers }, erasedBefore);
       stage.count("restores");
@@ -193,15 +197,19 @@ export class Operator {
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       const { code, message } = error;
-      if (code === "INVALID_ARGUMENT") stage.count("refusedRestores");
-      else if (code === "DATA_LOSS" && isAbout(copy ? [copy.harm] : auditor.harms, message))
+      if (code === "INVALID_ARGUMENT") {
+        stage.count("refusedRestores");
+      } else if (code === "DATA_LOSS" && isAbout(copy ? [copy.harm] : auditor.harms, message)) {
         stage.count("harmedRestores");
-      else if (code !== "UNAVAILABLE") stage.report("A1", `a restore failed: ${message}`);
-      else if (copy === undefined && /while they were read|too fast/.test(message))
+      } else if (code !== "UNAVAILABLE") {
+        stage.report("A1", `a restore failed: ${message}`);
+      } else if (copy === undefined && /while they were read|too fast/.test(message)) {
         stage.count("overtakenRestores");
+      }
       // Less the rounding of the times.
-      else if (client.longestFailureMs < PATIENCE_MS - 1)
+      else if (client.longestFailureMs < PATIENCE_MS - 1) {
         stage.report("A7", `a restore gave up early: ${message}`);
+      }
       return error;
     } finally {
       process.end();
@@ -211,11 +219,12 @@ export class Operator {
   #checkDownloads({ downloadedBytes, objects }: Client, harmed: Harm): void {
     for (const [key, bytes] of downloadedBytes) {
       const sizeBytes = objects.get(key)?.length ?? 0;
-      if (key.startsWith(TAIL_PREFIX) && key !== harmed.key && bytes > sizeBytes)
+      if (key.startsWith(TAIL_PREFIX) && key !== harmed.key && bytes > sizeBytes) {
         this.#stage.report(
           "A7",
           `a restore downloads ${bytes} bytes of ${key}, which has ${sizeBytes}`,
         );
+      }
     }
   }
 }

@@ -73,8 +73,9 @@ export class Repairs {
     writer?.collect();
     const { state, problem } = writer?.status ?? {};
     const status = `the leader is ${state}: ${problem}`;
-    if (repairable !== undefined)
+    if (repairable !== undefined) {
       return `${repairable.key} is ${repairable.kind}, and is not replaced; ${status}`;
+    }
     const isReported =
       state === "stopped" &&
       isAbout(all, problem ?? "") &&

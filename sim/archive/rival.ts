@@ -44,9 +44,11 @@ export class Rival extends Archiver {
       startFailed: (_: unknown, error: unknown) => {
         const { code } = ProglogError.from(error);
         // The store does not answer, the cluster has claimed meanwhile, or the target is not there.
-        if (["UNAVAILABLE", "LOCKED", "INVALID_ARGUMENT", "CONFIGURATION"].includes(code))
+        if (["UNAVAILABLE", "LOCKED", "INVALID_ARGUMENT", "CONFIGURATION"].includes(code)) {
           this.restart();
-        else stage.violations.push(violationOf(error));
+        } else {
+          stage.violations.push(violationOf(error));
+        }
       },
     };
     super(stage, new ReplicaMachine(site, number, NO_MEMBERS, () => undefined));
@@ -86,8 +88,9 @@ export class Rival extends Archiver {
       await (stage.mixture.rival === "copy" ? this.#copy(log) : this.#takeOver(log));
     }
     stage.history.watch(log);
-    if (!this.#isRestored)
+    if (!this.#isRestored) {
       await recoverAlone(log, { replicaId: machine.number, name: machine.name }, clock.now());
+    }
     if (life !== machine.process.life) return;
     this.#isRestored = true;
     if (stage.mixture.rival !== "copy") this.#guard = this.#newGuard();
@@ -114,8 +117,9 @@ export class Rival extends Archiver {
     if (this.#guard === undefined || writer === undefined) return;
     const isReplaced = await this.isReplaced();
     await this.#guard.admit(writer);
-    if (isReplaced && (this.#hasSeenLoss || !this.#hasWarned))
+    if (isReplaced && (this.#hasSeenLoss || !this.#hasWarned)) {
       this.stage.report("A10", `${machine.name} starts although it has lost its archive`);
+    }
   }
 
   #newGuard(): LossGuard {

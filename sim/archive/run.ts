@@ -144,8 +144,9 @@ export class ArchiveRun {
       stage.count("backups");
       const refusal = await operator.restore(stage.backups, { kind: "index", index });
       // Only the retention of a later backup can take it away.
-      if (refusal?.code === "INVALID_ARGUMENT" && stage.mixture.retentionMs === 0)
+      if (refusal?.code === "INVALID_ARGUMENT" && stage.mixture.retentionMs === 0) {
         stage.report("A1", `a finished backup is not exact: ${refusal.message}`);
+      }
       await operator.restoreAny(stage.backups);
     };
     archiver.machine.run(() => {
@@ -164,10 +165,11 @@ export class ArchiveRun {
     await this.#until("A5", () => {
       const leader: ReplicaMachine | undefined = cluster.leader();
       if (hasAppended) return cluster.hasConverged() ? undefined : cluster.describe();
-      if (leader !== undefined)
+      if (leader !== undefined) {
         ask(leader, (replica) =>
           load.append(replica, DEFAULT_TARGET).then(() => (hasAppended = true)),
         );
+      }
       return `no append commits while the store is down; ${cluster.describe()}`;
     });
     archive.bucket.downUntilMs = 0;
@@ -191,15 +193,17 @@ export class ArchiveRun {
     }
     await this.#until("A10", async () => {
       for (const rival of this.rivals) {
-        if (rival.isServing && (await rival.isReplaced()))
+        if (rival.isServing && (await rival.isReplaced())) {
           return `${rival.machine.name} serves without its archive`;
+        }
       }
       return undefined;
     });
     await this.#restoreWhenWhole();
     if (play.violations.length > 0) return;
-    for (const auditor of [archive, backups])
+    for (const auditor of [archive, backups]) {
       await play.answer(this.operator.restoreEmptiest(auditor));
+    }
     if (!harmsAgain) return;
     await this.repairs.harmAny(true);
     await this.#restoreWhenWhole();
@@ -219,8 +223,9 @@ export class ArchiveRun {
       await this.#until("A9", () => repairs.undone(leader(), HARM_KINDS), roundMs + scrubMs);
     }
     await repairs.putBack();
-    if (archive.harms.length > 0)
+    if (archive.harms.length > 0) {
       await this.#until("A9", () => (leader() ? undefined : "no leader has archived its log"));
+    }
     await this.#until("A3", async () => {
       const view = await archive.look();
       return archive.bucket.inFlight > 0 ? "requests continue" : view && archive.leftover(view);

@@ -58,8 +58,9 @@ class Script extends ArchiveRun {
     const { cluster, play } = this;
     await play.until("all members agree", () => cluster.hasConverged());
     const leader = cluster.leader();
-    if (leader !== server.machine)
+    if (leader !== server.machine) {
       leader?.replica?.consensus.transferLeadership(server.machine.replicaId);
+    }
     await this.leading(server);
   }
 
@@ -301,8 +302,9 @@ export function harmedTail(): Promise<readonly Violation[]> {
     await play.answer(replica.eraser.eraseRecords(DEFAULT_TARGET, { from: 0, to: 2 }));
     for (let i = 0; i < 2; i++) await script.archive(owner);
     stage.archive.bucket.faults = { ...storeFaults, refused: 0.1, cut: 0.5 };
-    for (const kind of HARM_KINDS)
+    for (const kind of HARM_KINDS) {
       await play.answer(operator.restoreHarmed(stage.archive, { at: -2, kind }));
+    }
   });
 }
 
@@ -318,8 +320,9 @@ export function harmedPacks(): Promise<readonly Violation[]> {
     await play.run(3_000);
     await script.archive(owner);
     const { packs = [], tail = [] } = (await stage.archive.look()) ?? {};
-    for (const [at, kind] of HARM_KINDS.entries())
+    for (const [at, kind] of HARM_KINDS.entries()) {
       repairs.add(harm(direct, packs[at] as Row, kind, random));
+    }
     repairs.add(harm(direct, tail.at(-1) as Row, "lost", random));
   });
 }
@@ -340,8 +343,9 @@ export function harmedAtLogStart(): Promise<readonly Violation[]> {
     cluster.restart(next.machine);
     const { replica, log } = await script.leading(owner);
     await play.answer(replica.levels.raise(SPARSE_LEVEL));
-    while (log.entries.segmentCount === 1 && play.violations.length === 0)
+    while (log.entries.segmentCount === 1 && play.violations.length === 0) {
       await script.append(owner, 1);
+    }
     // This record keeps the owner's second segment.
     await script.append(owner, 2, ORDERS);
     await script.append(owner, 40);
@@ -363,8 +367,9 @@ export function harmedAtLogStart(): Promise<readonly Violation[]> {
       harmed.length === 2 &&
       (harmed[0] as Row).before.index < nextLog.entries.firstIndex;
     play.expect("X2", isReached, "the log start is not inside a sparse first segment");
-    for (const row of harmed)
+    for (const row of harmed) {
       repairs.add(harm(stage.archive.bucket.direct, row, "lost", stage.world.random("script")));
+    }
     await script.elect(next);
   };
   return playScript({ ...CALM, swarm, limits, rival: "none" }, steps, 3);

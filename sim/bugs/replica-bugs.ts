@@ -63,14 +63,14 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   {
     name: "outcome-by-index-alone",
     file: "src/cluster/replica/appends/pending-responses.ts",
-    find: "    return term === response.term ? \"committed\" : \"dead\";",
+    find: '    return term === response.term ? "committed" : "dead";',
     replace: '    return "committed";',
     why: "a former leader mistakes another leader's entry at the same index for its own",
   },
   {
     name: "held-is-dead",
     file: "src/cluster/replica/appends/pending-responses.ts",
-    find: "  return (termAt(commitIndex) ?? 0) > response.term ? \"dead\" : \"open\";",
+    find: '  return (termAt(commitIndex) ?? 0) > response.term ? "dead" : "open";',
     replace: '  return "dead";',
     why: "a former leader reports an append as not appended before its successor has decided",
   },

@@ -46,8 +46,9 @@ async function checkCompiles(
     define,
   });
   const undeclared = /\bUNDECLARED_(\w+)/.exec(code)?.[1];
-  if (undeclared !== undefined)
+  if (undeclared !== undefined) {
     throw new Error(`planted bug "${name}": \`${undeclared}\` is not declared in ${file}`);
+  }
 }
 
 function isKeyword(word: string): boolean {

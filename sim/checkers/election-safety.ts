@@ -12,8 +12,9 @@ export class ElectionSafety implements Checker {
   observed(replica: number, { role, term }: StateFacts): void {
     if (role !== "leader") return;
     const other = this.leaders.get(term);
-    if (other === undefined) this.leaders.set(term, replica);
-    else if (other !== replica) {
+    if (other === undefined) {
+      this.leaders.set(term, replica);
+    } else if (other !== replica) {
       this.#report("I1", `replicas ${other} and ${replica} both lead in term ${term}`);
     }
   }

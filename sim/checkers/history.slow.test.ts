@@ -32,8 +32,9 @@ for (const mode of ["attempts", "idempotent", "mixed"] as const) {
         `only ${refused} of ${HISTORIES} histories were impossible`,
       );
       const rules = ["R1", "R2", "R3", "R4", "R5", ...(mode === "attempts" ? [] : ["P1"])];
-      for (const rule of rules)
+      for (const rule of rules) {
         assert.ok((fired.get(rule) ?? 0) > 20, `${rule} was violated too rarely`);
+      }
     });
 
     test("large valid histories pass, and corrupted ones are refused", () => {

@@ -202,10 +202,13 @@ function endOf(operations: readonly Operation[], violations: Violation[]): numbe
     else violations.push({ rule: "R0", message: `${offset} is not a valid offset` });
   };
   for (const operation of operations) {
-    if (operation.kind === "tail") see(operation.next, operation.next);
-    else if (operation.kind === "append") {
+    if (operation.kind === "tail") {
+      see(operation.next, operation.next);
+    } else if (operation.kind === "append") {
       if (operation.outcome === "ok") see(operation.offset ?? NaN, (operation.offset ?? 0) + 1);
-    } else if (operation.value !== undefined) see(operation.offset, operation.offset + 1);
+    } else if (operation.value !== undefined) {
+      see(operation.offset, operation.offset + 1);
+    }
   }
   return end;
 }
@@ -280,8 +283,9 @@ function checkHoles(log: Bounds, appends: readonly AppendAttempt[], violations: 
     }
     const times = unknown.get(value) ?? [];
     const place = times.findLastIndex((time) => time < (existedBy[at] as number));
-    if (place >= 0) times.splice(place, 1);
-    else {
+    if (place >= 0) {
+      times.splice(place, 1);
+    } else {
       const message = `"${value}" at offset ${at} has no append that could have stored it`;
       violations.push({ rule: "R4", message });
     }

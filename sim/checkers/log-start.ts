@@ -24,16 +24,18 @@ export class LogStart {
   /** A replica serves the offsets [start, next). */
   observed(replica: number, start: number, next: number): void {
     const before = this.#starts.get(replica) ?? 0;
-    if (start < before)
+    if (start < before) {
       this.#report(
         "I6",
         `the log of replica ${replica} begins at ${start}, but began at ${before} earlier`,
       );
-    if (start > next)
+    }
+    if (start > next) {
       this.#report(
         "G4",
         `the log of replica ${replica} begins at ${start}, but only offsets below ${next} are committed`,
       );
+    }
     if (start > this.#allowed) {
       this.#report(
         "D3",

@@ -21,8 +21,9 @@ export class OneCluster {
   /** The disk of a server names its cluster. */
   belongs(name: string, clusterName: string, clusterId: string): void {
     const known = this.#known.get(clusterName);
-    if (known === undefined) this.#known.set(clusterName, { clusterId, name });
-    else if (known.clusterId !== clusterId) {
+    if (known === undefined) {
+      this.#known.set(clusterName, { clusterId, name });
+    } else if (known.clusterId !== clusterId) {
       const message = `server ${name} belongs to cluster ${clusterId}, but ${known.name} to ${known.clusterId}; both clusters are named ${clusterName}`;
       this.#report("B1", message);
     }

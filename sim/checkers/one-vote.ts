@@ -26,8 +26,9 @@ export class OneVote implements Checker {
     }
     const key = `${replica} in ${term}`;
     const other = this.#votes.get(key);
-    if (other === undefined) this.#votes.set(key, candidate);
-    else if (other !== candidate) {
+    if (other === undefined) {
+      this.#votes.set(key, candidate);
+    } else if (other !== candidate) {
       this.#report(
         "I2",
         `replica ${replica} voted for ${other} and for ${candidate} in term ${term}`,

@@ -72,11 +72,12 @@ export class Participants {
     const present = new Set(members.map(({ replicaId }) => replicaId));
     for (const id of known.present) if (!present.has(id)) known.gone.add(id);
     for (const id of present) {
-      if (known.gone.has(id))
+      if (known.gone.has(id)) {
         this.#report(
           "I12",
           `the configuration of ${server} has replica ${id} again, which was removed`,
         );
+      }
     }
     known.present = present;
   }

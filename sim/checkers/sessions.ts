@@ -52,8 +52,9 @@ export function checkDrain(
     if (end !== next) fail(`replica ${replica} ends at offset ${end}, but the log at ${next}`);
     values.forEach((value, i) => {
       const before = known.get(from + i);
-      if (before === undefined) known.set(from + i, value);
-      else if (before !== value) {
+      if (before === undefined) {
+        known.set(from + i, value);
+      } else if (before !== value) {
         fail(
           `replica ${replica} has "${value}" at offset ${from + i}, where "${before}" was acknowledged or is on another replica`,
         );

@@ -94,8 +94,9 @@ export class TopicLog {
   /** T3: a replica serves these topics (see `describeTopics`) at this commit index. */
   served(replica: number, commitIndex: number, topics: string): void {
     const known = this.#served.get(commitIndex);
-    if (known === undefined) this.#served.set(commitIndex, topics);
-    else if (known !== topics) {
+    if (known === undefined) {
+      this.#served.set(commitIndex, topics);
+    } else if (known !== topics) {
       const message = `replica ${replica} serves the topics "${topics}" at commit index ${commitIndex}, and another one served "${known}"`;
       this.#report("T3", message);
     }
@@ -105,8 +106,9 @@ export class TopicLog {
   state(who: string, index: number, term: number, digest: string): void {
     const key = `${index}/${term}`;
     const known = this.#states.get(key);
-    if (known === undefined) this.#states.set(key, digest);
-    else if (known !== digest) {
+    if (known === undefined) {
+      this.#states.set(key, digest);
+    } else if (known !== digest) {
       const message = `${who} has other topics or producers after entry ${index} of term ${term} than another one: ${digest} instead of ${known}`;
       this.#report("T4", message);
     }
@@ -118,8 +120,9 @@ export class TopicLog {
     let term = lastTerm;
     for (let index = lastIndex; index > 0; index--) {
       const known = this.#entries.get(`${index}/${term}`);
-      if (known === undefined)
+      if (known === undefined) {
         throw new Error(`entry ${index} of term ${term} was never sent to another replica`);
+      }
       entries[index] = known.facts;
       term = known.previousTerm;
     }
@@ -150,8 +153,9 @@ export class TopicLog {
         for (const batch of facts.batches) this.#append(batch, index, topics, records);
         break;
       case "create":
-        if ([...topics.values()].some(({ name }) => name === facts.name))
+        if ([...topics.values()].some(({ name }) => name === facts.name)) {
           this.#report("T5", `entry ${index} creates the topic "${facts.name}", which exists`);
+        }
         topics.set(index, { name: facts.name, partitions: partitions(facts.partitions) });
         break;
       case "change": {

@@ -187,8 +187,9 @@ export class SimulatedSocket extends EventEmitter {
 
   #take(segment: Segment): void {
     if (this.destroyed) return;
-    if (segment === "reset") this.#close(new Error("ECONNRESET"));
-    else {
+    if (segment === "reset") {
+      this.#close(new Error("ECONNRESET"));
+    } else {
       this.#received.push(segment);
       if (this.#received.length === 1) this.#emitReceived();
     }

@@ -62,13 +62,15 @@ export class Wires extends Links {
       [a, b],
       [b, a],
     ] as const) {
-      for (const socket of this.#sockets.get(from) ?? [])
+      for (const socket of this.#sockets.get(from) ?? []) {
         if (socket.route.to === to) socket.break();
+      }
     }
   }
 
   #connect(a: Host, b: Host): { readonly from: SimulatedSocket; readonly to: SimulatedSocket } {
-    const [from, to] = [this.#socket(a, b.number), this.#socket(b, a.number)];
+    const from = this.#socket(a, b.number);
+    const to = this.#socket(b, a.number);
     from.peer = to;
     to.peer = from;
     return { from, to };

@@ -53,8 +53,9 @@ export function factsOf({ type, payload, appendedAt }: Entry): EntryFacts | unde
     return { kind: "append", parts: partsOf(type, payload).map(partFactsOf), appendedAt };
   }
   const ofDefault = { topicId: 0, partition: 0 };
-  if (type === TYPES.default)
+  if (type === TYPES.default) {
     return { kind: "append", parts: [partFactsOf({ ...ofDefault, batch: payload })], appendedAt };
+  }
   if (type === TYPES.logStart) {
     const offset = Number(Buffer.from(payload).readBigUInt64LE(8));
     return { kind: "remove", removals: [{ ...ofDefault, offset }] };
@@ -91,7 +92,8 @@ export function spanOf(batch: Uint8Array): Span {
 }
 
 export function recordFactsOf(record: DecodedRecord): RecordFacts {
-  const [key, value] = [textOf(record.key), textOf(record.value)];
+  const key = textOf(record.key);
+  const value = textOf(record.value);
   const headers = record.headers.map((header) => `${header.key}:${textOf(header.value)}`);
   const content = JSON.stringify([key, value, record.timestampMs, ...headers]);
   return { offset: record.offset, key, value, content };

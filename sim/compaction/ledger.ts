@@ -192,11 +192,12 @@ export class Ledger extends CommittedChain<EntryFacts> {
     const live = records.find(
       ({ offset, droppedIndex }) => offset >= of.lowestOffset && droppedIndex === Infinity,
     );
-    if (live !== undefined)
+    if (live !== undefined) {
       this.#report(
         "Y4",
         `entry ${this.index} forgets the erasure of the live offset ${live.offset} of ${nameOf(of)}`,
       );
+    }
     this.#count("forgottenRanges");
     this.onForgotten?.(marksOf(records));
   }
@@ -209,7 +210,9 @@ export class Ledger extends CommittedChain<EntryFacts> {
     } else if (copy !== undefined) {
       for (const record of part.records) copy.records.set(record.offset, record);
       copy.end = part.to;
-    } else if (to !== undefined) this.#append(to, part, appendedAt);
+    } else if (to !== undefined) {
+      this.#append(to, part, appendedAt);
+    }
   }
 
   #append(to: Partition, { records, producerId, marker }: PartFacts, appendedAt: number): void {
@@ -299,8 +302,9 @@ type Problem = readonly [rule: string, what: string] | undefined;
 function problemOfKept(record: Stored, kept: RecordFacts, later: Stored | undefined): Problem {
   if (record.state !== "committed") return ["L1", `has a record that is ${record.state}`];
   if (record.droppedIndex < Infinity) return ["L5", "has a dropped record again"];
-  if (record.erasedIndex < Infinity)
+  if (record.erasedIndex < Infinity) {
     return isBlank(kept) ? undefined : ["L6", "has erased content"];
+  }
   if (kept.content !== record.content) return ["L1", `has ${kept.content} for ${record.content}`];
   if (later === undefined) return undefined;
   if (later.droppedIndex < Infinity) return ["L2", "lets a deleted key return"];

@@ -99,8 +99,9 @@ export class Operator {
     const work = async ({ replica, log }: Served): Promise<true | undefined> => {
       const index = replica.consensus.commitIndex;
       await reclaim(log, server.machine);
-      if (log.retention.reclaimStatus.pendingErasures > 0 || log.repairs.damage.length > 0)
+      if (log.retention.reclaimStatus.pendingErasures > 0 || log.repairs.damage.length > 0) {
         return undefined;
+      }
       this.#searchFiles(server, index);
       return true;
     };
@@ -113,8 +114,9 @@ export class Operator {
     const erased = new Map<string | undefined, string>();
     for (const of of stage.ledger.partitions) {
       for (const { value, offset, erasedIndex } of of.records) {
-        if (erasedIndex <= index)
+        if (erasedIndex <= index) {
           erased.set(value?.match(VALUES)?.[0], `${offset} of ${nameOf(of)}`);
+        }
       }
     }
     if (erased.size === 0) return;

@@ -267,8 +267,9 @@ async function open({ tails }: Served, target: TopicPartition): Promise<Partitio
 }
 
 function spansIn(chunk: Buffer, format: TableReader["format"], position: number): Span[] {
-  if (format === BATCHES)
+  if (format === BATCHES) {
     return splitBatches(decodeConsumeBatchResponse(chunk).batches).map(spanOf);
+  }
   const record = JSON.parse(chunk.toString()) as RecordFacts;
   return [{ from: position, to: record.offset + 1, records: [record] }];
 }

@@ -173,8 +173,9 @@ export class CompactionRun {
       const lastOffset = lastRecordOf(of)?.offset;
       for (const { offset, key, value } of survivorsOf(of)) {
         if (key === null) continue;
-        if (value === null && offset !== lastOffset)
+        if (value === null && offset !== lastOffset) {
           return ["L7", `${nameOf(of)} keeps a tombstone of ${key}`];
+        }
         if (keys.has(key)) return ["L7", `${nameOf(of)} keeps two records of ${key}`];
         keys.add(key);
       }

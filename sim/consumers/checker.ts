@@ -163,8 +163,9 @@ export class LeaseChecker {
     // Dead letters exclude the other records of their key. W8 checks their order with those.
     const queue = `${place.topic} ${lane}`;
     if (!isLetter) this.#queues.set(id, queue);
-    if (!isLetter || this.#promises.choosesLetters !== true)
+    if (!isLetter || this.#promises.choosesLetters !== true) {
       item.previous = this.#lastOfLane.get(queue);
+    }
     this.#lastOfLane.set(queue, item);
     this.#items.set(name, item);
     this.#latest.set(id, item);
@@ -208,8 +209,9 @@ export class LeaseChecker {
   /** The leader shows a long wait for this record. */
   asleep(place: Place): Item {
     const item = this.at(place);
-    if (item.retriedAtStarts === item.starts)
+    if (item.retriedAtStarts === item.starts) {
       this.#report("W7", `${item.name} waits after its retry`);
+    }
     return item;
   }
 
@@ -231,8 +233,9 @@ export class LeaseChecker {
         `${item.name} started, although it is ${item.isDiscarded ? "discarded" : "not redriven"}`,
       );
     }
-    if (item.follows?.isFinished === false)
+    if (item.follows?.isFinished === false) {
       this.#report("W8", `${item.name} started before ${item.follows.name} was finished`);
+    }
     // A skip takes the lease from a worker that does not know it.
     if (item.isOvertaken && !this.#hasRuns && item.skips === 0) {
       this.#report("W1", `${item.name} started after a later record of its key`);
@@ -272,8 +275,9 @@ export class LeaseChecker {
   /** An answer that the worker has accepted, for the attempt that it sent at `sentMs`. */
   answered(request: WorkRequest, response: WorkResponse, sentMs: number, nowMs: number): void {
     const firstSentMs = this.#firstSentMs.get(request.requestId) as number;
-    if (firstSentMs > this.pausedAtMs && response.leases.length > 0)
+    if (firstSentMs > this.pausedAtMs && response.leases.length > 0) {
       this.#report("W7", "a worker got a lease during a pause");
+    }
     const untilMs = firstSentMs + this.plan.leaseMs;
     const refused = new Set(response.refused.map(({ lease }) => lease));
     for (const { lease, offset, outcome } of request.results) {
@@ -286,8 +290,11 @@ export class LeaseChecker {
         if (outcome === "done" && isAlone && mustCount) {
           this.#report("W5", `the done of ${item.name} was refused`);
         }
-      } else if (outcome === "extend") this.#hold(held, untilMs, nowMs);
-      else if (outcome === "done") item.confirmedAtMs = Math.min(item.confirmedAtMs, nowMs);
+      } else if (outcome === "extend") {
+        this.#hold(held, untilMs, nowMs);
+      } else if (outcome === "done") {
+        item.confirmedAtMs = Math.min(item.confirmedAtMs, nowMs);
+      }
     }
     for (const { lease, topic, partition, records } of response.leases) {
       const items = records.map(({ offset }) => this.at({ topic, partition, offset }));
@@ -296,10 +303,12 @@ export class LeaseChecker {
       const lastOffset = records.at(-1)?.offset ?? 0;
       const place = { topic, partition, offset: lastOffset };
       if (!this.#leases.has(lease)) this.#checkRate(records.length, firstSentMs, nowMs);
-      if (items.some(({ lane }) => lane !== items[0]?.lane))
+      if (items.some(({ lane }) => lane !== items[0]?.lane)) {
         this.#report("W1", `the lease of ${items[0]?.name} has several lanes`);
-      if (items.length > 1 && !this.#hasRuns)
+      }
+      if (items.length > 1 && !this.#hasRuns) {
         this.#report("W1", `${items[0]?.name} can be repeated after the rest of its lease`);
+      }
       const slot = this.plan.size === undefined ? lease : request.requestId;
       // A worker that closes can repeat a call whose answer has just arrived.
       const held = this.#leases.get(lease) ?? {

@@ -81,7 +81,8 @@ export class Operator {
     const lettersTo = (choice: string): Item[] => letters.filter((_, at) => choices[at] === choice);
     const rangesTo = (choice: string) =>
       choices.flatMap((each, from) => (each === choice ? [{ from, to: from + 1 }] : []));
-    const [redriven, discarded] = [lettersTo("redrive"), lettersTo("discard")];
+    const redriven = lettersTo("redrive");
+    const discarded = lettersTo("discard");
     for (const letter of redriven) this.#checker.chosen(letter);
     for (const letter of discarded) letter.mayBeDiscarded = true;
     void this.#change(

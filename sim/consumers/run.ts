@@ -310,8 +310,9 @@ class ConsumerRun implements Crew {
       const key = record.key === null ? undefined : decoder.decode(record.key);
       for (const group of this.#groups) {
         const { name } = group.plan;
-        if (topic === TOPIC) group.produced(place, Number(text), key);
-        else if (topic === OUTPUTS && text.startsWith(`${name} `)) {
+        if (topic === TOPIC) {
+          group.produced(place, Number(text), key);
+        } else if (topic === OUTPUTS && text.startsWith(`${name} `)) {
           this.stage.count("outputs");
           group.output(text.slice(name.length + 1));
         } else if (topic === `${TOPIC}.${name}.dead`) {
@@ -360,8 +361,9 @@ class ConsumerRun implements Crew {
 
   #forget({ topic, partition }: Partition, from: number, to: number): void {
     for (const group of this.#groups) {
-      for (let offset = from; offset < to; offset++)
+      for (let offset = from; offset < to; offset++) {
         group.at({ topic, partition, offset }).isGone = true;
+      }
     }
   }
 }

@@ -155,7 +155,9 @@ export async function poisonInRun(): Promise<readonly Violation[]> {
       checker.crashed(checker.at(poison));
       await script.pass(PLAN.leaseMs);
       script.lead(servers.any());
-    } else script.report(leader, String(step), "done");
+    } else {
+      script.report(leader, String(step), "done");
+    }
     await script.pass(100);
   }
   if (!isDead()) violations.push({ rule: "X2", message: "the poison record is no dead letter" });

@@ -30,8 +30,9 @@ export class Servers implements Peers {
     stage.count("elections");
     this.leader = undefined;
     former.loseMajority();
-    if (isCrash) this.restart(former);
-    else {
+    if (isCrash) {
+      this.restart(former);
+    } else {
       stage.world.after(stage.around(stage.pick(300, 4_000)), () => {
         if (former.known === former && former !== this.leader) former.learn(this.leader, this.term);
       });

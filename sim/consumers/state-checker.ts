@@ -64,8 +64,9 @@ export class StateChecker {
           ({ id }) => id === (isDead ? value.redriveTopicId : group.topicId),
         );
         const records = topic?.partitions[isDead ? 0 : partition];
-        for (const [key, lane] of lanes)
+        for (const [key, lane] of lanes) {
           if (records && isErased(records, lane.from)) lanes.set(key, { ...lane, error: "" });
+        }
       }
     }
   }

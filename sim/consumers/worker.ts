@@ -121,17 +121,20 @@ export class WorkerProcess {
     const stopped = new Set<string>();
     for (const [at, item] of items.entries()) {
       if (stopped.has(item.lane)) continue;
-      if (!this.#finish(records[at] as Delivery, item, natures[at] as Nature))
+      if (!this.#finish(records[at] as Delivery, item, natures[at] as Nature)) {
         stopped.add(item.lane);
+      }
     }
   }
 
   /** Returns false if the record is postponed or rejected. */
   #finish(record: Delivery, item: Item, nature: Nature): boolean {
     const { stage } = this.#crew;
-    if (nature === "postpones") record.postpone(stage.below(1_000));
-    else if (nature === "sleeps") record.postpone(SLEEP_MS);
-    else if (nature === "rejects") {
+    if (nature === "postpones") {
+      record.postpone(stage.below(1_000));
+    } else if (nature === "sleeps") {
+      record.postpone(SLEEP_MS);
+    } else if (nature === "rejects") {
       item.isRejected = true;
       record.reject("the handler rejected it");
     } else {
@@ -185,8 +188,9 @@ export class WorkerProcess {
       signal.addEventListener("abort", close);
       const work = (): Promise<WorkResponse> =>
         server.router.work(request, { subject: "", signal: connection.signal });
-      if (stage.strikes("repeated", stage.faults.messageChance))
+      if (stage.strikes("repeated", stage.faults.messageChance)) {
         server.request(work, () => undefined);
+      }
       server.request(work, (outcome) => {
         this.process.run(life, () => {
           if (signal.aborted) return;

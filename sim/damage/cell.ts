@@ -156,8 +156,9 @@ export class Cell {
     const body = file === "side" ? SIDE_HEAD_BYTES : 0;
     const middle = file === "log" ? intact.indexOf(value) : (body + intact.length) >>> 1;
     const position = POSITIONS[harm]?.(intact) ?? middle;
-    if (file === "log" && place !== "active")
+    if (file === "log" && place !== "active") {
       assert.equal(isSortedSegment(intact), snapshot.isSorted, "whether it is sorted");
+    }
     assert.ok(position > 0, `${path} has no ${value}`);
     if (harm === "missing") disk.medium.remove(path);
     else if (harm === "truncated") disk.medium.resize(path, position);
@@ -210,8 +211,9 @@ export class Cell {
       if (!mayDiffer) assert.deepEqual([...state], [...(decodeSide(this.#intact)?.state ?? [])]);
       return true;
     }
-    if (file === COLD_FILE)
+    if (file === COLD_FILE) {
       return bytes.subarray(0, bytes.length / 2).equals(bytes.subarray(bytes.length / 2));
+    }
     // A segment that was fetched back and evicted again has other positions, and so other indexes.
     const isEvictedAgain = log.tiering.status.evictions > 0 && log.tiering.isCold(index, index);
     return file === "log" || bytes.equals(this.#intact) || isEvictedAgain;
@@ -313,16 +315,18 @@ export class Cell {
     const site = this.#site;
     const { replica, log } = site.first;
     // This closes the segment that was active, and lets it be evicted.
-    for (let i = 0; i < 2; i++)
+    for (let i = 0; i < 2; i++) {
       await replica.appends.appendBatch(FILLER, { to: { topic: BULK, partition: 0 } });
+    }
     await replica.appends.changeTopic({ kind: "delete", name: BULK });
     this.#topics = LIVE_TOPICS.filter((topic) => topic !== BULK);
     const bytesMax = LARGE_BYTES + FREED_BYTES_MAX[site.shape.isSorted ? "sorted" : "unsorted"];
     await site.retry(async () => {
       await log.retention.reclaim.run();
       const { localBytes, coldBytes } = log.tiering.status;
-      if (localBytes + coldBytes > bytesMax)
+      if (localBytes + coldBytes > bytesMax) {
         throw new Error(`${localBytes} local and ${coldBytes} cold bytes are left`);
+      }
     });
     await this.#readAt(site.first);
   }

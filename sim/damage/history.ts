@@ -113,8 +113,9 @@ async function write(site: Site): Promise<History> {
     await append(BULK, place === "sparse" ? SPARSE_BYTES.kept : LARGE_BYTES);
     await append(ORDERS, 0, "commit");
     await append(ORDERS, 0, "abort");
-    for (const topic of [DELETED, ORDERS, DEFAULT_TOPIC, CONSUMERS_TOPIC, ORDERS])
+    for (const topic of [DELETED, ORDERS, DEFAULT_TOPIC, CONSUMERS_TOPIC, ORDERS]) {
       await append(topic);
+    }
     for (const topic of [...interleaved, ...interleaved, ...interleaved]) await append(topic);
   }
   // Until a pass has learned that the level is committed, a server rewrites segments instead of merging them.

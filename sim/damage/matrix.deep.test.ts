@@ -82,11 +82,12 @@ function describeCells(shape: Shape, damages: readonly Damage[]): void {
 }
 
 for (const servers of [1, 3] as const) {
-  for (const isTiered of [false, true])
+  for (const isTiered of [false, true]) {
     describeCells({ servers, isTiered, isSorted: false }, [
       ...(isTiered ? TIERED : LOCAL),
       ...ACTIVE,
     ]);
+  }
 }
 
 describeCells({ servers: 1, isTiered: false, isSorted: true }, [

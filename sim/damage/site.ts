@@ -69,8 +69,9 @@ export class Server {
   readonly observer: Observer = {
     ...silentObserver,
     log: (level, event, fields) => {
-      if (level === "warn" || level === "error")
+      if (level === "warn" || level === "error") {
         this.complaints.add(`${event} ${JSON.stringify(fields)}`);
+      }
     },
   };
 
@@ -80,8 +81,9 @@ export class Server {
     this.process = process;
     this.disk = new FaultDisk({ random, callsMax: 0 });
     this.coldArchive = stored?.coldArchive;
-    for (const [name, bytes] of stored?.files ?? [])
+    for (const [name, bytes] of stored?.files ?? []) {
       this.disk.medium.load(`${DIRECTORY}/${name}`, bytes);
+    }
   }
 
   get files(): Map<string, Uint8Array> {

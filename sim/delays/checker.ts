@@ -59,16 +59,19 @@ export class DelayChecker {
 
   duplicate(sent: Sent): void {
     this.refused(sent);
-    if (!this.#windows.has(sent.dedupeId ?? ""))
+    if (!this.#windows.has(sent.dedupeId ?? "")) {
       this.#report("Q3", `${sent.number} duplicates nothing`);
+    }
   }
 
   /** For an answer about an acknowledged record that no other call has ended. */
   answered(sent: Sent, call: string, wasPending: boolean, wasReleasedAtCall: boolean): void {
-    if (wasPending && wasReleasedAtCall)
+    if (wasPending && wasReleasedAtCall) {
       this.#report("Q4", `${call} found ${sent.number}, which was released`);
-    if (!wasPending && !sent.isReleased && !sent.isErased)
+    }
+    if (!wasPending && !sent.isReleased && !sent.isErased) {
       this.#report("Q4", `${call} did not find ${sent.number}, which is pending`);
+    }
   }
 
   cancelled(sent: Sent): void {
@@ -86,8 +89,9 @@ export class DelayChecker {
     sent.isReleased = true;
     if (sent.dedupeId === undefined) return;
     const sinceMs = timestampMs - (this.#windows.get(sent.dedupeId) ?? -Infinity);
-    if (sinceMs < DEDUPE_MS - this.#skewMs)
+    if (sinceMs < DEDUPE_MS - this.#skewMs) {
       this.#report("Q3", `${number} repeats a dedupeId after ${sinceMs} ms`);
+    }
     this.#windows.set(sent.dedupeId, timestampMs);
   }
 }

@@ -156,8 +156,9 @@ class DelayRun {
       () => server.router.schedule(request, { subject: topic }),
       (outcome) => {
         if (outcome instanceof ProglogError) {
-          for (const { sent } of steps)
+          for (const { sent } of steps) {
             if (sent && outcome.notAppended) this.#checker.refused(sent);
+          }
           return;
         }
         stage.count("answers");

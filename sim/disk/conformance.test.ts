@@ -143,7 +143,8 @@ for (const [name, subject] of Object.entries(SUBJECTS)) {
 
     test("an open file stays usable after a rename and an unlink", () =>
       subject(async (disk, directory) => {
-        const [a, b] = [join(directory, "a"), join(directory, "b")];
+        const a = join(directory, "a");
+        const b = join(directory, "b");
         await put(disk, a, "first");
         await put(disk, b, "second");
         const first = await disk.open(a, "write");

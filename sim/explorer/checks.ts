@@ -11,11 +11,13 @@ const WITHOUT_RECORDS = /\.(index|time|parts|side|state)$/;
 
 /** Without a fault, the log must keep running. Without damage too, it must not warn or report any. */
 export function checkHealth({ machine, log, damage }: Driver): void {
-  if (machine.lateCall !== undefined)
+  if (machine.lateCall !== undefined) {
     throw new Violation("after-close", describeCall(machine.lateCall));
+  }
   if (machine.failedCall !== undefined) return;
-  if (log.failure !== undefined && log.failure.code !== "CLOSED")
+  if (log.failure !== undefined && log.failure.code !== "CLOSED") {
     throw new Violation("stopped", log.failure.message);
+  }
   const [openFile] = machine.lifecycle === "closed" ? machine.disk.openFiles : [];
   if (openFile !== undefined) throw new Violation("after-close", `${basename(openFile)} is open`);
   if (damage !== undefined) return;
@@ -29,8 +31,9 @@ export async function checkVerify(driver: Driver): Promise<void> {
   const { log, machine, damage } = driver;
   const files = [...(await log.repairs.verify()).keys()];
   const file = files.find((each) => !machine.hasFailedRead || each !== machine.failedCall?.target);
-  if (file !== undefined && damage === undefined)
+  if (file !== undefined && damage === undefined) {
     throw new Violation("false-damage", `verify reports ${basename(file)}`);
+  }
 }
 
 /** Call this after all repairs. */

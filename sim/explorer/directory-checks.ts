@@ -12,8 +12,9 @@ export function checkDirectory(driver: Driver): void {
   const paths = new Set(filesOf(driver));
   for (const path of paths) {
     const side = path.replace(/(?<=\d)\.(log|index|time|parts|kept|newest)$/, ".side");
-    if (path.endsWith(".tmp") || !paths.has(side))
+    if (path.endsWith(".tmp") || !paths.has(side)) {
       throw new Violation("stray-file", `${basename(path)} belongs to no segment`);
+    }
   }
   if (paths.has(`${driver.directory}/cold.list`)) checkColdLinks(driver);
 }
@@ -26,8 +27,12 @@ function checkColdLinks(driver: Driver): void {
   for (const { head } of list?.rows ?? []) {
     const { firstIndex, previousFirstIndex } = head;
     // A link may point before the log: to a deleted segment, or to one that was fetched back shorter.
-    if (previousFirstIndex < log.entries.firstIndex || !log.tiering.isCold(firstIndex, firstIndex))
+    if (
+      previousFirstIndex < log.entries.firstIndex ||
+      !log.tiering.isCold(firstIndex, firstIndex)
+    ) {
       continue;
+    }
     const path = filesOf(driver, ".side").find(
       (each) => Number.parseInt(basename(each), 10) === firstIndex,
     );

@@ -43,10 +43,12 @@ describe("the pair explorer", () => {
   test("a printed schedule repeats its trace, whatever ran before it", async () => {
     const cells = await findCells({ states: ["tiered", "embedded-backlog"] });
     const traces = new Map<string, string[]>();
-    for (const { schedule } of sample(cells, 1, 20))
+    for (const { schedule } of sample(cells, 1, 20)) {
       traces.set(formatSchedule(schedule), await traceOf(schedule));
-    for (const [id, trace] of [...traces].reverse())
+    }
+    for (const [id, trace] of [...traces].reverse()) {
       assert.deepEqual(await traceOf(parseSchedule(id) ?? assert.fail(id)), trace, id);
+    }
   });
 
   test("a sample with every pair has no violation", async () => {

@@ -108,8 +108,9 @@ async function repeat(id: string, bug: string | undefined): Promise<void> {
   const schedule =
     parseSchedule(id) ?? refuse(`"${id}" is not a schedule; copy it from a "repeat:" line`);
   const { operations } = await snapshotOf(readName("state", schedule.state, STATE_NAMES));
-  for (const name of [schedule.first, schedule.second])
+  for (const name of [schedule.first, schedule.second]) {
     readName("operation", name, [...operations.keys()]);
+  }
   const { runSchedule } = await loadExplorer(bug);
   const { violation } = await runSchedule(schedule, print);
   print(violation ?? "no violation");
@@ -144,12 +145,13 @@ async function search(flags: Flags): Promise<void> {
 }
 
 const flags = readFlags();
-if (flags.bug !== undefined)
+if (flags.bug !== undefined) {
   readName(
     "bug",
     flags.bug,
     OVERLAP_BUGS.map(({ name }) => name),
   );
+}
 if (flags.help === true) print(HELP);
 else if (flags.list === true) await list(readStates(flags));
 else if (flags.repeat === undefined) await search(flags);

@@ -56,8 +56,9 @@ export async function findCells(filter: Filter): Promise<Cell[]> {
     const snapshot = await snapshotOf(state);
     const solos = new Map<string, Solo>();
     for (const [name, operation] of snapshot.operations) {
-      if (selects("first", name) || selects("second", name))
+      if (selects("first", name) || selects("second", name)) {
         solos.set(name, await runSolo(await snapshot.open(), operation));
+      }
     }
     for (const [first, solo] of solos) {
       const points = new Deck(pointsOf(solo, filter.outcomes ?? OUTCOMES));

@@ -17,8 +17,9 @@ export function resultOf(value: Uint8Array | null): string {
 export async function readConcurrently(driver: Driver, maxBytes: number): Promise<void> {
   for (const name of driver.topics) {
     const bounds = driver.boundsOf(name);
-    for (let offset = bounds.lowestOffset; offset < bounds.endOffset;)
+    for (let offset = bounds.lowestOffset; offset < bounds.endOffset;) {
       offset = await checkRead(driver, name, offset, maxBytes);
+    }
   }
 }
 
@@ -34,8 +35,9 @@ export async function checkRead(
   const topics = possible().map((content) => topicOf(content, name));
   for (const [at, result] of results.entries()) {
     if (result === LOST && driver.machine.hasFailedRead) continue;
-    if (!topics.some((topic) => allows(driver, topic, from + at, result)))
+    if (!topics.some((topic) => allows(driver, topic, from + at, result))) {
       throw mismatch("wrong-read", name, topics[0] as Topic, from + at, result);
+    }
   }
   return from + results.length;
 }

@@ -119,8 +119,9 @@ class Run {
 
   #mayReject({ mayReject = [] }: Operation, error: unknown): boolean {
     const { machine, damage } = this.#driver;
-    if (!(error instanceof ProglogError))
+    if (!(error instanceof ProglogError)) {
       return (error as NodeJS.ErrnoException).code === this.#schedule.outcome;
+    }
     if (machine.failedCall !== undefined || mayReject.includes(error.code)) return true;
     if (error.code === "DATA_LOSS") return damage !== undefined;
     return (
@@ -158,8 +159,9 @@ class Run {
   async #finishWork(): Promise<void> {
     const driver = this.#driver;
     await driver.finishWork();
-    if (driver.damage !== undefined && driver.damage.isPermanent !== true)
+    if (driver.damage !== undefined && driver.damage.isPermanent !== true) {
       driver.damage = { values: [] };
+    }
     await checkContent(driver);
     checkErasedBytes(driver);
     await checkRepaired(driver);

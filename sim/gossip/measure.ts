@@ -145,7 +145,8 @@ export function measureSpeed(members: number, seed: number, loss = 0): Speed {
     const others = world.live().filter((member) => member.name !== name).length;
     const took = world.runUntil(() => knownAt.size >= others, 120_000);
     const times = [...knownAt.values()].map((ms) => ms - start);
-    const [first, last] = [Math.min(...times), Math.max(...times)];
+    const first = Math.min(...times);
+    const last = Math.max(...times);
     world.run(10_000);
     return [first, took === undefined ? Infinity : last - first];
   };

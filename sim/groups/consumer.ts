@@ -114,9 +114,11 @@ export class Consumer {
     } as const;
     // Kafka's clients wait a little longer than the rebalance can take.
     this.#call(event, rebalanceTimeoutMs + 5_000, (reply) => {
-      if (reply?.kind !== "join") this.#retry();
-      else if (reply.errorCode === GROUP_ERROR.none) this.#joined(reply);
-      else {
+      if (reply?.kind !== "join") {
+        this.#retry();
+      } else if (reply.errorCode === GROUP_ERROR.none) {
+        this.#joined(reply);
+      } else {
         if (reply.errorCode === GROUP_ERROR.memberIdRequired) this.memberId = reply.memberId;
         this.#recover(reply.errorCode);
       }
@@ -249,8 +251,9 @@ export class Consumer {
       errorCode === GROUP_ERROR.illegalGeneration ||
       errorCode === GROUP_ERROR.rebalanceInProgress ||
       errorCode === GROUP_ERROR.memberIdRequired;
-    if (!isKnown)
+    if (!isKnown) {
       this.#checker.report("C8", `${this.settings.clientId} got the error ${errorCode}`);
+    }
     this.#join();
   }
 

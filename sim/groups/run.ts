@@ -88,8 +88,9 @@ class GroupRun {
     this.#servers.stop();
     const [first, ...others] = this.#servers.tables();
     for (const other of others) {
-      if (first !== undefined && !equalBytes(first, other))
+      if (first !== undefined && !equalBytes(first, other)) {
         this.checker.report("C7", "tables differ");
+      }
     }
   }
 

@@ -87,8 +87,9 @@ export class Clients<M extends Machine = Machine> {
       (log) => log.append({ value: new TextEncoder().encode(value) }),
       (outcome) => {
         this.recorder.append(value, invokedAt, appendOutcome(outcome));
-        if ("value" in outcome) done();
-        else if (retries > 0) {
+        if ("value" in outcome) {
+          done();
+        } else if (retries > 0) {
           const wait = retries === Infinity ? 100 : below(this.random, 500);
           this.world.after(wait, () => this.append(retries - 1, done, value));
         }

@@ -52,8 +52,9 @@ async function readAll(
       return [];
     });
     for (const { offset, value } of recordsIn(batches, next)) {
-      if (offset !== next)
+      if (offset !== next) {
         throw new Error(`replica ${replicaId} returned offset ${offset} after ${next - 1}`);
+      }
       values.push(value);
       next += 1;
     }

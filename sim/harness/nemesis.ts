@@ -104,12 +104,14 @@ export class Nemesis {
   }
 
   #clog(): void {
-    const [from, to] = [this.#machine(), this.#machine()];
+    const from = this.#machine();
+    const to = this.#machine();
     this.#cluster.network.clog(from.number, to.number, this.#duration());
   }
 
   #reset(): void {
-    const [a, b] = [this.#machine(), this.#machine()];
+    const a = this.#machine();
+    const b = this.#machine();
     if (a !== b) this.#cluster.network.reset(a.number, b.number);
   }
 

@@ -5,8 +5,9 @@ import { Recorder } from "./recorder.ts";
 
 function violationsOf(...outcomes: readonly (number | "fail" | "info")[]): number {
   const recorder = new Recorder();
-  for (const [n, outcome] of outcomes.entries())
+  for (const [n, outcome] of outcomes.entries()) {
     recorder.append(`p#${n}`, recorder.moment(), outcome);
+  }
   return checkSequences(recorder.sequencesIn([])).length;
 }
 

@@ -133,10 +133,13 @@ export class Clients {
     const kind = stage.pick("resets", "resets", "newGroups", "redrives", "commits");
     if (kind === "resets") {
       await admin.ask("reset", { group: stage.pick(MAILER, KAFKA), topic, to: "start" }, undefined);
-    } else if (kind === "newGroups")
+    } else if (kind === "newGroups") {
       await consumers.work(requestOf(VISITOR, topic), { subject: "" });
-    else if (kind === "commits") await this.commit(served, topic);
-    else await admin.ask("redrive", { group: MAILER, topic: BY_AGE }, undefined);
+    } else if (kind === "commits") {
+      await this.commit(served, topic);
+    } else {
+      await admin.ask("redrive", { group: MAILER, topic: BY_AGE }, undefined);
+    }
     stage.count(kind);
   }
 

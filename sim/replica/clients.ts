@@ -42,8 +42,9 @@ export class ReplicaClients<M extends DiskMachine = DiskMachine> extends Clients
         (log) => log.append({ value: bytes }, { stamp }),
         (outcome) => {
           this.recorder.append(value, invokedAt, appendOutcome(outcome), true);
-          if ("value" in outcome) this.#produce(name, identity, sequence + 1);
-          else {
+          if ("value" in outcome) {
+            this.#produce(name, identity, sequence + 1);
+          } else {
             const { failed } = outcome;
             const isFenced = failed !== "timeout" && failed.code === "PRODUCER_FENCED";
             this.#produce(name, isFenced ? undefined : identity, sequence);

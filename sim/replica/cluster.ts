@@ -148,7 +148,8 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
 
   /** T4: a server that has got its state with a piece or from a `.side` file must agree with a replay too. */
   #replayInto(topicLog: TopicLog): void {
-    const [topics, producers] = [new TopicTable(), new ProducerTable()];
+    const topics = new TopicTable();
+    const producers = new ProducerTable();
     this.fullLog.onCommitted = (entry) => {
       topics.apply(entry);
       producers.apply(entry);
@@ -207,8 +208,9 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
         if (replica === undefined) return;
         const { voters, votersOutgoing } = replica.status.configuration;
         const isSettled = votersOutgoing.length === 0;
-        if (isSettled && isDone(voters.map((voter) => voter.replicaId))) this.#isChanging = false;
-        else if (isSettled) {
+        if (isSettled && isDone(voters.map((voter) => voter.replicaId))) {
+          this.#isChanging = false;
+        } else if (isSettled) {
           request(replica.members).catch((error: unknown) => {
             if (!(error instanceof ProglogError)) throw error;
           });

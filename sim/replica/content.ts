@@ -68,10 +68,8 @@ export function partsOf(type: number, payload: Uint8Array): Part[] {
   const view = new DataView(payload.buffer, payload.byteOffset, payload.byteLength);
   const parts: Part[] = [];
   for (let at = headBytesOf(type, payload); at < payload.length;) {
-    const [topicId, partition] = [
-      Number(view.getBigUint64(at, true)),
-      view.getUint32(at + 8, true),
-    ];
+    const topicId = Number(view.getBigUint64(at, true));
+    const partition = view.getUint32(at + 8, true);
     const end = at + PART_HEAD_BYTES + view.getUint32(at + 12, true);
     const stored = payload.subarray(at + PART_HEAD_BYTES, end);
     const batchBytes = BATCH_PREFIX_BYTES + view.getUint32(at + PART_HEAD_BYTES + 8);

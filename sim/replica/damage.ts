@@ -23,8 +23,9 @@ export function damageDisk(
   const sealed = segments.slice(0, -1);
   const flip = (name: string, from: number, to: number): void => {
     const length = Math.min(to, medium.bytes(`${directory}/${name}`).length);
-    if (length > from)
+    if (length > from) {
       medium.flipBit(`${directory}/${name}`, 8 * from + below(random, 8 * (length - from)));
+    }
   };
   const segment = sealed[below(random, Math.max(1, sealed.length))];
   const last = segments.at(-1);

@@ -39,8 +39,9 @@ function problemsOf(change: Partial<typeof RIGHT>): string[] {
     },
     { ...noop, index: 4 },
   ];
-  for (const [at, entry] of entries.entries())
+  for (const [at, entry] of entries.entries()) {
     log.sent({ ...entry, previousTerm: entries[at - 1]?.term ?? 0 }, () => entry);
+  }
   log.committed(3, 2);
   assert.equal(log.checkFile("a file", frameOf({ ...RIGHT, ...change })), 1);
   return problems;
@@ -56,8 +57,18 @@ function frameOf({
 }: typeof RIGHT): Uint8Array {
   const frame = Buffer.alloc(76);
   frame.writeUInt32LE(frame.length - 8, 0);
-  for (const [at, value] of [index, term, baseOffset, 1, 0, nextIndex, nextOffset, needs].entries())
+  for (const [at, value] of [
+    index,
+    term,
+    baseOffset,
+    1,
+    0,
+    nextIndex,
+    nextOffset,
+    needs,
+  ].entries()) {
     frame.writeBigUInt64LE(BigInt(value), 8 + 8 * at);
+  }
   frame[44] = ENTRY_TYPE.skip;
   frame.writeUInt32LE(crc32(frame.subarray(8), crc32(frame.subarray(0, 4))), 4);
   return frame;

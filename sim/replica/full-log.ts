@@ -107,8 +107,9 @@ export class FullLog extends CommittedChain<Entry> {
     const view = viewOf(payload);
     const u64 = (at: number): number => Number(view.getBigUint64(at, true));
     const u32 = (at: number): number => view.getUint32(at, true);
-    if (type === TYPES.logStart) this.#remove("0/0", u64(8));
-    else if (type === TYPES.topic && payload[0] !== 0) {
+    if (type === TYPES.logStart) {
+      this.#remove("0/0", u64(8));
+    } else if (type === TYPES.topic && payload[0] !== 0) {
       // The kinds are create, change and delete.
       const ids = [...this.#live.keys()].filter((id) => id.startsWith(`${u64(8)}/`));
       for (const id of ids) this.#change(id, payload[0] === 2 ? Infinity : 0);
@@ -118,7 +119,9 @@ export class FullLog extends CommittedChain<Entry> {
         const kind = u32(at + 12);
         if (kind <= 1) this.#change(`${u64(at)}/${u32(at + 8)}`, kind === 0 ? u64(at + 16) : 0);
       }
-    } else if (type === TYPES.compaction) this.#compact(u32(0), `${u64(8)}/${u32(4)}`, u64(24));
+    } else if (type === TYPES.compaction) {
+      this.#compact(u32(0), `${u64(8)}/${u32(4)}`, u64(24));
+    }
   }
 
   /** A removal, an erasure or a new setting also ends the round of its partition. */
@@ -134,15 +137,18 @@ export class FullLog extends CommittedChain<Entry> {
       this.#remove(origin, offset);
       this.#remove(this.#copies.get(origin), Infinity);
       this.#copies.set(origin, copy);
-    } else this.#remove(copy, Infinity);
+    } else {
+      this.#remove(copy, Infinity);
+    }
     this.#unfinished = kind === 0 ? { origin, copy: `${this.index}/0` } : undefined;
   }
 
   #remove(id: string | undefined, lowestOffset: number): void {
     if (id === undefined) return;
     const live = this.#live.get(id) ?? [];
-    while (live[0] !== undefined && live[0].endOffset <= lowestOffset)
+    while (live[0] !== undefined && live[0].endOffset <= lowestOffset) {
       (live.shift() as Batch).removedIndex = this.index;
+    }
     this.#remove(this.#copies.get(id), lowestOffset);
   }
 }

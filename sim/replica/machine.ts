@@ -193,8 +193,9 @@ export abstract class DiskMachine extends Machine {
       if (event === "replica.segment-mended") this.site.count("repairs");
       if (event === "log.segment-sorted") this.site.count("sorts");
       if (event === "log.merge-proof-failed") this.failedProof(fields);
-      if (event === "replica.diverged")
+      if (event === "replica.diverged") {
         this.site.report("I4", `${this.name} reports a diverged log: ${JSON.stringify(fields)}`);
+      }
       this.logged?.(level, event, fields);
     },
   };

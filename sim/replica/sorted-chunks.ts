@@ -36,21 +36,25 @@ function framesOf(chunk: Buffer): Buffer | undefined {
   const u32 = (at: number): number => chunk.readUInt32LE(at);
   const hasChecksum = (from: number, to: number, at: number): boolean =>
     crc32(chunk.subarray(from, to)) === u32(at);
-  if (chunk.length < HEAD_BYTES || !hasChecksum(8, HEAD_BYTES, 4) || u32(8) > chunk.length)
+  if (chunk.length < HEAD_BYTES || !hasChecksum(8, HEAD_BYTES, 4) || u32(8) > chunk.length) {
     return undefined;
+  }
   const piecesAt = HEAD_BYTES + u32(12);
   const literalsAt = piecesAt + u32(20);
-  if (!hasChecksum(HEAD_BYTES, piecesAt, 16) || !hasChecksum(piecesAt, literalsAt, 24))
+  if (!hasChecksum(HEAD_BYTES, piecesAt, 16) || !hasChecksum(piecesAt, literalsAt, 24)) {
     return undefined;
+  }
 
   const reader = new Varints(chunk, HEAD_BYTES);
   const header = { index: reader.next(), baseOffset: reader.next(), time: reader.next(), term: 0 };
   const runs = readRuns(reader, piecesAt, literalsAt + u32(28));
   const frames: Buffer[] = [];
   for (let literalAt = literalsAt; reader.at < literalsAt;) {
-    const [kind, length] = [reader.next(), reader.next()];
-    if (kind === PIECE.literal) frames.push(chunk.subarray(literalAt, (literalAt += length)));
-    else if (kind === PIECE.header) {
+    const kind = reader.next();
+    const length = reader.next();
+    if (kind === PIECE.literal) {
+      frames.push(chunk.subarray(literalAt, (literalAt += length)));
+    } else if (kind === PIECE.header) {
       const bytes = Buffer.alloc(ENTRY_HEADER_BYTES);
       bytes.writeUInt32LE(ENTRY_HEADER_BYTES - 8 + length);
       bytes.writeBigUInt64LE(BigInt((header.index += reader.next())), 8);
@@ -74,7 +78,7 @@ function framesOf(chunk: Buffer): Buffer | undefined {
 
 function readRuns(reader: Varints, end: number, runsAt: number): Run[] {
   const runs: Run[] = [];
-  for (let [topicId, partition, next] = [0, 0, runsAt]; reader.at < end;) {
+  for (let topicId = 0, partition = 0, next = runsAt; reader.at < end;) {
     topicId += reader.next();
     partition += reader.next();
     runs.push({ topicId, partition, next });

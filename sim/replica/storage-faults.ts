@@ -71,8 +71,9 @@ export function damageRunning(cluster: DiskCluster, machine: DiskMachine, random
 }
 
 function allowFailure(error: unknown): void {
-  if (!(error instanceof ProglogError) && (error as NodeJS.ErrnoException).code !== "EIO")
+  if (!(error instanceof ProglogError) && (error as NodeJS.ErrnoException).code !== "EIO") {
     throw error;
+  }
 }
 
 function pick<T>(random: Random, of: readonly T[]): T {

@@ -222,9 +222,11 @@ export class TopicClients implements Guests {
           const { lowestOffset = 0, highWatermark = 0 } =
             recordsAt(replica, { topic: name, partition }) ?? {};
           const offset = lowestOffset + Math.floor(share * (highWatermark - lowestOffset + 1));
-          if (draw < 8) await replica.retention.removeBefore({ topic: name, partition }, offset);
-          else if (offset < highWatermark)
+          if (draw < 8) {
+            await replica.retention.removeBefore({ topic: name, partition }, offset);
+          } else if (offset < highWatermark) {
             await this.#erase(replica, { topic: name, partition }, offset);
+          }
         }
       },
       () => undefined,
@@ -252,13 +254,15 @@ export class TopicClients implements Guests {
       (each) => each.partition === partition && each.from <= offset && offset < each.to,
     );
     const where = `offset ${offset} of topic ${topicId}/${partition}`;
-    if (value === "" && erasings.length === 0)
+    if (value === "" && erasings.length === 0) {
       this.#cluster.report("T8", `${where} has no content, and was not erased`);
+    }
     const isErased = erasings.some(
       (each) => each.topicId === topicId && each.acknowledgedAt < invokedAt,
     );
-    if (value !== "" && isErased && linearizable)
+    if (value !== "" && isErased && linearizable) {
       this.#cluster.report("T8", `${where} was erased, and a reader got "${value ?? "?"}"`);
+    }
   }
 
   /** Reads the end of a partition, or records from a random offset on. */
@@ -312,8 +316,9 @@ export class TopicClients implements Guests {
     const { topicLog } = this.#cluster;
     await play.until("all members agree after the last read", () => this.#cluster.hasConverged());
     const leader = this.#cluster.leader();
-    if (topicLog === undefined || leader?.log === undefined || play.violations.length > 0)
+    if (topicLog === undefined || leader?.log === undefined || play.violations.length > 0) {
       return [];
+    }
     const { lastIndex, lastTerm } = leader.log;
     const records = topicLog.replay(lastIndex, lastTerm);
     const endsAt = this.#clients.recorder.moment();

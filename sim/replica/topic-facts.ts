@@ -19,7 +19,8 @@ export function topicFactsOf(type: number, payload: Uint8Array): TopicFacts | un
     return { kind: "append", batches };
   }
   if (type === TYPES.topic) {
-    const [topicId, partitions] = [u64(8), u32(16)];
+    const topicId = u64(8);
+    const partitions = u32(16);
     if (view.getUint8(0) === 1) return { kind: "change", topicId, partitions };
     if (view.getUint8(0) === 2) return { kind: "delete", topicId };
     const name = new TextDecoder().decode(payload.subarray(20, 20 + view.getUint16(2, true)));

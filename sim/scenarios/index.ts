@@ -235,8 +235,9 @@ function ofYears(): Promise<typeof yearsScripts> {
 /** Plays a scenario and returns its violations. */
 export async function runScenario(name: string): Promise<readonly Violation[]> {
   const scenario = SCENARIOS[name];
-  if (scenario === undefined)
+  if (scenario === undefined) {
     throw new Error(`there is no scenario "${name}"; sim/scenarios/index.ts lists them`);
+  }
   try {
     return await scenario();
   } catch (error) {

@@ -32,8 +32,9 @@ export class PatientClients extends ServerClients {
         (log) => log.append({ value: new TextEncoder().encode(value) }),
         (outcome) => {
           this.recorder.append(value, invokedAt, appendOutcome(outcome));
-          if ("value" in outcome) append(left - 1);
-          else {
+          if ("value" in outcome) {
+            append(left - 1);
+          } else {
             if (outcome.failed !== "timeout") failure = outcome.failed.message;
             this.world.after(RETRY_MS, () => append(IN_A_ROW));
           }

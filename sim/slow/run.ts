@@ -131,7 +131,8 @@ class Trial {
 
   /** B4. Without a majority of such servers, a pause passes instead. */
   async #demandProgress(when: string): Promise<void> {
-    const [fleet, spell] = [this.#fleet, this.#spell];
+    const fleet = this.#fleet;
+    const spell = this.#spell;
     if (fleet.violations.length > 0) return;
     const hosts = fleet.machines.filter((host) => host.isUp && host !== spell.drops?.host);
     if (hosts.length <= fleet.machines.length / 2) return this.#play.run(CALM_MS_MAX);

@@ -125,8 +125,9 @@ async function main(): Promise<number> {
   );
   const outcomes = await sweep(args, interrupted.signal);
   const failed = outcomes.filter(({ failure }) => failure !== undefined);
-  for (const { storm, failure } of failed)
+  for (const { storm, failure } of failed) {
     print(`\n${failure}\nrepeat: ${replayCommand(storm, args.bug)}`);
+  }
   print(`\n${outcomes.length - failed.length} passed, ${failed.length} failed`);
   if (failed.length > 0) return 1;
   return interrupted.signal.aborted ? INTERRUPTED : 0;

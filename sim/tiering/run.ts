@@ -124,7 +124,8 @@ class TieringRun {
   }
 
   async #storm(ms: number): Promise<void> {
-    const [stage, bucket] = [this.#stage, this.#bucket];
+    const stage = this.#stage;
+    const bucket = this.#bucket;
     const { world } = stage;
     const share = (): number => stage.pick(0, 0, 0.02);
     const shares = { refused: share(), unanswered: share(), late: share(), cut: share() };
@@ -201,8 +202,9 @@ class TieringRun {
       const { name, replica, log, wasDamaged } = tier.machine;
       if (replica === undefined || log === undefined) continue;
       if (!wasDamaged && log.repairs.damage.length > 0) stage.report("E3", `${name} finds damage`);
-      if (tier.isVoter && log.tiering.status.lostSegments > 0)
+      if (tier.isVoter && log.tiering.status.lostSegments > 0) {
         stage.report("E2", `${name} counts entries as lost`);
+      }
       const unsafe = tier.unsafeEviction(this.#objects);
       if (unsafe !== undefined) stage.report("E1", unsafe);
     }
@@ -235,15 +237,17 @@ class TieringRun {
         const records = recordsAt(replica, target);
         if (records === undefined) return true;
         const from = first === "lowest" ? records.lowestOffset : records.highWatermark - 1;
-        for (let at = from; at < records.highWatermark; at += 4)
+        for (let at = from; at < records.highWatermark; at += 4) {
           await records.readBatches(at, { maxBytes: 1, limitOffset: records.highWatermark });
+        }
         return true;
       });
     await this.#until(
       "E4",
       async () => {
-        if (!(await play.answer(writers.append(FORMER, [writers.value(0)]))))
+        if (!(await play.answer(writers.append(FORMER, [writers.value(0)])))) {
           return "no append commits";
+        }
         if (!(await play.answer(readsLocally(FORMER, "newest")))) return "a new record is not read";
         return (await play.answer(readsLocally(GROUPS, "lowest")))
           ? undefined
@@ -383,10 +387,11 @@ class TieringRun {
   async #readAt({ machine }: Tier, targets: readonly TopicPartition[]): Promise<void> {
     const { base } = this;
     const server = this.#stage.servers[machine.number - 1] as Server;
-    for (const target of targets)
+    for (const target of targets) {
       await base.repeat(`${machine.name} is read`, () =>
         base.readers.readAll(server, target, SETTLE_MS),
       );
+    }
   }
 
   /** As if the volume of the archive were not mounted. */

@@ -111,8 +111,9 @@ export class Tier implements Companion {
       // The archive learns of a new log start only with its next pack.
       const liveFrom = Math.max(from, isFromJoin ? (log?.control.logStart.index ?? 0) : 0);
       const doubt = objects.doubt(this.clusterId, liveFrom, end);
-      if (doubt !== undefined)
+      if (doubt !== undefined) {
         return `${name} has evicted the entries ${from} to ${end - 1}, but ${doubt}`;
+      }
     }
     return undefined;
   }

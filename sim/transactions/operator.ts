@@ -60,12 +60,14 @@ export class Operator {
     const of = this.#target(2);
     const { highWatermark = 0 } = recordsAt(replica, of) ?? {};
     const offset = Math.max(0, highWatermark - below(this.#random, 10));
-    if (chance(this.#random, 0.6)) await replica.retention.removeBefore(of, offset);
-    else
+    if (chance(this.#random, 0.6)) {
+      await replica.retention.removeBefore(of, offset);
+    } else {
       await replica.eraser.eraseRecords(of, {
         from: offset,
         to: Math.min(highWatermark, offset + 3),
       });
+    }
   }
 
   /** Another group, without transactions. Its records compete for the offsets of the groups' topic. */

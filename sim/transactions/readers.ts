@@ -60,7 +60,8 @@ export class Readers {
     broker.ask(async ({ topics }) => {
       const reader = topics.partition(this.#pick(TARGETS));
       if (reader === undefined) return;
-      const [isolation, bytes] = [this.#pick(ISOLATIONS), this.#pick(READ_BYTES)];
+      const isolation = this.#pick(ISOLATIONS);
+      const bytes = this.#pick(READ_BYTES);
       await this.#read(
         broker,
         reader,
@@ -78,7 +79,8 @@ export class Readers {
     const { topic, partition } = this.#pick(TARGETS.slice(0, 2));
     const reader = leader?.served?.topics.partition({ topic, partition });
     if (reader === undefined) return;
-    const [fetchOffset, partitionMaxBytes] = [this.#drawOffset(reader), this.#pick(READ_BYTES)];
+    const fetchOffset = this.#drawOffset(reader);
+    const partitionMaxBytes = this.#pick(READ_BYTES);
     const route = new Route(this.#network);
     const topics = [{ topic, partitions: [{ partition, fetchOffset, partitionMaxBytes }] }];
     const request = { maxWaitMs: 0, minBytes: 1, isolationLevel: READ_COMMITTED, topics };

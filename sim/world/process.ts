@@ -70,8 +70,9 @@ export class Process {
   /** Runs an action now or after the pause, but never in another life. */
   run(life: number, action: () => void, isClient = false): void {
     if (life !== this.#life) return;
-    if (this.#pausedUntilMs > this.#world.nowMs) this.#waiting.push({ action, isClient });
-    else {
+    if (this.#pausedUntilMs > this.#world.nowMs) {
+      this.#waiting.push({ action, isClient });
+    } else {
       this.isTouched = true;
       action();
     }

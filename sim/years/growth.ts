@@ -49,8 +49,9 @@ export async function checkGrowth(site: YearsSite): Promise<void> {
 }
 
 async function addExpired(site: YearsSite, batches: number): Promise<void> {
-  for (let left = batches; left > 0; left -= BURST_BATCHES)
+  for (let left = batches; left > 0; left -= BURST_BATCHES) {
     await site.append(BUSY, Math.min(left, BURST_BATCHES), BATCH_BYTES);
+  }
   await site.repeat("the busy topic expires", () => site.expire());
   // The last closed segment is not merged, and a pack needs the removal in a later one.
   for (let i = 0; i < 3; i++) await site.append(BUSY, 1, 2 * BATCH_BYTES);
@@ -125,8 +126,9 @@ async function join(site: YearsSite): Promise<number> {
   };
   await site.untilAgreed();
   cluster.isLost = undefined;
-  for (const [key, downloaded] of site.tiers[machine.number - 1]?.store?.downloadedBytes ?? [])
+  for (const [key, downloaded] of site.tiers[machine.number - 1]?.store?.downloadedBytes ?? []) {
     if (key.startsWith("packs/")) bytes += downloaded;
+  }
   return bytes;
 }
 

@@ -64,9 +64,11 @@ export async function restore(site: YearsSite, index: number): Promise<void> {
     stage.count(isPromised ? "recentRestores" : "olderRestores");
   } catch (error) {
     if (!(error instanceof ProglogError)) throw error;
-    if (error.code === "INVALID_ARGUMENT" && !isPromised) stage.count("refusedRestores");
-    else
+    if (error.code === "INVALID_ARGUMENT" && !isPromised) {
+      stage.count("refusedRestores");
+    } else {
       stage.report("Y5", `a restore to index ${index}, ${ageMs} ms ago, fails: ${error.message}`);
+    }
   } finally {
     process.end();
   }
@@ -85,8 +87,9 @@ async function differenceOf(
     if (entry === undefined) return `has entry ${at}, which is not committed`;
     for (const table of replayed) table.apply(entry);
   }
-  if (digestOf(log.topics, producers) !== digestOf(...replayed))
+  if (digestOf(log.topics, producers) !== digestOf(...replayed)) {
     return "has another state than a replay";
+  }
   for (const of of stage.ledger.partitions) {
     const problem = await differenceIn(log, of, index);
     if (problem !== undefined) return `${problem} of ${nameOf(of)}`;

@@ -94,14 +94,16 @@ async function judge(site: YearsSite): Promise<void> {
   const { stage, play, objects } = site;
   await site.readAll();
   for (const server of site.members) {
-    for (const target of [BUSY, DEFAULT_TARGET])
+    for (const target of [BUSY, DEFAULT_TARGET]) {
       await site.repeat(`${server.machine.name} is read`, () =>
         site.readers.readAll(server, target, READ_MS),
       );
+    }
   }
   await site.until("Y4", () => objects.withValue(stage.ledger.erasedValues));
-  if (site.isSound && objects.head !== undefined)
+  if (site.isSound && objects.head !== undefined) {
     await play.answer(restore(site, objects.head.packsEnd - 1));
+  }
   const { merges = 0, pieces = 0 } = stage.cluster.counts;
   const { packMerges = 0 } = stage.counts;
   const hasAll = merges > 0 && pieces > 0 && (packMerges > 0 || site.storage === "disks");

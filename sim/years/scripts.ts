@@ -102,10 +102,11 @@ class Lab extends YearsSite {
   }
 
   async readAt(server: Server, targets: readonly TopicPartition[]): Promise<void> {
-    for (const target of targets)
+    for (const target of targets) {
       await this.repeat(`${server.machine.name} is read`, () =>
         this.readers.readAll(server, target, READ_MS),
       );
+    }
   }
 
   /** A repair would hide what a crash has cost. */
@@ -152,10 +153,12 @@ function crashAtEachCall(work: Work, how: "kill" | "power"): Script {
         hasCrashed = await crashAt(lab, work, count, how);
       });
       const when = `after a ${how === "kill" ? "kill" : "power cut"} at disk call ${count}`;
-      if (violations.length > 0)
+      if (violations.length > 0) {
         return violations.map(({ rule, message }) => ({ rule, message: `${when}: ${message}` }));
-      if (!hasCrashed)
+      }
+      if (!hasCrashed) {
         return count > 1 ? [] : [{ rule: "X2", message: "no sparse segment is written" }];
+      }
     }
     return [{ rule: "X2", message: "the disk calls do not end" }];
   };
@@ -299,8 +302,9 @@ function mergeWithColdSegments(fault: (lab: Lab) => void): Script {
       ),
     );
     await lab.reclaimAll();
-    if (lab.isSound)
+    if (lab.isSound) {
       play.expect("X2", hasMergedAcross, "no merge spans a cold segment and an unusable pack");
+    }
     await lab.readAt(follower, [FORMER]);
   }, "tiering");
 }
@@ -336,8 +340,9 @@ export const readsInMerge: Script = script(
     const reads: Promise<unknown>[] = [];
     machine.diskWatchers.add(({ path }) => {
       if (isDone() || !SPARSE_FILE.test(path)) return;
-      for (const target of [FORMER, DEFAULT_TARGET])
+      for (const target of [FORMER, DEFAULT_TARGET]) {
         stage.world.after(0, () => reads.push(lab.readers.readAll(server, target, READ_MS)));
+      }
     });
     await play.until("the merge ends", isDone);
     const results = await play.answer(Promise.all(reads));
@@ -384,8 +389,9 @@ export const expiredInOutage: Script = script(async (lab) => {
   await lab.fill(1);
   await play.until("the packs have the records", () => (objects.head?.packsEnd ?? 0) > index);
   await play.answer(restore(lab, index));
-  if (lab.isSound)
+  if (lab.isSound) {
     play.expect("X2", stage.counts["recentRestores"] === 1, "the restore is too late");
+  }
 }, "archive");
 
 /**
@@ -411,8 +417,9 @@ export const readBeforeRemoval: Script = script(async (lab) => {
     const front = shortened(envelope, (entries) =>
       entries.findIndex(({ type }) => type === REMOVAL_ENTRY),
     );
-    if (to !== machine.replicaId || front === undefined || cluster.counts["pieces"] === undefined)
+    if (to !== machine.replicaId || front === undefined || cluster.counts["pieces"] === undefined) {
       return false;
+    }
     return (isHeld = true);
   };
   // Then no server has the skipped entries in memory.

@@ -105,8 +105,9 @@ export class YearsSite extends CompactionRun {
   expire(kept = 0): Promise<boolean | undefined> {
     return this.stage.atLeader(async ({ replica }) => {
       const { lowestOffset = 0, highWatermark = 0 } = recordsAt(replica, BUSY) ?? {};
-      if (highWatermark - kept > lowestOffset)
+      if (highWatermark - kept > lowestOffset) {
         await replica.retention.removeBefore(BUSY, highWatermark - kept);
+      }
       return true;
     });
   }

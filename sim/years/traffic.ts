@@ -26,8 +26,9 @@ export function startTraffic(site: YearsSite): void {
   );
   void transact(site);
   const crashShare = stage.pick(0, 0.003, 0.01);
-  for (const server of stage.servers)
+  for (const server of stage.servers) {
     server.machine.diskWatchers.add((call) => aimAt(site, server, call, crashShare));
+  }
 }
 
 /** The records of a transaction, its end and their removal are mostly in different segments. */
@@ -38,8 +39,9 @@ async function transact({ stage, writers }: YearsSite): Promise<void> {
     const transaction = await writers.init("years", TRANSACTION_TIMEOUT_MS);
     await stage.sleep(50);
     if (transaction === undefined) continue;
-    for (const to of stage.pick([FORMER], [BUSY], [BUSY], [FORMER, BUSY]))
+    for (const to of stage.pick([FORMER], [BUSY], [BUSY], [FORMER, BUSY])) {
       await writers.append(to, [writers.value(0)], transaction);
+    }
     await stage.sleep(stage.below(stage.pick(300, 1_500)));
     await writers.end(transaction, stage.chance(0.3));
   }

@@ -35,7 +35,8 @@ describe("the health port", () => {
     assert.ok(listener !== undefined);
     try {
       const at = listener.address;
-      const [off, on] = ["NOT_SERVING", "SERVING"];
+      const off = "NOT_SERVING";
+      const on = "SERVING";
       assert.deepEqual(await checks(at), { startup: off, readiness: off, liveness: on, "": off });
       listener.setStarted();
       assert.deepEqual(await checks(at), { startup: on, readiness: off, liveness: on, "": off });

@@ -204,8 +204,9 @@ describe("the metrics", () => {
     const agent = await startServer(t);
     await using client = connect(agent.rpcAddress);
     for (let n = 0; n < 5; n++) await client.produce({ value: Buffer.from("x") });
-    for await (const { offset } of client.records({ from: "start", follow: true }))
+    for await (const { offset } of client.records({ from: "start", follow: true })) {
       if (offset === 4) break;
+    }
     let metrics = "";
     // The server sees the end of the stream some time later.
     do metrics = await metricsOf(agent);

@@ -182,7 +182,8 @@ async function startMonitoring(
   });
   stops.started(() => health?.close());
   const onFailure = (error: ProglogError): void => state.failed(error);
-  const [drains, spans] = [new StopStack(), new AppendSpans()];
+  const drains = new StopStack();
+  const spans = new AppendSpans();
   const seam = options[TEST_SEAM];
   return { config, options, stops, drains, telemetry, spans, state, onFailure, health, seam };
 }
@@ -217,8 +218,9 @@ async function openStorage(startup: Startup): Promise<Storage> {
   });
   stops.started(() => data.close());
   data.producers.idOffset = seam?.producerIdOffset ?? 0;
-  if (seam !== undefined && seam.previousTerm > data.log.hardState.term)
+  if (seam !== undefined && seam.previousTerm > data.log.hardState.term) {
     await data.log.saveHardState({ ...data.log.hardState, term: seam.previousTerm });
+  }
   await checkColdArchive(data, store, observer);
   const archiving = store && new Archiving(config, { store, data, observer, onFailure });
   stops.started(() => archiving?.close());
@@ -363,7 +365,9 @@ function startServices(
   methods.register(deleteTopicMethod({ replica, methods, registry }));
   methods.register(archiveMethods(replica, data.log));
   methods.register(transactionMethods(replica, seam?.clock ?? clock));
-  methods.register({ ListRefusals: (request) => registry.rejectionsOf(partitionOf(request).topic) });
+  methods.register({
+    ListRefusals: (request) => registry.rejectionsOf(partitionOf(request).topic),
+  });
   return { topics, gate, registry, tails, methods };
 }
 

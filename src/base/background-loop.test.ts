@@ -37,8 +37,9 @@ class Rig {
     await nextTurn();
     for (let passedMs = 0; passedMs < ms; passedMs++) {
       this.#nowMs += 1;
-      for (const timer of [...this.timers])
+      for (const timer of [...this.timers]) {
         if (timer.atMs <= this.#nowMs && this.timers.delete(timer)) timer.callback();
+      }
       await nextTurn();
     }
   }

@@ -81,10 +81,13 @@ export class BackgroundLoop {
    */
   start(afterMs: number): void {
     if (this.signal.aborted || this.#cancelTimer !== undefined) return;
-    if (this.#isStepping) this.#startAfterMs = Math.min(this.#startAfterMs, afterMs);
-    else if (afterMs <= 0) this.wake();
-    else if (afterMs !== Infinity)
+    if (this.#isStepping) {
+      this.#startAfterMs = Math.min(this.#startAfterMs, afterMs);
+    } else if (afterMs <= 0) {
+      this.wake();
+    } else if (afterMs !== Infinity) {
       this.#cancelTimer = this.#options.clock.after(afterMs, () => this.#begin(this.#last));
+    }
   }
 
   /**

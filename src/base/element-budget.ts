@@ -60,8 +60,12 @@ export function scanJsonElements(text: string, visit: (depth: number) => void): 
     const char = text[at];
     if (char === '"') {
       for (at++; at < text.length && text[at] !== '"'; at++) if (text[at] === "\\") at++;
-    } else if (char === "]" || char === "}") depth--;
-    else if (char === "[" || char === "{") visit(++depth);
-    else if (char === ",") visit(depth);
+    } else if (char === "]" || char === "}") {
+      depth--;
+    } else if (char === "[" || char === "{") {
+      visit(++depth);
+    } else if (char === ",") {
+      visit(depth);
+    }
   }
 }

@@ -435,8 +435,9 @@ export function checkNewTopicSettings(settings: TopicSettings, present: TopicSet
     const letters = nearest(lettersOf(name), EFFECTIVE_BY_LETTERS.keys(), 1);
     const meant = EFFECTIVE_BY_LETTERS.get(letters ?? "");
     // If the correct name is set too, the similar name is the program's own note and not a typo.
-    if (meant !== undefined && !Object.hasOwn(settings, meant))
+    if (meant !== undefined && !Object.hasOwn(settings, meant)) {
       throw rejected(unknownTopicSetting(name, meant));
+    }
   }
 }
 
@@ -471,8 +472,9 @@ export function topicSettingNotices(
     ...zeroRetentions(settings).map((name) => zeroDeletesAll(name, topic)),
     ...stored,
   ];
-  if (!settings["cleanup.policy"] || allowsDeletion(settings) || hasCompactPolicy(settings))
+  if (!settings["cleanup.policy"] || allowsDeletion(settings) || hasCompactPolicy(settings)) {
     return notices;
+  }
   return [...notices, "with an empty cleanup.policy all records are kept: there is no retention"];
 }
 

@@ -131,8 +131,9 @@ function isReservedLater(name: string): boolean {
 
 /** What an internal topic stores, and the command that changes it. For messages. */
 export function internalContentOf(name: string): { what: string; command: string } {
-  if (sourceIdOfDelayed(name) !== undefined)
+  if (sourceIdOfDelayed(name) !== undefined) {
     return { what: "delayed records", command: "produce() and cancel() of their topic" };
+  }
   return name === SCHEMAS_TOPIC
     ? { what: "schemas", command: "proglog schema" }
     : { what: "consumer groups", command: "proglog group" };
@@ -234,8 +235,9 @@ export function checkTopicNames(names: readonly string[]): void {
 
 /** Throws `INVALID_ARGUMENT` for an invalid partition count. */
 export function checkPartitionCount(partitions: number): void {
-  if (Number.isSafeInteger(partitions) && partitions >= 1 && partitions <= topicPartitionsMax)
+  if (Number.isSafeInteger(partitions) && partitions >= 1 && partitions <= topicPartitionsMax) {
     return;
+  }
   throw rejected(
     `a topic has 1 to ${topicPartitionsMax} partitions, not ${describeValue(partitions)}`,
   );

@@ -66,7 +66,8 @@ export async function configOf(
     flags: Object.fromEntries(Object.entries(options).filter(([name]) => name in SETTINGS)),
     onWarning: (text) => warnings.push(text),
   });
-  for (const text of warnings)
+  for (const text of warnings) {
     notice({ terminal, json: json || config.logFormat === "json" }, text);
+  }
   return config;
 }

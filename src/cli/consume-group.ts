@@ -43,7 +43,9 @@ export async function consumeGroup(
       if (!follow && record === undefined && error.retryable) {
         failure ??= error.cause instanceof ProglogError ? error.cause : error;
         void consumer.close({ timeoutMs: 0 });
-      } else notice(context, error.message);
+      } else {
+        notice(context, error.message);
+      }
     },
   });
   if (limit === 0) return;

@@ -48,8 +48,9 @@ export function scheduleOf(choice: DelayChoice): ScheduleOptions | undefined {
   if (timeZone !== undefined && cron === undefined) throw invalid("--time-zone needs --cron");
   const { overlap } = choice;
   if (overlap !== undefined && cron === undefined) throw invalid("--overlap needs --cron");
-  if (dedupeMs !== undefined && dedupeId === undefined)
+  if (dedupeMs !== undefined && dedupeId === undefined) {
     throw invalid("--dedupe-window needs --dedupe-id");
+  }
   if ((time ?? dedupeId) === undefined) return undefined;
   return { delayMs, at, cron, timeZone, overlap, id, dedupeId, dedupeMs };
 }
@@ -78,14 +79,16 @@ export async function produceScheduled(
   };
   // The client sends the queued records in one call, and resolves their promises in order.
   const calls: Promise<void>[] = [];
-  let [count, bytes] = [0, 0];
+  let count = 0;
+  let bytes = 0;
   try {
     for await (const record of isSingle ? await atMostOne(records) : records) {
       failed.signal.throwIfAborted();
       calls.push(send(record, ++count));
       bytes += recordBytes(record);
-      if (bytes < baseLimits.recordBytesMax && calls.length < baseLimits.scheduleChangesMax)
+      if (bytes < baseLimits.recordBytesMax && calls.length < baseLimits.scheduleChangesMax) {
         continue;
+      }
       await Promise.all([...calls.splice(0), out.flush()]);
       bytes = 0;
     }

@@ -53,7 +53,8 @@ async function jobsAt(address: string, topic: string): Promise<Record<number, st
 
 for (const topic of ["orders", "default"]) {
   test(`a mirror of ${topic} keeps the offsets, and resumes after an erased record`, async (t) => {
-    const [from, to] = [await start(t), await start(t)];
+    const from = await start(t);
+    const to = await start(t);
     const mirror = ["mirror", topic, "--from", from, "--to", to, "--until-end"];
     await fill(from, topic);
     await cli(mirror);
@@ -103,7 +104,8 @@ test("an export that begins with an erased record creates its topic, and produce
 });
 
 test("a shifted mirror of default erases the placeholders that a crash has left", async (t) => {
-  const [from, to] = [await start(t), await start(t)];
+  const from = await start(t);
+  const to = await start(t);
   await fill(from, "default");
   await cli(["log", "import", "-a", to], '{"value":null,"timestamp_ms":1}\n'.repeat(3));
   await cli(["mirror", "--from", from, "--to", to, "--until-end", "--shift", "2"]);
@@ -111,7 +113,8 @@ test("a shifted mirror of default erases the placeholders that a crash has left"
 });
 
 test("erased records are distinguished from blank ones across search pages and batches", async (t) => {
-  const [from, to] = [await start(t), await start(t)];
+  const from = await start(t);
+  const to = await start(t);
   await using client = connect(from);
   await client.createTopic("orders", { settings: { "message.timestamp.type": "LogAppendTime" } });
   const erased = Array.from({ length: 1_200 }, () => ({ key: "ada", value: "1" }));

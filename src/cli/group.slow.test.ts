@@ -177,8 +177,9 @@ test("an operator sees three states, pauses, retries, and chooses dead letters",
     /^waits: .*paused/m,
     /proglog group resume work/,
     /--from start .*\n.* discarded: 1-2\./,
-  ])
+  ]) {
     assert.match(text, part);
+  }
 
   isRepaired = true;
   assert.match(await run("retry", "--offset", "2"), /1 record of jobs when it is resumed/);

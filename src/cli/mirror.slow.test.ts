@@ -23,7 +23,8 @@ async function valuesAt(address: string): Promise<string[]> {
 }
 
 test("mirror copies all records, resumes where it stopped, and follows new ones", async (t) => {
-  const [from, to] = [await startServer(t), await startServer(t)];
+  const from = await startServer(t);
+  const to = await startServer(t);
   const args = ["mirror", "--from", from.rpcAddress, "--to", to.rpcAddress];
   const append = (value: string) => from.commitLog.append({ value: Buffer.from(value) }, {});
   for (const value of ["a", "b", "c"]) await append(value);
@@ -51,7 +52,8 @@ test("mirror copies all records, resumes where it stopped, and follows new ones"
 });
 
 test("mirror resumes at the right offset if a server is behind its leader", async (t) => {
-  const [from, to] = [await startServer(t), await startServer(t)];
+  const from = await startServer(t);
+  const to = await startServer(t);
   const args = [
     "mirror",
     "--from",
@@ -78,7 +80,8 @@ test("mirror resumes at the right offset if a server is behind its leader", asyn
 });
 
 test("mirror resumes after a record with the time -1, which Kafka clients can send", async (t) => {
-  const [from, to] = [await startServer(t), await startServer(t)];
+  const from = await startServer(t);
+  const to = await startServer(t);
   const timeless = encodeBatch([{ value: Buffer.from("a") }], { nowMs: -1 });
   await from.commitLog.appendBatch(timeless, {});
   const args = ["mirror", "--from", from.rpcAddress, "--to", to.rpcAddress, "--until-end"];
@@ -90,7 +93,8 @@ test("mirror resumes after a record with the time -1, which Kafka clients can se
 });
 
 test("a log that no longer begins at 0 needs --shift, at every start", async (t) => {
-  const [from, to] = [await startServer(t), await startServer(t)];
+  const from = await startServer(t);
+  const to = await startServer(t);
   const args = ["mirror", "--from", from.rpcAddress, "--to", to.rpcAddress, "--until-end"];
   const append = (value: string) => from.commitLog.append({ value: Buffer.from(value) }, {});
   for (const value of ["a", "b", "c"]) await append(value);
@@ -109,7 +113,8 @@ test("a log that no longer begins at 0 needs --shift, at every start", async (t)
 });
 
 test("a mirror continues after erasures, and reports records that were deleted before it had them", async (t) => {
-  const [from, to] = [await startServer(t), await startServer(t)];
+  const from = await startServer(t);
+  const to = await startServer(t);
   const args = ["mirror", "--from", from.rpcAddress, "--to", to.rpcAddress, "--until-end"];
   const append = (value: string) => from.commitLog.append({ value: Buffer.from(value) }, {});
   const change = (...words: string[]) =>
@@ -131,7 +136,8 @@ test("a mirror continues after erasures, and reports records that were deleted b
 });
 
 test("a target with other records is rejected, whether it is longer or shorter", async (t) => {
-  const [from, to] = [await startServer(t), await startServer(t)];
+  const from = await startServer(t);
+  const to = await startServer(t);
   const args = ["mirror", "--from", from.rpcAddress, "--to", to.rpcAddress, "--until-end"];
   await to.commitLog.append({ value: Buffer.from("mine") }, {});
   const longer = await runCli(args);
@@ -180,7 +186,8 @@ test(
 );
 
 test("two processes with different producer names copy no record twice", async (t) => {
-  const [from, to] = [await startServer(t), await startServer(t)];
+  const from = await startServer(t);
+  const to = await startServer(t);
   const args = ["mirror", "--from", from.rpcAddress, "--to", to.rpcAddress];
   // Different names give two producers, like one name with two certificates.
   const runs = ["one", "two"].map((name) => beginCli([...args, "--name", name]));
@@ -206,7 +213,8 @@ test(
   "an append of another client to the mirror ends mirror with an error",
   { timeout: 30_000 },
   async (t) => {
-    const [from, to] = [await startServer(t), await startServer(t)];
+    const from = await startServer(t);
+    const to = await startServer(t);
     const run = beginCli(["mirror", "--from", from.rpcAddress, "--to", to.rpcAddress]);
     await run.says(/mirroring from offset 0/);
     await to.commitLog.append({ value: Buffer.from("foreign") }, {});

@@ -164,8 +164,9 @@ async function reschedule(
   const time = delayMs !== undefined ? { delayMs } : at !== undefined ? { at } : undefined;
   if (time === undefined) throw invalid("the new time is missing: specify --delay or --at");
   await using client = connectTo(context, options);
-  if (!(await client.topic(name).reschedule(id, { ...time, signal: context.signal })))
+  if (!(await client.topic(name).reschedule(id, { ...time, signal: context.signal }))) {
     throw notPending(name, id);
+  }
   if (delayMs === 0) context.print({ topic: name, released: id }, `${printable(id)} was released`);
   else context.print({ topic: name, rescheduled: id }, `${printable(id)} was rescheduled`);
 }

@@ -111,8 +111,9 @@ async function finishStandardError(host: Host, exitCode: number): Promise<void> 
   if (stderr.writableLength === 0) return;
   // The callback runs after all earlier writes, even if they failed.
   const written = new Promise<true>((resolve) => stderr.write("", () => resolve(true)));
-  if ((await within(foregroundClock, limits.lastLinesTimeoutMs, written)) !== true)
+  if ((await within(foregroundClock, limits.lastLinesTimeoutMs, written)) !== true) {
     host.exit(exitCode);
+  }
 }
 
 /** `ReaderGone` and `Interrupted` are the reasons with which a command's signal is aborted. */
@@ -171,8 +172,9 @@ function onSignals(host: Host, controller: AbortController): () => void {
     // after SIGTERM.
     if (signal !== "SIGHUP") {
       const now = performance.now();
-      if (firstSignalAt !== undefined && now - firstSignalAt > limits.repeatedSignalMs)
+      if (firstSignalAt !== undefined && now - firstSignalAt > limits.repeatedSignalMs) {
         host.exit(EXIT.failed);
+      }
       firstSignalAt ??= now;
     }
     controller.abort(new Interrupted(EXIT_BY_SIGNAL[signal]));

@@ -42,8 +42,9 @@ export async function serveCluster(
     announce(context, agents, config);
     if (!isJson(context, config)) suggest(terminal, first, config, access?.curl);
     await untilAborted(signal);
-    if (!isJson(context, config))
+    if (!isJson(context, config)) {
       terminal.say("shutting down: waiting for running calls to finish");
+    }
   } finally {
     await Promise.all(agents.map((agent) => agent.close()));
   }

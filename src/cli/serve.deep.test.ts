@@ -101,7 +101,8 @@ describe("agent", () => {
 
   test("with an access list and no certificates, Kafka clients with a password are not said to be denied", async (t) => {
     const folder = makeFolder(t);
-    const [policy, users] = [join(folder, "policy.csv"), join(folder, "users")];
+    const policy = join(folder, "policy.csv");
+    const users = join(folder, "users");
     writeFileSync(policy, "p, reports, *, consume\n");
     writeFileSync(users, "");
     const flags = [
@@ -240,8 +241,10 @@ describe("dev", () => {
   });
 
   test("--replicas 3 opens every configured port for each server", async () => {
-    const [health, tools] = [await freePort(), await freePort()];
-    const [external, kafka] = [await freePort(), await freePort()];
+    const health = await freePort();
+    const tools = await freePort();
+    const external = await freePort();
+    const kafka = await freePort();
     const run = beginCli(["dev", "--replicas", "3"], {
       ...FREE_PORTS,
       PROGLOG_HEALTH_PORT: String(health),

@@ -170,7 +170,8 @@ export async function createCopy(
 
 /** Warns if an existing target's settings differ from the original's, because copying does not change them. */
 export function noticeOfSettings(context: Context, original: TopicShape, copy: TopicShape): void {
-  const [wanted, present] = [settingsOfCopy(original.settings), settingsOfCopy(copy.settings)];
+  const wanted = settingsOfCopy(original.settings);
+  const present = settingsOfCopy(copy.settings);
   const names = new Set([...Object.keys(wanted), ...Object.keys(present)]);
   const others = [...names].filter((name) => wanted[name] !== present[name]);
   if (others.length === 0) return;

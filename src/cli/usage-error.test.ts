@@ -38,8 +38,9 @@ test("the value of a flag gets no hint, and is not printed", async () => {
 
 test("hints name only settings, flags and commands that exist", async () => {
   const keys = Object.keys(SETTINGS).map(keyOf);
-  for (const { server } of KAFKA_HINTS.settings)
+  for (const { server } of KAFKA_HINTS.settings) {
     assert.ok(!server || keys.includes(server), server);
+  }
   const { stdout } = await runCli(["completion", "bash"]);
   for (const [, hint] of [...KAFKA_HINTS.flags, ...KAFKA_HINTS.commands]) {
     for (const word of hint.match(/--[a-z-]+|proglog [a-z]+/g) ?? []) {

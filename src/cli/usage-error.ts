@@ -77,8 +77,9 @@ function argumentHint(word: string, command: string): string | undefined {
   }
   if (flagHint !== undefined || !word.startsWith("--")) return flagHint;
   const dashedHint = commandLineHint("flags", word.replaceAll(".", "-"), command);
-  if (dashedHint !== undefined || (command !== "topic create" && command !== "topic set"))
+  if (dashedHint !== undefined || (command !== "topic create" && command !== "topic set")) {
     return dashedHint;
+  }
   const { topic, server, note } = findKafkaSetting(word) ?? {};
   if (topic?.includes(".") === true) return `use --set ${topic}=VALUE`;
   return server === undefined ? note : undefined;

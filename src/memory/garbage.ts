@@ -58,8 +58,9 @@ export function boundGarbage(share: "garbageBytes" | "poolThreadGarbageBytes"): 
       collector.hasGrownBy(2 * plan[share]) &&
       mayPause() &&
       usedMemoryBytes() > plan.criticalBytes
-    )
+    ) {
       collector.collect();
+    }
   });
 }
 
@@ -70,7 +71,8 @@ export function boundGarbage(share: "garbageBytes" | "poolThreadGarbageBytes"): 
 export function collectAfterBursts(): void {
   const collector = new Collector();
   let since = performance.eventLoopUtilization();
-  let [idleChecks, lowestBytes] = [0, usedMemoryBytes()];
+  let idleChecks = 0;
+  let lowestBytes = usedMemoryBytes();
   const check = (): void => {
     const isIdle = performance.eventLoopUtilization(since).utilization < IDLE.utilizationMax;
     since = performance.eventLoopUtilization();

@@ -43,7 +43,8 @@ function followPlan(): void {
   nextCheckMs = performance.now() + CHECK_MS;
   const { oldSpaceBytes, garbageBytes, pressureBytes, semiSpaceBytes, youngBufferBytes } =
     memoryPlan();
-  let [youngBytes, oldBytes] = [0, 0];
+  let youngBytes = 0;
+  let oldBytes = 0;
   for (const space of getHeapSpaceStatistics()) {
     if (space.space_name === "new_space") youngBytes = space.space_size;
     else oldBytes += space.space_used_size;
@@ -61,8 +62,9 @@ function followPlan(): void {
   if (youngBytes >= 2 * semiSpaceBytes) setFlagsFromString("--semi-space-growth-factor=1");
   // Node 25 has no such flag, and Node 26 does not need it. Setting it after startup does not shrink the young
   // generation.
-  if (process.versions.node.startsWith("24."))
+  if (process.versions.node.startsWith("24.")) {
     setFlag("scavenger-max-new-space-capacity-mb", youngBufferBytes / 2 ** 20);
+  }
 }
 
 function setFlag(name: string, value: number): void {

@@ -10,9 +10,11 @@ const CACHES = NAMES.filter((name) => name.endsWith("CacheBytes"));
 
 test("every size is positive, and none falls as the limit rises", () => {
   for (let limitMiB = 64; limitMiB < 9_000; limitMiB += 16) {
-    const [smaller, larger] = [planFor(limitMiB), planFor(limitMiB + 16)];
-    for (const name of NAMES)
+    const smaller = planFor(limitMiB);
+    const larger = planFor(limitMiB + 16);
+    for (const name of NAMES) {
       assert.ok(smaller[name] > 0 && smaller[name] <= larger[name], `${name} at ${limitMiB}`);
+    }
   }
 });
 

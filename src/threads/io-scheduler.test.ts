@@ -39,8 +39,9 @@ test("all other calls together leave threads for writes, which never wait", () =
     [8, 6],
   ]) {
     const { started, add } = setUp(threads);
-    for (const kind of ["client", "dns", "archive", "compute", "background"] as const)
+    for (const kind of ["client", "dns", "archive", "compute", "background"] as const) {
       add(kind, 10);
+    }
     assert.equal(started.length, shared);
     add("write");
     assert.equal(started.at(-1), "write");

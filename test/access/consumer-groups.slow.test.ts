@@ -17,13 +17,11 @@ p, carol, weather, consume
 
 test("a client sees and changes only the topics of a name that it may consume", async (t) => {
   const { as } = await startGuarded(t, POLICY, { servers: 2 });
-  const [root, watcher, alice, bob, carol] = [
-    await as("root"),
-    await as("watcher"),
-    await as("alice"),
-    await as("bob"),
-    await as("carol"),
-  ];
+  const root = await as("root");
+  const watcher = await as("watcher");
+  const alice = await as("alice");
+  const bob = await as("bob");
+  const carol = await as("carol");
   const group = "index";
   for (const [client, name] of [
     [alice, "news"],

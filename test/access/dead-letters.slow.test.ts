@@ -10,7 +10,8 @@ import { DENY_MODEL, startGuarded } from "../support/guarded-cluster.ts";
 import type { GuardedClient } from "../support/guarded-cluster.ts";
 import { consumeRequest } from "../support/log-server.ts";
 
-const [GRPC_DENIED, KAFKA_DENIED] = [7, 29];
+const GRPC_DENIED = 7;
+const KAFKA_DENIED = 29;
 const LONG = "t".repeat(240);
 const POLICY = `
 p, root, *, administer, allow
@@ -68,12 +69,10 @@ async function assertHidden(client: GuardedClient, topic: string): Promise<void>
 
 test("dead letters belong to their source", async (t) => {
   const { as, policyFiles } = await startGuarded(t, POLICY, { model: DENY_MODEL, servers: 2 });
-  const [root, analyst, reader, writer] = [
-    await as("root"),
-    await as("analyst"),
-    await as("reader"),
-    await as("writer"),
-  ];
+  const root = await as("root");
+  const analyst = await as("analyst");
+  const reader = await as("reader");
+  const writer = await as("writer");
   const produce = (topic: string, value: string) =>
     root.http(`POST /v1/records?topic=${topic}&create=true`, { value });
   const untilHas = (client: GuardedClient, topic: string, value: string): Promise<void> =>

@@ -11,7 +11,8 @@ import { DENY_MODEL, startGuarded } from "../support/guarded-cluster.ts";
 import type { GuardedClient } from "../support/guarded-cluster.ts";
 import { consumeRequest, produceRequest } from "../support/log-server.ts";
 
-const [TOPIC_DENIED, GROUP_DENIED] = [29, 30];
+const TOPIC_DENIED = 29;
+const GROUP_DENIED = 30;
 const POLICY = `
 p, root, *, administer, allow
 p, root, *, consume, allow
@@ -66,12 +67,10 @@ const described = async ({ kafka: client }: GuardedClient, groupId: string) =>
 
 test("clients of different topics", async (t) => {
   const { as, events } = await startGuarded(t, POLICY, { model: DENY_MODEL });
-  const [root, alice, bob, carol] = [
-    await as("root"),
-    await as("alice"),
-    await as("bob"),
-    await as("carol"),
-  ];
+  const root = await as("root");
+  const alice = await as("alice");
+  const bob = await as("bob");
+  const carol = await as("carol");
   const create = (name: string) =>
     root.control("CreateTopic", { name, partitions: 1, settings: {} });
   for (const name of ["news", "news-secret", "salaries"]) await create(name);
@@ -282,7 +281,8 @@ test("a group keeps its owner when another server leads", async (t) => {
   const before = cluster.leader;
   assert.equal((await (await as("root")).control("TransferLeadership", { to: "" })).status, 0);
   await until(() => cluster.leader !== undefined && cluster.leader !== before, "no other leader");
-  const [bob, carol] = [await as("bob"), await as("carol")];
+  const bob = await as("bob");
+  const carol = await as("carol");
   await until(async () => (await listed(bob)).includes("workers"), "the groups are not read");
   assert.equal((await carol.kafka.ask(kafka.HEARTBEAT, 2, worker)).errorCode, GROUP_DENIED);
   assert.equal((await bob.kafka.ask(kafka.HEARTBEAT, 2, worker)).errorCode, 0);
@@ -315,7 +315,8 @@ test("pending offsets claim their group until their transaction ends, under any 
   const former = await cluster.untilLed();
   assert.equal((await root.control("TransferLeadership", { to: "" })).status, 0);
   await until(async () => (await cluster.untilLed()) !== former, "another server leads");
-  const [alice, bob] = [await as("alice"), await as("bob")];
+  const alice = await as("alice");
+  const bob = await as("bob");
   await until(async () => (await commit(bob, "other", "salaries")) === 0, "it has the groups");
   for (const group of ["committed", "aborted", "fenced"]) await isRefused(bob, group);
 

@@ -26,7 +26,8 @@ test("limits of a server refuse or drop for one subject, and say so", async (t) 
     ca: authority.cert,
     ...(await issueCertificate({ authority, kind: "client", name })),
   });
-  const [alice, bob] = [await pemOf("alice"), await pemOf("bob")];
+  const alice = await pemOf("alice");
+  const bob = await pemOf("bob");
 
   async function assertReported(limit: string, verb: string): Promise<void> {
     const logged = events.filter(

@@ -541,10 +541,11 @@ test("each operation allows the same clients on all ports", async (t) => {
     for (const attempt of attempts) {
       for (const [name, client] of clients) {
         const isAllowed = await attempt.isAllowed(client);
-        if (isAllowed !== allowed.includes(name))
+        if (isAllowed !== allowed.includes(name)) {
           wrong.push(
             `${operation}, ${attempt.name}: ${name} is ${isAllowed ? "allowed" : "denied"}`,
           );
+        }
         if (isAllowed && /delete/i.test(attempt.name)) await restore();
       }
     }

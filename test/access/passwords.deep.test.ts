@@ -128,8 +128,9 @@ test("passwords beside certificates and an access list", async (t) => {
       const headers = { ":method": "POST", ":path": path, "content-type": "application/grpc" };
       const stream = session.request({ ...headers, ...as(ROOT) }).end(body);
       const answer: Record<string, unknown> = {};
-      for (const event of ["response", "trailers"])
+      for (const event of ["response", "trailers"]) {
         stream.on(event, (more: object) => Object.assign(answer, more));
+      }
       await once(stream.resume(), "close");
       return answer["grpc-status"];
     };

@@ -510,8 +510,9 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
         const outputs = [{ topic: "pages", record: { value: new Uint8Array(500 * KiB) } }];
         const order = await new Order().race(leases.length, async (subject, at) => {
           const lease = leases[at];
-          if (lease !== undefined)
+          if (lease !== undefined) {
             return work(subject, { results: [resultOf(lease, "done", { outputs })] });
+          }
           const next = await work(subject, { maxLeases: 1, waitMs: 9_000 });
           assert.equal(next.leases.length, 1);
           return next;

@@ -132,8 +132,9 @@ test(
   async (t) => {
     const { store, restart } = await coldServer(t, async (client) => {
       await client.createTopic("wide", { partitions: 3 });
-      for (let n = 0; n < 20; n++)
+      for (let n = 0; n < 20; n++) {
         await client.topic("wide", { partition: n % 2 }).produce({ value: LARGE });
+      }
     });
     await using client = connect((await restart()).rpcAddress);
     store.hangs = true;
@@ -181,8 +182,9 @@ test("ListOffsets downloads only the segment with its result, also if timestamps
     // This allows for the read-ahead, and for a hurried eviction of the compressed batch.
     assert.ok(bytes < 6 * SETTINGS.segmentBytes, `${bytes} bytes`);
   }
-  for (const name of readdirSync(folder).filter((each) => each.endsWith(".newest")))
+  for (const name of readdirSync(folder).filter((each) => each.endsWith(".newest"))) {
     writeFileSync(join(folder, name), readFileSync(join(folder, name)).fill(0, 28, 36));
+  }
   assert.equal((await find(1_081))[0], 81);
 });
 
@@ -231,8 +233,9 @@ for (const isRebuilt of [false, true]) {
     const gone = packs().filter((_, at) => [0, 4, 5, 8].includes(at));
     const leader = await restart({}, async () => {
       for (const [at, path] of gone.entries()) renameSync(path, servers.path(`pack-${at}`));
-      for (const name of readdirSync(servers.archive))
+      for (const name of readdirSync(servers.archive)) {
         if (isRebuilt && name.startsWith("head")) rmSync(join(servers.archive, name));
+      }
       await rebuildHead({ store: servers.store });
     });
     await until(async () => {
@@ -402,8 +405,9 @@ test("an empty server neither joins nor begins a log without having read the arc
   const down = t.mock.method(DirectoryStore.prototype, "get", () =>
     Promise.reject(new ProglogError("UNAVAILABLE", "refused", { details: NOT_RETRYABLE })),
   );
-  for (const settings of [SETTINGS, joins])
+  for (const settings of [SETTINGS, joins]) {
     await assert.rejects(servers.start("empty", settings), /must read .* refused/);
+  }
   down.mock.restore();
   assert.ok((await servers.start("empty", joins)).replica.tiering.coldBytes > 0);
 });
@@ -449,8 +453,9 @@ for (const lost of ["schemas", "delays", "consumers", "groups"] as const) {
         for (const name of ["earlier", "precious", "later"]) {
           await append(agent, ...Array<string>(6).fill(LARGE));
           // Delays also write to the state of consumers, whose loss would hide theirs.
-          if (lost === "delays" && name === "later")
+          if (lost === "delays" && name === "later") {
             t.mock.method(StateGrowth.prototype, "isRewriteDue", () => true, { times: 2 });
+          }
           await use(agent, name);
         }
       });
@@ -466,10 +471,13 @@ for (const lost of ["schemas", "delays", "consumers", "groups"] as const) {
       await operator.ask("TransferLeadership", { to: "second" });
       await until(() => second.replica.isLeading);
 
-      if (lost === "schemas") await assert.rejects(use(second, "new"), /pack is missing/);
-      else if (lost === "consumers") await assert.rejects(use(second, "new"), /transfer-leader/);
-      else if (lost === "groups") assert.equal(await commit(second, "new"), false);
-      else {
+      if (lost === "schemas") {
+        await assert.rejects(use(second, "new"), /pack is missing/);
+      } else if (lost === "consumers") {
+        await assert.rejects(use(second, "new"), /transfer-leader/);
+      } else if (lost === "groups") {
+        assert.equal(await commit(second, "new"), false);
+      } else {
         // This stores a new floor, which must not pass the unread records.
         await use(second, "new");
         await assert.rejects(client.delayed("orders"), /delayed records .* pack is missing/);
@@ -481,8 +489,9 @@ for (const lost of ["schemas", "delays", "consumers", "groups"] as const) {
       else if (lost === "consumers") assert.equal(await use(first, "precious"), 0);
       else await use(first, "new");
       // In several calls, round robin would reach the server without the pack.
-      for (const name of lost === "schemas" ? ["a", "b", "c"] : [])
+      for (const name of lost === "schemas" ? ["a", "b", "c"] : []) {
         await client.registerSchema(name, z.object({ [name]: z.number() }));
+      }
       if (lost !== "groups") return;
       using kafka = await KafkaClient.open(first.kafkaAddress ?? "");
       const { topics } = await kafka.ask(OFFSET_FETCH, 7, { groupId: "precious", topics: null });

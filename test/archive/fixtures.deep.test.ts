@@ -137,8 +137,9 @@ test("an archive of version 1 restores whole, and its consumer and producers con
 });
 
 test("the archives of release-0.5.0 have merged packs", async (t) => {
-  for (const name of ["archive", "tiered-archive"])
+  for (const name of ["archive", "tiered-archive"]) {
     assert.ok((await mergedEndIn(copyOf(t, "release-0.5.0", name))) > 0, name);
+  }
 });
 
 for (const release of ["release-0.3.0", "release-0.4.0", "release-0.5.0", "release-0.6.0"]) {

@@ -27,8 +27,9 @@ interface Shown {
 async function fill(agent: Agent, topic: string): Promise<void> {
   await using client = connect(agent.rpcAddress);
   await client.createTopic(topic);
-  for (let n = 0; n < RECORDS; n++)
+  for (let n = 0; n < RECORDS; n++) {
     await client.topic(topic).produce({ value: `${n}`.padEnd(RECORD_BYTES) });
+  }
 }
 
 function untilEvicted({ replica }: Agent, bytes = 100_000): Promise<void> {
@@ -147,7 +148,8 @@ test("a cluster gives up one lost pack, and is healthy again", async (t) => {
 
 test("a cluster gives up its emptied archive, and a server that was away follows", async (t) => {
   const { cluster, archive } = await coldCluster(t);
-  const [own, former] = [join(cluster.folder, "c"), join(cluster.folder, "former-c")];
+  const own = join(cluster.folder, "c");
+  const former = join(cluster.folder, "former-c");
   let leader = await restart(cluster, () => {
     rmSync(archive, { recursive: true });
     cpSync(own, former, { recursive: true });

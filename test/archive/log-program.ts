@@ -89,16 +89,24 @@ export class Program {
       this.#nowMs -= below(random, 2) * 10;
       const to = pick(this.partitionsAt());
       const roll = below(random, 100);
-      if (roll < 5) this.create(`topic-${below(random, 4)}`, 1 + below(random, 3));
-      else if (roll < 7 && to.topicId !== 0) this.delete(to);
-      else if (roll < 15) this.removeBefore(to, to.lowest + below(random, to.next - to.lowest + 1));
-      else if (roll < 17) this.removeAll();
-      else if (roll < 21 && to.next > 0) {
+      if (roll < 5) {
+        this.create(`topic-${below(random, 4)}`, 1 + below(random, 3));
+      } else if (roll < 7 && to.topicId !== 0) {
+        this.delete(to);
+      } else if (roll < 15) {
+        this.removeBefore(to, to.lowest + below(random, to.next - to.lowest + 1));
+      } else if (roll < 17) {
+        this.removeAll();
+      } else if (roll < 21 && to.next > 0) {
         const from = below(random, to.next);
         this.erase(to, from, Math.min(to.next, from + 1 + below(random, 4)));
-      } else if (roll < 23) this.newTerm();
-      else if (roll < 25) this.newProducer();
-      else this.append(to, 1 + below(random, 4), pick(to.topicId ? CODECS : CODECS.slice(0, 3)));
+      } else if (roll < 23) {
+        this.newTerm();
+      } else if (roll < 25) {
+        this.newProducer();
+      } else {
+        this.append(to, 1 + below(random, 4), pick(to.topicId ? CODECS : CODECS.slice(0, 3)));
+      }
       if (chance(random, 0.05)) this.moveLogStart();
     }
     return this;

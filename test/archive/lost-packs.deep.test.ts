@@ -88,8 +88,9 @@ for (const [name, settings, which] of [
       servers.path("new"),
       ...flags,
     ]);
-    const [from, to] = [expected.indexOf("DATA_LOSS"), expected.lastIndexOf("DATA_LOSS")];
-    if (from >= 0)
+    const from = expected.indexOf("DATA_LOSS");
+    const to = expected.lastIndexOf("DATA_LOSS");
+    if (from >= 0) {
       assert.match(
         printed,
         new RegExp(
@@ -97,6 +98,7 @@ for (const [name, settings, which] of [
           "m",
         ),
       );
+    }
     const leader = await servers.start("new", { ...settings, nodeName: "new" });
     const second = await joinTo(leader, "second");
     await append(leader, "new");
@@ -108,8 +110,9 @@ for (const [name, settings, which] of [
     const advised = [...printed.matchAll(/"proglog (topic delete .*)"/g)];
     assert.equal(advised.length, which === "marked" ? 3 : 0, printed);
     assert.equal(printed.includes("ids then begin at 1 again"), which === "marked");
-    for (const [, words = ""] of advised)
+    for (const [, words = ""] of advised) {
       await succeeds(words.split(" "), { PROGLOG_ADDRESS: leader.rpcAddress });
+    }
     await using client = connect(leader.rpcAddress);
     await client.registerSchema("payments", z.object({ cents: z.number() }));
     await client.topic("orders").produce({ value: "later" }, { delayMs: 3_600_000 });
@@ -234,6 +237,7 @@ test("a frozen pack is named, stays, and blocks no new server", async (t) => {
   await append(leader, ...Array<string>(40).fill(".".repeat(6_000)));
   await until(() => leader.replica.tiering.evictions > evictions + 8);
   freezing.mock.restore();
-  for (const agent of [leader, second])
+  for (const agent of [leader, second]) {
     await until(async () => (await readsOn(agent)).every((result) => result === "ok"));
+  }
 });

@@ -38,14 +38,17 @@ export async function runRestoreModel(seed: number, targets: number): Promise<Mo
     if (isContinuous) {
       const ends = [1, 2, 3].map(() => program.grow(random, 1 + below(random, 12)).lastIndex);
       await archiveTail(store, server, program, ends);
-    } else await backUp(store, server, { retentionMs, nowMs: program.timeOf(program.lastIndex) });
+    } else {
+      await backUp(store, server, { retentionMs, nowMs: program.timeOf(program.lastIndex) });
+    }
   }
 
   const view = (await readArchive(store)) ?? assert.fail("there is no archive");
   for (const [at, { before }] of view.packs.entries()) {
     const gapStart = view.packs[at - 1]?.after.index ?? Infinity;
-    for (const each of program.erasures)
+    for (const each of program.erasures) {
       if (each.index >= gapStart && each.index < before.index) program.lostErasures.add(each);
+    }
   }
   const { restorable, end } = await verifyArchive({ store });
   assert.deepEqual((await describeArchive({ store })).restorable, restorable);
@@ -83,11 +86,13 @@ async function assertErased(store: MemoryStore, program: Program): Promise<void>
   const { packs } = (await readArchive(store)) ?? assert.fail("there is no archive");
   assert.equal(store.keys("packs/").length, packs.length);
   const entries: Entry[] = [];
-  for (const row of packs)
+  for (const row of packs) {
     await readObject({ store }, row, { frames: (frames) => void entries.push(...frames.entries) });
+  }
   const values = new Set(await valuesIn(entries));
   for (const erasure of program.erasures.filter((each) => !program.lostErasures.has(each))) {
-    for (let offset = erasure.from; offset < erasure.to; offset++)
+    for (let offset = erasure.from; offset < erasure.to; offset++) {
       assert.ok(!values.has(valueAt(erasure, offset)), `${valueAt(erasure, offset)} is erased`);
+    }
   }
 }

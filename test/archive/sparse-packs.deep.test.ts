@@ -28,13 +28,15 @@ test("backups, a first upload and all restores have the live records of a merged
   const settings = { ...PLAIN, nodeName: "first" };
   const first = await servers.start("first", { ...settings, archive: "" });
   const env = { PROGLOG_ADDRESS: first.rpcAddress };
-  const [backup, tar] = [servers.path("backup"), servers.path("backup.tar")];
+  const backup = servers.path("backup");
+  const tar = servers.path("backup.tar");
   await using client = connect(first.rpcAddress);
   for (const name of ["orders", "busy"]) await client.createTopic(name);
   for (const value of ORDERS) {
     await client.topic("orders").produce({ value });
-    for (let at = 0; at < 10; at++)
+    for (let at = 0; at < 10; at++) {
       await client.topic("busy").produce({ value: ".".repeat(6_000) });
+    }
     if (value === ORDERS[0]) await succeeds(["backup", backup], env);
   }
   await client.deleteTopic("busy");
@@ -66,7 +68,8 @@ test("backups, a first upload and all restores have the live records of a merged
   // The last sparse pack then has the only state.
   const now = (await readArchive(servers.store))?.packs ?? [];
   assert.ok(packs.some(isSparse), "the first upload has a sparse pack");
-  for (const row of now.slice(now.findLastIndex(isSparse) + 1))
+  for (const row of now.slice(now.findLastIndex(isSparse) + 1)) {
     rmSync(join(servers.archive, keyOf(row)));
+  }
   await restore("behind-losses", servers.archive, "--take-over", "--force", "--allow-lost-packs");
 });

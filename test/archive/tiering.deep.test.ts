@@ -59,10 +59,11 @@ test("cold records", async (t) => {
   const append = async (topic: string, count: number): Promise<void> => {
     await using client = connect(agent.rpcAddress);
     await client.createTopic(topic);
-    for (let n = 0; n < count; n++)
+    for (let n = 0; n < count; n++) {
       await client
         .topic(topic)
         .produce({ key: `key-${n}`, value: `${n}`.padEnd(4_000), timestampMs: 1_000 + n });
+    }
   };
   await append("old", RECORDS);
   await append("ballast", RECORDS);

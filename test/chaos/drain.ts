@@ -175,8 +175,9 @@ function compareFiles(lab: Lab, drained: ReadonlyMap<History, Drained>, journal:
   for (const { at, name, dataDir } of lab.core) {
     const found = readDirectory(dataDir);
     const { partitions, damage } = readPartitions(dataDir, found);
-    for (const what of [...found.damage, ...damage])
+    for (const what of [...found.damage, ...damage]) {
       journal.violate("files-differ", `${name}: ${what}`);
+    }
     terms.set(name, termsOf(found.entries));
     for (const { index, type, digest, rest } of found.entries) {
       // Each server merges for itself.
@@ -216,7 +217,8 @@ function compareFiles(lab: Lab, drained: ReadonlyMap<History, Drained>, journal:
 /** The term of each index, also of skipped ones. */
 function termsOf(entries: readonly FoundEntry[]): Map<number, number> {
   const terms = new Map<number, number>();
-  for (const entry of entries)
+  for (const entry of entries) {
     for (let index = entry.index; index < endOf(entry).index; index++) terms.set(index, entry.term);
+  }
   return terms;
 }

@@ -80,8 +80,9 @@ async function main(): Promise<number> {
     return 0;
   }
   const { bug, faults, json, page } = values;
-  if (bug !== undefined && !BUGS.some(({ name }) => name === bug))
+  if (bug !== undefined && !BUGS.some(({ name }) => name === bug)) {
     refuse(`there is no bug "${bug}": see --list`);
+  }
   const { wires } = values;
   if (wires !== undefined && wires !== "proxies" && wires !== "namespaces") {
     refuse(`--wires ${wires} must be namespaces or proxies`);

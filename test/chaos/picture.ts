@@ -114,7 +114,8 @@ function drawThroughput(columns: readonly Column[], { x }: Scale): string {
   const most = roundUp(Math.max(1, ...columns.map(({ acknowledged }) => acknowledged)));
   const y = (value: number): number => height - (Math.min(value, most) / most) * height;
   const bars = columns.map(({ fromMs, toMs, acknowledged, unknown }) => {
-    const [left, width] = [x(fromMs), Math.max(0.5, x(toMs) - x(fromMs) - 0.4)];
+    const left = x(fromMs);
+    const width = Math.max(0.5, x(toMs) - x(fromMs) - 0.4);
     const at = `x="${round(left)}" width="${round(width)}"`;
     const acks = y(acknowledged);
     const lost = y(unknown);
@@ -131,7 +132,8 @@ function drawThroughput(columns: readonly Column[], { x }: Scale): string {
 
 function drawLatency(columns: readonly Column[], { x }: Scale): string {
   const height = 110;
-  const [low, high] = [0, 5];
+  const low = 0;
+  const high = 5;
   // A logarithmic scale from 1 ms to 100 s.
   const y = (ms: number): number =>
     height - ((Math.log10(Math.max(1, ms)) - low) / (high - low)) * height;

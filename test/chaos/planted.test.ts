@@ -12,6 +12,7 @@ test("every substitution that only the chaos test uses applies and compiles", as
     "answer-before-commit",
     "stale-linearizable-read",
     "producers-lost-on-install",
-  ])
+  ]) {
     assert.ok(names.has(name), name);
+  }
 });

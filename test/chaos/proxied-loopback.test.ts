@@ -25,7 +25,8 @@ test("one pair of servers is cut in one direction, or only for large writes; oth
   echo.listen(wires.hosts[1]?.rpcPort, "127.0.0.1");
   await once(echo, "listening");
   const dial = (): Socket => connect(Number(wires.hosts[1]?.rpcAddress.split(":")[1]), "127.0.0.1");
-  const [peer, client] = [dial(), dial()];
+  const peer = dial();
+  const client = dial();
   try {
     peer.write(hello("server-0"));
     assert.match(await answer(peer), /server-0/);

@@ -94,7 +94,8 @@ async function storm(lab: Lab, parts: Part[], options: RunOptions): Promise<Outc
   const { journal } = histories;
   const watch = new Watch(lab, () => journal.nowMs);
   const waits = new Waits(journal, options.isBusy === true ? BUSY_MACHINE : IDLE_MACHINE);
-  const [faultsOver, loadOver] = [new AbortController(), new AbortController()];
+  const faultsOver = new AbortController();
+  const loadOver = new AbortController();
   setMaxListeners(0, faultsOver.signal, loadOver.signal);
   const hasFault = (kind: string): boolean => only?.includes(kind) ?? true;
   const scene = sceneOf(
@@ -113,7 +114,8 @@ async function storm(lab: Lab, parts: Part[], options: RunOptions): Promise<Outc
       `${kind} of ${target} since ${(beganMs / 1_000).toFixed(1)} s; ${journal.acknowledged} acknowledged`,
     );
   let nemesis: Nemesis | undefined;
-  let [healedMs, stormSeconds] = [0, 0];
+  let healedMs = 0;
+  let stormSeconds = 0;
   const { leaderships } = watch;
   const figuresNow = (): Figures =>
     figuresOf(histories, { stormSeconds, healedMs, events: nemesis?.events ?? [], leaderships });
@@ -189,8 +191,9 @@ async function untilEnough(
   signal: AbortSignal,
 ): Promise<void> {
   await waitUnless(runMs, signal);
-  if (!signal.aborted)
+  if (!signal.aborted) {
     for (const { message } of lacks()) tell(`the run continues, because ${message}`);
+  }
   const endMs = performance.now() + OVERTIME_MS_MAX;
   while (!signal.aborted && performance.now() < endMs && lacks().length > 0) {
     await waitUnless(OVERTIME_LOOK_MS, signal);

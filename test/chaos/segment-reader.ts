@@ -58,7 +58,8 @@ export function readDirectory(dataDir: string): FoundLog {
   let run: FoundEntry[] = [];
   const runs = [run];
   for (const [number, first] of firsts.entries()) {
-    const [name, isLast] = [`${first}.log`, number >= last];
+    const name = `${first}.log`;
+    const isLast = number >= last;
     const frames = withRestoredFrames(readWhole(join(folder, name)));
     const bytes = Buffer.from(frames.buffer, frames.byteOffset, frames.length);
     if (bytes.length === 0 && hasColdSegments(dataDir)) runs.push((run = []));

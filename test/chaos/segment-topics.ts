@@ -39,8 +39,10 @@ interface Topic {
 const TOPIC = 7;
 const REMOVAL = 8;
 const COMPACTION = 10;
-const [CREATE, CHANGE] = [0, 1];
-const [BEGIN, SWITCH] = [0, 1];
+const CREATE = 0;
+const CHANGE = 1;
+const BEGIN = 0;
+const SWITCH = 1;
 
 const SIDE_HEAD = 144;
 /** The version of a state that has topics. */
@@ -120,8 +122,9 @@ function addBatches(entry: FoundEntry, topics: ReadonlyMap<number, Topic>): bool
 function addEarlier(entry: FoundEntry, topics: ReadonlyMap<number, Topic>): void {
   for (const { partition, batch } of batchesIn(entry, topics)) {
     const baseOffset = Number(batch.readBigInt64BE(0));
-    for (const [n, value] of readBatch(batch, baseOffset).entries())
+    for (const [n, value] of readBatch(batch, baseOffset).entries()) {
       if (value !== undefined) partition?.values.set(baseOffset + n, value);
+    }
   }
 }
 
@@ -161,7 +164,8 @@ function changeTopic({ payload, index }: FoundEntry, topics: Map<number, Topic>)
 function compact({ payload, index }: FoundEntry, topics: Map<number, Topic>): boolean {
   const kind = payload.readUInt32LE(0);
   const origin = topics.get(u64(payload, 8))?.partitions[payload.readUInt32LE(4)];
-  const [copyId, offset] = [u64(payload, 16), u64(payload, 24)];
+  const copyId = u64(payload, 16);
+  const offset = u64(payload, 24);
   if (origin === undefined || offset > origin.next) return false;
   if (kind === BEGIN) {
     topics.set(index, { name: "", partitions: [{ next: offset, values: new Map() }] });

@@ -31,7 +31,8 @@ describe("administration", () => {
       await client.createTopic(kind);
       const topic = client.topic(kind);
       for (const value of "abc") await topic.produce({ key: value, value });
-      const [first, second] = [`${kind}-1`, `${kind}-2`];
+      const first = `${kind}-1`;
+      const second = `${kind}-2`;
       for (const group of [first, second]) {
         await topic
           .consumer(group, { attempts: 1, follow: false })

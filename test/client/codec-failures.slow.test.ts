@@ -49,13 +49,15 @@ test("errors of the network and retryable ones are temporary, also as causes", (
   const temporary = [REFUSED, { retryable: true }, new TypeError("fetch failed"), timeout];
   for (const error of [...temporary, new AggregateError([REFUSED])]) assert.ok(isTemporary(error));
   const quoting = new SyntaxError('"connect ECONNREFUSED" is not valid JSON');
-  for (const error of [quoting, cycle, { code: "ENOENT" }, "ECONNRESET", null])
+  for (const error of [quoting, cycle, { code: "ENOENT" }, "ECONNRESET", null]) {
     assert.ok(!isTemporary(error));
+  }
 });
 
 for (const way of ["run", "runBatch", "loop"] as const) {
   test(`a consumer retries in ${way}, keeps the order, and reports the failure`, async () => {
-    const [seen, codes]: [string[], string[]] = [[], []];
+    const seen: string[] = [];
+    const codes: string[] = [];
     const consumer = client
       .topic("words")
       .typed(failing(5))
@@ -93,7 +95,8 @@ test("a stream that gives up is retryable, and its position is at the record", a
 
 test("a stream can be closed or aborted while it retries", async () => {
   for (const how of ["close", "closeSignal", "signal"] as const) {
-    const [failed, stop] = [new Deferred<void>(), new AbortController()];
+    const failed = new Deferred<void>();
+    const stop = new AbortController();
     const topic = client.topic("words").typed(failing(Infinity, () => failed.resolve()));
     const records = topic.records({
       from: 0,

@@ -100,7 +100,8 @@ describe("consumers", () => {
     for (const expected of [false, true]) {
       assert.equal((await numbers.produce(13, { key: "1", dedupeId: "d" })).duplicate, expected);
     }
-    const [seen, errors]: [number[], unknown[]] = [[], []];
+    const seen: number[] = [];
+    const errors: unknown[] = [];
     await numbers
       .consumer("g", { follow: false, onError: (error) => errors.push(error) })
       .runBatch(async (records) => {
@@ -143,8 +144,9 @@ describe("consumers", () => {
       assert.match((await cli(`produce later --value a ${flags}`)).stderr, reason);
     }
     assert.doesNotMatch((await cli("topic describe later")).stdout, /delayed/);
-    for (const outcome of [/appended/, /dropped/])
+    for (const outcome of [/appended/, /dropped/]) {
       assert.match((await cli("produce later --value c --dedupe-id d")).stdout, outcome);
+    }
     assert.equal((await cli("consume later -g g --rate-per-second 50")).stdout, "c\n");
   });
 
@@ -204,7 +206,8 @@ describe("consumers", () => {
 
   test("invalid values of a typed topic become dead letters", async () => {
     await fill("typed", ["1", '"two"', "3"]);
-    const [values, errors]: [number[], unknown[]] = [[], []];
+    const values: number[] = [];
+    const errors: unknown[] = [];
     const numbers = client.topic("typed").typed(json(z.number()));
     const onError = (error: unknown): number => errors.push(error);
     for await (const { value } of numbers.consumer("g", { follow: false, onError })) {
@@ -216,7 +219,8 @@ describe("consumers", () => {
 
   test("the span of a handler continues the trace of its record, and outputs carry it on", async (t) => {
     const spans = recordSpans(t);
-    const [traceId, parentId] = ["ab".repeat(16), "cd".repeat(8)];
+    const traceId = "ab".repeat(16);
+    const parentId = "cd".repeat(8);
     const traced = client.topic("traced", { create: true });
     await traced.produce({ value: "", headers: { traceparent: `00-${traceId}-${parentId}-01` } });
     await fill("traced-out", []);

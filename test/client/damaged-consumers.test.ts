@@ -46,8 +46,9 @@ test("unreadable state of consumers is named everywhere, and stops no group of K
   assert.ok((await http("/v1/status")).includes(REMEDY));
 
   const ordersId = replicaBehind(replica).topicTable.named("orders")?.id ?? assert.fail();
-  for (const intact of [GROUPS_TOPIC, delayedTopicOf(ordersId)])
+  for (const intact of [GROUPS_TOPIC, delayedTopicOf(ordersId)]) {
     await assert.rejects(client.deleteTopic(intact), /force: true/);
+  }
   await client.deleteTopic(CONSUMERS_TOPIC);
   await until(async () => (await work("billing")).includes("first"), "the group is not new");
   assert.ok(!(await http("/v1/groups")).includes("problem"));

@@ -121,8 +121,9 @@ for (const [kind, client] of [
     for await (const { id } of client.pendingRecords(name)) if (id !== "leap") listed.push(id);
     assert.deepEqual(listed, ids);
     const schedules: object[] = [];
-    for await (const { id, cron, overlap } of client.schedules(name))
+    for await (const { id, cron, overlap } of client.schedules(name)) {
       schedules.push({ id, cron, overlap });
+    }
     assert.deepEqual(schedules, [schedule]);
     const { count, scheduleCount, records } = await client.pendingPage(name, { limit: 2 });
     assert.deepEqual([count, scheduleCount, records.length], [601, 1, 2]);
@@ -138,8 +139,9 @@ for (const [kind, client] of [
       await topic.produce({ key: "k", value: `${partition}` }, { delayMs: 1 });
     }
     await until(async () => (await valuesOf(name)).length === 2);
-    for (const partition of [1, 2])
+    for (const partition of [1, 2]) {
       assert.equal((await node.topic(name, { partition }).read(0)).text(), `${partition}`);
+    }
 
     const again = () =>
       client.topic(name, { partition: 0 }).produce({ value: "a" }, { dedupeId: "d", dedupeMs: 1 });
@@ -241,7 +243,8 @@ test("an erasure by key covers pending records, and the copies of released ones"
 test("a restored server has the pending records and the windows of dedupeIds", async (t) => {
   const options = { delayMs: DAY_MS, dedupeId: "a" };
   const first = await node.topic("saved", { create: true }).produce({ value: "x" }, options);
-  const [backup, dataDir] = [`${cluster.folder}/backup`, `${cluster.folder}/restored`];
+  const backup = `${cluster.folder}/backup`;
+  const dataDir = `${cluster.folder}/restored`;
   await succeeds(["backup", backup, "--address", leader.rpcAddress]);
   await succeeds(["restore", backup, "--data-dir", dataDir]);
   await using restored = connect((await startServer(t, { dataDir })).rpcAddress);
@@ -284,7 +287,8 @@ test("a line that denies a topic covers its pending records", async (t) => {
   const { as } = await startGuarded(t, lines.map((line) => `p, ${line}\n`).join(""), {
     model: DENY_MODEL,
   });
-  const [root, app] = [await as("root"), await as("app")];
+  const root = await as("root");
+  const app = await as("app");
   const changes = [{ record: { value: "secret" }, delay_ms: DAY_MS }];
   assert.equal(
     (await root.http("POST /v1/schedule?topic=salaries&create=true", { changes })).status,

@@ -294,11 +294,12 @@ test("waits of both clients pass a follower, and outlast a leader change", async
   assert.deepEqual(await web.jobState("mailer", first), { state: "waiting" });
   await jobs.consumer("mailer", ONCE).run(rejectBad, { concurrency: 100 });
   const expected = values.map((value) => (value === "bad" ? "dead" : "finished"));
-  for (const ended of await Promise.all(waits))
+  for (const ended of await Promise.all(waits)) {
     assert.deepEqual(
       ended.map(({ state }) => state),
       expected,
     );
+  }
   assert.deepEqual(await web.jobState("mailer", first), await jobs.jobState("mailer", first));
 });
 

@@ -30,7 +30,8 @@ test("records for many topics are in the log once and in order, although connect
   const retry = { attemptsMax: 50, delayMsMin: 1, delayMsMax: 10 };
   await using client = connect(address, { retry });
   await using producer = client.producer({ bufferBytesMax: 10_000, batchBytesMax: 2_000 });
-  const [topics, count] = [20, 4_000];
+  const topics = 20;
+  const count = 4_000;
   const sent: Sent[] = [];
   let cuts = 0;
   for (let i = 0; i < count; i++) {

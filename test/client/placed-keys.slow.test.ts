@@ -66,7 +66,9 @@ describe("keys after a change of the partitions", () => {
   });
 
   test("one producer places the keys of several topics, also after their partitions have changed", async () => {
-    const [grown, kept, late] = [await created(2), await created(3), await created(4)];
+    const grown = await created(2);
+    const kept = await created(3);
+    const late = await created(4);
     await using client = server.client();
     await using producer = client.producer({ batchBytesMax: 300 });
     for (const topic of [grown, kept]) {
@@ -165,7 +167,8 @@ describe("keys after a change of the partitions", () => {
   });
 
   test("a producer keeps chosen partitions and other topics, and its acknowledgements follow", async () => {
-    const [name, other] = [await created(3), await created(1)];
+    const name = await created(3);
+    const other = await created(1);
     await using client = server.client();
     await using producer = client.topic(name, { partition: "all" }).producer();
     await producer.identify();

@@ -62,7 +62,8 @@ test("the first call after a freeze of the process uses a new connection", async
 test("plain appends continue in a recreated topic and a restored log, which openLog can open", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "proglog-plain-"));
   t.after(() => rmSync(folder, { recursive: true }));
-  const [dataDir, copy] = [join(folder, "data"), join(folder, "copy")];
+  const dataDir = join(folder, "data");
+  const copy = join(folder, "copy");
   const front = await startFront(t);
   await using client = connect(`ipv4:${front.address}`, { retry: { attemptsMax: 100 } });
   const orders = client.topic("orders", { create: true });
@@ -79,8 +80,9 @@ test("plain appends continue in a recreated topic and a restored log, which open
     assert.equal(await append(), 0);
   });
   cpSync(dataDir, copy, { recursive: true });
-  for (const each of [dataDir, copy])
+  for (const each of [dataDir, copy]) {
     await serve(each, async () => assert.equal(await append(), 1));
+  }
   await using log = await openLog(copy);
   assert.equal((await log.topic("orders").append([{ value }])).baseOffset, 2);
 });
@@ -125,8 +127,9 @@ test("a denied topic fails alone, and the client's other appends stay idempotent
     await allowed;
   }
   const ids: number[] = [];
-  for await (const batches of client.batches())
+  for await (const batches of client.batches()) {
     ids.push(...batches.map((batch) => readBatchHeader(batch).producerId));
+  }
   assert.deepEqual(ids.map(isTransientProducer), [true, true]);
 });
 
@@ -173,7 +176,8 @@ test("a retry overwrites a concurrent change of its id, unless it has a dedupeId
   const { rpcAddress } = await startServer(t, RELAXED);
   await using client = connect(rpcAddress);
   await using other = connect(rpcAddress);
-  const [jobs, same] = [client.topic("jobs", { create: true }), other.topic("jobs")];
+  const jobs = client.topic("jobs", { create: true });
+  const same = other.topic("jobs");
   const options = { id: "a", delayMs: 3_600_000 };
   for (const dedupeId of [undefined, "once"]) {
     loseNextResponse(t, () => same.cancel("a"));

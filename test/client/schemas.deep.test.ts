@@ -142,7 +142,9 @@ test("a subject that was deleted takes optional fields as before", async () => {
 
 test("the command line can choose the lenient rules, and reads endings in any case", async (t) => {
   const open = (properties: object) => JSON.stringify({ type: "object", properties });
-  const [a, b, c] = [{ type: "string" }, { type: "number" }, { type: "boolean" }];
+  const a = { type: "string" };
+  const b = { type: "number" };
+  const c = { type: "boolean" };
   const file = join(makeFolder(t), "OPEN.JSON");
   writeFileSync(file, open({ a }));
   await output(`schema register open ${file}`);
@@ -217,8 +219,9 @@ test("mirror warns if the source has schemas for the topic", async () => {
     assert.equal(code, 0, stderr);
     return stderr;
   };
-  for (const more of ["typed", "typed -p 0 --json"])
+  for (const more of ["typed", "typed -p 0 --json"]) {
     assert.match(await mirror(more), /copies no schemas.*typed-value/);
+  }
   assert.doesNotMatch(await mirror("plain"), /schema/);
   await output("schema register shop.Order - --type avro", '"int"', from);
   assert.match(await mirror("plain"), /copies no schemas.*has shop.Order:/);

@@ -28,7 +28,8 @@ describe("tables", () => {
     const connect = () => (kind === "node" ? server.client() : connectPage(server.httpUrl));
 
     test(`${kind}: a table has all partitions, follows them, and ends with its topic`, async () => {
-      const [client, other] = [connect(), server.client()];
+      const client = connect();
+      const other = server.client();
       await client.createTopic(kind, { partitions: 3, settings: COMPACT });
       const { settings, compaction } = await client.describeTopic(kind);
       assert.deepEqual([settings, compaction], [COMPACT, "enabled"]);

@@ -93,7 +93,8 @@ test("a reset aborts a running handler, and drops its result", async () => {
   await using server = await startTestServer({ topics });
   const jobs = server.client().topic("jobs");
   const started = new Deferred<void>();
-  const [seen, errors]: [string[], unknown[]] = [[], []];
+  const seen: string[] = [];
+  const errors: unknown[] = [];
   await jobs.produce({ value: "before" });
   void jobs.consumer("g").run(
     async (record) => {
@@ -114,7 +115,8 @@ test("a reset aborts a running handler, and drops its result", async () => {
 test("an idempotent producer of Kafka continues after a reset, beside a new one", async () => {
   await using server = await startTestServer({ topics });
   const options = { idempotent: true, createPartitioner: Partitioners.DefaultPartitioner };
-  const [old, fresh] = [kafkaOf(server).producer(options), kafkaOf(server).producer(options)];
+  const old = kafkaOf(server).producer(options);
+  const fresh = kafkaOf(server).producer(options);
   const send = (producer: typeof old, value: string): Promise<unknown> =>
     producer.send({ topic: "jobs", messages: [{ value }] });
   try {

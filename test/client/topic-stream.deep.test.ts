@@ -80,8 +80,9 @@ describe("the stream of a topic", () => {
   test("detects a log with other records at the offsets that were read", async (t) => {
     await using other = await startTestServer({ topics });
     const second = { partition: 1 };
-    for (const value of ["x", "y"])
+    for (const value of ["x", "y"]) {
       await other.client().topic("restored", second).produce({ value });
+    }
     await client.topic("restored", second).produce({ value: "a" });
     const breakStream = breakable(t);
     const records = client.topic("restored", ALL).records({ follow: true });
@@ -96,8 +97,9 @@ describe("the stream of a topic", () => {
     const connection = new Connection(server.address, {});
     t.after(() => connection.close());
     await client.createTopic("raw", { partitions: 3 });
-    for (const partition of [0, 1, 2])
+    for (const partition of [0, 1, 2]) {
       await client.topic("raw", { partition }).produce({ value: "x" });
+    }
     const read = async (offsets: number[], endOffsets: number[]): Promise<number[]> => {
       const request = { log: "raw", offsets, endOffsets, resumed: [1, 99], decode: false };
       const schema = schemas.ConsumeTopicRequestSchema;

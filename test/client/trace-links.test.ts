@@ -5,7 +5,8 @@ import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { recordSpans } from "../support/spans.ts";
 
 const HOUR_MS = 3_600_000;
-const [TRACE_ID, SPAN_ID] = ["ab".repeat(16), "cd".repeat(8)];
+const TRACE_ID = "ab".repeat(16);
+const SPAN_ID = "cd".repeat(8);
 
 test("a released record links to its origin, and an immediate one continues the trace", async (t) => {
   const spans = recordSpans(t);

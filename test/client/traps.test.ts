@@ -67,8 +67,9 @@ test("traps of the clients", async (t) => {
       await assert.rejects(async () => call(), refusal, String(call));
     }
     const at = Math.floor((Date.now() + DAY_MS) / 1000);
-    for (const topic of topics)
+    for (const topic of topics) {
       await assert.rejects(topic.produce({ value }, { at }), /in seconds/);
+    }
     assert.equal(await endOf("early"), 0);
   });
 
@@ -116,8 +117,9 @@ test("traps of the clients", async (t) => {
   await t.test("an abbreviated zone gets a warning", async () => {
     const [own, , ofPage] = await topicsOf("zones");
     for (const timeZone of ["UTC", "Europe/London", "BST"]) {
-      for (const topic of [own, ofPage])
+      for (const topic of [own, ofPage]) {
         await topic.produce({ value }, { id: "daily", cron: "@daily", timeZone });
+      }
     }
     const texts = warned.flatMap(({ mock }) => mock.calls.map((call) => String(call.arguments[0])));
     const meant = texts.flatMap((text) => /ambiguous, and means (\S+):/.exec(text)?.[1] ?? []);
@@ -137,12 +139,14 @@ test("traps of the clients", async (t) => {
       .consumer("billing", { follow: false })
       .run(() => undefined);
     const internal: string[] = [];
-    for await (const topic of client.topics())
+    for await (const topic of client.topics()) {
       if (isInternalTopic(topic)) internal.push(topic.name);
+    }
     assert.ok(internal.length >= 2);
     for (const name of internal) {
-      for (const each of [client, page])
+      for (const each of [client, page]) {
         await assert.rejects(each.deleteTopic(name), /force: true/);
+      }
     }
     assert.equal((await client.delayed("lines")).count, 1);
     for (const name of internal) await page.deleteTopic(name, { force: true });

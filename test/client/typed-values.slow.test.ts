@@ -191,8 +191,9 @@ function generate<S>(library: Library<S>, seed: number, isRegistered: boolean) {
   const field = (depth: number): Part<unknown> => {
     const kind = below(4);
     if (kind > 1) return part(depth);
-    if (kind === 0)
+    if (kind === 0) {
       return leaf(library.defaults.map(([each, values]) => [each, [pick(values), undefined]]));
+    }
     const [schema, value] = part(depth);
     return [library.optional(schema), () => (below(2) === 0 ? undefined : value())];
   };
@@ -208,10 +209,12 @@ function generate<S>(library: Library<S>, seed: number, isRegistered: boolean) {
   };
   const part = (depth: number): Part<S> => {
     const kind = depth > 2 ? 6 : below(14);
-    if (kind > 5)
+    if (kind > 5) {
       return leaf(!isRegistered && below(3) === 0 ? library.unregistered : library.leaves);
+    }
     if (kind === 0) return object(depth);
-    const [[first, a], [second, b]] = [part(depth + 1), part(depth + 1)];
+    const [first, a] = part(depth + 1);
+    const [second, b] = part(depth + 1);
     if (kind === 1) return [library.nullable(first), () => (below(3) === 0 ? null : a())];
     if (kind === 2) return [library.array(first), () => Array.from({ length: below(3) }, a)];
     if (kind === 3) return [library.record(first), () => ({ [`key${below(9)}`]: a() })];
@@ -245,9 +248,11 @@ const LIBRARIES: Record<string, Library<unknown>> = {
 
 for (const [name, library] of Object.entries(LIBRARIES)) {
   test(`${name}: a value is refused before it is sent, or accepted and read back equal`, async (t) => {
-    let [valid, sent] = [0, 0];
+    let valid = 0;
+    let sent = 0;
     for (let seed = 0; seed < SEEDS; seed++) {
-      const [topic, isRegistered] = [`${name}-${seed}`, seed % 5 !== 0];
+      const topic = `${name}-${seed}`;
+      const isRegistered = seed % 5 !== 0;
       const { schema, values } = generate(library, seed, isRegistered);
       const options = { lossy: "refuse", unknownFields: seed % 2 === 0 ? "drop" : "keep" } as const;
       await client.createTopic(
@@ -271,8 +276,9 @@ for (const [name, library] of Object.entries(LIBRARIES)) {
       await assert.doesNotReject(producer.close(), topic);
       clock += 1;
       const read: unknown[] = [];
-      for await (const { value } of typed.values({ onInvalid: () => assert.fail(topic) }))
+      for await (const { value } of typed.values({ onInvalid: () => assert.fail(topic) })) {
         read.push(value);
+      }
       assert.deepEqual({ [topic]: comparable(read) }, { [topic]: comparable(expected) });
       sent += read.length;
     }

@@ -210,8 +210,9 @@ describe("warnings", () => {
           ],
         );
       }
-      for (let round = 0; round < 2; round++)
+      for (let round = 0; round < 2; round++) {
         await log.topic("split-visits").append([{ value: "x", kye: "k" } as never]);
+      }
     });
     const expected = [
       /"retentionMS".*"retentionMs"\?/,

@@ -41,8 +41,10 @@ test("10,000 keys land in the same partitions as with kafkajs", async () => {
 test("1,024 partitions are written compressed and followed with one stream, each key in order", async (t) => {
   await using server = await startTestServer({ topics: [{ name: "wide", partitions: 1_024 }] });
   const topic = server.client().topic("wide", { partition: "all" });
-  const [keysCount, count] = [200, 1_000];
-  let [open, openMax] = [0, 0];
+  const keysCount = 200;
+  const count = 1_000;
+  let open = 0;
+  let openMax = 0;
   const { readStream } = Connection.prototype as { readStream: Connection["readStream"] };
   t.mock.method(
     Connection.prototype,
@@ -84,8 +86,9 @@ test("long partitions are read in turns, and do not delay a short one", async ()
   const value = new Uint8Array(100_000);
   const lengths = Array.from({ length: partitions }, (_, at): number => (at < 3 ? 50 : 1));
   for (const [partition, length] of lengths.entries()) {
-    for (let at = 0; at < length; at++)
+    for (let at = 0; at < length; at++) {
       await producer.send({ value }, { topic: "uneven", partition });
+    }
   }
   await producer.flush();
   const next = lengths.map(() => 0);

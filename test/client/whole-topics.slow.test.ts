@@ -133,7 +133,8 @@ describe("the client with a server", () => {
     const closed = topic.records({ follow: true });
     const aborted = topic.records({ follow: true, signal: stop.signal });
     await Promise.all([closed.next(), aborted.next()]);
-    const [ended, failed] = [closed.next(), assert.rejects(aborted.next(), { code: "CANCELLED" })];
+    const ended = closed.next();
+    const failed = assert.rejects(aborted.next(), { code: "CANCELLED" });
     await topic.offsets();
     stop.abort();
     await closed.close();
@@ -261,7 +262,8 @@ describe("the client with a server", () => {
     await using producer = one.producer();
     for (let at = 0; at <= 10_000; at++) producer.trySend({ value: "1" });
     await producer.flush();
-    const [ofOne, ofAll] = [await all(one.records()), await all(topic.records())];
+    const ofOne = await all(one.records());
+    const ofAll = await all(topic.records());
     for (const record of [ofOne[0], ofOne[10_000], await one.read(0), await one.typed().read(0)]) {
       assert.deepEqual([record?.topic, record?.partition], ["long", 1]);
       assert.doesNotMatch(JSON.stringify(record), /topic|partition/);

@@ -126,7 +126,8 @@ for (const count of [2, 3]) {
     const alone = await cluster.start(0);
     await alone.commitLog.append({ value: bytes("early") }, {});
     await alone.close();
-    const [dataDir, copy] = [join(cluster.folder, "a"), join(cluster.folder, "copy")];
+    const dataDir = join(cluster.folder, "a");
+    const copy = join(cluster.folder, "copy");
     cpSync(dataDir, copy, { recursive: true });
 
     for (let at = 0; at < count; at++) await cluster.start(at);

@@ -151,7 +151,8 @@ test("a change of the leader fails no call with a delay, and stores each record 
         const record = { value: "mail" };
         const { id } = await topic.produce(record, { delayMs: HOUR_MS });
         pending += 3;
-        const [cronId, dedupeId] = [stage.newId(), stage.newId()];
+        const cronId = stage.newId();
+        const dedupeId = stage.newId();
         calls.push(() =>
           Promise.all([
             topic.produce(record),

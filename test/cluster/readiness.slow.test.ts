@@ -7,7 +7,8 @@ import { startCluster, until } from "../support/cluster.ts";
 import type { TestCluster } from "../support/cluster.ts";
 import { checks } from "../../src/agent/testing/health-checks.ts";
 
-const [OFF, ON] = ["NOT_SERVING", "SERVING"];
+const OFF = "NOT_SERVING";
+const ON = "SERVING";
 const READY = { startup: ON, readiness: ON, liveness: ON, "": ON };
 const WAITING = { startup: ON, readiness: OFF, liveness: ON, "": OFF };
 

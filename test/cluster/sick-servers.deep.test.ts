@@ -108,8 +108,9 @@ for (const term of ["a later", "the same"]) {
     await cluster.start(2, { startJoinAddrs: [a.gossipAddress] });
     await produce(0, "new");
     const termMin = term === "a later" ? formerTerm + 1 : formerTerm;
-    for (let round = 0; round < termMin && a.replica.status.term < termMin; round++)
+    for (let round = 0; round < termMin && a.replica.status.term < termMin; round++) {
       await cluster.lead(cluster.agents[a.replica.isLeading ? 2 : 0] ?? assert.fail());
+    }
     assert.equal(Math.sign(a.replica.status.term - formerTerm), term === "a later" ? 1 : 0);
     const b = await cluster.start(1, { startJoinAddrs: [a.gossipAddress] });
 
@@ -119,8 +120,9 @@ for (const term of ["a later", "the same"]) {
       "member-diverged",
       /^The committed entry \d+ of b differs/,
     );
-    for (const path of ["/readyz", "/v1/records?offset=0"])
+    for (const path of ["/readyz", "/v1/records?offset=0"]) {
       assert.equal((await fetch(`http://${b.httpAddress}${path}`)).status, 503, path);
+    }
     await b.close();
     assert.match((await runCli(["log", "export", dataOf("b")])).stdout, /"only on b"/);
 

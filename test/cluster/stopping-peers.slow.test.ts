@@ -32,7 +32,8 @@ describe("a server that stops", { concurrency: true }, () => {
 
   test("answers them also if it is elected only after its stop has begun", async (t) => {
     const { cluster, leader, follower, syncs } = await led(t);
-    const [hasLeft, mayEnd] = [new Deferred<void>(), new Deferred<void>()];
+    const hasLeft = new Deferred<void>();
+    const mayEnd = new Deferred<void>();
     t.after(() => mayEnd.resolve());
     const close = follower.membership.close.bind(follower.membership);
     t.mock.method(follower.membership, "close", async () => {

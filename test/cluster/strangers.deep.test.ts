@@ -65,7 +65,8 @@ describe("rejected servers", { concurrency: true }, () => {
   test("a server with another server's certificate, which gets the reason itself", async (t) => {
     const secure = await clusterCredentials(2);
     t.after(() => secure.remove());
-    const [first, second] = [hearing(), hearing()];
+    const first = hearing();
+    const second = hearing();
     const cluster = new TestCluster(t, {
       settingsFor: () => secure.settingsFor(0),
       optionsFor: (at) => ({ observer: (at === 0 ? first : second).observer }),
@@ -82,7 +83,8 @@ describe("rejected servers", { concurrency: true }, () => {
   test("a server that has only a client certificate; both sides log how to issue the right one", async (t) => {
     const secure = await clusterCredentials(2);
     t.after(() => secure.remove());
-    const [first, second] = [hearing(), hearing()];
+    const first = hearing();
+    const second = hearing();
     const without = { peerTlsCertFile: "", peerTlsKeyFile: "" };
     const cluster = new TestCluster(t, {
       settingsFor: (at) => ({ ...secure.settingsFor(at), ...(at === 1 ? without : {}) }),

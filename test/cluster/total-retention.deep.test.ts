@@ -131,7 +131,8 @@ test("a quiet compacted topic keeps its keys, and does not keep the old segments
   const leader = await servers.untilLed();
   const { replica } = leader;
   for (const name of ["compact", "compact,delete"]) {
-    const [topic, settings] = [name.replace(",", "-"), { "cleanup.policy": name }];
+    const topic = name.replace(",", "-");
+    const settings = { "cleanup.policy": name };
     await replica.changeTopic({ kind: "create", name: topic, settings });
     for (const [at, key] of ["a", "b", "a"].entries()) {
       const record = { key: Buffer.from(key), value: Buffer.from(`${key}${at}`) };

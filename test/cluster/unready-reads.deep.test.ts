@@ -115,7 +115,8 @@ test("clients do not notice a voter that catches up, which refuses reads", async
 
 /** Stops a server as if it had crashed, and damages the entry that created the topic `orders`. */
 async function crashAndDamage(server: Agent, dataDir: string): Promise<void> {
-  const [log, copy] = [join(dataDir, "logs/default"), `${dataDir}.copy`];
+  const log = join(dataDir, "logs/default");
+  const copy = `${dataDir}.copy`;
   cpSync(log, copy, { recursive: true });
   await server.close();
   rmSync(log, { recursive: true });

@@ -60,7 +60,8 @@ test("outputs need the permission to produce, and a revoked permission ends a po
   const others = "p, root, *, produce\np, root, *, administer\np, alice, invoices, produce\n";
   const policy = `${others}p, alice, orders, consume\n`;
   const { cluster, as, events, policyFiles } = await startGuarded(t, policy, { servers: 2 });
-  const [root, alice] = [await as("root"), await as("alice")];
+  const root = await as("root");
+  const alice = await as("alice");
   for (const topic of ["orders", "invoices", "salaries"]) {
     await root.http(`POST /v1/records?topic=${topic}&create`, { value: "a" });
   }

@@ -258,13 +258,17 @@ function addNodes(environment: Environment, directive: Directive): void {
     const value = values[0] ?? "";
     const { configuration } = boot;
     if (["voters", "learners", "index", "content"].includes(key)) isBooted = true;
-    if (key === "voters")
+    if (key === "voters") {
       boot = { ...boot, configuration: { ...configuration, voters: members(values) } };
-    else if (key === "learners") {
+    } else if (key === "learners") {
       boot = { ...boot, configuration: { ...configuration, learners: members(values) } };
-    } else if (key === "index") boot = { ...boot, index: Number(value) };
-    else if (key === "content") boot = { ...boot, data: value };
-    else options = { ...options, ...parseOption({ key, values }) };
+    } else if (key === "index") {
+      boot = { ...boot, index: Number(value) };
+    } else if (key === "content") {
+      boot = { ...boot, data: value };
+    } else {
+      options = { ...options, ...parseOption({ key, values }) };
+    }
   }
   if (isBooted && boot.index <= 1) {
     throw new Error("index must be specified as > 1 due to bootstrap");

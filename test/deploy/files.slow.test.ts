@@ -97,8 +97,9 @@ describe("compose.yaml", () => {
         "${SERVER_FILES:-files}:/etc/proglog:ro",
       ]);
       assert.ok(name in compose.volumes);
-      for (const port of service.ports)
+      for (const port of service.ports) {
         assert.match(port, /^127\.0\.0\.1:(84\d0:8403|9\d\d2:9094)$/);
+      }
       assert.ok(parseInt(service.stop_grace_period) > STOP_SECONDS_MAX);
       assert.equal(service.read_only, true);
       assert.deepEqual(service.cap_drop, ["ALL"]);

@@ -194,8 +194,9 @@ describe("for all values", needsHelm, () => {
       assert.equal(port?.toString(), env.get("PROGLOG_KAFKA_PORT"), name);
       const ports = services(objects).flatMap((service) => service.spec?.ports ?? []);
       assert.equal(ports.filter(({ targetPort }) => targetPort === "kafka").length, isOpen ? 2 : 0);
-      for (const policy of all(objects, "NetworkPolicy"))
+      for (const policy of all(objects, "NetworkPolicy")) {
         assert.equal(JSON.stringify(policy).includes('{"port":"kafka"}'), isOpen, name);
+      }
       const mount = container.volumeMounts?.find((each) => each.name === "kafka-users");
       const [item] = spec.volumes?.find((each) => each.name === "kafka-users")?.secret?.items ?? [];
       assert.equal(
@@ -253,7 +254,9 @@ describe("for all values", needsHelm, () => {
         assert.deepEqual((route?.spec as { rules: unknown }).rules, [{ backendRefs }]);
         assert.ok(JSON.stringify(set).includes("${POD_NAME}-kafka.log.example.com"));
         assert.ok(JSON.stringify(only(objects, "NetworkPolicy")).includes("kafka-external"));
-      } else assert.equal(String(kafka?.nodePort ?? kafka?.port), port, values);
+      } else {
+        assert.equal(String(kafka?.nodePort ?? kafka?.port), port, values);
+      }
     }
   });
 

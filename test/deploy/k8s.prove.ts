@@ -136,9 +136,11 @@ function start(program: string, args: readonly string[]): Promise<void> {
     child.on("error", reject);
     child.on("exit", (code, signal) => {
       process.off("SIGINT", end).off("SIGTERM", end);
-      if (code === 0) resolve();
-      else
+      if (code === 0) {
+        resolve();
+      } else {
         reject(new Error(`${program} ended with ${code ?? signal ?? "?"}; logs are in ${FOLDER}`));
+      }
     });
   });
 }

@@ -15,7 +15,8 @@ import type { TestServer } from "../../src/clients/test-server/index.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 
 const TOPIC = 2;
-const [SET, DELETE] = [0, 1];
+const SET = 0;
+const DELETE = 1;
 const GROUPS = "__proglog_groups";
 
 interface NewTopic {

@@ -88,7 +88,8 @@ for (const [name, { sizes, ...asked }] of Object.entries(CROWDED)) {
     await using server = await startWithLongFetches();
     using client = await withTopics(server, { a: sizes.length, b: sizes.length });
     for (const topic of range(12).flatMap(() => ["a", "b"])) await produce(client, topic, sizes);
-    const [a, b] = [sizes.map(() => 0), sizes.map(() => 0)];
+    const a = sizes.map(() => 0);
+    const b = sizes.map(() => 0);
     // The client has two sets of partitions, and asks for them alternately.
     for (const _ of sizes) {
       await fetch(client, "a", a, asked);
@@ -118,7 +119,8 @@ function slowDownDisk(t: TestContext, readMs: number): void {
 }
 
 test("on a slow disk, reads of small topics beside a busy one end with what they have", async (t) => {
-  const [partitions, count] = [8, 40];
+  const partitions = 8;
+  const count = 40;
   await using server = await startWithLongFetches();
   using client = await withTopics(server, { small: partitions, busy: 1 });
   for (const _ of range(count)) {

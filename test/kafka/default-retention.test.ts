@@ -8,9 +8,13 @@ import { KafkaClient } from "../support/kafka-client.ts";
 
 type Settings = Readonly<Record<string, string>>;
 
-const [MS, BYTES, POLICY] = ["retention.ms", "retention.bytes", "cleanup.policy"] as const;
+const MS = "retention.ms";
+const BYTES = "retention.bytes";
+const POLICY = "cleanup.policy";
 const DEFAULTS = { [MS]: "60000", [BYTES]: "4096" };
-const [TOPIC, OF_TOPIC, DELETE] = [2, 1, 1];
+const TOPIC = 2;
+const OF_TOPIC = 1;
+const DELETE = 1;
 
 const configsOf = (settings: Settings) =>
   Object.entries(settings).map(([name, value]) => ({ name, value }));

@@ -40,8 +40,9 @@ async function sceneOf(t: TestContext, settings: TopicSettings) {
   const kafka = new Kafka({ brokers: [address], logLevel: logLevel.NOTHING });
   await operator.ask("CreateTopic", { name: topic, partitions: 1, settings });
   const erase = async (...offsets: number[]): Promise<void> => {
-    for (const from of offsets)
+    for (const from of offsets) {
       await operator.ask("EraseRecords", { log: topic, from, to: from + 1 });
+    }
   };
   /** Sends a batch with a record for each key. */
   const send = async (keys: string, { gzip = false, commit = false, bytes = 1 } = {}) => {
@@ -200,8 +201,9 @@ test("by default erased records are empty, and the command names the setting for
   const topics = [{ name: topic, partitions: [{ partitionIndex: 0, committedOffset: 0 }] }];
   using client = await scene.connect();
   await client.ask(OFFSET_COMMIT, 8, { groupId: "billing", topics });
-  for (const words of [["--key", "b"], ["2"]])
+  for (const words of [["--key", "b"], ["2"]]) {
     assert.match(await warnings(...words), /billing.* topic set orders --set erased\.records=skip/);
+  }
   const all = ["0:null", "1:null", "2:null", "3:d", "4:e"];
   assert.deepEqual(await scene.read(0, ISOLATION.committed), all);
 

@@ -26,11 +26,12 @@ const GRANTED = `${REVOKED}p, reader, busy, consume\np, reader, idle, consume\n`
 test("a permission is revoked between requests and during a wait, and restored", async (t) => {
   const { as, policyFiles } = await startGuarded(t, GRANTED);
   const root = await as("root");
-  for (const name of ["public", "busy", "idle"])
+  for (const name of ["public", "busy", "idle"]) {
     assert.equal(
       (await root.control("CreateTopic", { name, partitions: 1, settings: {} })).status,
       0,
     );
+  }
   const connect = async (usesSession: boolean): Promise<RawConsumer> => {
     const consumer = new RawConsumer((await as("reader")).kafka, usesSession);
     await consumer.fetch({ "public/0": 0, "busy/0": 0, "idle/0": 0 });
@@ -76,8 +77,9 @@ test("a permission is revoked between requests and during a wait, and restored",
     assert.equal(response["idle/0"]?.errorCode, 0);
   }
   await produce(root.kafka, "idle/0");
-  for (const consumer of all)
+  for (const consumer of all) {
     assert.deepEqual(pluck(await consumer.fetch({ "busy/0": 1 }), "nextOffset"), { "idle/0": 1 });
+  }
 });
 
 test("idle partitions report a lost leadership, and a new leader epoch", async (t) => {
@@ -103,10 +105,11 @@ test("idle partitions report a lost leadership, and a new leader epoch", async (
   using full = await connect(false);
   using absent = await connect(true);
   const assertCodes = async (errorCode: number): Promise<void> => {
-    for (const consumer of [incremental, full])
+    for (const consumer of [incremental, full]) {
       assert.deepEqual(pluck(await consumer.fetch({ "a/0": 0 }), "errorCode"), {
         "a/0": errorCode,
       });
+    }
   };
   assert.deepEqual(pluck(await absent.fetch({ "a/0": 0 }, { currentLeaderEpoch }), "errorCode"), {
     "a/0": 0,
@@ -140,6 +143,7 @@ test("idle and waiting sessions are evicted when requests wait for memory", asyn
       await until(() => sessions.total === 0, "sessions remain", WAITING.maxWaitMs / 2);
     },
   );
-  for (const consumer of [idle, waiting])
+  for (const consumer of [idle, waiting]) {
     assert.equal((await consumer.send()).errorCode, KAFKA_ERROR.unknownFetchSession);
+  }
 });

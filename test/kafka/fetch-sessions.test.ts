@@ -206,8 +206,9 @@ describe("fetch sessions", () => {
       for (const key of [...keys, ...keys, ...keys, ...keys]) await produce(client, key);
       const offsets = { ...startOf(topic, keys.length) };
       for (const [round, limit] of rounds.entries()) {
-        for (const _ of keys)
+        for (const _ of keys) {
           Object.assign(offsets, pluck(await consumer.fetch(offsets, limit), "nextOffset"));
+        }
         assert.deepEqual(
           Object.values(offsets),
           keys.map(() => round + 1),

@@ -75,8 +75,9 @@ class Views implements Disposable {
 
   /** Moves each offset past the last records. */
   advance(): void {
-    for (const [key, offset] of Object.entries(pluck(this.last, "nextOffset")))
+    for (const [key, offset] of Object.entries(pluck(this.last, "nextOffset"))) {
       this.changes.set(key, offset);
+    }
   }
 
   [Symbol.dispose](): void {
@@ -150,8 +151,9 @@ test("all views agree after an idle partition is compacted", async () => {
   using client = await KafkaClient.open(server.kafka);
   using views = await Views.open(server.kafka, BY_NAME);
   const record = { key: Buffer.from("key"), value: Buffer.from("value") };
-  for (let at = 0; at < 3; at++)
+  for (let at = 0; at < 3; at++) {
     await produce(client, "a/0", encodeBatch([record], { nowMs: server.now() }));
+  }
   const settings = {
     "cleanup.policy": "compact",
     "segment.ms": "1000",

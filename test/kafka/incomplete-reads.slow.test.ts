@@ -29,7 +29,8 @@ async function start(t: TestContext) {
   t.mock.method(process, "emitWarning", (text: string) => warnings.push(text));
   t.mock.method(console, "warn", (text: string) => warnings.push(text));
   const cli = (...args: string[]) => runCli([...args, "--address", server.address]);
-  const [node, page] = [server.client(), connectPage(server.httpUrl)];
+  const node = server.client();
+  const page = connectPage(server.httpUrl);
   return { server, kafka, producer, append, warnings, cli, node, page };
 }
 
@@ -164,8 +165,9 @@ test("an answer over HTTP has a header if it lacks committed records", async (t)
     for (const rest of ["", "&offset=1", "&limit=2"]) {
       assert.equal(await header(partition + rest), "0:1-3");
     }
-    for (const rest of ["&limit=1", "&from=end"])
+    for (const rest of ["&limit=1", "&from=end"]) {
       assert.equal(await header(partition + rest), null);
+    }
   }
 });
 
@@ -196,6 +198,7 @@ test("commands warn of an incomplete read, and name the transaction", async (t) 
   }
   assert.deepEqual(warnings, []);
   assert.equal(await producer.end("commit"), 0);
-  for (const subject of subjects)
+  for (const subject of subjects) {
     assert.doesNotMatch((await cli(...subject)).stdout, /transaction/);
+  }
 });

@@ -31,7 +31,9 @@ async function described(client: GuardedClient, groupId = "g") {
 
 test("modern groups", async (t) => {
   const { as } = await startGuarded(t, POLICY, { model: DENY_MODEL });
-  const [root, alice, bob] = [await as("root"), await as("alice"), await as("bob")];
+  const root = await as("root");
+  const alice = await as("alice");
+  const bob = await as("bob");
   const create = (name: string) =>
     root.control("CreateTopic", { name, partitions: 1, settings: {} });
   for (const name of ["news", "news-secret", "salaries"]) await create(name);
@@ -74,8 +76,9 @@ test("modern groups", async (t) => {
 
   await t.test("only a group without topics is denied as a group", async () => {
     const joining = { ...JOIN, groupId: "idle", subscribedTopicNames: ["salaries"] };
-    for (const client of [alice, await as("stranger")])
+    for (const client of [alice, await as("stranger")]) {
       assert.equal((await beat(client, joining)).errorCode, GROUP_ERROR.topicDenied);
+    }
     assert.equal((await beat(alice, { ...joining, subscribedTopicNames: [] })).errorCode, 0);
     const other = await beat(bob, { ...joining, memberId: "b" });
     assert.equal(other.errorCode, GROUP_ERROR.groupDenied);

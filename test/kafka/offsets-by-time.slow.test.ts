@@ -117,8 +117,9 @@ async function consumed(log: PartitionReader, isolation: Isolation): Promise<[nu
   for (let next = log.lowestOffset; next < end;) {
     for (const batch of await log.read(next, 2 ** 22, undefined, isolation)) {
       const cursor = await openBatch(batch);
-      while (!isMarkerBatch(batch) && cursor.next())
+      while (!isMarkerBatch(batch) && cursor.next()) {
         if (cursor.offset >= next) records.push([cursor.offset, cursor.timestampMs]);
+      }
       next = batchEndOffset(batch);
     }
   }
@@ -153,19 +154,23 @@ for (const [seed, topic] of ["default", "copied", "copied"].entries()) {
         endTransaction = undefined;
         await operator.ask("DeleteTopic", { name: topic });
         await operator.ask("CreateTopic", { name: topic, settings: COMPACT_AT_ONCE });
-      } else if (kind === 0)
+      } else if (kind === 0) {
         await operator.ask("DeleteBefore", { log: topic, partition: 0, offset: some });
-      else if (kind === 1 && some < stableOffset)
+      } else if (kind === 1 && some < stableOffset) {
         await operator.ask("EraseRecords", { log: topic, from: some });
-      else if (kind < 8) await subject.produce(encodeBatch(records, { nowMs: 1 }));
-      else if (kind < 10) await subject.produce(compressed(encodeBatch(records, { nowMs: 1 })));
-      else if (kind < 12) {
+      } else if (kind < 8) {
+        await subject.produce(encodeBatch(records, { nowMs: 1 }));
+      } else if (kind < 10) {
+        await subject.produce(compressed(encodeBatch(records, { nowMs: 1 })));
+      } else if (kind < 12) {
         const batch = packed(records, "lz4");
         correctNewestTime(batch, readBatchHeader(batch), [-1, 2 ** 43, 3 * step][step % 3] ?? 0);
         await subject.produce(batch);
-      } else if (kind === 12) await compactWhole(subject.server.agent.replica, topic);
-      else if (endTransaction === undefined) endTransaction = await subject.begin(records);
-      else {
+      } else if (kind === 12) {
+        await compactWhole(subject.server.agent.replica, topic);
+      } else if (endTransaction === undefined) {
+        endTransaction = await subject.begin(records);
+      } else {
         await endTransaction(chance(random, 0.5));
         endTransaction = undefined;
       }
@@ -187,10 +192,11 @@ for (const [seed, topic] of ["default", "copied", "copied"].entries()) {
 async function filled(): Promise<Subject> {
   const subject = await new Subject("copied").start();
   const value = Buffer.alloc(limits.timeSpanBytes - 1_000);
-  for (let at = 0; at < 12; at++)
+  for (let at = 0; at < 12; at++) {
     await subject.produce(
       encodeBatch([{ key: Buffer.from("k"), value }], { nowMs: 100 + 10 * at }),
     );
+  }
   return subject;
 }
 
@@ -226,7 +232,9 @@ test("only the first question reads the partition, also after its start is delet
 test("a search that runs out of time fails, and the next one continues", async (t) => {
   await using subject = await filled();
   const now = performance.now.bind(performance);
-  let [skippedMs, readMs, reads] = [0, 0.4 * limits.kafkaSearchMs, 0];
+  let skippedMs = 0;
+  let readMs = 0.4 * limits.kafkaSearchMs;
+  let reads = 0;
   watchReads(t, "copied", () => {
     skippedMs += readMs;
     reads += 1;

@@ -116,8 +116,9 @@ test("reads without follow end before an open transaction", async (t) => {
     assert.deepEqual(await all(each.records()), COMMITTED);
     for (const newestFirst of [false, true]) {
       const found: string[] = [];
-      for await (const { records } of each.search({ newestFirst }))
+      for await (const { records } of each.search({ newestFirst })) {
         found.push(...(await all(records)));
+      }
       assert.deepEqual(found, newestFirst ? COMMITTED.toReversed() : COMMITTED);
     }
   }

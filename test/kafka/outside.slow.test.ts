@@ -73,7 +73,8 @@ test("each answer has the addresses of the client's port, also of a replaced ser
   const expected = (addresses: readonly string[]) => {
     const [leader, own] = addresses;
     const all = addresses.toSorted();
-    const [coordinators, listeners] = [[leader, leader], `PLAINTEXT://${own}`];
+    const coordinators = [leader, leader];
+    const listeners = `PLAINTEXT://${own}`;
     return { metadata: all, cluster: all, quorum: all, coordinators, listeners };
   };
   // A server that has just joined can be listed before its first report, and then hidden until it serves.

@@ -188,7 +188,8 @@ function byTopic(
 
 function endOf(records: Buffer): number | undefined {
   let end: number | undefined;
-  for (let at = 0; at < records.length; at += batchSizeAt(records, at))
+  for (let at = 0; at < records.length; at += batchSizeAt(records, at)) {
     end = batchEndOffset(records.subarray(at));
+  }
   return end;
 }

@@ -9,7 +9,9 @@ import { startCluster, until } from "../support/cluster.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 
 const TOPIC = 2;
-const [A, B, C] = [brokerId("a"), brokerId("b"), brokerId("c")];
+const A = brokerId("a");
+const B = brokerId("b");
+const C = brokerId("c");
 const OPTIONS = { settings: { kafkaPort: "auto" } } as const;
 
 const open = ({ kafkaAddress = "" }: Agent) => KafkaClient.open(kafkaAddress);

@@ -74,8 +74,9 @@ function fill(t: TestContext, pool: Pool): () => void {
       let allocation = new Allocation();
       pool.tryTake(allocation, bytes);
       allocation = new Allocation()
-    )
+    ) {
       allocations.push(allocation);
+    }
   }
   const release = (): void => allocations.forEach((allocation) => pool.release(allocation));
   t.after(release);
@@ -235,8 +236,9 @@ test("connections that stall are closed while others wait, and return all memory
   const unsent = openSocket(t, server).resume();
   unsent.write(requestFrame(PRODUCE, 9, produceOf(0, 1e6)).subarray(0, 1_000));
   const unread = openSocket(t, server);
-  for (let count = 0; count < 20; count++)
+  for (let count = 0; count < 20; count++) {
     unread.write(requestFrame(FETCH, 12, fetchOf(1, 8 * MiB)));
+  }
   await until(() => requestBytes() > 4e6);
   crowd(t, memory.requests);
   crowd(t, memory.responses);

@@ -19,7 +19,8 @@ describe("a test server with Kafka consumers", () => {
       await transaction.send({ topic: "invoices", messages: [{ value }] });
       await (value === "aborted" ? transaction.abort() : transaction.commit());
     });
-    const [mailed, audited]: [string[], string[]] = [[], []];
+    const mailed: string[] = [];
+    const audited: string[] = [];
     void server
       .client()
       .topic("invoices")
@@ -161,8 +162,9 @@ describe("a test server with Kafka consumers", () => {
     const seen: string[] = [];
     const first = await app.consume("billing", "orders", () => seen.push("first"), config);
     await app.consume("billing", "orders", () => seen.push("second"), config);
-    for (const partition of [0, 1])
+    for (const partition of [0, 1]) {
       await app.server.client().topic("orders", { partition }).produce({ value: "a" });
+    }
     await app.server.idle();
     assert.deepEqual(seen.sort(), ["first", "second"]);
     await first.disconnect();
@@ -215,8 +217,9 @@ describe("a test server with Kafka consumers", () => {
       await message.commit();
       await server.idle();
     } finally {
-      for (const { consumer } of consumers)
+      for (const { consumer } of consumers) {
         await new Promise((resolve) => consumer.close(true, resolve));
+      }
     }
   });
 

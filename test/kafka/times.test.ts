@@ -179,7 +179,8 @@ describe("the times of records", () => {
   });
 
   test("a group is reset by the times of records, and deleted records are no lag", async () => {
-    const [group, topic] = ["billing", "imported"];
+    const group = "billing";
+    const topic = "imported";
     await create(topic);
     await produce(topic, batchOf([1_000, 2_000, 3_000, 4_000], "gzip"));
     const topics = [

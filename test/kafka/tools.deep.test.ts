@@ -44,7 +44,8 @@ test("a follower", async (t) => {
       );
     };
     const ofCluster = ["User:ops kafka-cluster 7", "User:saver kafka-cluster 9"];
-    const [reads, writes] = ["User:ann * 3", "User:ann orders 4"];
+    const reads = "User:ann * 3";
+    const writes = "User:ann orders 4";
     const ofOps = [5, 6, 7, 11].map((operation) => `User:ops * ${operation}`);
     assert.deepEqual(await listed({}), [
       ...ofCluster,

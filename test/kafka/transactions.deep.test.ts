@@ -60,12 +60,10 @@ test("a transactional id belongs to its first subject, until an operator fences 
   const { as } = await startGuarded(t, POLICY, { servers: 1 });
   await (await as("root")).control("CreateTopic", NEW_TOPIC);
   const kafkaOf = async (name: string): Promise<KafkaClient> => (await as(name)).kafka;
-  const [copier, writer, other, ops] = [
-    await kafkaOf("copier"),
-    await kafkaOf("writer"),
-    await kafkaOf("other"),
-    await kafkaOf("ops"),
-  ];
+  const copier = await kafkaOf("copier");
+  const writer = await kafkaOf("writer");
+  const other = await kafkaOf("other");
+  const ops = await kafkaOf("ops");
   const producer = await RawProducer.start(copier, "copier");
   await producer.send("a");
   assert.equal(await producer.sendOffset("input", 1), 0);

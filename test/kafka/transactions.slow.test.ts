@@ -123,7 +123,8 @@ test("commits of transactions, of a fenced producer and of other groups do not d
     }
   };
   const fenced = async (): Promise<void> => {
-    const [one, other] = [await connect(), await connect()];
+    const one = await connect();
+    const other = await connect();
     let committed = -1;
     for (let round = 1; round <= ROUNDS; round++) {
       const producer = await RawProducer.start(one, "fenced");

@@ -400,8 +400,9 @@ async function runProgram(seed: number, steps: number): Promise<void> {
     const step = await rig.fill({ dropTombstones, batchBytes: 1 + below(400) });
     if (below(2) === 0) write();
     if (below(4) === 0) await restart();
-    if (step.offset > rig.row.lowestOffset && below(5) > 0)
+    if (step.offset > rig.row.lowestOffset && below(5) > 0) {
       await rig.switchTo(step, dropTombstones);
+    }
   };
   const truncate = async (): Promise<void> => {
     const { commitIndex, lastIndex } = rig.log;

@@ -202,12 +202,15 @@ export class Machine {
   #checkLowest(log: Log, before: number): void {
     const { beginning } = this.state;
     const lowest = Math.max(logStartOf(this.state).offset, beginning.nextOffset);
-    if (this.fsync) assert.equal(log.records.lowestOffset, lowest, "lowest offset");
+    if (this.fsync) {
+      assert.equal(log.records.lowestOffset, lowest, "lowest offset");
+    }
     // Segments may have been deleted for a decision that a power cut undid.
-    else
+    else {
       assert.ok(
         log.records.lowestOffset >= lowest && log.records.lowestOffset <= Math.max(before, lowest),
       );
+    }
   }
 
   /** Commits the remaining entries at least up to the last log start, as the only voter does. */

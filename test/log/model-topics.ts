@@ -64,8 +64,9 @@ function applyTo(topics: Map<number, ModelTopic>, { type, index, payload }: Entr
     }
   } else if (type === ENTRY_TYPE.topic) {
     const change = decodeTopicChange(payload);
-    if (change.kind === "delete") topics.delete(change.topicId);
-    else {
+    if (change.kind === "delete") {
+      topics.delete(change.topicId);
+    } else {
       if (change.kind === "create") topics.set(index, { name: change.name, partitions: [] });
       const { partitions } = topics.get(change.kind === "create" ? index : change.topicId) ?? {};
       while (partitions !== undefined && partitions.length < change.partitions) {
@@ -173,8 +174,9 @@ function someChange(log: Log, random: Random, machine: Machine): TopicChange {
   const name = machine.pick(NAMES);
   const settings = machine.pick(SETTINGS);
   const topic = log.topics.named(name);
-  if (topic === undefined)
+  if (topic === undefined) {
     return { kind: "create", name, partitions: 1 + below(random, 2), settings };
+  }
   if (chance(random, 0.5)) {
     machine.happened.topicsDeleted++;
     return { kind: "delete", topicId: topic.id };

@@ -99,8 +99,12 @@ export class PriceList {
   /** Begins a new segment, by a record of another topic that is deleted afterwards. */
   async endSegment(): Promise<void> {
     const filler = await this.createTopic("filler");
-    for (const { segmentCount } = this.log.entries; this.log.entries.segmentCount === segmentCount;)
+    for (
+      const { segmentCount } = this.log.entries;
+      this.log.entries.segmentCount === segmentCount;
+    ) {
       await this.write("x", filler);
+    }
     await this.deleteTopic(filler);
   }
 

@@ -101,12 +101,13 @@ for (const release of [
       const { rpcAddress, kafkaAddress = "" } = server;
       assert.deepEqual(await storedState(rpcAddress, kafkaAddress), expected.state);
       // The result of a merge is local.
-      if (!isMerged)
+      if (!isMerged) {
         assert.equal(
           server.replica.tiering.fetches > 0,
           name === "tiered",
           "cold records were read",
         );
+      }
       await using client = connect(rpcAddress);
       assert.ok((await client.reclaimStatus()).reclaimedBytes > 0, "segments were rewritten");
       using kafka = await KafkaClient.open(kafkaAddress);
@@ -124,8 +125,9 @@ for (const release of [
       await server.close();
       await using again = await startAgent(settings);
       assert.deepEqual(await storedState(again.rpcAddress, again.kafkaAddress ?? ""), continued);
-      if (expected.open !== undefined)
+      if (expected.open !== undefined) {
         await continueFeatures(again, "committed", expected, setClock);
+      }
     });
   }
 }

@@ -34,8 +34,9 @@ test("whatever else happens in the log, a topic loses only the records beyond it
         program.assertTrimmed();
         if (step % 10 === 9) await program.assertReadable();
       }
-      for (const topic of QUIET_TOPICS)
+      for (const topic of QUIET_TOPICS) {
         if (program.lowestOffsetOf(topic) > 0) reached.add(`${topic} by ${limit}`);
+      }
     });
   }
   const deletions = QUIET_TOPICS.flatMap((topic) => [`${topic} by age`, `${topic} by size`]);

@@ -100,7 +100,8 @@ async function visit(
 ): Promise<number> {
   let bytes = partition.removedBytes;
   for (let next = partition.lowestOffset; next < end;) {
-    const [records, offset] = [log.records.partition(partition), next];
+    const records = log.records.partition(partition);
+    const offset = next;
     const found = await withFetches(() =>
       records.readFound(offset, { maxBytes: 1e6, limitOffset: end }),
     );

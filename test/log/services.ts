@@ -85,8 +85,9 @@ export class Services {
     if (this.#added.size > 0) this.rig.end("writer", result);
     for (const place of this.#added) {
       const records = this.recordsOf(place);
-      for (const each of records)
+      for (const each of records) {
         if (each.state === "open") each.state = result === "commit" ? "visible" : "gone";
+      }
       records.push({ key: "", value: "", state: "gone" });
     }
     this.#added.clear();

@@ -60,14 +60,21 @@ test("concurrent readers of interleaved partitions get what the model has", asyn
         const { lowestOffset, stableOffset } = rig.at(place);
         const offset = lowestOffset + below(random, stableOffset - lowestOffset + 1);
         const choice = below(random, 12);
-        if (choice === 0) services.append(some(), { isTransaction: true });
-        else if (choice === 1) services.end(pick(random, ["abort", "commit"]));
-        else if (choice === 2) services.erase(place, offset);
-        else if (choice === 3) await services.compact(place);
-        else if (choice === 4) {
-          for (const each of PLACES.slice(PARTITIONS))
+        if (choice === 0) {
+          services.append(some(), { isTransaction: true });
+        } else if (choice === 1) {
+          services.end(pick(random, ["abort", "commit"]));
+        } else if (choice === 2) {
+          services.erase(place, offset);
+        } else if (choice === 3) {
+          await services.compact(place);
+        } else if (choice === 4) {
+          for (const each of PLACES.slice(PARTITIONS)) {
             rig.removeBefore(each, rig.at(each).stableOffset);
-        } else for (let left = isLarge ? 30 : 10; left > 0; left--) services.append(some());
+          }
+        } else {
+          for (let left = isLarge ? 30 : 10; left > 0; left--) services.append(some());
+        }
         await rig.commit();
         while (archive.endIndex <= log.lastIndex) {
           const added = await log.entries.read(archive.endIndex, { maxBytes: 1e6 });

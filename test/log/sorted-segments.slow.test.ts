@@ -48,7 +48,8 @@ describe("a sorted segment", () => {
   test("has the same entries and needs no more space, also after a restart", async () => {
     const services = await backlog();
     const { rig } = services;
-    const [entries, sizeBytes] = [await entriesOf(rig.log), rig.log.entries.sizeBytes];
+    const entries = await entriesOf(rig.log);
+    const sizeBytes = rig.log.entries.sizeBytes;
     assert.equal(await sortedCountOf(services), CLOSED_SEGMENTS);
     assert.ok(rig.log.entries.sizeBytes <= sizeBytes);
     await restart(services);
@@ -105,8 +106,9 @@ describe("a sorted segment", () => {
     const services = await sortedBacklog({ clock });
     const { log } = services.rig;
     const bytes = await services.bytesReadBy(async () => {
-      for (let next = 1; next <= log.lastIndex;)
+      for (let next = 1; next <= log.lastIndex;) {
         next += (await log.entries.read(next, { maxBytes: 30_000 })).length;
+      }
     });
     assert.ok(bytes < 2 * log.entries.sizeBytes, `${bytes} bytes`);
     for (let sweeps = 0; sweeps < 3; sweeps++) clock.advance(limits.sortedChunkIdleMs);
@@ -148,7 +150,8 @@ describe("a sorted segment", () => {
   test("becomes plain before its damaged end is given up", async () => {
     const services = await sortedBacklog();
     const { rig } = services;
-    const [entries, clock] = [await entriesOf(rig.log), new ManualClock()];
+    const entries = await entriesOf(rig.log);
+    const clock = new ManualClock();
     await restart(services, clock);
     assert.ok(services.damage("a/0", rig.at("a/0").nextOffset - 10));
     await rig.log.repairs.verify();

@@ -41,7 +41,8 @@ const ROUNDS = 250;
 
 /** Half of the entries are live. `before` gets each job that goes to the pool. */
 async function halfLive(level: number, options: Partial<LogOptions> = {}) {
-  const [names, events] = [new Set<string>(), [] as string[]];
+  const names = new Set<string>();
+  const events = [] as string[];
   const hooks = { before: (_name: string, _input: unknown): void => undefined };
   const jobs: JobRunner = {
     async run(job, input, given) {
@@ -75,8 +76,9 @@ const bytesOf = (disk: FaultDisk): Buffer => Buffer.from(disk.medium.bytes(FIRST
 
 function fencesIn(file: Buffer): number[] {
   const positions: number[] = [];
-  for (let at = 0; at < file.length; at += 8 + file.readUInt32LE(at))
+  for (let at = 0; at < file.length; at += 8 + file.readUInt32LE(at)) {
     if (file[at + 44] === ENTRY_TYPE.fence) positions.push(at);
+  }
   return positions;
 }
 
@@ -184,8 +186,9 @@ test("a merge of more partitions than a slice has keeps the records of all", asy
   const { disk, log, rig, fill, check } = await halfLive(SPARSE_LEVEL);
   const count = limits.rowsPerSlice + 10;
   rig.create("wide", count);
-  for (let partition = 0; partition < count; partition++)
+  for (let partition = 0; partition < count; partition++) {
     rig.produce(undefined, `wide/${partition}`);
+  }
   await fill();
   await log.retention.reclaim.run();
   assert.ok(!bytesOf(disk).includes(`${count + 1}....`), "busy is gone");
@@ -230,7 +233,9 @@ for (const isCompressed of [false, true]) {
     if (isCompressed) {
       const batch = packed([{ value: Buffer.from("a") }, { value: Buffer.from("b") }]);
       rig.put(ENTRY_TYPE.topicRecords, encodeParts([{ topicId, partition: 0, batch }]));
-    } else rig.produce(undefined, "secret/0", 2);
+    } else {
+      rig.produce(undefined, "secret/0", 2);
+    }
     await fill();
     await log.retention.reclaim.run();
     names.clear();

@@ -215,7 +215,8 @@ async function withDamagedTail(): Promise<{ damaged: FaultDisk; intact: FaultDis
   await fill(log, [a], 2);
   await fill(log, [a, createTopic(log, "lost-topic")], 2);
   await fill(log, [createTopic(log, "b")], 2);
-  const [damaged, intact] = [disk.clone(), disk.clone()];
+  const damaged = disk.clone();
+  const intact = disk.clone();
   await log.close();
   const [path = ""] = filesOf(damaged, ".log");
   damaged.medium.flipBit(path, Buffer.from(damaged.medium.bytes(path)).indexOf("lost-topic") * 8);

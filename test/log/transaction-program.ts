@@ -55,7 +55,9 @@ export async function runTransactions(seed: number, steps: number, merges = fals
 
   for (let step = 0; step < steps; step++) {
     const { log } = rig;
-    const [writer, place, roll] = [pick(WRITERS), pick(PLACES), choose(100)];
+    const writer = pick(WRITERS);
+    const place = pick(PLACES);
+    const roll = choose(100);
     const { lowestOffset, nextOffset } = rig.at(place);
     const offset = lowestOffset + choose(nextOffset - lowestOffset + 1);
     const pending = choose(log.lastIndex - log.commitIndex + 1);

@@ -56,7 +56,8 @@ function hasText(folder: string, text: string): boolean {
 async function useStorage(t: TestContext, project: string): Promise<void> {
   // Names as users of Windows and macOS have them.
   const cwd = makeFolder(t);
-  const [data, archive] = [join(cwd, "José's data"), join(cwd, "An Archive")];
+  const data = join(cwd, "José's data");
+  const archive = join(cwd, "An Archive");
   const segments = join(data, "logs", "default");
   const main = join(project, MAIN);
   const start = (dataDir: string, ...flags: string[]) =>

@@ -97,8 +97,9 @@ test("gRPC and HTTP return the next record for a removed offset", async () => {
   assert.deepEqual(await offsetsOf(grpc.consumer("loop", { follow: false })), all);
   for (const newestFirst of [false, true]) {
     const found: number[] = [];
-    for await (const { records } of grpc.search({ text: "v", newestFirst }))
+    for await (const { records } of grpc.search({ text: "v", newestFirst })) {
       found.push(...records.map(({ offset }) => offset));
+    }
     assert.deepEqual(found, newestFirst ? all.toReversed() : all);
   }
   for (const partition of ["0", "all"]) {
@@ -169,8 +170,9 @@ test("ListOffsets, leader epochs and the lag of a group count only the survivors
     return (await client.ask(LIST_OFFSETS, 7, { topics })).topics[0]?.partitions[0]?.offset;
   };
   const found = [];
-  for (const timestamp of [-2, -1, -3, 0, timeOf(6), timeOf(18), timeOf(20)])
+  for (const timestamp of [-2, -1, -3, 0, timeOf(6), timeOf(18), timeOf(20)]) {
     found.push(await offsetAt(timestamp));
+  }
   assert.deepEqual(found, [0, 23, 19, 5, 16, 18, -1]);
   const topics = [{ topic: TOPIC, partitions: [{ partition: 0, leaderEpoch: 1 }] }];
   const epochs = await client.ask(OFFSET_FOR_LEADER_EPOCH, 4, { topics });

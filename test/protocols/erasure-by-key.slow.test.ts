@@ -98,8 +98,9 @@ test("binary and empty keys are erased over HTTP, also in default and among dele
 test("a request without a clear key erases nothing", async (t) => {
   const { agent, operator, append, read, cli } = await sceneOf(t);
   await append(0, batchOf("=1", "ann=2"));
-  for (const words of [[], ["0", "--key", "ann"], ["--key", ""], ["--key", "ann", "-p", "0"]])
+  for (const words of [[], ["0", "--key", "ann"], ["--key", ""], ["--key", "ann", "-p", "0"]]) {
     assert.equal((await cli("--topic", TOPIC, ...words)).code, 2, words.join(" "));
+  }
   assert.match((await cli("--key", "ann")).stderr, /only the topic default was searched/);
   assert.match((await cli("--topic", "persons", "--key", "ann")).stderr, /no topic "persons"/);
   assert.throws(() => operator.ask("EraseKey", {} as never), /"key" is missing/);
@@ -125,7 +126,8 @@ test("a batch that cannot be read is named, and the command fails after erasing 
 
 test("dead letters go with their key, also their own letters and those of a deleted group", async (t) => {
   const { client, operator, append, read } = await sceneOf(t);
-  const [letters, further] = ["people.mail.dead", "people.mail.dead.audit.dead"];
+  const letters = "people.mail.dead";
+  const further = "people.mail.dead.audit.dead";
   await append(1, batchOf("ann=1", "bob=2"));
   const reject = (topic: string, group: string) =>
     client
@@ -236,8 +238,9 @@ test("a tombstone does not delete a newer value in another partition", async (t)
 
 test("a key whose present value is in another partition gets no tombstone", async (t) => {
   const { operator, append, read } = await sceneOf(t, COMPACT);
-  for (const [at, partition] of [0, 0, 1].entries())
+  for (const [at, partition] of [0, 0, 1].entries()) {
     await append(partition, encodeBatch([recordOf(`ann=${at}`)], { nowMs: 1 + at }));
+  }
   await operator.ask("EraseRecords", { from: 1, partition: 0 });
   assert.deepEqual([await read(0), await read(1)], [["ann=0", "-"], ["ann=2"]]);
 });

@@ -44,8 +44,9 @@ for (const name of ["default", "people"]) {
     assert.deepEqual({ key, value, headers: left }, NOTHING);
     assert.equal(time, timestampMs);
     assert.deepEqual(await follow(topic, 3), ["a", "nothing", "c"]);
-    for await (const batches of topic.batches())
+    for await (const batches of topic.batches()) {
       assert.ok(batches.every((batch) => !Buffer.from(batch).includes("secret")));
+    }
     const path = `/v1/records?offset=1&limit=1&topic=${name}`;
     const answer = await fetch(`http://${server.address}${path}`);
     assert.match(await answer.text(), /"value":null/);

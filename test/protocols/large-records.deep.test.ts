@@ -65,8 +65,9 @@ test("large records", async (t) => {
     timeoutMs: 120_000,
   });
   const page = connectOverHttp(`http://${follower.rpcAddress}`, { recordBytesMax });
-  for (const name of ["ports", "kafka", "jobs", "results", "keys"])
+  for (const name of ["ports", "kafka", "jobs", "results", "keys"]) {
     await client.createTopic(name, { settings });
+  }
   await client.createTopic("small");
 
   await t.test("pass gRPC and HTTP at a follower", async () => {
@@ -227,12 +228,14 @@ test("large records", async (t) => {
       ]);
     }
     await assertHas(reader, "kafka", [TEXT, LARGE]);
-    for await (const batches of reader.topic("kafka").batches())
+    for await (const batches of reader.topic("kafka").batches()) {
       assert.ok(!batches.some(isCompressed));
+    }
   });
 
   await t.test("are restored from a backup", async (t) => {
-    const [backup, dataDir] = [join(cluster.folder, "backup"), join(cluster.folder, "restored")];
+    const backup = join(cluster.folder, "backup");
+    const dataDir = join(cluster.folder, "restored");
     await succeeds(["backup", backup, ...address]);
     await succeeds(["restore", backup, "--data-dir", dataDir]);
     await using reader = connect((await startServer(t, { dataDir })).rpcAddress);

@@ -135,7 +135,9 @@ p, writer, *, produce
 
 test("a client sees its own permissions, topics and groups, also at a follower", async (t) => {
   const { as, cluster, events, policyFiles } = await startGuarded(t, POLICY, { servers: 2 });
-  const [root, alice, stranger] = [await as("root"), await as("alice"), await as("stranger")];
+  const root = await as("root");
+  const alice = await as("alice");
+  const stranger = await as("stranger");
   const get = async <T>(client: GuardedClient, path: string): Promise<T> =>
     JSON.parse((await client.http(`GET ${path}`)).text) as T;
   const none = { produce: false, consume: false, administer: false, change_groups: false };

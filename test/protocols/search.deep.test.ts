@@ -65,8 +65,9 @@ test("both clients and the command line find the same records", async (t) => {
   const following = beginCli([...words, "--last", "2", "--follow", "-n", "2", ...address]);
   await following.says(/ada two/);
   await client.changeTopic("t", { partitions: 3 });
-  for (const value of ["Bob", "Ada three"])
+  for (const value of ["Bob", "Ada three"]) {
     await client.topic("t", { partition: 2 }).produce({ value });
+  }
   assert.deepEqual(await following.ended, { code: 0, stdout: "ada two\nAda three\n", stderr: "" });
   for (const wrong of [["--search", ""], ["-i"], ["--search", "a", "-g", "g"], ["--in", "all"]]) {
     assert.equal((await runCli(["consume", "t", ...wrong, ...address])).code, 2, wrong.join(" "));

@@ -33,8 +33,9 @@ describe("topics", () => {
 
   async function textsOf(topic: string, partition = 0): Promise<string[]> {
     const texts: string[] = [];
-    for await (const record of client.topic(topic, { partition }).records())
+    for await (const record of client.topic(topic, { partition }).records()) {
       texts.push(record.text());
+    }
     return texts;
   }
 

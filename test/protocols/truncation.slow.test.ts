@@ -26,14 +26,16 @@ async function sceneOf(t: TestContext, settings: TopicSettings = {}) {
   });
   await client.createTopic(TOPIC, { partitions: 3, settings });
   const append = async (partition: number, ...values: string[]): Promise<void> => {
-    for (const value of values)
+    for (const value of values) {
       await client.topic(TOPIC, { partition }).produce({ key: value, value });
+    }
   };
   /** As `offset:value`. */
   const read = async (partition: number, topic = TOPIC): Promise<string[]> => {
     const texts: string[] = [];
-    for await (const record of client.topic(topic, { partition }).records())
+    for await (const record of client.topic(topic, { partition }).records()) {
       texts.push(`${record.offset}:${record.text()}`);
+    }
     return texts;
   };
   const post = (query: string, init: RequestInit = {}): Promise<Response> =>

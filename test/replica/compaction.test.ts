@@ -138,8 +138,9 @@ class Rig implements AsyncDisposable {
       const options = { maxBytes: 1e6, limitOffset: records.stableOffset };
       for (const { batch, to } of await records.readFound(from, options)) {
         for (const { offset, key, value } of decodeBatch(batch)) {
-          if (offset >= from)
+          if (offset >= from) {
             texts.push(`${offset}:${textOf(key)}${value === null ? "" : `=${textOf(value)}`}`);
+          }
         }
         from = to;
       }
@@ -505,16 +506,18 @@ test("the pool's threads make the same copy as the event loop, and small rounds 
       packed(text.split(" ").map(recordOf), text.length % 2 === 0 ? "lz4" : "zstd");
     await rig.write(...MANY.slice(0, 90));
     // Each of these ends a job, which leaves the later batches to the next one.
-    for (const text of MANY.slice(90))
+    for (const text of MANY.slice(90)) {
       await append(pack(text.replace("=", "=".padEnd(5_000, "v"))));
+    }
     await append(withCount(pack("k1=lost"), 2));
     await rig.write(...MANY.slice(0, 10));
     await rig.cluster.wait(running.eraser.eraseRecords(TO, { from: 500, to: 510 }));
     await rig.cluster.run(3);
     const looked = { hasEnded: false };
     void running.compaction.look().then(() => (looked.hasEnded = true));
-    for (let ms = 0; !looked.hasEnded && ms < 10_000; ms++)
+    for (let ms = 0; !looked.hasEnded && ms < 10_000; ms++) {
       await real.then(() => rig.cluster.run(1));
+    }
     assert.deepEqual(rig.events("kept_count"), ["finished 401", "stopped"]);
     const records = recordsAt(running, TO) ?? assert.fail();
     assert.equal(records.ownLowestOffset, 702);
@@ -541,8 +544,9 @@ for (const name of JOB_NAMES) {
           session.onEnd(() => sessions.delete(session));
         }
         const given = structuredClone(input, { transfer: [...(options?.transfer ?? [])] });
-        if (job.name === name && ++calls === (name.includes("end") ? 1 : 2))
+        if (job.name === name && ++calls === (name.includes("end") ? 1 : 2)) {
           throw new ProglogError("UNAVAILABLE", "it has died");
+        }
         const output = await job.run(given, undefined, session);
         assert.doesNotMatch(
           JSON.stringify(output, withoutBytes),

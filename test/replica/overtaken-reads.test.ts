@@ -76,8 +76,9 @@ test("changes that are unknown or forgotten count for every read", () => {
   const changes = new RecentChanges();
   const affectsOther = (count: number): boolean =>
     changes.hasSince(count, { topicId: 2, partition: 0 }, { from: 0, to: 1 });
-  for (let from = 0; from <= recentChangesMax; from++)
+  for (let from = 0; from <= recentChangesMax; from++) {
     changes.add({ topicId: 1, partition: 0, from, to: from + 1 });
+  }
   assert.deepEqual([affectsOther(0), affectsOther(1)], [true, false]);
   const { count } = changes;
   changes.addUnknown();

@@ -236,8 +236,9 @@ describe("reads", () => {
     await cluster.run(20);
     await cluster.wait(follower.running.readBarrier());
     await cluster.wait(leader.running.readBarrier());
-    for (const { running } of [leader, follower])
+    for (const { running } of [leader, follower]) {
       assert.equal(running.partitions.default.highWatermark, 1);
+    }
     cluster.lose = () => false;
     await cluster.wait(Promise.all(pending));
     await cluster.wait(other.running.readBarrier());
@@ -283,8 +284,9 @@ describe("offsets", () => {
       const note = ({ baseOffset }: AppendResponse): void => void told.set(baseOffset, value);
       asked.push(answer.then(note, () => undefined));
       if (i % 10 === 9) await cluster.run(1);
-      if (i === 30)
+      if (i === 30) {
         leader.running.consensus.transferLeadership((others(cluster, leader)[0] as Server).id);
+      }
     }
     await cluster.wait(Promise.all(asked));
     const next = await cluster.leader();

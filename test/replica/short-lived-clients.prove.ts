@@ -33,8 +33,9 @@ async function sideBytes(
   await using replica = await Replica.start({ ...fixtureOptions, log, producers, clock });
   const { appends } = replica;
   const nextSideBytes = async (): Promise<number> => {
-    for (let count = 0; count < 2; count++)
+    for (let count = 0; count < 2; count++) {
       await appends.append({ value: new Uint8Array(SEGMENT_BYTES) });
+    }
     const names = readdirSync(directory).filter((name) => name.endsWith(".side"));
     return statSync(join(directory, names.sort().at(-1) ?? assert.fail())).size;
   };

@@ -58,8 +58,9 @@ export class SparseCluster implements AsyncDisposable {
 
   async hasSkips({ opened }: Server): Promise<boolean> {
     const { entries, lastIndex } = opened;
-    for (let index = entries.firstIndex; index <= lastIndex; index++)
+    for (let index = entries.firstIndex; index <= lastIndex; index++) {
       if ((await entries.read(index, { maxBytes: 1 })).some(isSkip)) return true;
+    }
     return false;
   }
 
@@ -99,19 +100,21 @@ export class SparseCluster implements AsyncDisposable {
     const values: string[] = [];
     while (records.lowestOffset + values.length < records.highWatermark) {
       const read = server.running.reader(records).read(records.lowestOffset + values.length, 1e6);
-      for (const batch of await cluster.wait(read))
+      for (const batch of await cluster.wait(read)) {
         values.push(...decodeBatch(batch).map(({ value }) => textOf(value)));
+      }
     }
     assert.deepEqual(values, this.kept);
     assert.deepEqual(await cluster.readAll(server), await cluster.readAll(leader));
     assert.deepEqual(server.opened.topics.encode(), leader.opened.topics.encode());
     assert.deepEqual(server.running.status.configuration, leader.running.status.configuration);
     const from = Math.max(server.opened.entries.firstIndex, leader.opened.entries.firstIndex);
-    for (let index = from; index <= leader.running.consensus.commitIndex; index++)
+    for (let index = from; index <= leader.running.consensus.commitIndex; index++) {
       assert.equal(
         await server.opened.entries.termAt(index),
         await leader.opened.entries.termAt(index),
       );
+    }
     assert.equal(server.failure, undefined);
   }
 

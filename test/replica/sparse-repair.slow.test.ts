@@ -48,8 +48,9 @@ test("a range that no source has does not block later segments, and is still ret
   await using rig = await SparseCluster.start();
   const { cluster, follower } = rig;
   await rig.write(12);
-  for (const path of (await rig.files(follower, ".log")).slice(0, 3))
+  for (const path of (await rig.files(follower, ".log")).slice(0, 3)) {
     rig.damage(follower, path, 1_500);
+  }
   await scrub(rig, follower);
   const damaged = (): number[] => follower.opened.repairs.damage.map(({ fromIndex }) => fromIndex);
   const lost = damaged().slice(0, 2);

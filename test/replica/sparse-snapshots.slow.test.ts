@@ -81,8 +81,9 @@ test("a piece replaces the entries of a deposed leader, and only when it is dura
   const { cluster, leader: deposed, third } = rig;
   await rig.write(2);
   cluster.isolate(deposed.id);
-  for (let i = 0; i < 3; i++)
+  for (let i = 0; i < 3; i++) {
     deposed.running.appends.append({ value: bytesOf("never") }).catch(() => undefined);
+  }
   await cluster.run(10);
   const { lastIndex, lastTerm } = deposed.opened;
   cluster.crash(deposed, { keep: "all" });

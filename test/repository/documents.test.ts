@@ -142,7 +142,8 @@ describe("documents", () => {
 
   test("each row for users is in the manual, and not also on the page of the benchmarks", () => {
     const rowsOf = (name: string): string => readDocument(name).replaceAll(/ +/g, " ");
-    const [bench, manual] = [rowsOf("bench/README.md"), rowsOf("docs/performance.md")];
+    const bench = rowsOf("bench/README.md");
+    const manual = rowsOf("docs/performance.md");
     for (const { row, what } of USER_ROWS) {
       assert.ok(!bench.includes(`| ${row} |`), row);
       assert.ok(manual.includes(`| ${what} |`), what);

@@ -71,7 +71,8 @@ async function interrupt(
     timeout: 60_000,
     killSignal: "SIGKILL",
   });
-  let [stdout, stderr] = ["", ""];
+  let stdout = "";
+  let stderr = "";
   child.stderr.setEncoding("utf8").on("data", (text: string) => (stderr += text));
   child.stdout.setEncoding("utf8").on("data", (text: string) => {
     stdout += text;

@@ -105,8 +105,9 @@ describe("log events in docs/reference/events.md", () => {
     "retention.bytes",
     "retention.unfinished",
     "compaction.enabled",
-  ])
+  ]) {
     literals.delete(setting);
+  }
   /** Event names with a variable part, such as `member.${kind}`, as patterns. */
   const patterns = [...source.matchAll(/`((?:[a-z_]+|\$\{[^}]+\})\.(?:[a-z-]+|\$\{[^}]+\}))`/g)]
     .map(([, template = ""]) => template)

@@ -60,7 +60,8 @@ export function differs(
   output: string,
 ): { expected: readonly string[]; printed: string[] } | undefined {
   if (lines === undefined) return undefined;
-  const [expected, printed] = [[...lines], output.trimEnd().split("\n")];
+  const expected = [...lines];
+  const printed = output.trimEnd().split("\n");
   if (isInterrupted) for (const list of [expected, printed]) list.sort();
   const same =
     printed.length === expected.length &&

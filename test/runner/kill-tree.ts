@@ -8,8 +8,9 @@ export function killTree(child: ChildProcess): void {
   const { pid } = child;
   // After the exit, the id can belong to another process.
   if (pid !== undefined && child.exitCode === null && child.signalCode === null) {
-    if (process.platform === "win32") spawnSync("taskkill", ["/pid", String(pid), "/t", "/f"]);
-    else {
+    if (process.platform === "win32") {
+      spawnSync("taskkill", ["/pid", String(pid), "/t", "/f"]);
+    } else {
       // A stopped process starts no further program while its descendants are listed.
       child.kill("SIGSTOP");
       for (const descendant of descendantsOf(pid)) kill(descendant);

@@ -64,8 +64,9 @@ function tallyLine({ type, data }: Finished, name: string): Omit<TallyLine, "rep
     return failureType === "subtestsFailed" ? undefined : { outcome: "failed", name, durationMs };
   }
   if (data.details.type === "suite" || data.skip === NOT_SELECTED) return undefined;
-  if (data.skip === undefined || data.skip === false)
+  if (data.skip === undefined || data.skip === false) {
     return { outcome: "passed", name, durationMs };
+  }
   return { outcome: "skipped", name, durationMs, reason: String(data.skip) };
 }
 

@@ -144,7 +144,8 @@ class Run {
     clearTimeout(this.#watchdog);
     this.#endFile();
     const seconds = this.#options.silentMsMax / 1_000;
-    const [file, last] = [this.#file, this.#last];
+    const file = this.#file;
+    const last = this.#last;
     if (this.#isHung) {
       return `nothing happened for ${seconds} s after ${last}: a test hangs, or left something open, in ${file}`;
     }

@@ -177,7 +177,9 @@ describe("a test with a missing requirement", () => {
 
 describe("options of the test runner", () => {
   test("a slow file runs in the deep tier, or if its path is named", (t) => {
-    const [deep, slow, quick] = ["src/a.deep.test.ts", "src/a.slow.test.ts", "src/a.test.ts"];
+    const deep = "src/a.deep.test.ts";
+    const slow = "src/a.slow.test.ts";
+    const quick = "src/a.test.ts";
     const files = { [deep]: PASSES, [slow]: PASSES, [quick]: PASSES };
     const list = (...args: string[]) =>
       runAll(t, files, ["--list", ...args])

@@ -56,7 +56,8 @@ export const proof: Proof = {
     }
     for (const at of cluster.addresses.keys()) await ledger.compare(apiAt(at));
 
-    const [archive, dataDir] = [join(folder, "archive"), join(folder, "restored")];
+    const archive = join(folder, "archive");
+    const dataDir = join(folder, "restored");
     for (const args of [
       ["backup", archive, "--address", cluster.addresses.join(",")],
       ["restore", archive, "--data-dir", dataDir],

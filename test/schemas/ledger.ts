@@ -27,8 +27,9 @@ export class Ledger {
     this.acknowledged += 1;
     this.#note({ ...answer, subject, schema });
     const read = await reader.ask(`GET /schemas/ids/${answer.id}`).catch(() => undefined);
-    if (read?.error_code === 40403)
+    if (read?.error_code === 40403) {
       this.#violate(`a server lacks the acknowledged id ${answer.id}`);
+    }
     if (read?.schema !== undefined) this.#note({ ...answer, subject, schema: read.schema });
     return true;
   }

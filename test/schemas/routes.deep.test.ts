@@ -48,10 +48,8 @@ describe("the schema registry", () => {
 
   test("a lookup finds a version in another order, and prefers the same order", async () => {
     const json = (schema: object) => ({ schemaType: "JSON", schema: JSON.stringify(schema) });
-    const [first, second] = [
-      json({ type: "string", title: "a", description: "b" }),
-      json({ title: "a", type: "string", description: "b" }),
-    ];
+    const first = json({ type: "string", title: "a", description: "b" });
+    const second = json({ title: "a", type: "string", description: "b" });
     const { id } = await api.ask("POST /subjects/sorted/versions?normalize=true", first);
     // Another registry has normalized this one.
     const other = await api.register("unsorted", second);
@@ -129,10 +127,8 @@ describe("the schema registry", () => {
 
   test("an import keeps id, version and GUID, and can be repeated", async () => {
     const guid = "01234567-89ab-cdef-0123-456789abcdef";
-    const [route, body] = [
-      "POST /subjects/moved/versions",
-      { ...avro("Moved"), id: 500, version: 7, guid },
-    ];
+    const route = "POST /subjects/moved/versions";
+    const body = { ...avro("Moved"), id: 500, version: 7, guid };
     await assertCodes(
       [42205, route, body],
       [42205, "PUT /mode", { mode: "IMPORT" }],

@@ -27,7 +27,8 @@ const ORDER = {
   schemaType: "JSON",
   schema: '{"type":"object","properties":{"cents":{"type":"integer"}}}',
 };
-const [GOOD, BAD] = ['{"cents":1}', '{"cents":"one"}'];
+const GOOD = '{"cents":1}';
+const BAD = '{"cents":"one"}';
 const VALIDATES = { "schema.validation": "value" };
 const REFUSED = { code: "INVALID_ARGUMENT", message: /cents/, notAppended: true };
 
@@ -128,8 +129,9 @@ test("schemas in a cluster", async (t) => {
         compressed(batch, asZstd(plain), BATCH_CODEC.zstd),
       ];
     };
-    for (const batch of inAllCodecs(batchOf(GOOD, BAD)))
+    for (const batch of inAllCodecs(batchOf(GOOD, BAD))) {
       assert.match(await send(batch), /^87 \[1\] .*record 1 .*cents/);
+    }
     for (const batch of inAllCodecs(batchOf(GOOD))) assert.match(await send(batch), /^0 /);
     // The first batch still waits in the log when the second is refused.
     const release = leader.replica.appends.hold({ topic: "orders", partition: 0, except: {} });
@@ -152,8 +154,9 @@ test("schemas in a cluster", async (t) => {
   await t.test("a follower lists the refusals of a topic, without their content", async () => {
     const schema = { schemaType: "JSON", schema: '{"additionalProperties":{"required":["age"]}}' };
     await create("people", schema);
-    for (const name of ["ann", "bob"])
+    for (const name of ["ann", "bob"]) {
       await assert.rejects(distant.topic("people").produce({ value: `{"${name}":{}}` }));
+    }
     const { refusals } = await distant.refusals("people");
     assert.deepEqual(
       refusals.map(({ reason, count }) => [reason, count]),

@@ -55,8 +55,9 @@ export class FileBucket implements AsyncDisposable {
     const key = pathname.split("/").slice(2).join("/");
     if (request.method === "PUT") return this.#put(key, request, response);
     if (query.has("delete")) {
-      for (const [, each = ""] of (await text(request)).matchAll(/<Key>(.*?)<\/Key>/g))
+      for (const [, each = ""] of (await text(request)).matchAll(/<Key>(.*?)<\/Key>/g)) {
         this.#delete(each);
+      }
       return response.end("<DeleteResult></DeleteResult>");
     }
     if (query.has("list-type")) {
@@ -89,11 +90,13 @@ export class FileBucket implements AsyncDisposable {
     request.on("data", (chunk: Buffer) => hash.update(chunk));
     await pipeline(request, createWriteStream(path, { highWaterMark: 2 ** 20 }));
     const md5 = hash.digest();
-    if (md5.toString("base64") !== headers["content-md5"])
+    if (md5.toString("base64") !== headers["content-md5"]) {
       return reject(response, 400, "BadDigest");
+    }
     const isConditional = "if-match" in headers || "if-none-match" in headers;
-    if (isConditional && headers["if-match"] !== this.#objects.get(key)?.etag)
+    if (isConditional && headers["if-match"] !== this.#objects.get(key)?.etag) {
       return reject(response, 412, "PreconditionFailed");
+    }
     const etag = `"${md5.toString("hex")}"`;
     this.#delete(key);
     this.#objects.set(key, { path, etag, sizeBytes: Number(headers["content-length"]) });

@@ -97,7 +97,9 @@ export function beginCli(
   args: readonly string[],
   env: Readonly<Record<string, string>> = {},
 ): CliRun {
-  const [stdin, stdout, stderr] = [new PassThrough(), new PassThrough(), new PassThrough()];
+  const stdin = new PassThrough();
+  const stdout = new PassThrough();
+  const stderr = new PassThrough();
   const said = { stdout: "", stderr: "" };
   stdout.setEncoding("utf8").on("data", (text: string) => (said.stdout += text));
   stderr.setEncoding("utf8").on("data", (text: string) => (said.stderr += text));

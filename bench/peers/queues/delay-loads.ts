@@ -55,8 +55,9 @@ export class DelayLoads {
     const perSecond = await rateOf(records, () => this.#fill(records * among, timeOf));
     if (among === 1) this.#scheduledPerSecond = perSecond;
     const { endMs } = await this.#handle(records, () => {
-      if (Date.now() > dueMs)
+      if (Date.now() > dueMs) {
         throw new Error("jobs were due before all were appended: use an idle machine");
+      }
       return Promise.resolve();
     });
     return (1_000 * records) / (endMs - dueMs);
@@ -93,8 +94,9 @@ export class DelayLoads {
       { concurrency: CONCURRENCY },
     );
     await publish();
-    if (!(await ended.within(DELIVERY_MS_MAX)))
+    if (!(await ended.within(DELIVERY_MS_MAX))) {
       throw new Error(`only ${times.length} of ${records} jobs have reached the handler`);
+    }
     const endMs = Date.now();
     await stop();
     return { times, endMs };

@@ -63,8 +63,11 @@ export class Loads {
   }
 
   async drain(options: Drain): Promise<Drained> {
-    let [records, misordered, startMs] = [0, 0, NaN];
-    const [begun, ended] = [new Milestone(), new Milestone()];
+    let records = 0;
+    let misordered = 0;
+    let startMs = NaN;
+    const begun = new Milestone();
+    const ended = new Milestone();
     const stop = await this.#queue.work(({ key, number }) => {
       if (records++ === 0) {
         startMs = performance.now();

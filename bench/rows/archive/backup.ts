@@ -39,7 +39,8 @@ async function run(context: RowContext): Promise<RowResult[]> {
   const segments = join(directory, "data", "logs", "default");
   const files = await segmentFiles(segments);
   const megabytes = files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) / 1e6;
-  const [pairs, restored] = [quick ? 1 : 3, join(directory, "restored")];
+  const pairs = quick ? 1 : 3;
+  const restored = join(directory, "restored");
 
   const measure = async (
     named: { readonly name: string; readonly to: string; readonly from: string },
@@ -72,7 +73,8 @@ async function run(context: RowContext): Promise<RowResult[]> {
     const how = (copies: string): string =>
       `${Math.round(megabytes)} MB in records of 1,000 B, with the start of the command; the limit is Node ` +
       `copying the server's ${files.length} segment files, one after another and with SHA-256, ${copies}`;
-    const [unit, { name, to, from }] = ["MB/s", named];
+    const unit = "MB/s";
+    const { name, to, from } = named;
     const back = `${from} into a directory, with an fsync for each`;
     return [
       ratedAgainst({ row: `backup to ${name}`, unit, note: how(to) }, backup, GOAL),

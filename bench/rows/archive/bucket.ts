@@ -126,7 +126,8 @@ export function peakMB(pid: number): number {
 /** Runs the command line, and returns its peak memory in MB. */
 export async function proglog(...args: readonly string[]): Promise<number> {
   const child = spawn(execPath, [mainOf(), ...args], { stdio: ["ignore", "ignore", "pipe"] });
-  let [said, peak] = ["", 0];
+  let said = "";
+  let peak = 0;
   child.stderr.setEncoding("utf8").on("data", (text: string) => (said += text));
   const timer = setInterval(() => (peak = Math.max(peak, peakMB(child.pid ?? 0))), LOOK_MS);
   const [code] = (await once(child, "close").finally(() => clearInterval(timer))) as [number];

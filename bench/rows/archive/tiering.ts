@@ -58,7 +58,8 @@ async function run({ directory, quick }: RowContext): Promise<RowResult[]> {
   };
   results.push(ratedAgainst(named, rates, { is: ">=", bound: 0.5 }));
 
-  const [before, { coldBytes, localBytes }] = [await bucket.sentBytes(), await tieringOf(server)];
+  const before = await bucket.sentBytes();
+  const { coldBytes, localBytes } = await tieringOf(server);
   await using joined = await start("joined", {
     archive,
     startJoinAddrs: [await server.gossipAddress()],
@@ -114,8 +115,10 @@ async function starts(
     return tookMs;
   };
   const measured = await inPairs(pairs, round("long"), round("short"));
-  const [value, limit] = [median(memory.long), median(memory.short)];
-  const [what, goal] = [`with ${times} times the history`, { is: "<=", bound: 1.5 }] as const;
+  const value = median(memory.long);
+  const limit = median(memory.short);
+  const what = `with ${times} times the history`;
+  const goal = { is: "<=", bound: 1.5 } as const;
   return [
     ratedAgainst({ row: `start ${what}`, unit: "ms" }, measured, goal),
     ratedAgainst(
@@ -135,10 +138,12 @@ async function smallReads(
   const large = client.topic("large");
   const { next } = await large.offsets();
   const firsts: number[] = [];
-  for (const share of [0.1, 0.2, 0.3, 0.6, 0.7])
+  for (const share of [0.1, 0.2, 0.3, 0.6, 0.7]) {
     firsts.push(await timeOf(() => large.read(Math.floor(share * next))));
+  }
   const seekMs = await timeOf(() => large.offsets({ timestampMs }));
-  const [before, { coldBytes, fetches }] = [await bucket.sentBytes(), await tieringOf(server)];
+  const before = await bucket.sentBytes();
+  const { coldBytes, fetches } = await tieringOf(server);
   const tookMs = await timeOf(() => replay(server, "small"));
   const percent = (100 * ((await bucket.sentBytes()) - before)) / coldBytes;
   const note = `${(await tieringOf(server)).fetches - fetches} fetches in ${Math.round(tookMs)} ms`;
@@ -156,8 +161,9 @@ async function replay(server: AgentServer, name = "large"): Promise<number> {
   const limit = Math.floor((await topic.offsets()).next * (name === "large" ? 0.75 : 1));
   let bytes = 0;
   const tookMs = await timeOf(async () => {
-    for await (const batches of topic.batches({ limit }))
+    for await (const batches of topic.batches({ limit })) {
       for (const { length } of batches) bytes += length;
+    }
   });
   return bytes / tookMs / 1_000;
 }
@@ -168,8 +174,9 @@ async function plainGets(location: string): Promise<number> {
   for await (const { key } of store.list("packs/")) keys.push(key);
   let bytes = 0;
   const download = async (): Promise<void> => {
-    for (let key = keys.pop(); key !== undefined; key = keys.pop())
+    for (let key = keys.pop(); key !== undefined; key = keys.pop()) {
       for await (const { length } of (await store.get(key))?.chunks ?? []) bytes += length;
+    }
   };
   const tookMs = await timeOf(() => Promise.all(Array.from({ length: GETS_AT_ONCE }, download)));
   return bytes / tookMs / 1_000;

@@ -145,7 +145,9 @@ async function live({ cluster }: Site, seconds: number, times: number): Promise<
   await client.createTopic("slow");
   await client.createTopic("table", { settings: { "cleanup.policy": "compact" } });
   await client.createTopic("busy", { retention: { ms: 2_000 } });
-  const [slow, table, busy] = [client.topic("slow"), client.topic("table"), client.topic("busy")];
+  const slow = client.topic("slow");
+  const table = client.topic("table");
+  const busy = client.topic("busy");
   const consumer = slow.consumer("group");
   const consuming = consumer.run(() => undefined);
   // Producers repeat their appends, so an election changes nothing in what the cluster gets.
@@ -172,8 +174,9 @@ async function live({ cluster }: Site, seconds: number, times: number): Promise<
     let offsets = await busy.offsets();
     offsets.lowest < offsets.next;
     offsets = await busy.offsets()
-  )
+  ) {
     await sleep(LOOK_MS);
+  }
   await untilArchived(cluster.address);
 }
 
@@ -198,8 +201,9 @@ function sizesIn({ directory, cluster }: Site): number[] {
 
 async function archiveBytes({ settings }: Site): Promise<number> {
   let bytes = 0;
-  for await (const { sizeBytes } of openStore(settings.archive, { env }).list(""))
+  for await (const { sizeBytes } of openStore(settings.archive, { env }).list("")) {
     bytes += sizeBytes;
+  }
   return bytes;
 }
 

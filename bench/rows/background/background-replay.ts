@@ -60,13 +60,15 @@ async function replay(server: AgentServer, child: Child, passes: number): Promis
   await using reader = child;
   const before = await tieringOf(server);
   let bytes = 0;
-  for (let pass = 0; pass < passes; pass++)
+  for (let pass = 0; pass < passes; pass++) {
     bytes += (await reader.call("read", [0, COLD_RECORDS])) as number;
+  }
   const fetchedBytes = (await tieringOf(server)).fetchedBytes - before.fetchedBytes;
-  if (fetchedBytes < COLD_SHARE_MIN * bytes)
+  if (fetchedBytes < COLD_SHARE_MIN * bytes) {
     throw new Error(
       `the server downloaded only ${fetchedBytes} of the ${bytes} bytes of the replay`,
     );
+  }
   return bytes;
 }
 

@@ -111,8 +111,11 @@ async function append(
       timeoutMs: TIMEOUT_MS,
       topicData,
     });
-    if (responses.some((each) => each.partitionResponses.some(({ errorCode }) => errorCode !== 0)))
+    if (
+      responses.some((each) => each.partitionResponses.some(({ errorCode }) => errorCode !== 0))
+    ) {
       throw new Error("an append has failed");
+    }
     return performance.now() - startMs;
   };
   const calls: Promise<number>[] = [];

@@ -90,8 +90,9 @@ export async function measure(context: RowContext, kind: Kind): Promise<RowResul
     run: (kind: Kind, round: Omit<Round, "beforeWork">) => Promise<T>,
   ): Promise<T[]> => {
     const results: T[] = [];
-    for (let n = 0; n < (context.quick ? 1 : kind.rounds[part]); n++)
+    for (let n = 0; n < (context.quick ? 1 : kind.rounds[part]); n++) {
       results.push(await inRound(context, `${part}-${n}`, (round) => run(kind, round)));
+    }
     return results;
   };
   const loop = loopRow(kind, await inRounds("alone", alone));
@@ -196,9 +197,12 @@ async function watch(work: Work): Promise<Span> {
       if (idleLooks >= PAUSE_LOOKS) working.push([]);
       working.at(-1)?.push({ from, to });
       idleLooks = 0;
-    } else idleLooks += 1;
+    } else {
+      idleLooks += 1;
+    }
     from = to;
-    const [first, last] = [working[0]?.[0], working.at(-1)?.at(-1)];
+    const first = working[0]?.[0];
+    const last = working.at(-1)?.at(-1);
     if (idleLooks === 0 || first === undefined || last === undefined) continue;
     const bytes = await work.doneBytes();
     if (bytes === undefined) continue;
@@ -214,7 +218,8 @@ async function watch(work: Work): Promise<Span> {
 
 /** The work has begun during the first interval, and ended during the last. */
 function withoutEdges(intervals: readonly Interval[]): Interval[] {
-  const [first, last] = [intervals[0], intervals.slice(1).at(-1)];
+  const first = intervals[0];
+  const last = intervals.slice(1).at(-1);
   return first === undefined || last === undefined ? [] : [{ from: first.to, to: last.from }];
 }
 
@@ -222,7 +227,8 @@ function appendsRow(kind: Kind, rounds: readonly Beside[], isQuick: boolean): Ro
   const spans = rounds.map(({ span }) => span);
   const working = rounds.flatMap((each) => each.working);
   const control = rounds.flatMap((each) => each.control);
-  const [value, limit] = [percentile(working, 0.99), percentile(control, 0.99)];
+  const value = percentile(working, 0.99);
+  const limit = percentile(control, 0.99);
   const ratios = rounds.map(
     (each) => percentile(each.working, 0.99) / percentile(each.control, 0.99),
   );

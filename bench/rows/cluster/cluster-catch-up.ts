@@ -42,8 +42,9 @@ async function run(context: RowContext): Promise<RowResult[]> {
     const one = await followerBehind(cluster, { client, filling, behind });
     if (round > 0) measured.push(one);
   }
-  if ((await cluster.leader()) !== leader)
+  if ((await cluster.leader()) !== leader) {
     throw new Error("the leader changed during the measurement");
+  }
   const seconds = median(measured.map((round) => round.seconds));
   const note =
     `${RECORDS_PER_SECOND} produces/s of one client, one at a time; the limit is the same load before, with ` +
@@ -54,7 +55,8 @@ async function run(context: RowContext): Promise<RowResult[]> {
     const ratios = values.map((value, n) => value / (limits[n] ?? NaN));
     return { value: median(values), limit: median(limits), ratio: median(ratios) };
   };
-  const [middle, worst] = [at(0.5), at(0.99)];
+  const middle = at(0.5);
+  const worst = at(0.99);
   const title = "latency while a follower catches up";
   return [
     ratedAgainst({ row: `${title}, p50`, unit: "ms", note }, middle, GOAL),

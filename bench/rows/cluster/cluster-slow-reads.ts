@@ -36,8 +36,9 @@ async function run({ directory, quick }: RowContext): Promise<RowResult[]> {
   const seconds = quick ? 8 : 30;
   await appendP99Ms(client, seconds);
   const results: RowResult[] = [];
-  for (const protocol of PROTOCOLS)
+  for (const protocol of PROTOCOLS) {
     results.push(...(await measure(leader, client, protocol, seconds)));
+  }
   if ((await client.servers()).term !== term) throw new Error("the reads have caused an election");
   return results;
 }
@@ -48,8 +49,9 @@ async function fill(client: Client): Promise<void> {
   await client.createTopic("orders");
   await client.createTopic(topic, { partitions });
   const value = randomBytes(100_000);
-  for (let n = 0; n < records * partitions; n++)
+  for (let n = 0; n < records * partitions; n++) {
     await client.topic(topic, { partition: n % partitions }).produce({ value });
+  }
 }
 
 async function measure(

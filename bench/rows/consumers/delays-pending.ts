@@ -47,7 +47,8 @@ async function failover(directory: string, records: number): Promise<RowResult> 
     // An election fails the running calls, and a few more pending records do no harm.
     await loads.park(PART_RECORDS).catch(() => loads.park(PART_RECORDS));
   }
-  const [leader, [follower]] = [await cluster.leader(), await cluster.followers()];
+  const leader = await cluster.leader();
+  const [follower] = await cluster.followers();
   await using client = connect(`ipv4:${follower?.address}`);
   const topic = client.topic(TOPIC);
   const { at } = await topic.produce({ value: "first" }, { delayMs: DELAY_MS });

@@ -29,8 +29,9 @@ async function run({ directory, quick }: RowContext): Promise<RowResult[]> {
         side.delayed("schedule", { loops: CONCURRENCY, calls: records / 2 }),
       );
       results.push(ratedAgainst({ row, unit: UNIT, note }, measured, { is: ">=", bound }));
-      if (name === "BullMQ")
+      if (name === "BullMQ") {
         results.push(...(await releases(ours, theirs, records, quick ? 10 : 50)));
+      }
     } catch (error) {
       if (!(error instanceof PeerAbsent)) throw error;
       results.push(skipped({ row, unit: UNIT }, `>= ${bound}x`, error.message));

@@ -73,8 +73,9 @@ async function compare(context: RowContext): Promise<RowResult[]> {
     // Otherwise records that Kafka did not fsync are written during the measurement.
     spawnSync("sync");
     for (let n = 0; n < WARM_UP_READS; n++) {
-      for (const { address } of sides)
+      for (const { address } of sides) {
         await java.read(address, n === 0 ? ALL_PARTITIONS : TOPIC_PARTITIONS);
+      }
     }
   };
 

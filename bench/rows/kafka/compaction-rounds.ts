@@ -153,8 +153,9 @@ export async function compact(java: CompactionDriver, side: Side, load: Load): P
   spawnSync("sync");
   const beganMs = performance.now();
   await java.set(topicOf(side, load), { "cleanup.policy": "compact" });
-  if (!(await waitUntil(ROUND_MS_MAX, () => side.isCompacted(load))))
+  if (!(await waitUntil(ROUND_MS_MAX, () => side.isCompacted(load)))) {
     throw new Error(`${load.name} is not compacted after ${ROUND_MS_MAX} ms`);
+  }
   return (performance.now() - beganMs) / 1_000;
 }
 

@@ -72,7 +72,8 @@ async function compare(context: RowContext): Promise<RowResult[]> {
       return started.firstMs;
     },
   );
-  const [value, limit] = [median(memory.ours), median(memory.theirs)];
+  const value = median(memory.ours);
+  const limit = median(memory.theirs);
   const startNote =
     "from the start of the process with an empty data directory until Kafka's Java client, which " +
     `runs before, has an acknowledged record in a new topic; ${KAFKA_SETTINGS}; its data ` +

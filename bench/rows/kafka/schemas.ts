@@ -132,7 +132,8 @@ async function appends(context: RowContext, server: AgentServer): Promise<RowRes
   await using unused = await AgentServer.start(`${context.directory}/unused`, {
     kafkaPort: "auto",
   });
-  const [address, other] = [await server.kafkaAddress(), await unused.kafkaAddress()];
+  const address = await server.kafkaAddress();
+  const other = await unused.kafkaAddress();
   const count = context.quick ? 100_000 : 500_000;
   const unit = "records/s";
   const results: RowResult[] = [];

@@ -142,8 +142,9 @@ async function runLoad(
 
 /** The row's time limit ends the wait. */
 async function untilVoters(client: Client, count: number): Promise<void> {
-  while ((await client.servers()).servers.filter(({ role }) => role === "voter").length < count)
+  while ((await client.servers()).servers.filter(({ role }) => role === "voter").length < count) {
     await sleep(POLL_MS);
+  }
 }
 
 async function assertEvidence(servers: readonly LimitedServer[]): Promise<void> {

@@ -74,8 +74,9 @@ export class Writers {
   async updateKeys(isOver: () => boolean): Promise<void> {
     await using producer = this.#client.topic("prices").producer();
     while (!isOver() || this.#updates < 2 * KEYS) {
-      for (let n = 0; n < 4 * RECORDS_PER_CALL; n++, this.#updates++)
+      for (let n = 0; n < 4 * RECORDS_PER_CALL; n++, this.#updates++) {
         await producer.send({ key: `key-${this.#updates % KEYS}`, value: String(this.#updates) });
+      }
       await producer.flush();
     }
   }
@@ -83,11 +84,13 @@ export class Writers {
   /** The events, jobs and latest values that were acknowledged, but are missing. */
   async countLost(reader: Client): Promise<number> {
     const isFound = new Uint8Array(this.events);
-    for await (const { value } of reader.topic(EVENTS.topic, { partition: "all" }).records())
+    for await (const { value } of reader.topic(EVENTS.topic, { partition: "all" }).records()) {
       if (value !== null) isFound[new DataView(value.buffer, value.byteOffset).getUint32(0)] = 1;
+    }
     const latest = new Set<number>();
-    for await (const record of reader.topic("prices").records())
+    for await (const record of reader.topic("prices").records()) {
       if (Number(record.text()) >= this.#updates - KEYS) latest.add(Number(record.text()));
+    }
     const found = isFound.reduce((sum, each) => sum + each, this.finishedJobs.size + latest.size);
     return this.events + this.jobs + KEYS - found;
   }

@@ -106,13 +106,15 @@ async function inBurst(
     const records = (mb * MB) / RECORD.value.length;
     // Warms up both processes.
     await send(records / 10);
-    const [startMs, cpuSeconds] = [performance.now(), server.cpuSeconds];
+    const startMs = performance.now();
+    const cpuSeconds = server.cpuSeconds;
     await send(records);
     const perSecond = (1_000 * records) / (performance.now() - startMs);
     return { perSecond, appendedMs: (1_000 * (server.cpuSeconds - cpuSeconds)) / mb };
   });
   const usedBytes = (): number => diskBytes(directory, server.pid);
-  const [peakBytes, cpuSeconds] = [usedBytes(), server.cpuSeconds];
+  const peakBytes = usedBytes();
+  const cpuSeconds = server.cpuSeconds;
   await client.changeTopic("busy", { retention: { ms: 1 } });
   const endMs = performance.now() + 1_000 * FREEING_SECONDS_MAX;
   while (usedBytes() > LEFT_BYTES_MAX && performance.now() < endMs) await sleep(SAMPLE_MS);
@@ -143,14 +145,16 @@ async function inSteadyState(
     const elapsed = (): number => (performance.now() - startMs) / 1_000;
     let records = 0;
     for (let at = 0; at < seconds; at = elapsed()) {
-      if (at * 1_000 >= samples.length * SAMPLE_MS)
+      if (at * 1_000 >= samples.length * SAMPLE_MS) {
         samples.push({ at, bytes: diskBytes(directory, server.pid) });
+      }
       for (; records < at * perSecond; records++) {
         const sentMs = performance.now();
         const sent = await producer.send(RECORD);
         // `flush` reports a failure.
-        if (records % TIMED_RECORDS === 0)
+        if (records % TIMED_RECORDS === 0) {
           sent.ack.then(() => latenciesMs.push(performance.now() - sentMs)).catch(() => undefined);
+        }
       }
       await sleep(1);
     }

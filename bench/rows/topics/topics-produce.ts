@@ -76,7 +76,8 @@ interface Servers {
 
 async function compared({ many, few, pairs }: Servers, work: Work): Promise<RowResult> {
   const { row, unit, goal, topics, count, append } = work;
-  const [ours, limit] = [new Usage(many), new Usage(few)];
+  const ours = new Usage(many);
+  const limit = new Usage(few);
   const measured = await inPairs(
     pairs,
     (round) => ours.rate(count, () => append(many.address, topics, round * count)),

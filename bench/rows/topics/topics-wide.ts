@@ -19,8 +19,10 @@ const READS = 10;
 async function run(context: RowContext): Promise<RowResult[]> {
   await using server = await AgentServer.start(context.directory);
   await using client = connect(server.address);
-  const [wide, narrow] = [await filled(client, WIDE), await filled(client, NARROW)];
-  const [ofWide, ofNarrow] = [new Usage(server), new Usage(server)];
+  const wide = await filled(client, WIDE);
+  const narrow = await filled(client, NARROW);
+  const ofWide = new Usage(server);
+  const ofNarrow = new Usage(server);
   const measured = await inPairs(
     pairsOf(context),
     () => readMs(wide, ofWide),

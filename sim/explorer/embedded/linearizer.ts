@@ -37,8 +37,9 @@ export class Linearizer {
   end(change: Change, fits: (before: Content | undefined) => boolean): void {
     this.#running.delete(change);
     const left = this.#candidates.filter(({ applied }) => fits(applied.get(change)));
-    if (left.length === 0)
+    if (left.length === 0) {
       throw new Violation("wrong-content", "no order of the calls explains a response");
+    }
     const byState = new Map<string, Candidate>();
     // Different orders often have the same result, and would otherwise multiply.
     for (const each of left) byState.set(left.length === 1 ? "" : this.#keyOf(each), each);

@@ -32,8 +32,9 @@ async function allEnded(calls: readonly Promise<unknown>[]): Promise<void> {
 async function readThroughEngine({ embedded: { engine } }: Program): Promise<void> {
   for (const partition of engine.committedTopics.table.named("busy")?.partitions ?? []) {
     const limitOffset = partition.nextOffset;
-    if (limitOffset > 0)
+    if (limitOffset > 0) {
       await engine.partition(partition).readBatches(limitOffset - 1, { maxBytes: 1, limitOffset });
+    }
   }
 }
 

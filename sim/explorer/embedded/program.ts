@@ -57,8 +57,9 @@ export class Program implements Driver {
     if (maxBytes === 1) return [resultOf((await records.read(from)).value)];
     const results: string[] = [];
     try {
-      for await (const { value } of records.records({ from, maxBytes }))
+      for await (const { value } of records.records({ from, maxBytes })) {
         results.push(resultOf(value));
+      }
     } catch (error) {
       // These errors belong to the offset at which the stream has stopped.
       results.push(resultOfError(this, error));

@@ -50,8 +50,9 @@ export class GatedDisk implements Disk {
 
   perform<T>(kind: CallKind, target: string, run: () => Promise<T>): Promise<T> {
     const fail = (error: CallError, phase: Phase): Promise<T> => {
-      if (phase === "after" || !PARTIAL.has(kind))
+      if (phase === "after" || !PARTIAL.has(kind)) {
         return Promise.reject(diskError(error, kind, target));
+      }
       this.#disk.inject({}, { error, keep: kind.startsWith("sync") ? 0 : TORN_BYTES });
       return run();
     };

@@ -54,8 +54,9 @@ export class Machine {
     this.clock = new LoopClock(this.gate, nowMs);
     const log: Observer["log"] = (level, event, fields) => {
       this.trace?.(`${level} ${event} ${JSON.stringify(fields ?? {})}`);
-      if (level === "warn" || level === "error")
+      if (level === "warn" || level === "error") {
         this.alarms.push(`${event} ${JSON.stringify(fields ?? {})}`);
+      }
     };
     this.ports = {
       disk: new GatedDisk(disk, this.gate),
@@ -131,7 +132,8 @@ export class Machine {
     this.trace?.(describeCall(call));
     if (this.lifecycle !== "closed" || ["pause", "archive", "peer"].includes(call.kind)) return;
     // `close()` does not wait for the reads of its callers.
-    if (CHANGES.has(call.kind) || (this.runningCount === 0 && call.kind !== "close"))
+    if (CHANGES.has(call.kind) || (this.runningCount === 0 && call.kind !== "close")) {
       this.lateCall ??= call;
+    }
   }
 }

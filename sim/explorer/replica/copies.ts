@@ -15,16 +15,18 @@ async function copyEntries(source: ModelledLog, fromIndex: number): Promise<void
     const entries = await committed.read(next, commitIndex, PAGE_BYTES);
     await committed.stateAfterSparse(next, entries);
     for (const entry of entries) {
-      if (entry.index > next || indexAfter(entry) <= next || entry.term !== history.termAt(next))
+      if (entry.index > next || indexAfter(entry) <= next || entry.term !== history.termAt(next)) {
         throw new Violation(
           "wrong-read",
           `a copy gets entry ${entry.index} of term ${entry.term} for ${next}`,
         );
+      }
       for (const step of history.steps.slice(
         next - 1,
         Math.min(indexAfter(entry) - 1, commitIndex),
-      ))
+      )) {
         checkRecord(source, step, entry, erasedValues);
+      }
       next = indexAfter(entry);
     }
   }
@@ -58,8 +60,9 @@ function checkRecord(
 ): void {
   if (value?.startsWith("<") !== true) return;
   if (!isSkip(found) && Buffer.from(found.payload).includes(value)) {
-    if (erasedBefore.includes(value) && index >= source.log.control.logStart.index)
+    if (erasedBefore.includes(value) && index >= source.log.control.logStart.index) {
       throw new Violation("wrong-read", `a copy gets the erased ${value}`);
+    }
     return;
   }
   const { topics, erasedValues } = source.history.contentAt(source.commitIndex);

@@ -167,11 +167,12 @@ export async function compact(target: ModelledLog): Promise<void> {
     assert.ok(cursor.next() && builder.add(cursor));
   }
   const origin = { ...id, appendedAt: machine.clock.now() };
-  for (const batch of builder.finish(history.term))
+  for (const batch of builder.finish(history.term)) {
     target.put(
       ENTRY_TYPE.topicRecords,
       encodeParts([{ topicId: copyId, partition: 0, origin, batch }]),
     );
+  }
   await target.commit();
 
   const removed = { removedBytes: appendedBytes, removedRecords: 0, tombstones: undefined };

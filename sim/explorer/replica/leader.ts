@@ -26,8 +26,9 @@ export async function peerOf({ history, commitIndex }: Replica): Promise<Replica
   peer.history = history.upTo(commitIndex);
   for (const { entry } of peer.history.steps) {
     peer.log.append(entry);
-    if (entry.index % PEER_SEGMENT_ENTRIES === 0 || entry.index === commitIndex)
+    if (entry.index % PEER_SEGMENT_ENTRIES === 0 || entry.index === commitIndex) {
       await peer.log.repairs.endSegment();
+    }
   }
   await peer.commit();
   return peer;

@@ -78,8 +78,9 @@ export const REPLICA_OPERATIONS: Readonly<Record<string, Operation<Replica>>> = 
     run(replica) {
       const giveUp = async (): Promise<void> => {
         const index = uncommittedDamage(replica);
-        if (index !== undefined)
+        if (index !== undefined) {
           await replica.truncate(index, () => replica.log.truncation.giveUpFrom(index));
+        }
       };
       return replica.as("repairer", () =>
         replica.as("persister", () => replica.as("trimmer", giveUp)),

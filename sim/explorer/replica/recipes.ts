@@ -31,8 +31,9 @@ export function built(
   return async (machine) => {
     const replica = await Replica.create(machine, { ...setup });
     for (const recipe of recipes) await recipe(replica);
-    if (setup.isAlone !== true && replica.commitIndex > 0)
+    if (setup.isAlone !== true && replica.commitIndex > 0) {
       replica.setup.leader = await continuationOf(replica);
+    }
     return replica;
   };
 }
@@ -66,8 +67,11 @@ export const transactions: Recipe = records(SPARSE_LEVEL, (replica, segment) => 
   if (segment === 0) {
     createTopic(replica, LEDGER);
     initTransactions(replica);
-  } else if (segment % 2 === 1) produce(replica, LEDGER);
-  else endTransaction(replica, segment === 2 ? "abort" : "commit");
+  } else if (segment % 2 === 1) {
+    produce(replica, LEDGER);
+  } else {
+    endTransaction(replica, segment === 2 ? "abort" : "commit");
+  }
 });
 
 /** For `interleaved`: each segment is one chunk. */
@@ -76,8 +80,9 @@ export const SORTING: Setup = { tuning: { segmentBytesMax: 3_600, sortedChunkByt
 /** The same as `records`, with two topics whose small batches alternate, so that each segment is worth sorting. */
 export const interleaved: Recipe = records(SORTED_LEVEL, (replica, segment) => {
   if (segment === 0) for (const topic of ["left", "right"]) createTopic(replica, topic);
-  for (let round = 0; round < 3; round++)
+  for (let round = 0; round < 3; round++) {
     for (const topic of ["left", "right"]) produce(replica, topic);
+  }
 });
 
 export function sortInBackground({ machine }: Replica): Promise<void> {

@@ -172,8 +172,9 @@ export class Replica implements Driver {
     const batches = await withFetches(() => records.readBatches(from, { maxBytes, limitOffset }));
     const results: string[] = [];
     for (const batch of batches) {
-      for (let offset = from + results.length; offset < batchEndOffset(batch); offset++)
+      for (let offset = from + results.length; offset < batchEndOffset(batch); offset++) {
         results.push(GAP);
+      }
       for (const { offset, value } of isGapBatch(batch) ? [] : decodeBatch(batch)) {
         if (offset >= from) results[offset - from] = resultOf(value);
       }
@@ -221,8 +222,9 @@ export class Replica implements Driver {
   as(role: Role, work: () => Promise<unknown>): Promise<void> {
     const done = Promise.resolve(this.#lastWork.get(role)).then(async () => {
       if (this.log.failure !== undefined) throw this.log.failure;
-      if (this.machine.lifecycle !== "open")
+      if (this.machine.lifecycle !== "open") {
         throw new ProglogError("CLOSED", "the replica has stopped");
+      }
       await work();
     });
     this.#lastWork.set(
@@ -261,8 +263,9 @@ export class Replica implements Driver {
       await log.sync();
     } catch (error) {
       // A full disk truncates the entries that were not written.
-      if (hasCode(error, "RESOURCE_EXHAUSTED"))
+      if (hasCode(error, "RESOURCE_EXHAUSTED")) {
         history.steps.length = Math.max(log.lastIndex, history.durableIndex);
+      }
       throw error;
     }
     history.durableIndex = history.lastIndex;

@@ -20,8 +20,9 @@ export function slowApplier(): readonly Violation[] {
     }
     lab.deliver();
   }
-  if (lab.raft(1).configuration.voters.length !== 5)
+  if (lab.raft(1).configuration.voters.length !== 5) {
     throw new Error("the cluster does not have five voters");
+  }
   const votes = (...ids: readonly number[]): MessageFilter => {
     return (m) => m.kind.startsWith("requestVote") && ids.includes(m.from) && ids.includes(m.to);
   };

@@ -55,11 +55,13 @@ async function check(
     if (log.repairs.damage.length > 0) report("I10", "the log reports damage");
     const { lastIndex } = log;
     const terms: number[] = [];
-    for (let index = 1; index <= lastIndex; index++)
+    for (let index = 1; index <= lastIndex; index++) {
       terms.push((await log.entries.termAt(index)) ?? 0);
+    }
     const kept = terms.slice(0, FROM - 1);
-    if (kept.length < FROM - 1 || kept.some((term) => term !== 1))
+    if (kept.length < FROM - 1 || kept.some((term) => term !== 1)) {
       report("I7", "the front of the log is missing");
+    }
     const end = terms.slice(FROM - 1);
     if (end.includes(2) && end.includes(1)) report("I12", "the log has old and new entries");
     if (isCut && end.includes(1)) report("I12", "truncated entries have returned");

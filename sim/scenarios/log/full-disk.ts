@@ -37,8 +37,9 @@ export async function fullDisk(): Promise<readonly Violation[]> {
     await log.sync();
     const after = await open(disk.crash({ keep: "none" }));
     const term = await after.entries.termAt(lastIndex + 1);
-    if (after.lastIndex !== lastIndex + 1 || term !== 3)
+    if (after.lastIndex !== lastIndex + 1 || term !== 3) {
       report("I7", "an entry that was appended later is missing");
+    }
   }
   return violations;
 }

@@ -60,18 +60,20 @@ export async function deletionAndPower(): Promise<readonly Violation[]> {
       problemOf,
       (error: unknown) => `does not open: ${String(error)}`,
     );
-    if (problem !== undefined)
+    if (problem !== undefined) {
       return [
         { rule: "I10", message: `after ${calls} disk calls of a deletion, the log ${problem}` },
       ];
+    }
     if (isDone) return [];
   }
 }
 
 /** One call deletes only a part of the segments. */
 async function deleteAll(log: Log, start: LogStart): Promise<void> {
-  for (let left = await log.retention.startAt(start); left > 0; left--)
+  for (let left = await log.retention.startAt(start); left > 0; left--) {
     await log.retention.startAt(start);
+  }
 }
 
 async function problemOf(log: Log): Promise<string | undefined> {

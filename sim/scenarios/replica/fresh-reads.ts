@@ -43,8 +43,9 @@ async function leftBehind(lab: ReplicaLab, ...behind: readonly ReplicaMachine[])
   });
   const [offset] = await lab.append(1);
   await lab.run(untilMs - lab.world.nowMs + 5);
-  if (behind[0]?.replica?.status.role !== "leader")
+  if (behind[0]?.replica?.status.role !== "leader") {
     throw new Error("the paused leader no longer regards itself as leader");
+  }
   return (offset ?? 0) + 1;
 }
 

@@ -33,8 +33,9 @@ export async function markerWhileApplying(): Promise<readonly Violation[]> {
   const lab = new ReplicaLab(3);
   const leader = await lab.leader();
   const slow = lab.cluster.machines.find((each) => each !== leader);
-  if (leader.replica === undefined || slow?.replica === undefined)
+  if (leader.replica === undefined || slow?.replica === undefined) {
     throw new Error("a replica is not running");
+  }
   const { members } = leader.replica;
   await lab.append(5);
   const hold = slow.disk.hold({ kind: "write", path: /raft\.state/, touching: 0 });

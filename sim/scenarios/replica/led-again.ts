@@ -31,8 +31,9 @@ export async function ledAgain(): Promise<readonly Violation[]> {
     (await lab.answer(old.replica?.reader().read(0, 1 << 20) ?? Promise.resolve([]))) ?? [];
   const copies = recordsIn(batches, 0).filter((record) => record.value === "of the first term");
   lab.expect("X2", copies.length <= 1, `the log has ${copies.length} copies of the record`);
-  if (told.isRefused === true)
+  if (told.isRefused === true) {
     lab.expect("X2", copies.length === 0, "the append was refused, but the record is in the log");
+  }
   const isTrue = told.offset === undefined || copies[0]?.offset === told.offset;
   lab.expect(
     "X2",

@@ -15,8 +15,9 @@ export async function livingNamesake(): Promise<readonly Violation[]> {
   const old = await lab.leader();
   await lab.run(LONG_MS);
   const [next, other] = lab.cluster.machines.filter((machine) => machine !== old);
-  if (next === undefined || other === undefined)
+  if (next === undefined || other === undefined) {
     throw new Error("the cluster does not have three replicas");
+  }
   // The new leader is elected by the two others before the third contacts it.
   lab.cluster.isLost = ({ from, to }) => from === other.replicaId && to === next.replicaId;
   old.replica?.consensus.transferLeadership(next.replicaId);

@@ -100,8 +100,9 @@ export async function uncommittedRemoval(): Promise<readonly Violation[]> {
   const replica = lab.replica(old);
   const to = { topic: "orders", partition: 0, create: true };
   const values = Array.from({ length: 40 }, (_, i) => `${i}`.padEnd(200, "."));
-  for (const value of values)
+  for (const value of values) {
     await lab.answer(replica.appends.append({ value: valueOf(value) }, { to }));
+  }
   await lab.append(20);
   await lab.untilAgreed();
   lab.cluster.isolate(old);
@@ -181,8 +182,9 @@ async function problemOf(log: Log, { isErased }: Losses): Promise<string | undef
     if (batches.length === 0) return `there is no record at ${next}`;
     for (const { offset, value } of recordsIn(batches, next)) {
       const isThere = value.startsWith("secret");
-      if (isThere === (isErased && offset === ERASED))
+      if (isThere === (isErased && offset === ERASED)) {
         return `the record at ${offset} is "${value}"`;
+      }
     }
     next += batches.length;
   }
@@ -242,8 +244,9 @@ async function repaired(losses: Losses): Promise<readonly Violation[]> {
   const disk = new FaultDisk({ random: seededRandom(1) });
   const log = await trimmedLog(disk, losses);
   const entries: Entry[] = [];
-  while (entries.length < log.lastIndex)
+  while (entries.length < log.lastIndex) {
     entries.push(...(await log.entries.read(entries.length + 1, { maxBytes: LENGTH_MAX })));
+  }
   const first = `${DIRECTORY}/${"1".padStart(20, "0")}.log`;
   const content = (): string => Buffer.from(disk.medium.bytes(first)).toString("latin1");
   const secrets = (): number => content().split("secret").length - 1;

@@ -51,8 +51,9 @@ export async function uncommittedTopics(): Promise<readonly Violation[]> {
   const old = await lab.leader();
   const { replica } = old;
   if (replica === undefined) throw new Error("the leader is not running");
-  for (const name of ["kept", "used"])
+  for (const name of ["kept", "used"]) {
     await lab.answer(replica.appends.changeTopic({ kind: "create", name }));
+  }
   await put(lab, "kept", ["a", "b"]);
   await put(lab, "used", ["c"]);
   await lab.untilAgreed();
@@ -94,8 +95,9 @@ export async function truncatedParts(): Promise<readonly Violation[]> {
   const old = await lab.leader();
   const { replica } = old;
   if (replica === undefined) throw new Error("the leader is not running");
-  for (const name of ["one", "two"])
+  for (const name of ["one", "two"]) {
     await lab.answer(replica.appends.changeTopic({ kind: "create", name }));
+  }
   await lab.untilAgreed();
   lab.cluster.isolate(old);
   for (const topic of ["two", "one"]) {

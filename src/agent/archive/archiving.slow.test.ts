@@ -43,7 +43,8 @@ test("a missing pack shows in the status, and prevents a take-over from the serv
   const first = await servers.start("a", RESTORES);
   await untilArchived(first);
   await first.close();
-  const [archive, packs] = [servers.path("archive"), servers.path("archive/packs")];
+  const archive = servers.path("archive");
+  const packs = servers.path("archive/packs");
   const owner = await servers.start("a", RESTORES);
   await append(owner, "one");
   await untilArchived(owner);

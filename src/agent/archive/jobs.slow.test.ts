@@ -68,8 +68,9 @@ describe("the jobs of an archive", () => {
     };
     const topic = program.create("orders");
     program.newProducer();
-    for (let at = 0; at < 120; at++)
+    for (let at = 0; at < 120; at++) {
       program.append(at % 4 === 0 ? DEFAULT_PARTITION : topic, at % 3 === 0 ? 700 : 2);
+    }
     await follow();
 
     const objects = new Map<string, Buffer>();
@@ -223,8 +224,9 @@ describe("the jobs of an archive", () => {
     const read = async (): Promise<void> => {
       const all = { from: 0, to: to - from };
       found.length = 0;
-      for await (const step of entriesAt({ store }, row, all, { fromIndex: 2, toIndex: 40 }))
+      for await (const step of entriesAt({ store }, row, all, { fromIndex: 2, toIndex: 40 })) {
         found.push(...step);
+      }
       assert.ok(areSame(found, program.entries.slice(1, 40)));
     };
     await read();
@@ -269,7 +271,8 @@ describe("the jobs of an archive", () => {
       [built.pack.facts, built.states.map(({ state }) => [...state])],
       [own.pack.facts, own.states.map(({ state }) => [...state])],
     );
-    const [named, expected] = [built.pack.named(NAME), await contentOf(own.pack.named(NAME))];
+    const named = built.pack.named(NAME);
+    const expected = await contentOf(own.pack.named(NAME));
     s3.replyWith(errorReply(503, "SlowDown"), errorReply(503, "SlowDown"), bucket);
     await assert.rejects(putObject(store, named, undefined), { code: "UNAVAILABLE" });
     await putObject(store, named, undefined);
@@ -295,11 +298,13 @@ describe("the jobs of an archive", () => {
     for (let at = 0; at < 60; at++) await client.produce({ value: valueOf(at) });
     await until(() => agent.replica.tiering.coldSegments >= 2);
     let count = 0;
-    for await (const { value } of client.records())
+    for await (const { value } of client.records()) {
       assert.ok(value && valueOf(count++).equals(value));
+    }
     assert.equal(count, 60);
     const names = new Set(mock.calls.map(({ arguments: [job] }) => job.name));
-    for (const name of ["pack", "put", "check", "frames"])
+    for (const name of ["pack", "put", "check", "frames"]) {
       assert.ok(names.has(`archive.${name}`), name);
+    }
   });
 });

@@ -84,8 +84,9 @@ async function contentOf(log: Log, topic: string, partition = 0) {
     try {
       const read = () => reads.readBatches(from, { maxBytes: 1, limitOffset });
       for (const batch of await withFetches(read)) {
-        for (const [offset, value] of isMarkerBatch(batch) ? [] : await recordsIn(batch))
+        for (const [offset, value] of isMarkerBatch(batch) ? [] : await recordsIn(batch)) {
           if (offset >= from) values.set(offset, value ?? undefined);
+        }
         next = batchEndOffset(batch);
       }
     } catch (error) {
@@ -143,13 +144,15 @@ test("any lost packs lose only the printed ranges, which are their own records",
       for (let offset = model.lowest; offset < model.next; offset++) {
         const at = `${where}, offset ${offset}`;
         assert.equal(has(lost, offset), has(printed, offset), at);
-        if (has(lost, offset)) assert.ok(has(ofHarmed, offset), at);
-        else
+        if (has(lost, offset)) {
+          assert.ok(has(ofHarmed, offset), at);
+        } else {
           assert.equal(
             values.get(offset),
             has(erased, offset) ? undefined : valueAt(model, offset),
             at,
           );
+        }
       }
     }
   }
@@ -167,8 +170,9 @@ test("a restore that meets a lost pack names the flag, and changes no owner", as
       const head = store.objects.get("head");
       const isRisky = isRebuilt && key === keys.at(-1);
       const flags = `--take-over --allow-lost-packs${isRisky ? " --allow-lost-erasures" : ""}"`;
-      for (const options of [{}, { takeOver: true }, ...(isRisky ? [PASSING] : [])])
+      for (const options of [{}, { takeOver: true }, ...(isRisky ? [PASSING] : [])]) {
         await assert.rejects(restored(t, store, options), { message: new RegExp(flags) });
+      }
       await assert.rejects(restored(t, store, { allowLostPacks: true }), /needs --take-over/);
       assert.equal(store.objects.get("head"), head);
       await using result = await restored(t, store, { ...PASSING, allowLostErasures: isRisky });
@@ -270,8 +274,9 @@ for (const isLast of [false, true]) {
     rig.end("committed", "commit");
     await rig.commit();
     const program = new Program();
-    while (program.lastIndex < rig.log.lastIndex)
+    while (program.lastIndex < rig.log.lastIndex) {
       program.entries.push(...(await rig.log.entries.read(program.lastIndex + 1, { maxBytes: 1 })));
+    }
     const store = await archiveOf(program, packedIndex);
     const { packs } = await viewOf(store);
     const row = packs.find(({ after }) => after.index > lostIndex) ?? assert.fail();

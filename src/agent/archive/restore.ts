@@ -128,7 +128,9 @@ export async function restoreDataDirectory(
       await checkPacksListed({ ...access, view }, checked.firstIndex);
       // Called only to read the last pack, which must be intact for any restore.
       await configurationAtEnd({ ...access, view });
-    } else await survey.lossesOf(checked, onProgress);
+    } else {
+      await survey.lossesOf(checked, onProgress);
+    }
   }
   return create(offlineSettings(dataDir), { offline: true, observer }, async (data) => {
     const { clusterId } = data.directory.meta;
@@ -192,10 +194,11 @@ async function checkAllowances(
     );
   }
   if (!takeOver || !allowLostErasures) return;
-  if (!allowLostPacks)
+  if (!allowLostPacks) {
     throw invalid(
       "--allow-lost-erasures cannot be used with --take-over, except with --allow-lost-packs",
     );
+  }
   const view = await readView(access);
   if (view === undefined || !lacksLastPack(view)) return;
   checkTakeOver(options.store, view.head, options.force);
@@ -239,8 +242,9 @@ export function restoreForStart(settings: DataLogSettings, options: StartOptions
       },
     }).catch(async (error: unknown) => {
       // If part of the tail is lost, prefer the error of `planRestore`, which also says what can still be restored.
-      if (ProglogError.from(error).code === "DATA_LOSS")
+      if (ProglogError.from(error).code === "DATA_LOSS") {
         await planRestore({ ...access, target: END });
+      }
       throw error;
     });
     if (view === undefined) return;

@@ -44,7 +44,8 @@ export async function reserveLaterIds(options: SchemaIdOptions): Promise<boolean
   if (isAtEnd || (last?.featureLevel ?? 0) < SCHEMAS_LEVEL) return false;
   const end = await stateAtEnd({ ...options, view }).catch(undefinedIfUnreadable);
   if (end === undefined) return reserve(options, log.topics);
-  const [own, later] = [registryIn(log.topics), registryIn(end.topics)];
+  const own = registryIn(log.topics);
+  const later = registryIn(end.topics);
   const isSame = own?.topicId === later?.topicId && own?.nextOffset === later?.nextOffset;
   return (isDamaged || !isSame) && reserve(options, end.topics);
 }
@@ -94,8 +95,9 @@ async function highestId(options: SchemaIdOptions, latest: TopicTable): Promise<
   const topicIds = [...new Set(registries.map(({ topicId }) => topicId))];
   let highest = 0;
   const take = ({ topicId, batch }: StoredBatch): Promise<void> => {
-    if (topicIds.includes(topicId) && isErasable(batch))
+    if (topicIds.includes(topicId) && isErasable(batch)) {
       highest = Math.max(highest, highestIdIn(batch));
+    }
     return Promise.resolve();
   };
   const search = {

@@ -63,8 +63,9 @@ test("a server with cold segments", async (t) => {
 
   await t.test("is not told to empty an archive that has lost its head", async () => {
     const archive = copyOfArchive("headless-archive");
-    for (const name of readdirSync(archive))
+    for (const name of readdirSync(archive)) {
       if (name.startsWith("head")) rmSync(`${archive}/${name}`);
+    }
     cpSync(servers.path("first"), servers.path("headless"), { recursive: true });
     await using server = await servers.start("headless", { ...TIERED, archive });
     await until(() => server.archiveStatus()?.state === "stopped");

@@ -142,11 +142,15 @@ export class Bootstrapper {
     const open = new Set([...asked, ...seen()].map(({ replicaId }) => replicaId));
     const silent = [...open].filter((replicaId) => !responded.has(replicaId)).length;
     const plan = planBootstrap({ member: own, expect, hasState: false }, known);
-    if (plan.kind === "wait") this.#logWaiting(plan.reason);
-    else if (silent > 0)
+    if (plan.kind === "wait") {
+      this.#logWaiting(plan.reason);
+    } else if (silent > 0) {
       this.#logWaiting(`${silent} servers are known to gossip but do not respond`);
-    else if (plan.kind === "propose") await this.#propose(plan.members);
-    else this.#logWaiting(`${plan.members[0]?.name ?? "another server"} should create the cluster`);
+    } else if (plan.kind === "propose") {
+      await this.#propose(plan.members);
+    } else {
+      this.#logWaiting(`${plan.members[0]?.name ?? "another server"} should create the cluster`);
+    }
   }
 
   async #propose(members: readonly ConfigurationMember[]): Promise<void> {
@@ -193,9 +197,11 @@ export class Bootstrapper {
       }),
     );
     const outcome = outcomes.find((each) => each !== "open");
-    if (outcome === undefined)
+    if (outcome === undefined) {
       this.#logWaiting(`${proposer.name} has not yet decided whether to create the cluster`);
-    else await this.#decide(clusterId, outcome);
+    } else {
+      await this.#decide(clusterId, outcome);
+    }
   }
 
   async #ask(member: ConfigurationMember): Promise<Waiting | undefined> {

@@ -36,7 +36,9 @@ export class HistoryCheck {
     this.#calls = calls;
     this.#clock = clock;
     calls.handle("fingerprint", async (payload) => {
-      if (!replica.isLeading) throw new ProglogError("UNAVAILABLE", "this server is not the leader");
+      if (!replica.isLeading) {
+        throw new ProglogError("UNAVAILABLE", "this server is not the leader");
+      }
       const index = Math.min(Number(decode(payload)), replica.status.commitIndex);
       return encode((await this.#fingerprintAt(index)) ?? null);
     });
@@ -84,8 +86,9 @@ export class HistoryCheck {
     if (theirs === null || theirs.index > index) return;
     const own = await this.#fingerprintAt(theirs.index);
     if (own === undefined || signal.aborted) return;
-    if (own.term !== theirs.term || own.appendedAt !== theirs.appendedAt)
+    if (own.term !== theirs.term || own.appendedAt !== theirs.appendedAt) {
       this.#replica.consensus.markDiverged(theirs.index);
+    }
   }
 
   /**
@@ -94,11 +97,13 @@ export class HistoryCheck {
    */
   async #fingerprintAt(wanted: number): Promise<Fingerprint | undefined> {
     const { entries } = this.#replica.log;
-    if (!(wanted >= entries.firstIndex) || this.#replica.log.tiering.isCold(wanted, wanted))
+    if (!(wanted >= entries.firstIndex) || this.#replica.log.tiering.isCold(wanted, wanted)) {
       return undefined;
+    }
     const [entry] = await entries.read(wanted, { maxBytes: 1, toIndex: wanted }).catch(() => []);
-    if (entry?.index !== wanted || entry.type === ENTRY_TYPE.skip || entries.isSparseAt(wanted))
+    if (entry?.index !== wanted || entry.type === ENTRY_TYPE.skip || entries.isSparseAt(wanted)) {
       return undefined;
+    }
     const { index, term, appendedAt } = entry;
     return { index, term, appendedAt };
   }

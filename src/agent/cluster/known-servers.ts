@@ -76,8 +76,9 @@ export class KnownServers {
   addressOf({ name }: ConfigurationMember): PeerAddress {
     const seen = this.#seen.get(name);
     const address = parseAddress(seen?.rpcAddress ?? "") ?? this.#guess(name);
-    if (address === undefined)
+    if (address === undefined) {
       throw new Error(`the address of ${name} is unknown: gossip has not reported it`);
+    }
     const { host, port } = address;
     if (seen === undefined || isIP(host) !== 0 || host === "localhost") return address;
     return seen.hasMoved
@@ -104,7 +105,8 @@ export class KnownServers {
 
   #note({ name, address, tags }: Member): void {
     const previous = this.#seen.get(name);
-    const [ip, rpcAddress] = [formatIp(address.ip), tags[TAG.rpcAddress] ?? ""];
+    const ip = formatIp(address.ip);
+    const rpcAddress = tags[TAG.rpcAddress] ?? "";
     if (previous?.ip === ip && previous.rpcAddress === rpcAddress) return;
     const hasMoved = previous !== undefined && (previous.hasMoved || previous.ip !== ip);
     this.#seen.set(name, { ip, rpcAddress, hasMoved });

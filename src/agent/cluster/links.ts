@@ -261,8 +261,9 @@ export class Links {
   }
 
   async #join(clusterId: string): Promise<void> {
-    if (this.#directory.meta.coldArchive !== undefined)
+    if (this.#directory.meta.coldArchive !== undefined) {
       await checkPrepared(this.#directory, clusterId);
+    }
     await this.#directory.joinCluster(clusterId);
     // Reconnect: the existing connections were opened without a cluster id, so servers do not send log messages on
     // them.

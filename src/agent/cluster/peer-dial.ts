@@ -13,7 +13,8 @@ export type PeerSecurity = Pick<
 >;
 
 /** The reason why all peers are rejected if an ACL is configured without TLS. */
-export const PEERS_REJECTED = "an ACL is configured without TLS, so other servers cannot be authenticated";
+export const PEERS_REJECTED =
+  "an ACL is configured without TLS, so other servers cannot be authenticated";
 
 /** Opens connections to other servers. With TLS, the peer's certificate must contain the peer's name. */
 export function peerDial(security: PeerSecurity): PeerDial {

@@ -6,7 +6,9 @@ import { ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import { ClusterReadiness } from "./readiness.ts";
 
-const [OWN, OTHER, THIRD] = [1, 2, 3];
+const OWN = 1;
+const OTHER = 2;
+const THIRD = 3;
 const membersWith = (voters: number[], learners: number[] = []) => ({
   voters: voters.map((replicaId) => ({ replicaId, name: String(replicaId) })),
   learners: learners.map((replicaId) => ({ replicaId, name: String(replicaId) })),
@@ -155,7 +157,8 @@ test("a server that is elected after its start refuses reads until it knows what
 });
 
 test("without a leader, a voter answers from what it has after a while, and a new learner never", () => {
-  const [voter, learner] = [watched(), watched(membersWith([OTHER, THIRD], [OWN]))];
+  const voter = watched();
+  const learner = watched(membersWith([OTHER, THIRD], [OWN]));
   for (const server of [voter, learner]) server.pass(limits.leaderlessReadsAfterMs);
   assert.deepEqual(voter.state(), ["no leader is known", "answers"]);
   assert.deepEqual(learner.state(), ["no leader is known", "refuses"]);

@@ -172,8 +172,9 @@ export class ClusterReadiness {
     if (reason === CATCHING_UP || follows) void this.#passBarrier();
     // Dismiss reads at every tick, because streams that were reading old records reach the end of the log later.
     const rejection = this.readRejection;
-    if (rejection !== undefined) this.#dismissReads(rejection);
-    else if (leader === 0 && this.#leaderlessMs % limits.leaderlessWaitMsMax === 0) {
+    if (rejection !== undefined) {
+      this.#dismissReads(rejection);
+    } else if (leader === 0 && this.#leaderlessMs % limits.leaderlessWaitMsMax === 0) {
       const message =
         "this server knows no leader: read from another server, which may have newer records";
       this.#dismissReads(new ProglogError("NOT_LEADER", message));
@@ -197,8 +198,9 @@ export class ClusterReadiness {
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       const isSameLeader = this.#barrier === barrier && this.#replica.status.leader === leader;
-      if (isSameLeader && leader !== this.#replica.replicaId)
+      if (isSameLeader && leader !== this.#replica.replicaId) {
         [this.#isCaughtUp, this.#isBehind] = [false, true];
+      }
       return;
     } finally {
       if (this.#barrier === barrier) this.#barrier = undefined;

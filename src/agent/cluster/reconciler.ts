@@ -46,8 +46,9 @@ export class Reconciler {
   /** Called when a server has accepted or rejected our hello. */
   responded({ replicaId }: ConfigurationMember, response: HelloResponse): void {
     const isNew = response.kind === "welcome" && response.from.clusterId === "";
-    if (!isNew) this.#new.delete(replicaId);
-    else if (!this.#new.has(replicaId)) {
+    if (!isNew) {
+      this.#new.delete(replicaId);
+    } else if (!this.#new.has(replicaId)) {
       this.#new.add(replicaId);
       this.look();
     }

@@ -8,7 +8,9 @@ import { Removals } from "./removals.ts";
 import type { RemovalsDeps } from "./removals.ts";
 
 const memberOf = (replicaId: number): ConfigurationMember => ({ replicaId, name: `r${replicaId}` });
-const [OWN, OTHER, LEADER] = [memberOf(1), memberOf(2), memberOf(3)] as const;
+const OWN = memberOf(1);
+const OTHER = memberOf(2);
+const LEADER = memberOf(3);
 
 /** The reaction of a server to the answer that it was removed. */
 function believes(from: ConfigurationMember, leader: number, silentMs: number): boolean {

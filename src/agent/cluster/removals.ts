@@ -6,7 +6,8 @@ import * as transportLimits from "../../cluster/transport/limits.ts";
 import * as limits from "../limits.ts";
 
 const REMOVED = "this server was removed from its cluster";
-const OLD_DISK = "this server lacks entries that its cluster has committed since this server was the only voter";
+const OLD_DISK =
+  "this server lacks entries that its cluster has committed since this server was the only voter";
 
 export interface RemovalsDeps {
   readonly replica: Replica;
@@ -55,7 +56,10 @@ export class Removals {
     }
     if (this.#isOldDisk(from.committedIndex)) this.#reportOwnRemoval(OLD_DISK);
     else void this.#ask(replicaId);
-    return { rejection: "busy", text: `the leader is checking whether ${name} is a member: try again` };
+    return {
+      rejection: "busy",
+      text: `the leader is checking whether ${name} is a member: try again`,
+    };
   }
 
   /** Called when another server has responded to our hello. */

@@ -347,9 +347,11 @@ describe("certificates, an access list and --insecure together", () => {
   for (const [settings, expected] of combinations) {
     const names = Object.keys(settings).map(keyOf).join(" ") || "none";
     test(`${names}: ${expected === "starts" ? expected : "is an error"}`, () => {
-      if (expected === "starts") completeConfig(settings);
-      else
+      if (expected === "starts") {
+        completeConfig(settings);
+      } else {
         assert.throws(() => completeConfig(settings), { code: "CONFIGURATION", message: expected });
+      }
     });
   }
 });

@@ -256,11 +256,13 @@ function takeNamed(named: object, spell: (name: string) => string, gathered: Gat
   for (const [name, value] of Object.entries(named) as [SettingName, unknown][]) {
     if (value === undefined) continue;
     const source = spell(name);
-    if (NAMES.includes(name)) gathered.given.set(name, { value, source });
-    else
+    if (NAMES.includes(name)) {
+      gathered.given.set(name, { value, source });
+    } else {
       gathered.problems.push(
         unknownSetting(source, NAMES.map(spell), (key) => spell(NAMES_BY_KEY.get(key) ?? key)),
       );
+    }
   }
 }
 
@@ -274,8 +276,9 @@ function finish({ given, problems }: Gathered, defaults: Partial<AgentConfig> = 
       continue;
     }
     const result = schema.safeParse(from.value);
-    if (result.success) config[name] = result.data;
-    else {
+    if (result.success) {
+      config[name] = result.data;
+    } else {
       const issue = result.error.issues[0]?.message ?? "is not valid";
       problems.push(`${from.source}: ${isSecret ? "the value" : shown(from.value)} ${issue}`);
     }

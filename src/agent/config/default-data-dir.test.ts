@@ -29,7 +29,8 @@ interface Directories {
 
 function directoriesFor(t: TestContext): Directories {
   const folder = makeFolder(t);
-  const [home, temporary] = [path.join(folder, "home"), path.join(folder, "tmp")];
+  const home = path.join(folder, "home");
+  const temporary = path.join(folder, "tmp");
   mkdirSync(home);
   mkdirSync(temporary);
   const choose: Directories["choose"] = (chosenHome = home) => {

@@ -20,8 +20,9 @@ export function defaultDataDir(): string {
   const durable = durableDataDir();
   const legacy = legacyDataDir();
   const hasMoved = durable !== undefined && hasData(durable);
-  if (!hasMoved && pathExists(legacy) && whyNotOurs(legacy) === undefined && hasData(legacy))
+  if (!hasMoved && pathExists(legacy) && whyNotOurs(legacy) === undefined && hasData(legacy)) {
     return legacy;
+  }
   if (durable !== undefined && canBeMade(durable)) return durable;
   const reason = durable === undefined ? "has no home directory" : `may not write to ${durable}`;
   throw misconfigured(

@@ -15,11 +15,12 @@ export function archiveSearchOf(
   return async (search) => {
     const { state, archivedIndex = 0, problem } = status() ?? {};
     // Do not search an archive that may have diverged, because the same offsets could hold different records there.
-    if (state === "stopped" || archivedIndex === 0)
+    if (state === "stopped" || archivedIndex === 0) {
       throw new ProglogError(
         "UNAVAILABLE",
         problem ?? "this server has not claimed the archive yet",
       );
+    }
     await batches.search(directory.meta.clusterId, search);
   };
 }

@@ -68,8 +68,9 @@ test("an erased key is in no answer, file, object or restore, and other keys kee
     backoff: { delayMsMin: 600_000, delayMsMax: 600_000 },
   };
   const quote = (record: { text(): string }): void => {
-    if (record.text().includes(`${MARKER}-`) && !record.text().includes("first"))
+    if (record.text().includes(`${MARKER}-`) && !record.text().includes("first")) {
       throw new Error(`cannot use ${record.text()}`);
+    }
   };
   await client
     .topic(topic)
@@ -109,8 +110,9 @@ test("an erased key is in no answer, file, object or restore, and other keys kee
   const ways = ["rpc HTTP", "rpc gRPC", "external HTTP", "external gRPC", "http HTTP"];
   for (const way of ways) assert.ok(before.has(`${way} waits`), way);
   for (const way of [...ways, "rpc search", "kafka Fetch"]) {
-    for (const name of [topic, "people.letters.dead"])
+    for (const name of [topic, "people.letters.dead"]) {
       assert.ok(before.has(`${way} ${name}`), `${way} ${name}`);
+    }
   }
   assert.ok(before.has("kafka Fetch __proglog_consumers"));
 

@@ -211,7 +211,9 @@ export class Eraser {
     const whyNot = async (work: Promise<void>): Promise<string> => {
       try {
         await work;
-        return tombstones.pendingKeys === 0 ? "" : "an open transaction has a record with the same key";
+        return tombstones.pendingKeys === 0
+          ? ""
+          : "an open transaction has a record with the same key";
       } catch (error) {
         if (!(error instanceof ProglogError)) throw error;
         return error.message;
@@ -227,8 +229,11 @@ export class Eraser {
     const reason =
       (await within(this.#deps.clock, limits.tombstonesWaitMsMax, append())) ??
       "the leader is still reading the topic, and will append the tombstone afterwards";
-    if (reason !== "")
-      problems.push(`A previous value may be current again, because no tombstone was appended (${reason}).`);
+    if (reason !== "") {
+      problems.push(
+        `A previous value may be current again, because no tombstone was appended (${reason}).`,
+      );
+    }
     return tombstones.count;
   }
 
@@ -459,8 +464,9 @@ export class Eraser {
           return [`The errors that consumers have reported were not erased (${error.message}).`];
         },
       );
-      for (const reason of problems)
+      for (const reason of problems) {
         this.#deps.observer.log("warn", "erasure.incomplete", { topic, reason });
+      }
       return problems;
     };
     const next: ErrorSearch = this.#errorSearches.get(topic) ?? {
@@ -496,8 +502,9 @@ export class Eraser {
     // A 0.3.0 leader cannot read consumer state that contains an erased record, so a rewrite of the state deletes these
     // records first. A rewrite that is already running may have begun before them, so two rewrites may be needed.
     for (let rewrites = 0; (state?.lowestOffset ?? end) < end; rewrites++) {
-      if (rewrites === 2 || !(await consumers.rewrite()))
+      if (rewrites === 2 || !(await consumers.rewrite())) {
         throw new ProglogError("UNAVAILABLE", "the consumer state cannot be written");
+      }
     }
     await replica.eraser.eraseAll(search.found.all);
     return [...search.problems];

@@ -85,8 +85,9 @@ export class Search {
   /** The handler of the call `findRemoved`. */
   static async respond(deps: SearchDeps, payload: Uint8Array): Promise<Uint8Array> {
     const sought = parseBoundedJson(Buffer.from(payload).toString()) as { readonly kind: string };
-    if (sought.kind !== "key" && sought.kind !== "errors")
+    if (sought.kind !== "key" && sought.kind !== "errors") {
       throw new ProglogError("UNKNOWN_METHOD", "this version does not support that kind of search");
+    }
     // The leader's search of readable records has skipped those that it knows to be removed. This server finds them
     // only once it has applied the same removals.
     await deps.replica.readBarrier(deps.signal);
@@ -135,8 +136,9 @@ export class Search {
     const records = this.#deps.replica.partitions.recordsOf(id);
     const range = { from: this.#readTo.get(id) ?? 0, to: end ?? records.highWatermark };
     const step = await this.#batches.readStep(records, range, "uncommitted", onUnreadable);
-    for (const batch of step.batches)
+    for (const batch of step.batches) {
       await this.#take({ topicId, partition, batch }, records.lowestOffset);
+    }
     this.#readTo.set(id, Math.min(step.nextOffset, range.to));
     return range.to;
   }
@@ -177,12 +179,14 @@ export class Search {
       ({ replicaId }) => replicaId !== replica.replicaId,
     );
     const searches = others.map((member) => this.#searchServer(member));
-    if (archiveFromIndex !== undefined)
+    if (archiveFromIndex !== undefined) {
       searches.push(
         this.#searchArchive(ranges.concat(this.#unread), seeksLetters, archiveFromIndex),
       );
-    for (const outcome of await Promise.allSettled(searches))
+    }
+    for (const outcome of await Promise.allSettled(searches)) {
       if (outcome.status === "rejected") throw outcome.reason;
+    }
   }
 
   async #searchDisk(): Promise<void> {
@@ -194,8 +198,9 @@ export class Search {
       signal.throwIfAborted();
       await this.#take(stored);
       const { topicId, partition, batch, isCopy } = stored;
-      if (!isCopy && topicIds.includes(topicId))
+      if (!isCopy && topicIds.includes(topicId)) {
         this.#seen.add({ topicId, partition, ...offsetsOf(batch), index: 0 });
+      }
     }
   }
 
@@ -218,8 +223,9 @@ export class Search {
       );
       return;
     }
-    for (const [topicId, partition, from, to] of response.found)
+    for (const [topicId, partition, from, to] of response.found) {
       this.#add({ topicId, partition }, { from, to });
+    }
     for (const problem of response.problems) this.#note(problem);
   }
 
@@ -325,7 +331,9 @@ export class Search {
 
   #note(problem: string): void {
     const { problems } = this;
-    problems.add(problems.size < limits.problemsShownMax ? problem : "Further problems are not listed.");
+    problems.add(
+      problems.size < limits.problemsShownMax ? problem : "Further problems are not listed.",
+    );
   }
 
   #exists(topicId: number): boolean {

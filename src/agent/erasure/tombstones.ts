@@ -129,7 +129,10 @@ export class Tombstones {
       cancelTimer?.();
       release?.();
     }
-    throw new ProglogError("UNAVAILABLE", "every attempt to append the tombstones conflicted with another append");
+    throw new ProglogError(
+      "UNAVAILABLE",
+      "every attempt to append the tombstones conflicted with another append",
+    );
   }
 
   #dropPending(partition: Partition): void {
@@ -219,8 +222,9 @@ export class Tombstones {
         try {
           await this.#batches.visit(batch, (record) => {
             const { offset, keyStart } = record;
-            if (keyStart >= 0 && offset >= lowestOffset && isIn(part, offset))
+            if (keyStart >= 0 && offset >= lowestOffset && isIn(part, offset)) {
               visit(record, isFinal);
+            }
           });
         } catch (error) {
           if (!isUnreadable(error)) throw error;

@@ -134,8 +134,9 @@ export class LeaderMethods implements ClusterControl {
       const { leader } = replica;
       const isOther = (): boolean => replica.leader?.replicaId !== leader?.replicaId;
       try {
-        if (replica.decides || leader === undefined)
+        if (replica.decides || leader === undefined) {
           return await this.#decide(name, request, access, signal);
+        }
         const response = this.#forward(leader, name, request, access);
         if (!this.#isOwnRemoval(name, request)) return await response;
         return await this.#deps.ownRemoval.asked(response, {});

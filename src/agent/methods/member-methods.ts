@@ -48,8 +48,9 @@ export class MemberMethods {
   async #add({ name }: ControlRequest<"AddMember">): Promise<ControlResponse<"AddMember">> {
     const { replica, servers, links } = this.#cluster;
     // The leader is reported like any other member, so that the response does not depend on which server leads.
-    if (replica.leader?.name === name)
+    if (replica.leader?.name === name) {
       return { member: clusterMemberOf(this.#cluster, replica.leader) };
+    }
     const member = servers.alive().find((seen) => seen.name === name);
     if (member === undefined) {
       const text = `gossip has found no running server named ${name}: start it with --start-join-addrs`;
@@ -130,5 +131,8 @@ export class MemberMethods {
 }
 
 function unknownMember(name: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", `no voter or learner is called ${name}: proglog cluster status lists the members`);
+  return new ProglogError(
+    "INVALID_ARGUMENT",
+    `no voter or learner is called ${name}: proglog cluster status lists the members`,
+  );
 }

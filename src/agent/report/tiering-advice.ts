@@ -24,14 +24,18 @@ export function isTiered({ own, leader }: Views): boolean {
  * The advice for a full disk. With `mayReclaim`, reclaiming deleted records may still free space, so the advice does
  * not suggest deleting live records.
  */
-export function diskSpaceAdvice(views: Views, { mayReclaim }: { readonly mayReclaim: boolean }): string {
+export function diskSpaceAdvice(
+  views: Views,
+  { mayReclaim }: { readonly mayReclaim: boolean },
+): string {
   const { tiering } = views.own.storage ?? {};
   if (tiering === undefined) {
     if (isTiered(views)) return "Set --local-bytes as on the leader, or enlarge the disk.";
     // Do not suggest `--retention-total-bytes`: another server may have cold segments, which the leader's total
     // retention would delete.
-    if (views.own.archive !== undefined)
+    if (views.own.archive !== undefined) {
       return "Enlarge the disk, or keep older records only in the archive with --local-bytes.";
+    }
     return mayReclaim
       ? "If this persists, enlarge the disk, or remove other files from it."
       : "Enlarge the disk, or keep fewer records: lower a topic's retention, delete a topic, or set --retention-total-bytes.";
@@ -55,10 +59,12 @@ export function isAboveLimit({ storage }: Seen): boolean {
 /** The advice for a server whose segments stay on its disk. */
 export function evictionAdvice(views: Views): string {
   const rule = "Only archived segments are evicted from the disk";
-  if (hasFailingArchive(views))
+  if (hasFailingArchive(views)) {
     return `${rule}, and the leader cannot write to the archive: restore access to the object store.`;
-  if (views.leader !== undefined && views.leader.archive === undefined)
+  }
+  if (views.leader !== undefined && views.leader.archive === undefined) {
     return `${rule}, and the leader has no archive: give it the same --archive as this server.`;
+  }
   return `${rule}. Check the archive in the leader's status, and look for log.tiering-failed in this server's log.`;
 }
 

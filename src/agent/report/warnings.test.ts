@@ -197,8 +197,9 @@ describe("warnings", () => {
       /^critical archive-damaged/,
     );
     const problem = "packs/1 in the archive s3://a is frozen: InvalidObjectState";
-    for (const state of ["archiving", "stopped"] as const)
+    for (const state of ["archiving", "stopped"] as const) {
       assert.match(said({ archive: { ...failing, state, problem } }), /^critical archive-frozen/);
+    }
   });
 
   test("of a full disk say what is missing, and spare live records while deleted ones can go", () => {
@@ -221,8 +222,9 @@ describe("warnings", () => {
       });
       assert.match(full.message, /has 8 MiB free.* needs 120 MiB more/);
       assert.match(full.message, reason);
-      for (const { advice } of [full, low])
+      for (const { advice } of [full, low]) {
         assert.equal(/retention|fewer records/.test(advice), advisesDeletion, full.message);
+      }
     }
   });
 
@@ -270,8 +272,9 @@ describe("warnings", () => {
       observer.count("log_scrub_damaged_ranges_total", 1);
       observer.gauge("consumer_state_damaged", 1);
       const damaged = tiered(7, { lostSegments: 1 }, { ...ARCHIVE, problem: "a pack is missing" });
-      for (const code of ["damage", "cold-records-lost", "archive-damaged"])
+      for (const code of ["damage", "cold-records-lost", "archive-damaged"]) {
         assert.match(adviceOf(code, damaged, facts), /may have the last copy/, code);
+      }
       assert.match(adviceOf("consumer-state-damaged", damaged, facts), /transfer-leader.*--force/);
       const stopped = tiered(7, {}, { ...DOWN, state: "stopped" });
       assert.match(adviceOf("archive-stopped", stopped, facts), /keep the location/);
@@ -448,7 +451,8 @@ describe("warnings", () => {
   });
 
   test("of the leader name a slow follower, until its reports end", () => {
-    const [leader, follower] = [server(), server()];
+    const leader = server();
+    const follower = server();
     let receive: PeerHandler = () => assert.fail();
     const watch = ({ observer, facts, clock }: typeof leader, decides: boolean): SpeedWatch => {
       const configuration = { ...NO_MEMBERS, voters: [{ name: "b", replicaId: 2 }] };
@@ -492,8 +496,14 @@ describe("warnings", () => {
   test("of the feature level, and of a merge that has failed its proof", () => {
     const { said, facts, observer } = server();
     const levelRefusal = "merges need more";
-    assert.match(said({ featureLevel: 5 }, { levelRejection: levelRefusal }), /^warning level-too-low: .* 5,/);
-    assert.match(said({ featureLevel: 6 }, { levelRejection: levelRefusal }), /6, so backlogs .* idle producers/);
+    assert.match(
+      said({ featureLevel: 5 }, { levelRejection: levelRefusal }),
+      /^warning level-too-low: .* 5,/,
+    );
+    assert.match(
+      said({ featureLevel: 6 }, { levelRejection: levelRefusal }),
+      /6, so backlogs .* idle producers/,
+    );
     assert.equal(said({ featureLevel: 5, leader: "b" }, { levelRejection: levelRefusal }), "");
     const config = { ...facts.config, featureLevelMax: 5 };
     assert.equal(said({ featureLevel: 5 }, { config }), "");

@@ -82,7 +82,11 @@ export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWar
     ...fileWarnings(name, facts),
     ...originWarnings(name, facts),
     ...(leads
-      ? [...listenerWarnings(facts), ...archiveWarnings(status, facts, views), ...clientWarnings(facts, views)]
+      ? [
+          ...listenerWarnings(facts),
+          ...archiveWarnings(status, facts, views),
+          ...clientWarnings(facts, views),
+        ]
       : []),
   ];
 }
@@ -151,7 +155,10 @@ export function* differencesOf(own: ClusterStatus, leader: ClusterStatus): Warni
   }
 }
 
-function* memberWarnings(status: ClusterStatus, { readiness, divergedIndex }: ServerFacts): Warnings {
+function* memberWarnings(
+  status: ClusterStatus,
+  { readiness, divergedIndex }: ServerFacts,
+): Warnings {
   const { answeredBy, leader, members, commitIndex } = status;
   if (divergedIndex !== undefined) {
     yield critical(
@@ -352,7 +359,10 @@ function* tieringWarnings({ answeredBy: name, storage }: ClusterStatus, views: V
   }
 }
 
-function* progressWarnings(status: ClusterStatus, { readings, leaderStatus }: ServerFacts): Warnings {
+function* progressWarnings(
+  status: ClusterStatus,
+  { readings, leaderStatus }: ServerFacts,
+): Warnings {
   const { answeredBy: name, leader, commitIndex, lastIndex, members } = status;
   const stalledMs = readings.sum("commit_stalled_seconds") * 1_000;
   if (leader === name && stalledMs >= limits.commitStalledMs && lastIndex > commitIndex) {
@@ -377,7 +387,11 @@ function* progressWarnings(status: ClusterStatus, { readings, leaderStatus }: Se
   }
 }
 
-function* speedWarnings(name: string, leads: boolean, { readings, followers }: ServerFacts): Warnings {
+function* speedWarnings(
+  name: string,
+  leads: boolean,
+  { readings, followers }: ServerFacts,
+): Warnings {
   const { appends, slowAppends, rejectedAppends } = readings.recent();
   if (rejectedAppends > 0) {
     yield warning(
@@ -395,8 +409,9 @@ function* speedWarnings(name: string, leads: boolean, { readings, followers }: S
       "Check the disks and the CPU load of all servers, and the network between them.",
     );
   }
-  if (leads)
+  if (leads) {
     for (const [other, speed] of followers ?? []) yield* slownessWarnings(other, speed, "member-");
+  }
 }
 
 /** These messages must not change: a follower of any release compares them with its own (`repeats`). */
@@ -484,7 +499,11 @@ function* originWarnings(name: string, { config }: ServerFacts): Warnings {
   );
 }
 
-function* archiveWarnings({ archive }: ClusterStatus, { config }: ServerFacts, views: Views): Warnings {
+function* archiveWarnings(
+  { archive }: ClusterStatus,
+  { config }: ServerFacts,
+  views: Views,
+): Warnings {
   if (archive === undefined) return;
   const { state, lagMs, problem } = archive;
   const reason = problem === null ? "." : `: ${problem.replace(/\.?$/, ".")}`;
@@ -591,10 +610,8 @@ function* groupWarnings(readings: ServerFacts["readings"]): Warnings {
       "proglog group describe shows the error: correct the handler, or skip the record.",
     );
   }
-  const [age, postponed] = [
-    byGroup(ages),
-    byGroup(readings.series("consumer_group_postponed_lanes")),
-  ];
+  const age = byGroup(ages);
+  const postponed = byGroup(readings.series("consumer_group_postponed_lanes"));
   const failing = readings
     .series("consumer_group_waiting_lanes")
     .filter(({ labels }) => age(labels) * 1_000 >= limits.keysStuckMs)

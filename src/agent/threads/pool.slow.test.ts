@@ -45,7 +45,9 @@ const { outputFiles } = await build({ stdin, bundle: true, platform: "node", wri
 
 /** A pool whose timers the test fires. A job that runs on the event loop returns "loop". */
 function rig(t: TestContext, options: Partial<ThreadPoolOptions> = {}) {
-  const [events, timers, time] = [[] as string[], new Set<() => void>(), { ms: 0 }];
+  const events = [] as string[];
+  const timers = new Set<() => void>();
+  const time = { ms: 0 };
   const after = (_: number, callback: () => void) => {
     timers.add(callback);
     return () => timers.delete(callback);
@@ -131,7 +133,8 @@ test("the death of a thread fails its jobs, and the next thread starts after a p
 
 test("the jobs of a session share one thread, which stays until its end", async (t) => {
   const { pool, run, timers } = rig(t);
-  const [session, ends] = [new JobSession(), new Int32Array(new SharedArrayBuffer(4))];
+  const session = new JobSession();
+  const ends = new Int32Array(new SharedArrayBuffer(4));
   const counts = [ends, undefined].map((input) => run("count", input, { session }));
   assert.deepEqual([await Promise.all(counts), session.kept], [[1, 2], undefined]);
   assert.deepEqual([pool.threadCount, timers.size], [1, 0]);
@@ -142,7 +145,8 @@ test("the jobs of a session share one thread, which stays until its end", async 
 
 test("a session fails with its thread, and one that began on the event loop stays there", async (t) => {
   const { run, time } = rig(t, { threadsMax: 1 });
-  const [lost, local] = [{ session: new JobSession() }, { session: new JobSession() }];
+  const lost = { session: new JobSession() };
+  const local = { session: new JobSession() };
   await run("count", undefined, lost);
   await assert.rejects(run("exit"));
   assert.equal(await run("where", undefined, local), "loop");

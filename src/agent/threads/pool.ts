@@ -136,7 +136,9 @@ class Thread implements JobRunner {
       void this.end(new Error(`the thread has exited with code ${code}`));
     });
     await once(worker, "message", { signal: exit.signal });
-    return worker.on("message", (response: JobResponse) => this.#callers.get(response.id)?.(response));
+    return worker.on("message", (response: JobResponse) =>
+      this.#callers.get(response.id)?.(response),
+    );
   }
 
   async run<Input, Output>(
@@ -148,8 +150,9 @@ class Thread implements JobRunner {
     this.jobCount += 1;
     const worker = await this.#worker;
     try {
-      if (worker !== undefined && !this.#ended)
+      if (worker !== undefined && !this.#ended) {
         return (await this.#send(worker, job.name, input, options)) as Output;
+      }
       if (options.session && this.#sessions.has(options.session)) throw threadEnded(job.name);
       // The input has not been transferred to the thread yet, so the job can still run on the event loop.
       return await sameThread.run(job, input, options);
@@ -187,7 +190,9 @@ class Thread implements JobRunner {
     worker.postMessage({ id, sessionId, name, input } satisfies Request, transfer);
     worker.ref();
     const release = onAbort(signal, () => worker.postMessage({ id } satisfies Request));
-    const response = await new Promise<JobResponse | undefined>((done) => this.#callers.set(id, done));
+    const response = await new Promise<JobResponse | undefined>((done) =>
+      this.#callers.set(id, done),
+    );
     release();
     this.#callers.delete(id);
     if (response === undefined) throw threadEnded(name);

@@ -218,8 +218,9 @@ export class HeldPolls {
         if (group.polls === 0) topic.groups.delete(groupName);
         else group.tick();
       }
-      if (topic.groups.size > 0) topic.follow(this.#topics, name);
-      else {
+      if (topic.groups.size > 0) {
+        topic.follow(this.#topics, name);
+      } else {
         topic.close();
         this.#byTopic.delete(name);
       }

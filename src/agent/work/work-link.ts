@@ -39,7 +39,8 @@ const WHOLE = 0;
 const CHUNKED = 1;
 
 function busy(): ProglogError {
-  const message = "too many worker calls are waiting for the leader: retry later, or call the leader";
+  const message =
+    "too many worker calls are waiting for the leader: retry later, or call the leader";
   return limitError("consumer_calls", message, { notAppended: true });
 }
 
@@ -228,7 +229,10 @@ export class WorkReceiver {
     const start = asked.readUInt32LE(4);
     const bytes = this.#kept.get(from)?.get(ticket)?.bytes;
     if (bytes === undefined) {
-      throw new ProglogError("UNAVAILABLE", "the leader no longer has the response: retry the call");
+      throw new ProglogError(
+        "UNAVAILABLE",
+        "the leader no longer has the response: retry the call",
+      );
     }
     const end = start + limits.forwardedWorkChunkBytes;
     if (end >= bytes.length) this.#drop(from, ticket);

@@ -86,7 +86,9 @@ export class WorkRouter implements WorkControl {
         if (decides) {
           poll?.leave(false);
           poll = undefined;
-        } else if (isPoll(request)) poll ??= this.#polls.enter(request, subject);
+        } else if (isPoll(request)) {
+          poll ??= this.#polls.enter(request, subject);
+        }
         const rejection = decides ? undefined : appendDrain.enter();
         if (rejection !== undefined) throw rejection;
         try {
@@ -175,8 +177,9 @@ export class WorkRouter implements WorkControl {
       return await send(() => {
         signal?.throwIfAborted();
         this.#followLeader();
-        if (this.#leader === undefined || replica.leader === undefined)
+        if (this.#leader === undefined || replica.leader === undefined) {
           throw replica.appends.notLeader();
+        }
         leaderName = this.#leader.member.name;
         return this.#leader;
       });

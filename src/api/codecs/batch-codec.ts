@@ -172,7 +172,9 @@ function decodeRepeated<T>(bytes: Uint8Array, decodeOne: (message: Uint8Array) =
     if (reader.field === 1) {
       budget.spend();
       messages.push(decodeOne(reader.bytes()));
-    } else reader.skip();
+    } else {
+      reader.skip();
+    }
   }
   return messages;
 }
@@ -232,8 +234,9 @@ export function decodeProduceBatchResponse(bytes: Uint8Array): CountedResponse {
     else if (reader.field === PARTITION_COUNT_FIELD) partitionCount = reader.uint32();
     else reader.skip();
   }
-  if (partitionCount > 0)
+  if (partitionCount > 0) {
     return { baseOffset, recordCount, term, duplicate, topicEpoch, partitionCount };
+  }
   return topicEpoch === undefined
     ? { baseOffset, recordCount, term, duplicate }
     : { baseOffset, recordCount, term, duplicate, topicEpoch };

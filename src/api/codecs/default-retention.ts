@@ -13,8 +13,9 @@ export function defaultRetentionOf(change: SetTopicRequest): SetRetentionRequest
   if (partitions > 1 || Object.keys(others).length > 0) return undefined;
   const limitOf = (text: string | undefined, name: string): number | undefined => {
     if (text === undefined) return undefined;
-    if (zeroRetentions(settings).includes(name))
+    if (zeroRetentions(settings).includes(name)) {
       throw invalid(`${name} of "${topic}" must be above 0, or -1 or unlimited for no limit`);
+    }
     return text === "" || text === "-1" ? 0 : asWholeNumber(text, name);
   };
   return {

@@ -174,12 +174,16 @@ function readErrorInfo(bytes: Uint8Array): ErrorInfo {
   const facts = new Map<string, string>();
   const reader = new ProtoReader(bytes);
   while (reader.next()) {
-    if (reader.field === 1) reason = reader.text();
-    else if (reader.field === 2) domain = reader.text();
-    else if (reader.field === 3) {
+    if (reader.field === 1) {
+      reason = reader.text();
+    } else if (reader.field === 2) {
+      domain = reader.text();
+    } else if (reader.field === 3) {
       const [name, value] = readPair(reader.message());
       facts.set(textOf(name), textOf(value));
-    } else reader.skip();
+    } else {
+      reader.skip();
+    }
   }
   return { reason, domain, metadata: Object.fromEntries(facts) };
 }

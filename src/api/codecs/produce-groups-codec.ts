@@ -63,11 +63,14 @@ function decodeParts<Part>(
   const budget = new ElementBudget(PARTS);
   const reader = new ProtoReader(bytes);
   while (reader.next()) {
-    if (reader.field === 1) id = reader.safeUint64("id");
-    else if (reader.field === 2) {
+    if (reader.field === 1) {
+      id = reader.safeUint64("id");
+    } else if (reader.field === 2) {
       budget.spend();
       parts.push(readPart(reader));
-    } else reader.skip();
+    } else {
+      reader.skip();
+    }
   }
   return { id, parts };
 }

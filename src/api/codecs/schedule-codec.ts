@@ -34,8 +34,9 @@ export function encodeChange(change: ScheduleChange): Buffer {
 
 /** Replaces a 0.4.0 leader's rejection of `SKIP_SUFFIX` with advice to upgrade. Returns other errors unchanged. */
 export function explainOverlap(error: ProglogError): ProglogError {
-  if (error.code !== "INVALID_ARGUMENT" || !error.message.includes(`${SKIP_SUFFIX}" is invalid`))
+  if (error.code !== "INVALID_ARGUMENT" || !error.message.includes(`${SKIP_SUFFIX}" is invalid`)) {
     return error;
+  }
   const message = "overlap needs a version of proglog after 0.4.0: upgrade all servers first";
   return new ProglogError(error.code, message, { cause: error, notAppended: true });
 }

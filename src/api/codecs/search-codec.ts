@@ -71,8 +71,9 @@ export function decodeSearchRequest(bytes: Uint8Array): SearchRequest {
     throw invalid(`a search request must not exceed ${baseLimits.searchRequestBytesMax} bytes`);
   }
   const { allPartitions, partition, ...request } = REQUEST.decode(bytes);
-  if (allPartitions && partition !== 0)
+  if (allPartitions && partition !== 0) {
     throw invalid("set either partition or all_partitions, not both");
+  }
   return {
     ...request,
     ...searchQueryOf(request),

@@ -44,15 +44,21 @@ export function noTarget(): MutableTarget {
 
 /** Reads the current field if it is a target field, and returns whether it was. */
 export function readTarget(reader: ProtoReader, into: MutableTarget): boolean {
-  if (reader.field === LOG_FIELD) into.log = reader.text();
-  else if (reader.field === PARTITION_FIELD) into.partition = reader.uint32();
-  else if (reader.field === CREATE_FIELD) into.create = reader.bool();
-  else if (reader.field === EPOCH_FIELD) into.topicEpoch = reader.safeUint64("topic_epoch");
-  else if (reader.field === EPOCH_MIN_FIELD) {
+  if (reader.field === LOG_FIELD) {
+    into.log = reader.text();
+  } else if (reader.field === PARTITION_FIELD) {
+    into.partition = reader.uint32();
+  } else if (reader.field === CREATE_FIELD) {
+    into.create = reader.bool();
+  } else if (reader.field === EPOCH_FIELD) {
+    into.topicEpoch = reader.safeUint64("topic_epoch");
+  } else if (reader.field === EPOCH_MIN_FIELD) {
     into.topicEpochMin = reader.safeUint64("topic_epoch_min");
   } else if (reader.field === PARTITION_COUNT_FIELD) {
     into.partitionCount = reader.uint32() || undefined;
-  } else return false;
+  } else {
+    return false;
+  }
   return true;
 }
 

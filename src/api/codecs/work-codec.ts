@@ -45,8 +45,9 @@ const START: ConversionOf<"WorkSettings.from"> = {
       return value === 0 ? "start" : "end";
     }
     const time = new Date(value);
-    if (Number.isNaN(time.getTime()))
+    if (Number.isNaN(time.getTime())) {
       throw invalid(`from_timestamp_ms is not a valid timestamp: ${value}`);
+    }
     return time;
   },
   toWire(from) {

@@ -101,14 +101,16 @@ function renamed(json: Plain, message: string | undefined): Plain {
     const one = (inner: unknown): unknown =>
       field.type === "message" && inner !== null ? renamed(inner as Plain, field.message) : inner;
     const inner = field.type === "bytes" ? bytesIn(json, field.json) : json[field.json];
-    if (inner !== undefined)
+    if (inner !== undefined) {
       result[field.name] = Array.isArray(inner) ? inner.map(one) : one(inner);
+    }
   }
   return result;
 }
 
 function bytesIn(json: Plain, name: string): Uint8Array | null {
-  const [text, base64] = [json[name], json[`${name}_base64`]];
+  const text = json[name];
+  const base64 = json[`${name}_base64`];
   if (typeof base64 === "string") return fromBase64(base64);
   return typeof text === "string" ? new TextEncoder().encode(text) : null;
 }

@@ -105,8 +105,9 @@ function valueToJson(field: Field, value: unknown, writers: object): string {
   }
   const write = (writers as Hooks<(value: unknown) => string>)[field.key];
   if (write !== undefined) return write(value);
-  if (field.type !== "message" || field.isConverted === true || value === null)
+  if (field.type !== "message" || field.isConverted === true || value === null) {
     return JSON.stringify(value);
+  }
   return `{${membersToJson(field.message, value as object, writers)}}`;
 }
 
@@ -134,9 +135,13 @@ function objectFromJson(message: string | undefined, json: unknown, readers: obj
       const isScalar = !isList && typeOf(field) !== "object" && field.isRequired !== true;
       if (!isScalar && isAlwaysSent(field)) throw unreadable();
       setWithoutValue(result, field);
-    } else if (!isList) result[name] = valueFromJson(field, inner, readers);
-    else if (!Array.isArray(inner)) throw unreadable();
-    else result[name] = inner.map((item) => valueFromJson(field, item, readers));
+    } else if (!isList) {
+      result[name] = valueFromJson(field, inner, readers);
+    } else if (!Array.isArray(inner)) {
+      throw unreadable();
+    } else {
+      result[name] = inner.map((item) => valueFromJson(field, item, readers));
+    }
   }
   return result;
 }

@@ -76,7 +76,11 @@ export interface Method<Name extends ControlMethodName> {
   readonly anyOrigin?: true;
 }
 
-const CLUSTER_METHOD = { scope: "cluster", permission: "administerCluster", changes: true } as const;
+const CLUSTER_METHOD = {
+  scope: "cluster",
+  permission: "administerCluster",
+  changes: true,
+} as const;
 const TOPIC_METHOD = { scope: "topic", permission: "administerTopic", changes: true } as const;
 const RECORDS_METHOD = { scope: "records", permission: "administerTopic", changes: true } as const;
 const READS_GROUPS = { scope: "groups", permission: "describeGroup", changes: false } as const;
@@ -135,7 +139,12 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     echo: "deleted",
     errors: [404],
   },
-  TruncateTopic: { ...TOPIC_METHOD, http: "POST /v1/topics/truncate", echo: "topic", errors: [404] },
+  TruncateTopic: {
+    ...TOPIC_METHOD,
+    http: "POST /v1/topics/truncate",
+    echo: "topic",
+    errors: [404],
+  },
 
   SetRetention: RECORDS_METHOD,
   DeleteBefore: RECORDS_METHOD,
@@ -203,7 +212,12 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     errors: [404, 429],
     anyOrigin: true,
   },
-  SkipRecord: { ...GROUP_METHOD, http: "POST /v1/groups/skip", errors: [404, 429], anyOrigin: true },
+  SkipRecord: {
+    ...GROUP_METHOD,
+    http: "POST /v1/groups/skip",
+    errors: [404, 429],
+    anyOrigin: true,
+  },
   ChangeGroup: {
     ...GROUP_METHOD,
     checked: withValidChanges,
@@ -279,8 +293,9 @@ function withValidId(request: ControlRequest<"TryCancel">): ControlRequest<"TryC
 function withValidJobs(request: ControlRequest<"WaitForJobs">): ControlRequest<"WaitForJobs"> {
   const { group, jobs = [], waitMs = 0 } = request;
   checkConsumerName(group);
-  if (waitMs > workWaitMsMax)
+  if (waitMs > workWaitMsMax) {
     throw invalid(`"wait_ms" must be at most ${workWaitMsMax}, not ${waitMs}`);
+  }
   if (jobs.length > 0 && jobs.length <= waitedJobsPerCallMax) return request;
   throw invalid(`"jobs" must have from 1 to ${waitedJobsPerCallMax} positions, not ${jobs.length}`);
 }

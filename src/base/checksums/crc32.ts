@@ -11,8 +11,9 @@ const POWERS: readonly number[] = makePowers();
 
 function makePowers(): number[] {
   const powers: number[] = [];
-  for (let power = 1 << (31 - 8); powers.length < 32; power = times(power, power))
+  for (let power = 1 << (31 - 8); powers.length < 32; power = times(power, power)) {
     powers.push(power);
+  }
   return powers;
 }
 

@@ -34,8 +34,9 @@ export function checkPendingCall(
 ): void {
   checkText("id", id ?? "");
   const { delayMs, atMs } = time ?? { delayMs: 0 };
-  if ((delayMs === undefined) === (atMs === undefined))
+  if ((delayMs === undefined) === (atMs === undefined)) {
     throw rejected("a new time needs either delayMs or at");
+  }
   const changes = [{ id, record: { value: null }, delayMs, atMs }];
   checkSchedule({ topic: topic || DEFAULT_TOPIC, changes });
 }
@@ -59,8 +60,9 @@ export function checkChange(change: ScheduleChange): void {
   checkWhole("at, in milliseconds since 1970,", atMs, 1, limits.dateMsMax);
   checkWhole("dedupeMs", dedupeMs, 1, limits.dedupeMsMax);
   if (timeZone !== undefined && cron === undefined) throw rejected("timeZone needs cron");
-  if (change.overlap !== undefined && (change.overlap !== "skip" || cron === undefined))
+  if (change.overlap !== undefined && (change.overlap !== "skip" || cron === undefined)) {
     throw rejected('overlap can only be "skip", and needs cron');
+  }
   if (dedupeMs !== undefined && dedupeId === undefined) throw rejected("dedupeMs needs dedupeId");
   const times = [delayMs, atMs, cron].filter((each) => each !== undefined).length;
   if (change.cancel === true) {
@@ -68,8 +70,9 @@ export function checkChange(change: ScheduleChange): void {
     throw rejected("cancel needs an id, and takes no record, time or dedupeId");
   }
   if (record === undefined) throw rejected("a change needs a record, or cancel");
-  if (times > 1)
+  if (times > 1) {
     throw rejected("delayMs, at and cron are mutually exclusive: set only one of them");
+  }
   if (times === 0 && id !== undefined) {
     throw rejected("id needs delayMs, at or cron: to drop duplicates, use dedupeId");
   }
@@ -77,7 +80,8 @@ export function checkChange(change: ScheduleChange): void {
   if (cron !== undefined && id === undefined) {
     throw rejected("cron needs an id, so that the schedule can be replaced or cancelled");
   }
-  const [bytes, headers] = [recordBytes(record), record.headers?.length ?? 0];
+  const bytes = recordBytes(record);
+  const headers = record.headers?.length ?? 0;
   if (bytes > limits.delayedRecordBytesMax || headers > limits.delayedHeadersMax) {
     const message = `a record with a delay or a dedupeId can have at most ${limits.delayedRecordBytesMax} bytes and ${limits.delayedHeadersMax} headers, not ${bytes} and ${headers}`;
     throw new ProglogError("RECORD_TOO_LARGE", message, { notAppended: true });

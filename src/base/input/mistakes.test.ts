@@ -25,8 +25,9 @@ test("size units are case-insensitive, and binary only with an i", () => {
       assert.equal(parseSize(`50${spelling}`), 50 * bytes, spelling);
     }
   }
-  for (const text of ["10G", "GB", "-1kB", "1constructor"])
+  for (const text of ["10G", "GB", "-1kB", "1constructor"]) {
     assert.equal(parseSize(text), undefined);
+  }
 });
 
 test("an array or an object in the wrong place is described as such", () => {

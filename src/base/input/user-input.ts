@@ -30,8 +30,9 @@ const CONTROL = /\p{Cc}/u;
  */
 export function pathAsMeant(typed: string, { home, exists }: FileLookups): string {
   // Do not quote the value, because it may be a private key.
-  if (typed.includes("-----BEGIN"))
+  if (typed.includes("-----BEGIN")) {
     throw misconfigured("this is the text of a PEM file: pass its path instead");
+  }
   if (typed === "" || exists(typed)) return typed;
   const path = asMeant(typed);
   const [variable] = VARIABLE.exec(path) ?? [];
@@ -44,8 +45,9 @@ export function pathAsMeant(typed: string, { home, exists }: FileLookups): strin
   if (CONTROL.test(path)) throw misconfigured(`${JSON.stringify(path)} has a control character`);
   if (!/^~(?:[\\/]|$)/.test(path)) return path;
   const folder = homeOf(home);
-  if (folder === "")
+  if (folder === "") {
     throw misconfigured(`${JSON.stringify(path)}: this user has no home directory`);
+  }
   return `${folder}${path.slice(1)}`;
 }
 
@@ -91,8 +93,9 @@ export function parseMoment(text: string): number | undefined {
   const local = `${day}T${time}:${seconds}`;
   const localMs = Date.parse(`${local}Z`);
   // A day or hour that does not exist gives a different text when it is formatted again.
-  if (Number.isNaN(localMs) || new Date(localMs).toISOString().slice(0, 19) !== local)
+  if (Number.isNaN(localMs) || new Date(localMs).toISOString().slice(0, 19) !== local) {
     return undefined;
+  }
   const zone = hours === undefined ? "Z" : `${hours}:${minutes}`;
   const moment = Date.parse(`${local}.${fraction.slice(0, 3).padEnd(3, "0")}${zone}`);
   return Number.isNaN(moment) ? undefined : moment;

@@ -63,8 +63,9 @@ export class Warnings {
   ofFields(record: unknown, topicCall: string): void {
     if (typeof record !== "object" || Array.isArray(record) || ArrayBuffer.isView(record)) return;
     for (const name in record) {
-      if (name === "value" || name === "key" || name === "headers" || name === "timestampMs")
+      if (name === "value" || name === "key" || name === "headers" || name === "timestampMs") {
         continue;
+      }
       this.#checkField(record as Record<string, unknown>, name, topicCall);
     }
   }

@@ -179,8 +179,9 @@ export class RecordCursor {
   next(): boolean {
     const reader = this.#reader;
     if (this.#ordinal >= this.#recordCount) {
-      if (reader.at !== reader.end)
+      if (reader.at !== reader.end) {
         throw corrupt("a batch has additional bytes after its last record");
+      }
       return false;
     }
     if (reader.at === reader.end) {

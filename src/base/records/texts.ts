@@ -66,8 +66,9 @@ function toBytes(field: string | Uint8Array | null, name: string, utf8: Utf8): U
 /** Throws `INVALID_ARGUMENT` unless the argument can be a record. JavaScript callers can pass anything. */
 export function checkRecordShape(record: unknown): void {
   const isArray = Array.isArray(record);
-  if (typeof record === "object" && record !== null && !isArray && !ArrayBuffer.isView(record))
+  if (typeof record === "object" && record !== null && !isArray && !ArrayBuffer.isView(record)) {
     return;
+  }
   const hint = isArray ? ": pass one record per call" : "";
   throw rejected(`a record must be an object like { value }, not ${describeType(record)}${hint}`);
 }

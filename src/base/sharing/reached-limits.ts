@@ -65,8 +65,9 @@ const BY_LIMIT = labelsBy("limit");
 
 /** Creates the counters with the value 0, so that an alert detects the first increase. */
 export function expectLimits(observer: Observer): void {
-  for (const limit of Object.keys(REMEDIES))
+  for (const limit of Object.keys(REMEDIES)) {
     observer.count("limit_reached_total", 0, BY_LIMIT(limit));
+  }
 }
 
 /**

@@ -41,7 +41,8 @@ test("work without competition is not held against a subject", () => {
 });
 
 test("a subject leaves room for the next one, in a quota and in a queue", () => {
-  const [quota, queue] = [new Quota(1_000), new RoundRobinQueue<number>()];
+  const quota = new Quota(1_000);
+  const queue = new RoundRobinQueue<number>();
   const filled = ["ann", "bob", ""].map((subject) => {
     while (quota.admits(subject, 1)) quota.add(subject, 1);
     while (queue.hasCapacityFor(subject, 1_000)) queue.push(subject, 0);

@@ -70,8 +70,9 @@ export class RoundRobinQueue<T> {
     if (line === undefined) return undefined;
     const item = line.items.shift();
     this.#length -= 1;
-    if (line.items.length > 0) this.charge(cost);
-    else {
+    if (line.items.length > 0) {
+      this.charge(cost);
+    } else {
       this.#order.shift();
       this.#lines.delete(line.subject);
       this.#spare = line;

@@ -69,8 +69,9 @@ describe("the commands that messages suggest", () => {
     const { servers, agent, dataDir, restoredValues } = await setUp(t);
     const env = { PROGLOG_ADDRESS: agent.rpcAddress };
     const backup = servers.path("Ada's backup");
-    for (const destination of [`${backup}.tar`, backup])
+    for (const destination of [`${backup}.tar`, backup]) {
       await succeeds(advisedIn(await succeeds(["backup", destination], env)));
+    }
     const heads = (): string[] =>
       fs.readdirSync(backup).flatMap((name) => (name.startsWith("head") ? join(backup, name) : []));
     const restore = ["restore", backup, "--data-dir", dataDir];
@@ -94,7 +95,8 @@ describe("the commands that messages suggest", () => {
   test("back up into a new destination after the loss of an earlier pack", async (t) => {
     const { servers, agent, dataDir, restoredValues } = await setUp(t);
     const env = { PROGLOG_ADDRESS: agent.rpcAddress };
-    const [old, next] = [servers.path("old"), servers.path("next")];
+    const old = servers.path("old");
+    const next = servers.path("next");
     for (const value of ["three", "four", "five"]) {
       await append(agent, value);
       await succeeds(["backup", old], env);
@@ -109,7 +111,8 @@ describe("the commands that messages suggest", () => {
 
   test("write the head of a tar file again, in a directory", async (t) => {
     const { servers, agent, dataDir, restoredValues } = await setUp(t);
-    const [tar, unpacked] = [servers.path("a.tar"), servers.path("unpacked")];
+    const tar = servers.path("a.tar");
+    const unpacked = servers.path("unpacked");
     await succeeds(["backup", tar], { PROGLOG_ADDRESS: agent.rpcAddress });
     const bytes = fs.readFileSync(tar);
     const at = bytes.lastIndexOf("PLAH");
@@ -137,11 +140,13 @@ describe("the commands that messages suggest", () => {
       fs.truncateSync(join(backup, key), 10);
       return key;
     };
-    const [page, pack] = [damage("pages", 0), damage("packs", -2)];
+    const page = damage("pages", 0);
+    const pack = damage("packs", -2);
     const failure = await failureOf(["archive", "status", backup]);
     assert.match(failure, new RegExp(`${page} .* is damaged.* move head and each head.NUMBER out`));
-    for (const name of fs.readdirSync(backup))
+    for (const name of fs.readdirSync(backup)) {
       if (name.startsWith("head")) fs.renameSync(join(backup, name), join(folder, name));
+    }
     const { code, stdout, stderr } = await runCli(advisedIn(failure));
     assert.equal(code, 0, stderr);
     assert.ok(stderr.includes(`${pack} is damaged, so the new head leaves it out`), stderr);
@@ -219,8 +224,9 @@ describe("the commands that messages suggest", () => {
     const files = fs.readdirSync(join(copy, "tail"), { recursive: true, withFileTypes: true });
     for (const path of files.flatMap((file) =>
       file.isFile() ? join(file.parentPath, file.name) : [],
-    ))
+    )) {
       if (fs.readFileSync(path).includes("two")) fs.rmSync(path);
+    }
     const failure = await failureOf(["restore", copy, "--data-dir", dataDir]);
     await succeeds(advisedIn(failure, dataDir));
     assert.deepEqual(await restoredValues(), ["one"]);

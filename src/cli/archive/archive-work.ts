@@ -119,8 +119,9 @@ export async function withProgress<T>(
     return await work(show);
   } catch (error) {
     const isInterrupted = context.signal.aborted && ProglogError.from(error).code === "CANCELLED";
-    if (isInterrupted)
+    if (isInterrupted) {
       context.report(new ProglogError("CANCELLED", `interrupted. ${whenInterrupted}`));
+    }
     throw error;
   } finally {
     progress.clear();

@@ -199,8 +199,9 @@ describe("backup and restore", () => {
     const { server, at, env, run, json } = await setUp(t, { compactionInterval: 10 });
     const client = server.client();
     await run("topic", "create", "prices");
-    for (const value of ["a1", "b1", "a2", "c1", "c2"])
+    for (const value of ["a1", "b1", "a2", "c1", "c2"]) {
       await client.topic("prices").produce({ key: value.charAt(0), value });
+    }
     const { index: before } = await json("backup", at("backup"));
     await run("topic", "set", "prices", "--compact", "--set", "max.compaction.lag.ms=1");
     const isCompacted = async (): Promise<boolean> =>
@@ -300,8 +301,9 @@ describe("backup and restore", () => {
       /restore/,
     );
     fs.writeFileSync(path, whole);
-    for (const head of fs.readdirSync(at("backup")))
+    for (const head of fs.readdirSync(at("backup"))) {
       if (head.startsWith("head")) fs.rmSync(at(`backup/${head}`));
+    }
     await fails(1, /--rebuild/, ...restore);
     await fails(1, /--rebuild/, "backup", at("backup"));
     assert.equal((await json("archive", "verify", "--rebuild", at("backup")))["rebuilt"], true);
@@ -355,7 +357,8 @@ describe("backup and restore", () => {
 
   test("standard output gets only the tar file, and a reader that leaves is a failure", async (t) => {
     const { at, env, run, fails } = await setUp(t);
-    const [stdout, stderr] = [collector(), collector()];
+    const stdout = collector();
+    const stderr = collector();
     assert.equal(await runWith(["backup", "-"], { stdout, stderr, env }), 0);
     assert.match(stderr.chunks.join(""), /^the backup has everything/);
     const tar = Buffer.concat(stdout.chunks);
@@ -377,9 +380,11 @@ describe("backup and restore", () => {
       ["backup", at("backup")],
       ["archive", "verify", at("backup")],
     ]) {
-      const [terminal, pipe] = [collector(true), collector()];
-      for (const stderr of [terminal, pipe])
+      const terminal = collector(true);
+      const pipe = collector();
+      for (const stderr of [terminal, pipe]) {
         await runWith(args, { stdout: collector(), stderr, env });
+      }
       assert.match(terminal.chunks.join(""), /\[[#-]{20}\] +\d+ % /);
       assert.deepEqual([String(terminal.chunks.at(-1)), pipe.chunks], ["\r\u001b[K", []]);
     }

@@ -151,7 +151,8 @@ describe("certs", () => {
       const { code, stderr } = await runCli(args);
       assert.equal(code, 0, stderr);
       const certificate = new X509Certificate(readFileSync(join(dir, file)));
-      const [clientAuthorities, peerAuthorities] = [[readFileSync(join(dir, "ca.pem"))], []];
+      const clientAuthorities = [readFileSync(join(dir, "ca.pem"))];
+      const peerAuthorities: Buffer[] = [];
       const rules = {
         clusterName: "c",
         clientAuthorities: clientAuthorities.map((pem) => new X509Certificate(pem)),

@@ -127,7 +127,8 @@ async function readFiles(
   advice: string,
 ): Promise<PemPair> {
   try {
-    const [certificate, privateKey] = [await readFile(cert), await readFile(key)];
+    const certificate = await readFile(cert);
+    const privateKey = await readFile(key);
     return readAnyPair({ name: cert, bytes: certificate }, { name: key, bytes: privateKey });
   } catch (cause) {
     const { message } = ProglogError.from(cause);

@@ -74,8 +74,9 @@ function* warningsOf(loss: Loss): Generator<string> {
       "are NOT lost: correct that instead. If you give them up, the cluster cannot use the previous archive again"
     );
   }
-  for (const name of givenUp ? [] : silentServers)
+  for (const name of givenUp ? [] : silentServers) {
     yield `the server ${name} is not responding, and its disk may have some of these records: start it first if you can`;
+  }
   for (const topic of new Set(ranges.map((range) => range.topic))) {
     if (!isInternalName(topic)) continue;
     const { what } = internalContentOf(topic);

@@ -96,11 +96,12 @@ async function verify(context: Context, location: string, options: ArchiveOption
   const { description, rebuilt } = await withProgress(context, whenInterrupted, async (show) => {
     const store = await reachStore(context, location, options);
     const isRebuilt = options.rebuild === true && (await rebuildHead({ store, signal, onLeftOut }));
-    if (isRebuilt)
+    if (isRebuilt) {
       notice(
         context,
         "head was missing, and has been rebuilt. Check that the archive ends where you expect",
       );
+    }
     const onProgress = ({ doneBytes, totalBytes }: Progress): void =>
       show(doneBytes / totalBytes, doneBytes);
     return { description: await verifyArchive({ store, signal, onProgress }), rebuilt: isRebuilt };
@@ -154,15 +155,18 @@ function print(
   const what = kind === "backup" ? "backup" : "continuous archive";
   const whose = clusterId === "" ? "" : ` of the cluster ${clusterId}`;
   out.line(`${what}${whose}: ${counted(packs + tailObjects, "object")}, ${sizeInWords(sizeBytes)}`);
-  for (const { first, last } of restorable)
+  for (const { first, last } of restorable) {
     out.line(`restorable: ${pointText(first)} to ${pointText(last)}`);
+  }
   if (restorable.length === 0) out.line("nothing can be restored yet");
-  if (head.isOnlyCopy)
+  if (head.isOnlyCopy) {
     out.line("its cluster has used --local-bytes, so this can be the only copy of older records");
-  if (pendingErasures > 0)
+  }
+  if (pendingErasures > 0) {
     out.line(
       `objects may still have the content of ${counted(pendingErasures, "erasure")}; it is never restored`,
     );
+  }
 }
 
 async function takeOver(

@@ -158,7 +158,9 @@ async function reachSource(client: ClusterClient, first: AbortSignal): Promise<B
     barrier: (signal) => reader.barrier(signal).catch(rethrowAsRetryable),
     cursorAt: (index, signal) => reader.cursorAt(index, signal).catch(rethrowAsRetryable),
     pack: (from, last, options) =>
-      receivePack(reader.stream(from, last, options?.signal), from, options).catch(rethrowAsRetryable),
+      receivePack(reader.stream(from, last, options?.signal), from, options).catch(
+        rethrowAsRetryable,
+      ),
     newState: () => new ProducerTable(),
   };
 }

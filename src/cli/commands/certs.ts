@@ -108,8 +108,9 @@ function addCommon(command: Command): Command {
 function folderOf({ env }: Context, { dir }: CertsOptions): string {
   const folder = dir === undefined ? pathVariable(env, "CONFIG_DIR") : typedPath(dir, "--dir");
   if (folder !== undefined && folder !== "") return folder;
-  if (homedir() === "")
+  if (homedir() === "") {
     throw misconfigured("this user has no home directory for the files: set --dir");
+  }
   return path.join(homedir(), ".proglog");
 }
 

@@ -56,11 +56,13 @@ function checkChoice(command: Command): void {
   const { key, keyBase64, partition = ALL_PARTITIONS } = command.opts<EraseOptions>();
   const hasKey = (key ?? keyBase64) !== undefined;
   if (hasKey === command.args.length > 0) command.error("error: specify either an offset or --key");
-  if (hasKey && partition !== ALL_PARTITIONS)
+  if (hasKey && partition !== ALL_PARTITIONS) {
     command.error("error: a key is erased in all partitions: remove --partition");
+  }
   // An unset shell variable must not look like a successful erasure.
-  if (key === "")
+  if (key === "") {
     command.error('error: --key is empty. To erase the empty key, use --key-base64 ""');
+  }
 }
 
 async function eraseRange(
@@ -78,10 +80,11 @@ async function eraseRange(
   context.print({ topic, partition, from, to, ...erased }, line);
   await noticeOfKafkaGroups(context, options);
   if (context.json) return;
-  if (mayRevive)
+  if (mayRevive) {
     context.terminal.say(
       `a table of ${topic} now shows the previous value of the key, if it has one: --key erases all of them`,
     );
+  }
   if (tombstones === undefined) return;
   context.terminal.say(
     `appended ${counted(tombstones, "tombstone")}, so that no earlier value becomes current again. A tombstone has the key: --key erases that too`,
@@ -103,8 +106,9 @@ async function eraseKey(
     `${topic}: erased ${counted(records, "record")} and ${counted(deadLetters, "dead letter")}${removed}`,
   );
   // A forgotten flag must not look like a successful erasure.
-  if (options.topic === undefined && records + deadLetters + removedRecords === 0)
+  if (options.topic === undefined && records + deadLetters + removedRecords === 0) {
     context.terminal.warn(`only the topic ${topic} was searched: name another one with --topic`);
+  }
   if (records > 0) await noticeOfKafkaGroups(context, options);
   if (incomplete.length === 0) return;
   for (const problem of incomplete) context.terminal.warn(problem);

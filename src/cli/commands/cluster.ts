@@ -154,8 +154,9 @@ function showStatus({ out, terminal }: Context, status: ClusterStatus): void {
   out.line(
     `default has ${offsetsInWords(lowest, next)}, committed index ${commitIndex} of ${lastIndex}`,
   );
-  if (status.featureLevel !== undefined)
+  if (status.featureLevel !== undefined) {
     out.line(`the log has feature level ${status.featureLevel}`);
+  }
   out.line(retentionLine(status.retention));
   if (status.storage !== undefined) out.line(storageLine(status.storage));
   if (status.storage?.tiering !== undefined) out.line(tieringLine(status.storage.tiering));

@@ -62,10 +62,11 @@ export function define(command: Command, run: Run): void {
           ...security?.settings,
         });
         const isThrownAway = config.dataDir === throwAway;
-        if (isThrownAway)
+        if (isThrownAway) {
           context.terminal.say(
             `the data in ${throwAway} is deleted on exit; to keep it, set --data-dir`,
           );
+        }
         try {
           await untilSignal(context, () =>
             count === 1

@@ -189,8 +189,9 @@ function orAll(command: Command, description: string): Command {
     .addOption(new Option("--all", description).conflicts(["offset", "partition", "redriven"]))
     .hook("preAction", (self) => {
       const { offset, all } = self.opts();
-      if (offset === undefined && all === undefined)
+      if (offset === undefined && all === undefined) {
         self.error("error: specify either --offset or --all");
+      }
     });
 }
 

@@ -108,9 +108,11 @@ async function restore(context: Context, location: string, options: RestoreOptio
       signal,
       observer: terminal.observer(json),
       onStart: ({ totalBytes, neededBytes, freeBytes, reserveBytes }) => {
-        const [total, needed] = [sizeInWords(totalBytes), sizeInWords(neededBytes)];
-        if (!json)
+        const total = sizeInWords(totalBytes);
+        const needed = sizeInWords(neededBytes);
+        if (!json) {
           terminal.line(`reading ${total}; the restore needs about ${needed} of disk space`);
+        }
         if (freeBytes >= neededBytes + reserveBytes) return;
         notice(
           context,
@@ -137,22 +139,25 @@ async function restore(context: Context, location: string, options: RestoreOptio
   }
   const archive = takeOver ? ` --archive ${locationWords(location, options)}` : "";
   for (const line of losses === undefined ? [] : lossLines(losses)) out.line(line);
-  for (const { fromIndex, toIndex } of givenUp ?? [])
+  for (const { fromIndex, toIndex } of givenUp ?? []) {
     out.line(
       `the original cluster gave up the entries ${fromIndex} to ${toIndex}; reads of their records fail with DATA_LOSS`,
     );
-  if (lacksSchemas)
+  }
+  if (lacksSchemas) {
     out.line(
       "schemas that were registered after the target are left out; no other schema gets their ids",
     );
+  }
   out.line(
     `restored everything${(losses ?? givenUp) === undefined ? "" : " else"} up to ${pointText(restored)}; the id of the new cluster is ${clusterId}`,
   );
   out.line(`start its server: proglog agent --data-dir ${shellWord(dataDir)}${archive}`);
-  if (restored.coldBytes !== undefined)
+  if (restored.coldBytes !== undefined) {
     out.line(
       `${sizeInWords(restored.coldBytes)} are only in the archive: add --local-bytes, or the server downloads them`,
     );
+  }
   out.line("then add other servers with empty directories, and restart the clients");
   if (!takeOver) out.line("its backups and its archive need a new location");
 }

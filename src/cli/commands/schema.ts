@@ -185,8 +185,9 @@ async function check(
   // A subject without versions passes every check, so point out that its name may be mistyped.
   if ((await registry(path).catch(ifUnregistered)) === undefined) {
     const meant = `${subject}-value`;
-    if ((await registry(versionsPath(meant)).catch(() => undefined)) !== undefined)
+    if ((await registry(versionsPath(meant)).catch(() => undefined)) !== undefined) {
       throw invalid(`${subject} has no versions. For the values of that topic, check ${meant}`);
+    }
     notice(context, `${subject} has no versions, so every valid schema is compatible`);
   }
   context.print({ subject, compatible: true }, printable(`${file} is compatible with ${subject}`));
@@ -256,8 +257,9 @@ async function schemaIn(
   file: string,
 ): Promise<GivenSchema> {
   const { type = TYPES[extname(file).toLowerCase()], reference: references } = options;
-  if (type === undefined)
+  if (type === undefined) {
     throw invalid(`cannot infer the schema type from the file name ${file}: specify --type`);
+  }
   const schema = await textOf(context, file);
   if (type === "json" && /"type"\s*:\s*"record"/.test(schema)) {
     notice(

@@ -110,8 +110,9 @@ export function define(command: Command, run: Run): void {
       // errors.
       const topic = await findTopic(client, name, signal).catch(() => undefined);
       if (isInternalName(name, { named: () => topic }) && options.force !== true) {
-        if (sourceIdOfDelayed(name) !== undefined)
+        if (sourceIdOfDelayed(name) !== undefined) {
           throw invalid(`${name} has all delayed records of a topic: delete them with --force`);
+        }
         const message =
           name === SCHEMAS_TOPIC
             ? `${name} has all schemas, without which records cannot be decoded, and other schemas would get their ids: delete it with --force`

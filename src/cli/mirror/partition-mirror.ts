@@ -110,8 +110,9 @@ export class PartitionMirror {
       taken += rawBatches.add(batch);
     };
     const addGapTo = async (end: number): Promise<void> => {
-      while (taken < end)
+      while (taken < end) {
         await addRawBatch(gapBatch(0, Math.min(end - taken, baseLimits.batchRecordsMax)));
+      }
     };
     // An incomplete read is harmless: `isComplete` waits for open transactions, and other copies run again.
     const range = { ...options, from: taken, signal: stop.signal, ...MAY_BE_INCOMPLETE };

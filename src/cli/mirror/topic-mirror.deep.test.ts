@@ -14,7 +14,9 @@ import { memoryPlan } from "#memory";
 test("mirror, export and import copy more partitions than are visited at once, and an oversized record", async (t) => {
   const start = async (): Promise<string> =>
     (await startServer(t, { fsync: "relaxed" })).rpcAddress;
-  const [from, mirrored, restored] = [await start(), await start(), await start()];
+  const from = await start();
+  const mirrored = await start();
+  const restored = await start();
   const partitions = 4 * memoryPlan().mirrorPartitions;
   await using client = connect(from);
   await client.createTopic("orders", { partitions });

@@ -22,11 +22,10 @@ async function pairWith(
   partitions: number,
   settings: TopicSettings = {},
 ): Promise<Pair> {
-  const [{ rpcAddress: fromAddress }, { rpcAddress }] = [
-    await startServer(t),
-    await startServer(t),
-  ];
-  const [from, to] = [connect(fromAddress), connect(rpcAddress)];
+  const { rpcAddress: fromAddress } = await startServer(t);
+  const { rpcAddress } = await startServer(t);
+  const from = connect(fromAddress);
+  const to = connect(rpcAddress);
   t.after(() => Promise.all([from.close(), to.close()]));
   await from.createTopic("orders", { partitions, settings });
   return {

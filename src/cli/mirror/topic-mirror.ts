@@ -219,8 +219,9 @@ export class TopicMirror {
       } catch (error) {
         // Like the streams, this loop survives a server restart. Each visit looks up its resume offset again.
         failures += 1;
-        if (!ProglogError.from(error).retryable || failures > baseLimits.followRetryAttemptsMax)
+        if (!ProglogError.from(error).retryable || failures > baseLimits.followRetryAttemptsMax) {
           throw error;
+        }
       }
       await pause(limits.mirrorPollMs, signal);
     }

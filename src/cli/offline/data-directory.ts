@@ -129,9 +129,11 @@ class GapList {
     const key = `${gap.partition} ${gap.topic}`;
     const at = this.#lastAt.get(key) ?? this.all.length;
     const last = this.all[at];
-    if (last?.toOffset === gap.fromOffset && fateOf(last) === fateOf(gap))
+    if (last?.toOffset === gap.fromOffset && fateOf(last) === fateOf(gap)) {
       this.all[at] = { ...last, toOffset: gap.toOffset };
-    else this.#lastAt.set(key, this.all.push(gap) - 1);
+    } else {
+      this.#lastAt.set(key, this.all.push(gap) - 1);
+    }
   }
 }
 
@@ -176,15 +178,17 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
   };
   const missingInDefault = ({ baseOffset }: Entry, toOffset: number, cause: GapCause): void => {
     const fromOffset = Math.max(baseOffset, log.records.lowestOffset);
-    if (fromOffset < toOffset)
+    if (fromOffset < toOffset) {
       gaps.add({ topic: DEFAULT_TOPIC, partition: 0, fromOffset, toOffset, ...cause });
+    }
   };
   const skipped = (entry: Entry): void => {
     const { requiredCommitIndex, isLost, nextOffset } = decodeSkip(entry);
     needsIndex = Math.max(needsIndex, requiredCommitIndex);
     if (isLost) lostCount += 1;
-    if (isLost || requiredCommitIndex > log.lastIndex)
+    if (isLost || requiredCommitIndex > log.lastIndex) {
       missingInDefault(entry, nextOffset, isLost ? GIVEN_UP : REMOVED_BY_LEADER);
+    }
   };
   const skipCold = (after: TopicRows): void => {
     for (let at = 0; at < after.count; at++) {
@@ -197,8 +201,9 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
   for await (const entries of readableEntries(log, signal, onDamage, skipCold)) {
     for (const entry of entries) {
       if (isSkip(entry)) skipped(entry);
-      if (entry.type === ENTRY_TYPE.records && isEmptiedBatch(entry.payload))
+      if (entry.type === ENTRY_TYPE.records && isEmptiedBatch(entry.payload)) {
         missingInDefault(entry, entry.baseOffset + entry.recordCount, REMOVED_BY_LEADER);
+      }
       for (const part of partsIn(entry)) {
         const partition = log.topics.partition(part);
         const { from, to } = offsetsOf(part.batch);
@@ -206,8 +211,9 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
         // copy, and until then readers still need them.
         const isCopy = log.topics.copyWithId(part.topicId) !== undefined;
         const isReplaced = isCopy ? isEmptiedBatch(part.batch) : isCompactedAway(part.batch);
-        if (partition !== undefined && !isReplaced)
+        if (partition !== undefined && !isReplaced) {
           found(partition, from, to, isEmptiedBatch(part.batch));
+        }
       }
     }
   }

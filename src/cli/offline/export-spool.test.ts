@@ -59,7 +59,8 @@ for (const [where, env] of Object.entries({
   test(`${where}, a large spool overflows, writes nothing, and leaves its room to others`, async () => {
     await using store = new SpoolStore(env, 200_000);
     const { target, text } = slowTarget();
-    const [large, small] = [new Spool(store, NEVER), new Spool(store, NEVER)];
+    const large = new Spool(store, NEVER);
+    const small = new Spool(store, NEVER);
     await fill(large, "a");
     assert.deepEqual([large.signal.aborted, await large.passTo(target)], [true, false]);
     small.out.line("b".repeat(150_000));

@@ -175,8 +175,9 @@ export class ImportRouter {
       else if (found.partitions === partitions) this.#useExisting(original, found);
       else throw otherCount(found, partitions);
     }
-    for (const topic of missing)
+    for (const topic of missing) {
       await this.#sink.create(this.#defer(creatable(this.#context, topic)));
+    }
     const { json, terminal } = this.#context;
     for (const { name, partitions } of json ? [] : chosen) {
       terminal.say(`importing ${this.#names.get(name) ?? name}: ${partitionsInWords(partitions)}`);

@@ -51,8 +51,9 @@ export async function dump(
       "these are the entries of all topics: base_offset and record_count count default, and parts has the other topics",
     );
   }
-  if (log.tiering.status.coldSegments > 0)
+  if (log.tiering.status.coldSegments > 0) {
     context.terminal.say("the entries of cold segments are left out: only the archive has them");
+  }
   let exitCode: number = EXIT.done;
   const report = (error: ProglogError): void => {
     context.report(error);

@@ -103,7 +103,9 @@ async function sendAll(
       if (target.topic !== DEFAULT_TOPIC && isOversized(record)) {
         const recordLimit = recordLimitOf((await sink.topic(target.topic))?.settings);
         await sink.sendBatch(oversizedBatch(record, `record ${read} of the input`, recordLimit));
-      } else await sink.send(record);
+      } else {
+        await sink.send(record);
+      }
       sent += 1;
       progress.show(() => `${sent} records`);
     }

@@ -32,7 +32,8 @@ const SETTINGS = {
 
 /** `kept` has two readable records, and `default` has the second of two. `before` is a copy from before the merge. */
 async function makeLog(t: TestContext, level = SPARSE_LEVEL) {
-  const [dataDir, before] = [join(makeFolder(t), "data"), join(makeFolder(t), "before")];
+  const dataDir = join(makeFolder(t), "data");
+  const before = join(makeFolder(t), "before");
   await using log = await openLog(dataDir, { ...OPTIONS, reclaimBytesPerSecond: 0 });
   const rig = rigOf(realLogOf(log.engine), level);
   await log.append([{ value: "removed" }]);
@@ -90,8 +91,9 @@ test("the commands complete an interrupted merge in memory, and change no file",
     .map((name) => name.slice(0, -4));
   renameSync(join(folder, `${first}.log`), join(folder, `${first}-${end}.merge`));
   renameSync(join(folder, `${end}.side`), join(folder, `${end}.side.1-${Number(end)}.tmp`));
-  for (const name of readdirSync(before).filter((each) => each < end || each === `${end}.side`))
+  for (const name of readdirSync(before).filter((each) => each < end || each === `${end}.side`)) {
     copyFileSync(join(before, name), join(folder, name));
+  }
   const names = readdirSync(folder);
   await checkCommands(dataDir);
   assert.deepEqual(readdirSync(folder), names);

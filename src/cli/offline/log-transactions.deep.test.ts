@@ -31,8 +31,9 @@ async function makeLog(t: TestContext): Promise<string> {
 
 async function valuesOf(log: EmbeddedLog): Promise<string[]> {
   const values: string[] = [];
-  for await (const { value } of log.topic("a").records())
+  for await (const { value } of log.topic("a").records()) {
     values.push(String(value && Buffer.from(value)));
+  }
   return values;
 }
 

@@ -43,7 +43,9 @@ async function exported(...args: string[]): Promise<string> {
 
 /** `runCli` would decode the output as text. */
 async function runWithBytes(args: string[]): Promise<Buffer> {
-  const [stdin, stdout, stderr] = [new PassThrough(), new PassThrough(), new PassThrough()];
+  const stdin = new PassThrough();
+  const stdout = new PassThrough();
+  const stderr = new PassThrough();
   const bytes = buffer(stdout);
   const onEndSignal = () => () => undefined;
   const host = { stdin, stdout, stderr, env: {}, pid: 1, onEndSignal, exit: () => undefined };
@@ -249,7 +251,8 @@ test("a live export fails without an end if a topic is created again", async (t)
       Promise.resolve(replaced).then(() => done(), done);
     },
   });
-  const [stdin, stderr] = [new PassThrough(), new PassThrough()];
+  const stdin = new PassThrough();
+  const stderr = new PassThrough();
   const onEndSignal = () => () => undefined;
   const host = { stdin, stdout, stderr, env: {}, pid: 1, onEndSignal, exit: () => undefined };
   assert.notEqual(await main(["log", "export", "--all-topics", "-a", rpcAddress], host), 0);

@@ -58,8 +58,9 @@ function compactionProblem(topic: TopicInfo): string | undefined {
   const compaction = compactionOf(storedSettings(topic));
   if (compaction.state === "invalid") return `compaction is stopped: ${compaction.problem}`;
   const untilMs = deferredUntilOf(topic);
-  if (untilMs !== undefined)
+  if (untilMs !== undefined) {
     return `compaction is behind max.compaction.lag.ms until ${new Date(untilMs).toISOString()}, because rounds copy much more than clients append: the servers' --compaction-extra-bytes-per-hour allows more`;
+  }
   if (compaction.state !== "disabled") return undefined;
   return `compaction is not enabled: proglog topic set ${topic.name} --compact starts it`;
 }

@@ -48,8 +48,9 @@ export async function readWhole(
   let bytes = 0;
   for await (const chunk of chunks) {
     bytes += chunk.length;
-    if (bytes > limits.schemaInputBytesMax)
+    if (bytes > limits.schemaInputBytesMax) {
       throw invalid(`${name} has more than ${limits.schemaInputBytesMax} bytes`);
+    }
     all.push(chunk);
   }
   return Buffer.concat(all);

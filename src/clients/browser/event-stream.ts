@@ -56,9 +56,11 @@ function parseEvent(block: string): { event: string; id: string; data: string | 
     const colon = line.indexOf(":");
     const name = colon < 0 ? line : line.slice(0, colon);
     const value = colon < 0 ? "" : line.slice(colon + 1).replace(/^ /, "");
-    if (name === "data")
+    if (name === "data") {
       fields.data = fields.data === undefined ? value : `${fields.data}\n${value}`;
-    else if (name === "id" || name === "event") fields[name] = value;
+    } else if (name === "id" || name === "event") {
+      fields[name] = value;
+    }
   }
   return fields;
 }

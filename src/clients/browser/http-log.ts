@@ -468,8 +468,9 @@ export class HttpLog extends Admin {
   servers({ signal }: SignalOptions = {}): Promise<ServerListings> {
     return this.#endpoint.get("/v1/servers", signal, async (response) => {
       const { servers, cluster_id: clusterId, term } = await bodyOf(response);
-      if (!Array.isArray(servers))
+      if (!Array.isArray(servers)) {
         throw new ProglogError("INTERNAL", "the server's response has no list of servers");
+      }
       return {
         clusterId: String(clusterId),
         term: Number(term),
@@ -488,8 +489,9 @@ export class HttpLog extends Admin {
   async #resolve(options: RecordsOptions): Promise<Range> {
     const { from = "start", follow = false, minOffset, signal } = options;
     const isNamed = this.#topic !== "";
-    if (typeof from === "number" && follow && !isNamed)
+    if (typeof from === "number" && follow && !isNamed) {
       return { start: from, end: Infinity, heldBack: [], topicEpoch: 0 };
+    }
     const timestampMs = from instanceof Date ? from.getTime() : undefined;
     const json = await this.#offsets({ timestampMs, signal });
     const topicEpoch = Number(json["topic_epoch"] ?? 0);

@@ -14,8 +14,9 @@ const keyed = (count: number): HttpRecordInput[] =>
 /** Ends each stream of events after its second record, as if the server had stopped. */
 const breaking: typeof fetch = async (input, init) => {
   const response = await fetch(input, init);
-  if (response.body === null || response.headers.get("content-type") !== "text/event-stream")
+  if (response.body === null || response.headers.get("content-type") !== "text/event-stream") {
     return response;
+  }
   let text = "";
   for await (const part of response.body.pipeThrough(new TextDecoderStream())) {
     text += part;
@@ -112,8 +113,9 @@ describe("topics in a web page", () => {
     await log.produce(read);
     assert.equal((await log.read(0)).topic, "default");
     assert.equal(warn.mock.callCount(), 0);
-    for (let n = 0; n < 2; n++)
+    for (let n = 0; n < 2; n++) {
       await log.topic("several").produce({ value: "x", timestamp: 1 } as never);
+    }
     const said = warn.mock.calls.map((call) => String(call.arguments[0]));
     assert.equal(said.length, 2);
     assert.match(said.join("\n"), /"timestamp".*Did you mean "timestampMs"[^]*2 partitions.*"all"/);

@@ -166,7 +166,9 @@ export class HttpWholeTopic {
   ): Promise<readonly PartitionAnswer[]> {
     checkArray("the records", records);
     if ("expectedOffset" in options && options.expectedOffset !== undefined) {
-      throw rejected('expectedOffset applies to one partition: pass a partition number instead of "all"');
+      throw rejected(
+        'expectedOffset applies to one partition: pass a partition number instead of "all"',
+      );
     }
     const endpoint = this.#endpoint;
     endpoint.warnings.ofAppendOptions("an append to a whole topic", options, { signal: true });

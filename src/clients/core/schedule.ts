@@ -72,7 +72,10 @@ const OPTIONS: Readonly<Record<keyof AnyScheduleOptions, true>> = {
  */
 export function isScheduled(options: object, topic: string): options is ScheduleOptions {
   const { id }: AnyScheduleOptions = options;
-  return (typeof id === "string" && id !== "" && topic !== DEFAULT_TOPIC) || hasSchedulingOptions(options);
+  return (
+    (typeof id === "string" && id !== "" && topic !== DEFAULT_TOPIC) ||
+    hasSchedulingOptions(options)
+  );
 }
 
 function hasSchedulingOptions({ delayMs, at, cron, dedupeId }: AnyScheduleOptions): boolean {
@@ -132,9 +135,11 @@ export function changeOf(
 ): ScheduleChange {
   // With only an `id`, unknown options cause just a warning, because existing programs may pass them. But
   // `expectedOffset` must never be ignored.
-  if (hasSchedulingOptions(options) || "expectedOffset" in options)
+  if (hasSchedulingOptions(options) || "expectedOffset" in options) {
     checkNames("produce() with a delay, an id or a dedupeId", options, OPTIONS);
-  else warnings.ofAppendOptions("produce()", options, OPTIONS);
+  } else {
+    warnings.ofAppendOptions("produce()", options, OPTIONS);
+  }
   const { id, delayMs, atMs } = delayOf(options);
   const { cron, timeZone, overlap, dedupeId, dedupeMs } = options;
   warnOfAbbreviation(timeZone, warnings);

@@ -250,7 +250,8 @@ test("the next page is read ahead; an early end waits for it, and its error is t
     for (let i = 0; i < 4; i++) await log.append([{ value: encode(`value ${i}`) }]);
     const { records } = realLogOf(log.engine);
     const read = records.readBatches.bind(records);
-    let [reads, pending] = [0, 0];
+    let reads = 0;
+    let pending = 0;
     let failsAt = Infinity;
     let release = (): void => undefined;
     const secondMay = new Promise<void>((resolve) => (release = resolve));
@@ -353,8 +354,9 @@ test("a first start interrupted at any call can be repeated; after it has finish
       const again = await openLog("/data", { disk: after, freeBytesMin: 0 });
       if (first !== undefined) assert.deepEqual(await valuesOf(again), ["a"]);
       await again.close();
-      for (const name of await after.list(logDirectory))
+      for (const name of await after.list(logDirectory)) {
         await after.unlink(join(logDirectory, name));
+      }
       await assert.rejects(openLog("/data", { disk: after }), { code: "DATA_LOSS" });
     }
   }

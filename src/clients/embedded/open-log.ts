@@ -224,12 +224,14 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
     warnings.ofOptions("topic() of openLog", options, { partition: true });
     const { partition } = options;
     if ((partition as unknown) === ALL_PARTITIONS) {
-      const message = 'openLog does not support partition "all": select each partition by its number';
+      const message =
+        'openLog does not support partition "all": select each partition by its number';
       throw new ProglogError("INVALID_ARGUMENT", message);
     }
     if (name !== DEFAULT_TOPIC) return this.#topics.records(name, partition);
-    if (partition !== undefined && partition !== 0)
+    if (partition !== undefined && partition !== 0) {
       throw unknownPartition({ topic: name, partition }, 1);
+    }
     return this;
   }
 

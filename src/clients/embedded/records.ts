@@ -203,8 +203,9 @@ export abstract class EmbeddedRecords {
     for await (const batch of this.batches({ ...options, from })) {
       const cursor = isCompressed(batch) ? await openBatch(batch) : cursorIn(batch, undefined);
       cursor.skipTo(from);
-      while (cursor.next())
+      while (cursor.next()) {
         yield (count++ < PLAIN_RECORDS ? plainRecord : sharedRecord)(cursor, this.#of);
+      }
     }
   }
 

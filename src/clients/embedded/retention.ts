@@ -105,8 +105,9 @@ export class EmbeddedRetention {
 
   async #remove(removals: readonly Removal[]): Promise<void> {
     if (removals.length === 0) return;
-    for (let at = 0; at < removals.length; at += REMOVALS_MAX)
+    for (let at = 0; at < removals.length; at += REMOVALS_MAX) {
       this.#writer.put(ENTRY_TYPE.removal, encodeRemovals(removals.slice(at, at + REMOVALS_MAX)));
+    }
     await this.#writer.sync();
   }
 

@@ -110,7 +110,8 @@ test("invalid changes of topics are refused and append nothing", () =>
 
 test("the front of a topic is truncated alone, and segments that no topic needs are deleted", () =>
   withLog(async (log, directory) => {
-    const [orders, stock] = [log.topic("orders"), log.topic("stock")];
+    const orders = log.topic("orders");
+    const stock = log.topic("stock");
     await put(stock, "kept");
     await fill(orders);
     const { segmentCount } = log.engine;

@@ -210,8 +210,9 @@ class TopicRecords extends EmbeddedRecords {
       if (hasAppendTimes(topic.settings)) stampAppendTime(batch, appendedAt);
       stampBatch(batch, baseOffset, this.#writer.log.hardState.term);
       const payload = encodeParts([{ topicId, partition, batch }]);
-      if (batch.length > baseLimits.batchBytesMax)
+      if (batch.length > baseLimits.batchBytesMax) {
         this.#writer.raiseLevel(LARGE_RECORDS_LEVEL, appendedAt);
+      }
       this.#writer.put(ENTRY_TYPE.topicRecords, payload, { appendedAt });
       return { baseOffset };
     };

@@ -64,8 +64,9 @@ export class EmbeddedWriter {
   }
 
   throwIfClosed(): void {
-    if (this.#isClosed)
+    if (this.#isClosed) {
       throw new ProglogError("CLOSED", "the log is closed", { notAppended: true });
+    }
     if (this.#failure !== undefined) throw this.#failure;
   }
 

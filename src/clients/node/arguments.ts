@@ -63,15 +63,18 @@ export function ownTopic({ topic, log }: ConnectOptions): string {
 
 /** Throws `INVALID_ARGUMENT` for invalid options of a range. */
 export function checkRecords({ from, limit, minOffset, onIncomplete }: RecordsOptions): void {
-  if (onIncomplete !== undefined && typeof onIncomplete !== "function")
+  if (onIncomplete !== undefined && typeof onIncomplete !== "function") {
     throw invalid('"onIncomplete" must be a function');
+  }
   if (minOffset !== undefined) checkOffset(minOffset, "minOffset");
-  if (limit !== undefined && !(limit >= 0))
+  if (limit !== undefined && !(limit >= 0)) {
     throw invalid(`"limit" must be a number from 0 on, not ${describeValue(limit)}`);
-  if (typeof from === "number") checkOffset(from, "from");
-  else if (from instanceof Date && Number.isNaN(from.getTime()))
+  }
+  if (typeof from === "number") {
+    checkOffset(from, "from");
+  } else if (from instanceof Date && Number.isNaN(from.getTime())) {
     throw invalid('"from" is an invalid Date');
-  else if (typeof from === "string" && !WORDS.includes(from)) {
+  } else if (typeof from === "string" && !WORDS.includes(from)) {
     throw invalid(`"from" must be "start", "end", an offset or a Date, not ${describeValue(from)}`);
   }
 }

@@ -120,7 +120,8 @@ export class Calls {
   ): Promise<T> {
     checkSignal(signal);
     const deadlineMs = performance.now() + totalMs;
-    const [policy, budget] = [this.retry, this.budget];
+    const policy = this.retry;
+    const budget = this.budget;
     // A read-only call has a shorter timeout for each attempt, so that an unresponsive server does not use up the
     // overall timeout.
     const attemptMsMax = isRepeatable === isRetryable ? limits.attemptTimeoutMs : Infinity;

@@ -75,8 +75,9 @@ export class ClusterClient implements AsyncDisposable {
         try {
           return await this.#connection.unary(name, bytes, decodeResponse, { signal, timeoutMs });
         } catch (error) {
-          if (attempt === limits.rejectedAttemptsMax || !wasRejected(ProglogError.from(error)))
+          if (attempt === limits.rejectedAttemptsMax || !wasRejected(ProglogError.from(error))) {
             throw error;
+          }
         }
       }
     });

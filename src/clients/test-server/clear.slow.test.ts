@@ -34,8 +34,9 @@ describe("clear", () => {
       const beforeMs = server.now();
       await server.clear();
       assert.ok(server.now() >= beforeMs);
-      for (const name of ["default", "jobs", "jobs.g.dead"])
+      for (const name of ["default", "jobs", "jobs.g.dead"]) {
         assert.deepEqual(await textsOf(client.topic(name)), []);
+      }
       if (replicas === 3) await server.failover();
       seen.length = 0;
       await jobs.produce({ key: "k", value: "next" }, once);
@@ -68,7 +69,8 @@ for (const call of ["clear", "reset"] as const) {
   test(`hung handlers block neither the test after ${call}(), nor close()`, async () => {
     await using server = await startTestServer({ strict: true, topics });
     const jobs = server.client().topic("jobs");
-    const [seen, signals]: [string[], AbortSignal[]] = [[], []];
+    const seen: string[] = [];
+    const signals: AbortSignal[] = [];
     let started = new Deferred<void>();
     const handle = (record: { text(): string; signal: AbortSignal }): unknown => {
       if (record.text() !== "hangs") return seen.push(record.text());

@@ -31,7 +31,8 @@ export function installFakeDate(serverNow: () => number): () => void {
   // time.
   let isFollowing = true;
   const currentMs = (): number => (isFollowing ? serverNow() : OriginalDate.now());
-  const now = (): number => (CLIENT_TIMEOUTS.test(callerOf(now)) ? OriginalDate.now() : currentMs());
+  const now = (): number =>
+    CLIENT_TIMEOUTS.test(callerOf(now)) ? OriginalDate.now() : currentMs();
   // Not a subclass, because existing dates must pass `instanceof`, and `Date()` must work without `new`.
   function FakeDate(...args: unknown[]): unknown {
     const target = new.target as typeof FakeDate | undefined;

@@ -93,7 +93,9 @@ export class HeldPorts {
     const mayWait = held.isPaused || this.#newcomers === "wait";
     if (mayWait && held.waiting.length < limits.heldConnectionsMax) {
       held.waiting.push(socket);
-    } else this.#break(socket);
+    } else {
+      this.#break(socket);
+    }
   }
 
   /**

@@ -58,8 +58,9 @@ export class Patience {
       return false;
     });
     if (stalled.length > 0) this.#warn(stalled);
-    if (awaited.some((each) => "id" in each) || endMs !== this.#lastWork.endMs)
+    if (awaited.some((each) => "id" in each) || endMs !== this.#lastWork.endMs) {
       this.#lastWork = { endMs, atMs: nowMs };
+    }
     const quietMsMax = this.#isStrict ? limits.joinWaitMs : limits.stalledMs;
     this.#ignoresExpected ||= awaited.length > 0 && nowMs - this.#lastWork.atMs >= quietMsMax;
     return awaited;

@@ -180,8 +180,9 @@ export const monotonicNow: () => number = methodOf(performance, "now");
  */
 function realDate(): DateConstructor {
   let prototype = Object.getPrototypeOf(new globalThis.Date(0)) as object;
-  while (!Object.hasOwn(prototype, "getTime"))
+  while (!Object.hasOwn(prototype, "getTime")) {
     prototype = Object.getPrototypeOf(prototype) as object;
+  }
   return prototype.constructor as DateConstructor;
 }
 

@@ -127,7 +127,9 @@ export class Replicas {
     const haveRecovered = watchRecovery(leader, this.kafka);
     // Hold new Kafka connections instead of resetting them: kafkajs knows only this replica, and doubles its backoff
     // with each failed connection.
-    const resume = this.kafka.hiddenFollowers.isUsed ? previous.ports.pause("kafkaPort") : undefined;
+    const resume = this.kafka.hiddenFollowers.isUsed
+      ? previous.ports.pause("kafkaPort")
+      : undefined;
     try {
       await this.#crash(previous, "are reset");
       await this.#until("no other replica has become the leader", () => this.leader);

@@ -37,7 +37,8 @@ export class SelfScheduling {
     this.#topic = undefined;
     this.#overdue = 0;
     if (topic === undefined) return;
-    const [skippedMs, nowMs] = [this.#clock.skippedMs(), this.#clock.monotonic()];
+    const skippedMs = this.#clock.skippedMs();
+    const nowMs = this.#clock.monotonic();
     if (
       this.#creep === undefined ||
       Math.abs(skippedMs - this.#creep.skippedMs) > limits.creepToleranceMs
@@ -45,8 +46,12 @@ export class SelfScheduling {
       this.#creep = { skippedMs, sinceMs: nowMs, steps: 0 };
     }
     this.#creep.steps += 1;
-    if (this.#creep.steps < limits.creepStepsMin || nowMs - this.#creep.sinceMs < this.#patienceMs)
+    if (
+      this.#creep.steps < limits.creepStepsMin ||
+      nowMs - this.#creep.sinceMs < this.#patienceMs
+    ) {
       return;
+    }
     if (endMs - this.#clock.now() <= this.#patienceMs) return;
     throw new ProglogError(
       "DEADLINE_EXCEEDED",

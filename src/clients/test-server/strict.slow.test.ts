@@ -10,7 +10,8 @@ describe("strict mode", () => {
   test("advance() does not overtake a running handler", async () => {
     await using server = await startTestServer({ strict: true, topics });
     const jobs = server.client().topic("jobs");
-    const [started, gate] = [new Deferred<void>(), new Deferred<void>()];
+    const started = new Deferred<void>();
+    const gate = new Deferred<void>();
     void jobs.consumer("g").run(() => (started.resolve(), gate.promise));
     await jobs.produce({ value: "slow" });
     await started.promise;
@@ -65,7 +66,8 @@ describe("the clock", () => {
   });
 
   test("begins at `now`, also after a reset, and Date follows it until close()", async () => {
-    const [Real, now] = [Date, new Date("2020-01-01T00:00:00Z")];
+    const Real = Date;
+    const now = new Date("2020-01-01T00:00:00Z");
     const dayOf = (ms: number): number => Math.floor((ms - now.getTime()) / DAY_MS);
     await using server = await startTestServer({ now, fakeDate: true, topics });
     await server.advance(3 * DAY_MS);

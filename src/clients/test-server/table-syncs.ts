@@ -30,14 +30,17 @@ export class TableSyncs {
       this.#states.set(table, state);
       const version = versionOf(topics, table.topic);
       if (state.version === version) return [];
-      const [logs, position] = [logsOf(topics, table.topic), table.position()];
+      const logs = logsOf(topics, table.topic);
+      const position = table.position();
       if (logs.some((log) => log.stableOffset < log.highWatermark)) {
         // A sync would wait for the end of the open transaction, so rely on the table's stream instead.
         const unread = logs.map((log) =>
           topics.countRecords(log, Math.max(position[log.partition] ?? 0, log.lowestOffset)),
         );
         if (unread.every((count) => count === 0)) return [];
-      } else if (!state.isSyncing) void this.#sync(table, state, version);
+      } else if (!state.isSyncing) {
+        void this.#sync(table, state, version);
+      }
       const text = `a table of "${table.topic}" has not read all records`;
       return { id: state.id, progress: position.join(), text };
     });

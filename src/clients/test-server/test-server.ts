@@ -292,11 +292,13 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
   checkReplicas(count, settings);
   const { failOnError = false, strict = failOnError, fakeDate = false, now } = options;
   for (const [name, value] of Object.entries({ failOnError, strict, fakeDate })) {
-    if (typeof value !== "boolean")
+    if (typeof value !== "boolean") {
       throw invalid(`"${name}" must be true or false, not ${describeValue(value)}`);
+    }
   }
-  if (failOnError && !strict)
+  if (failOnError && !strict) {
     throw invalid('"failOnError" implies "strict": remove "strict: false"');
+  }
   if (now !== undefined && !(types.isDate(now) && now.getTime() >= 0)) {
     throw invalid(`"now" must be a valid Date from 1970 on, not ${String(now)}`);
   }
@@ -487,8 +489,9 @@ function timeoutOf(
   options: IdleOptions = {},
   others: Readonly<Record<string, true>> = {},
 ): number {
-  if (typeof options !== "object")
+  if (typeof options !== "object") {
     throw invalid(`the options of ${call} must be an object, such as { timeoutMs: 1000 }`);
+  }
   const problem = unknownOptions(call, options, { timeoutMs: true, ...others });
   if (problem !== undefined) throw invalid(problem);
   const { timeoutMs = limits.idleTimeoutMs } = options;

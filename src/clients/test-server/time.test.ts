@@ -98,7 +98,8 @@ describe("advance", () => {
   test("leaves a handler running that waits for the test", async () => {
     await using server = await startTestServer({ topics });
     const jobs = server.client().topic("jobs");
-    const [started, gate] = [new Deferred<AbortSignal>(), new Deferred<void>()];
+    const started = new Deferred<AbortSignal>();
+    const gate = new Deferred<void>();
     const seen: string[] = [];
     await jobs.produce({ value: "slow" });
     await jobs.produce({ value: "later" }, { delayMs: HOUR_MS });
@@ -182,7 +183,8 @@ describe("idle", () => {
   test("names the handler that does not end", async () => {
     await using server = await startTestServer({ topics });
     const jobs = server.client().topic("jobs");
-    const [started, gate] = [new Deferred<void>(), new Deferred<void>()];
+    const started = new Deferred<void>();
+    const gate = new Deferred<void>();
     await jobs.produce({ value: null });
     void jobs.consumer("billing").run(() => (started.resolve(), gate.promise));
     await started.promise;
@@ -196,7 +198,8 @@ describe("idle", () => {
 test("idle names a loop whose body has been running since before a reset", async () => {
   await using server = await startTestServer({ topics: ["jobs"] });
   const jobs = server.client().topic("jobs");
-  const [started, ended] = [new Deferred<void>(), new Deferred<void>()];
+  const started = new Deferred<void>();
+  const ended = new Deferred<void>();
   const handler = (): Promise<void> => {
     started.resolve();
     return ended.promise;

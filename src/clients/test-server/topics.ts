@@ -40,8 +40,9 @@ export function checkTopics(given: unknown): TestTopic[] {
     checkNotInternal(topic.name);
     if (names.has(topic.name)) throw invalid(`"topics" lists "${topic.name}" more than once`);
     names.add(topic.name);
-    if (typeof (topic.partitions ?? 1) !== "number")
+    if (typeof (topic.partitions ?? 1) !== "number") {
       throw invalid(`the partition count of the topic "${topic.name}" must be a number`);
+    }
     if (topic.partitions !== undefined) checkPartitionCount(topic.partitions);
     for (const [name, value] of Object.entries(topic.settings ?? {})) {
       if (typeof value === "string") continue;

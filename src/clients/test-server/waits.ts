@@ -85,8 +85,9 @@ export class Waits {
         clock,
         strict ? Math.min(timeoutMs, limits.stalledMs) : timeoutMs,
       );
-      if (!fakeDate)
+      if (!fakeDate) {
         this.#replicas.onScheduledAt = (topic, atMs) => selfScheduling.note(topic, atMs);
+      }
       await this.#begin();
       const wait: Wait = {
         call: "advance()",

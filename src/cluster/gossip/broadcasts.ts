@@ -32,7 +32,8 @@ export function transmitsMax(multiplier: number, membersCount: number): number {
 /** The order of the queue: fewest transmits first, then longest, then newest. */
 function isBefore(a: Queued, b: Queued): boolean {
   if (a.transmits !== b.transmits) return a.transmits < b.transmits;
-  const [long, short] = [a.broadcast.bytes.length, b.broadcast.bytes.length];
+  const long = a.broadcast.bytes.length;
+  const short = b.broadcast.bytes.length;
   return long === short ? a.order > b.order : long > short;
 }
 

@@ -72,11 +72,15 @@ export class PushPuller {
     const timeoutMs = this.#context.profile.streamTimeoutMs;
     return this.#streams.open(to, this.#local(join), timeoutMs, {
       replied: (message) => {
-        if (message.kind === "error") end.failed(message.text);
-        else if (message.kind !== "push-pull") {
+        if (message.kind === "error") {
+          end.failed(message.text);
+        } else if (message.kind !== "push-pull") {
           end.failed(`the peer responded with "${message.kind}" instead of its state`);
-        } else if (this.#merge(message, join, ignoreOld)) end.done(message.members.length);
-        else end.failed("the peer's protocol versions are not compatible");
+        } else if (this.#merge(message, join, ignoreOld)) {
+          end.done(message.members.length);
+        } else {
+          end.failed("the peer's protocol versions are not compatible");
+        }
       },
       failed: (text) => end.failed(text),
     });

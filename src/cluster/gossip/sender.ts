@@ -81,8 +81,9 @@ export class Sender {
     const { profile, members } = this.#context;
     if (QUEUE_NAMES.every((name) => this.queues[name].length === 0)) return;
     const receivers = members.deal(profile.gossipFanout, (member) => this.#receivesGossip(member));
-    for (const { address, name } of receivers)
+    for (const { address, name } of receivers) {
       this.#sendParts(address, name, this.#nextBroadcasts(0));
+    }
   }
 
   /**

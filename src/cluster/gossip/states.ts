@@ -209,8 +209,9 @@ export class MemberStates {
   #mayMove(member: SwimMember, claim: Alive): boolean {
     if (member.state === "dead" || member.state === "left") {
       if (claim.incarnation > member.incarnation) return true;
-      if (this.#context.now >= member.reminderTick)
+      if (this.#context.now >= member.reminderTick) {
         this.#sendRequiredIncarnation(member, claim.address);
+      }
       return false;
     }
     const isOurs = member.name === this.#context.name;

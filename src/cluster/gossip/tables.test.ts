@@ -178,8 +178,9 @@ describe("broadcasts", () => {
         const queue = new BroadcastQueue();
         const sent = new Map<Uint8Array, number>();
         for (const step of script) {
-          if (typeof step === "number") queue.add({ bytes: new Uint8Array(step) }, 20);
-          else {
+          if (typeof step === "number") {
+            queue.add({ bytes: new Uint8Array(step) }, 20);
+          } else {
             const parts = queue.take(500, 2, 3);
             assert.ok(parts.reduce((sum, part) => sum + part.length + 2, 0) <= 500);
             assert.equal(new Set(parts).size, parts.length);
@@ -312,7 +313,8 @@ describe("the ring of members", () => {
             () => false,
           )?.name ?? "",
       );
-    const [first, second] = [round(), round()];
+    const first = round();
+    const second = round();
     assert.deepEqual(first.toSorted(), names.toSorted());
     assert.deepEqual(second.toSorted(), names.toSorted());
     assert.notDeepEqual(first, second);

@@ -50,8 +50,9 @@ export class Joiner {
         const level = attempt === 1 ? "warn" : "debug";
         observer.log(level, "gossip.join-failed", { attempt, error: sentenceOf(error) });
       });
-      if (joined === undefined) await sleep(clock, this.#backOff(attempt), signal);
-      else {
+      if (joined === undefined) {
+        await sleep(clock, this.#backOff(attempt), signal);
+      } else {
         observer.log("info", "gossip.joined", { seeds: seeds.join(","), joined, attempt });
         return joined;
       }
@@ -105,8 +106,9 @@ export class Joiner {
     if (found.length === 0) failures.push(`${host}: the name does not resolve to an address`);
     const own = this.#keyOf(this.#deps.own);
     const others = found.map((ip) => ({ ip, port })).filter((to) => this.#keyOf(to) !== own);
-    if (others.length < found.length)
+    if (others.length < found.length) {
       failures.push(`${host}:${port}: this is the address of this server`);
+    }
     return others;
   }
 

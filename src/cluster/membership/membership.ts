@@ -201,8 +201,9 @@ export class Membership implements AsyncDisposable {
     if (addresses.length + this.remembered.length === 0) return Promise.resolve();
     const { signal } = this.#ended;
     const step = async (): Promise<number> => {
-      if (this.#isAlone()) await this.#joiner.untilJoined(addresses, signal, this.remembered);
-      else if (this.#gossip.status().phase === "alive") {
+      if (this.#isAlone()) {
+        await this.#joiner.untilJoined(addresses, signal, this.remembered);
+      } else if (this.#gossip.status().phase === "alive") {
         await this.#joiner.meet(addresses, this.#others());
       }
       return limits.rejoinCheckMs;
@@ -310,8 +311,9 @@ export class Membership implements AsyncDisposable {
 
   #expire(ticks: number): void {
     this.#drive(() => this.#gossip.tick(ticks));
-    if (this.#clock.monotonic() - this.#gaugedAt >= limits.gossipGaugesIntervalMsMin)
+    if (this.#clock.monotonic() - this.#gaugedAt >= limits.gossipGaugesIntervalMsMin) {
       this.#updateGauges();
+    }
   }
 
   #updateGauges(): void {

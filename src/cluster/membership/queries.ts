@@ -43,8 +43,9 @@ export class RunningQueries {
       this.#early?.push(event);
       return;
     }
-    if (event.kind === "query-ack") replies.push({ kind: "ack", from: event.from });
-    else if (event.kind === "query-response") {
+    if (event.kind === "query-ack") {
+      replies.push({ kind: "ack", from: event.from });
+    } else if (event.kind === "query-response") {
       replies.push({ kind: "response", from: event.from, payload: event.payload });
     } else {
       replies.end();
@@ -123,12 +124,13 @@ export function changeKeys(
   key: Uint8Array,
 ): KeyResponse {
   const none = { kind: "key-response", keys: [], primaryKey: "", text: "" } as const;
-  if (keys.isEmpty)
+  if (keys.isEmpty) {
     return {
       ...none,
       ok: false,
       text: "this member has no gossip keys, because its gossip is not encrypted",
     };
+  }
   try {
     if (operation === "list") {
       const held = keys.list();

@@ -115,8 +115,9 @@ export function acceptSnapshot(core: Core, message: InstallSnapshot): StepResult
   // The snapshot would replace entries of which this replica may have the last copy.
   if (core.divergedIndex > 0) return core.reject(message.kind, message.from, "diverged");
   if (restore(core, message)) {
-    if (message.snapshot.pieceAfter === undefined)
+    if (message.snapshot.pieceAfter === undefined) {
       core.emit({ kind: "snapshotRestored", index, term });
+    }
     core.acknowledgeAppend(message.from, core.log.lastIndex);
   } else {
     core.emit({ kind: "snapshotIgnored", index, term });

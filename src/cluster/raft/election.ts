@@ -97,7 +97,9 @@ export function rejectVote(core: Core, message: RequestVote | RequestPreVote): v
 export function handleVoteRequest(core: Core, message: RequestVote): StepResult {
   const free = core.vote === message.from || (core.vote === 0 && core.leader === 0);
   if (free && isElectable(core, message)) {
-    core.sendAfterAppend(voteResponse("requestVoteResponse", core.id, message.from, message.term, false));
+    core.sendAfterAppend(
+      voteResponse("requestVoteResponse", core.id, message.from, message.term, false),
+    );
     core.electionElapsedTicks = 0;
     core.vote = message.from;
   } else {
@@ -116,7 +118,13 @@ export function handlePreVoteRequest(core: Core, message: RequestPreVote): StepR
     core.vote === message.from ||
     (core.vote === 0 && core.leader === 0);
   if (free && isElectable(core, message)) {
-    const grant = voteResponse("requestPreVoteResponse", core.id, message.from, message.term, false);
+    const grant = voteResponse(
+      "requestPreVoteResponse",
+      core.id,
+      message.from,
+      message.term,
+      false,
+    );
     core.sendAfterAppend(grant);
   } else {
     rejectVote(core, message);

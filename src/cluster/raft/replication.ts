@@ -66,7 +66,12 @@ export function sendAppend(
  * Returns false if the follower is inactive or no snapshot is available; its next heartbeat
  * response triggers another attempt.
  */
-function sendSnapshot(core: Core, progress: Progress, to: ReplicaId, sparseSnapshot?: Snapshot): boolean {
+function sendSnapshot(
+  core: Core,
+  progress: Progress,
+  to: ReplicaId,
+  sparseSnapshot?: Snapshot,
+): boolean {
   if (!progress.recentActive) return false;
   const snapshot = sparseSnapshot ?? core.log.snapshot();
   if (snapshot === undefined) return false;

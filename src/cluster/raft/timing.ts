@@ -25,12 +25,16 @@ import * as limits from "./limits.ts";
 /** Records a response time. A slow response takes effect immediately, and decays with each later response. */
 export function noteResponseTime(core: Core, ticks: number): void {
   if (!core.settings.adaptiveTimeout) return;
-  core.responseTicks = Math.max(ticks, Math.floor(core.responseTicks * limits.responseTimeKeptFraction));
+  core.responseTicks = Math.max(
+    ticks,
+    Math.floor(core.responseTicks * limits.responseTimeKeptFraction),
+  );
 }
 
 /** The factor by which the configured election timeout is stretched; 1 while responses are fast. */
 export function stretchOf(core: Core): number {
-  const wanted = (limits.timeoutPerResponseTime * core.responseTicks) / core.settings.electionTimeoutTicks;
+  const wanted =
+    (limits.timeoutPerResponseTime * core.responseTicks) / core.settings.electionTimeoutTicks;
   const max = core.role.name === "leader" ? limits.leaderStretchMax : limits.campaignStretchMax;
   return Math.min(Math.max(1, wanted), max);
 }
@@ -44,7 +48,10 @@ export function timeoutTicksOf(core: Core): number {
 export function patienceTicksOf(core: Core): number {
   const storageTicks = Math.max(core.storageElapsedTicks, core.lastStorageTicks);
   const ticksMax = limits.leaderStretchMax * core.settings.electionTimeoutTicks;
-  return Math.max(timeoutTicksOf(core), Math.min(limits.timeoutPerResponseTime * storageTicks, ticksMax));
+  return Math.max(
+    timeoutTicksOf(core),
+    Math.min(limits.timeoutPerResponseTime * storageTicks, ticksMax),
+  );
 }
 
 export function isStoringVote({ settings, stored, term, vote }: Core): boolean {

@@ -82,7 +82,9 @@ export function reasonToReject(core: Core, message: Message): RejectionReason | 
   const { from, to, term } = message;
   if (!isIndex(from) || from === 0 || from === core.id || to !== core.id) return "malformed";
   if (!isIndex(term) || (term === 0) !== TERMLESS.has(message.kind)) return "malformed";
-  const reason = (CHECKS[message.kind] as (message: Message) => RejectionReason | undefined)(message);
+  const reason = (CHECKS[message.kind] as (message: Message) => RejectionReason | undefined)(
+    message,
+  );
   if (reason !== undefined) return reason;
   if (RESPONSES.has(message.kind) && !core.membership.has(from)) return "unknownPeer";
   // Terms grow in small steps. A large jump could exhaust the range of safe integers.

@@ -78,10 +78,15 @@ export class Forgetter {
     const { clock } = this.#deps;
     const untilMs = clock.monotonic() + logLimits.forgettingWaitMsMax;
     let last: Outcome | undefined;
-    for (let rejection = rejectionOf(check); rejection !== undefined; rejection = rejectionOf(check)) {
+    for (
+      let rejection = rejectionOf(check);
+      rejection !== undefined;
+      rejection = rejectionOf(check)
+    ) {
       const isLate = clock.monotonic() >= untilMs || this.#loop.signal.aborted;
-      if (last !== undefined && (isLate || (last.forgotten === 0 && last.waitsFor !== "archive")))
+      if (last !== undefined && (isLate || (last.forgotten === 0 && last.waitsFor !== "archive"))) {
         throw withReason(rejection, last, this.#deps.levels.rejection(SPARSE_LEVEL));
+      }
       if (last?.forgotten === 0) await this.#loop.pause(logLimits.forgettingBusyPauseMs);
       last = await this.#loop.run(() => this.#pass(1));
     }
@@ -114,8 +119,9 @@ export class Forgetter {
       ? await goneErasures(committedTopics.table, (id) => partitions.recordsOf(id))
       : [];
     if (gone.length < countMin) return { forgotten: 0, waiting: 0 };
-    if (!(await levels.raise(SPARSE_LEVEL)))
+    if (!(await levels.raise(SPARSE_LEVEL))) {
       return { forgotten: 0, waiting: gone.length, waitsFor: "level" };
+    }
     const finished = gone.filter(this.archive?.finishedErasures() ?? (() => true));
     if (finished.length < gone.length) this.archive?.hurryErasures();
     const due = finished.length < countMin ? [] : finished;

@@ -175,7 +175,9 @@ export class Members {
     const joint = { voters, votersOutgoing: voters, learners: [], learnersNext: [] };
     const { length } = encodeConfiguration(withFields(joint, { autoLeave: false }));
     if (voters.length > raftLimits.raftMembersMax) {
-      throw configurationError(`${voters.length} members are more than a cluster can have; the limit is ${raftLimits.raftMembersMax}`);
+      throw configurationError(
+        `${voters.length} members are more than a cluster can have; the limit is ${raftLimits.raftMembersMax}`,
+      );
     }
     if (length <= logLimits.configurationBytesMax) return;
     throw configurationError(

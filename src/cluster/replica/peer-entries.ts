@@ -137,8 +137,9 @@ export class PeerEntries {
       if (
         consensus.agreedIndex === this.#barrierFailedAtIndex &&
         consensus.agreedIndex < log.lastIndex
-      )
+      ) {
         return this.#fromAnyWithoutBarrier({ from, to });
+      }
     }
     const { voters, hasWaitedForSilent } = await this.#findResponsive();
     let found: ReplicaEntries | undefined;
@@ -239,7 +240,11 @@ export class PeerEntries {
     // True without silent voters, because the maximum of nothing is -Infinity.
     const hasWaitedForSilent =
       atMs - Math.max(...this.#silentSinceMs.values()) >= limits.silentVoterWaitMs;
-    this.#responsive = { voters: others.filter((_, at) => responses[at]), hasWaitedForSilent, atMs };
+    this.#responsive = {
+      voters: others.filter((_, at) => responses[at]),
+      hasWaitedForSilent,
+      atMs,
+    };
     return this.#responsive;
   }
 
@@ -280,7 +285,8 @@ export class PeerEntries {
     if (fromIndex < log.entries.firstIndex) return DELETED;
     if (fromIndex > toIndex) return [];
     const options = { maxBytes: baseLimits.raftMessageBytesMax, toIndex };
-    const paced = asker === undefined ? asker : consensus.readForSparseSnapshot(asker, fromIndex, toIndex);
+    const paced =
+      asker === undefined ? asker : consensus.readForSparseSnapshot(asker, fromIndex, toIndex);
     return paced ?? log.entries.read(fromIndex, options);
   }
 
@@ -291,8 +297,9 @@ export class PeerEntries {
     for (let next = fromIndex; ;) {
       const first = Math.max(next, log.tiering.localFrom(next).start.index);
       // After a restart, a replica can have entries without knowing that they are committed.
-      if (consensus.agreedIndex < first && first <= Math.min(toIndex, log.lastIndex))
+      if (consensus.agreedIndex < first && first <= Math.min(toIndex, log.lastIndex)) {
         throw new ProglogError("UNAVAILABLE", `entry ${first} is not known to be committed`);
+      }
       try {
         return await this.#read(first, toIndex);
       } catch (error) {

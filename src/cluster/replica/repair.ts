@@ -218,8 +218,9 @@ export class Repair {
   #nextTarget(): DamagedRange | undefined {
     const targets = this.#targets();
     const indexes = new Set(targets.map(({ fromIndex }) => fromIndex));
-    for (const index of this.#failures.keys())
+    for (const index of this.#failures.keys()) {
       if (!indexes.has(index)) this.#failures.delete(index);
+    }
     const [longestWaiting] = this.#failures.keys();
     return (
       targets.find((range) => this.#isUntried(range)) ??
@@ -286,8 +287,9 @@ export class Repair {
     const { log, leader, giveUpFrom, observer } = this.#deps;
     const { fromIndex } = range;
     const targets = this.#targets();
-    if (this.#lacking === undefined || !targets.some((each) => each.fromIndex === fromIndex))
+    if (this.#lacking === undefined || !targets.some((each) => each.fromIndex === fromIndex)) {
       return;
+    }
     const awaited = log.repairs.awaitedForSkips(range);
     if (awaited === "end") return log.repairs.endSegment();
     if (awaited === "nothing" || this.#lacking !== leader()) return;
@@ -329,8 +331,9 @@ export class Repair {
     const { log, peerEntries } = this.#deps;
     if (source === undefined || this.#loop.signal.aborted) return Promise.resolve([]);
     let bytes = 0;
-    for (const range of [...log.repairs.damage, ...log.repairs.hiddenDamage])
+    for (const range of [...log.repairs.damage, ...log.repairs.hiddenDamage]) {
       bytes += range.endPosition - range.position;
+    }
     const response =
       typeof source === "function"
         ? source(fromIndex, toIndex)

@@ -190,8 +190,9 @@ test("all parts of a record are compared, except a timestamp assigned by the ser
   await replica.appends.append(whole, { stamp });
   clock.ms += 5_000;
   assert.equal((await replica.appends.append(whole, { stamp })).duplicate, true);
-  for (const each of others)
+  for (const each of others) {
     await rejects(replica.appends.append(each, { stamp }), "SEQUENCE_GAP", true);
+  }
   // One record has a timestamp and one gets the server's, so the batch differs at each attempt.
   const both = { ...producer, sequence: 1 };
   const timed = { ...record, timestampMs: 77 };

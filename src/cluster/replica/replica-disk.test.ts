@@ -399,7 +399,8 @@ test("a batch with an erased record is still recognised as a duplicate", async (
     await using server = await open(directory);
     const { replica } = server;
     const stamp = { ...(await replica.appends.createProducer("p")), sequence: 0 };
-    const [secret, other] = [{ value: bytesOf("secret") }, { value: bytesOf("other") }];
+    const secret = { value: bytesOf("secret") };
+    const other = { value: bytesOf("other") };
     await replica.appends.append(secret, { stamp });
     await replica.appends.append(other, { stamp: { ...stamp, sequence: 1 } });
     await replica.eraser.eraseRecords({ topic: "default", partition: 0 }, { from: 0, to: 1 });

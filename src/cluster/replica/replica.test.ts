@@ -188,8 +188,9 @@ test("batches and groups stay within their limits", async () => {
   const appends = Array.from({ length: 9 }, () => replica.appends.append({ value }));
   const before = disk.syncCount;
   assert.deepEqual(offsets(await Promise.all(appends)), [0, 1, 2, 3, 4, 5, 6, 7, 8]);
-  for (const entry of await writtenRecords(log))
+  for (const entry of await writtenRecords(log)) {
     assert.ok(entry.payload.length <= baseLimits.batchBytesMax);
+  }
   assert.equal(disk.syncCount - before, 3, "three records of 1 MiB fit below 4 MiB");
 });
 
@@ -307,8 +308,9 @@ test("reads with invalid arguments or an aborted signal are refused", async () =
   await rejects(replica.readBarrier(signal), "CANCELLED", false);
   await rejects(replica.reader().offsetAtTime(0, signal), "CANCELLED", false);
   await replica.readBarrier();
-  for (const offset of [-1, NaN, 0.5])
+  for (const offset of [-1, NaN, 0.5]) {
     assert.equal(replica.reader().readCached(offset, 10), undefined);
+  }
 });
 
 // --- retention ------------------------------------------------------------------------------------

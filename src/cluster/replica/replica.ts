@@ -365,7 +365,8 @@ export class Replica implements AsyncDisposable {
       logFailed: (error) => this.#logFailed(error),
       received: (message) => this.peerEntries.take(message),
       holdsAppends: () => this.repair.holdsAppends,
-      fetchSparseSnapshot: (leader, from, to, bytes) => this.peerEntries.ask(leader, from, to, bytes),
+      fetchSparseSnapshot: (leader, from, to, bytes) =>
+        this.peerEntries.ask(leader, from, to, bytes),
     });
     this.retention.start();
     this.forgetter.start();

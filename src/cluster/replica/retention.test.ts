@@ -29,8 +29,9 @@ test("the removals of a partition wait for the end of its round of compaction", 
   };
   const removed: string[] = [];
   const propose = ({ payload }: { payload: Uint8Array }): void => {
-    for (const { partition, offset } of decodeRemovals(payload).removals)
+    for (const { partition, offset } of decodeRemovals(payload).removals) {
       removed.push(`${partition}:${offset}`);
+    }
   };
   let running: number | undefined = 1;
   const clock = new FakeClock();

@@ -227,8 +227,9 @@ export class Retention {
       await this.#appends.changeTopic({ kind: "delete", name, ifEmptyId: id });
     }
     // The next pass can then delete the segments of these records.
-    if (removals.length + inSegments.length > 0)
+    if (removals.length + inSegments.length > 0) {
       await this.#log.retention.topics.findFirstNeededIndex();
+    }
   }
 
   /**
@@ -302,8 +303,9 @@ export class Retention {
       }
       await this.#removeFromTopics(finished);
       if (this.#log.retention.reclaim.needsSparseLevel) await this.#deps.levels.raise(SPARSE_LEVEL);
-      if (this.#log.retention.reclaim.sorter.needsLevel)
+      if (this.#log.retention.reclaim.sorter.needsLevel) {
         await this.#deps.levels.raise(SORTED_LEVEL);
+      }
       if (this.#loop.signal.aborted) return;
       if (this.#total !== undefined) await this.#total.pass(finished);
       await this.#holds.update(backlogs, this.#total?.cutAtMs ?? -Infinity);

@@ -200,8 +200,9 @@ test("a near miss of a setting with an effect is rejected, and other names are s
       "retention-ms",
       "Retention.ms",
       "retentionMs",
-    ])
+    ]) {
       await assert.rejects(create({ [name]: "1" }), /did you mean retention\.ms\?/, name);
+    }
     await assert.rejects(create({ "retention.byte": "1" }), /did you mean retention\.bytes\?/);
     await assert.rejects(create({ "cleanup.polcy": "compact" }), /did you mean cleanup\.policy/);
     await assert.rejects(create({ "segment.ms": "1h" }), /segment\.ms .* number of milliseconds/);

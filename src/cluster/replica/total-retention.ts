@@ -122,8 +122,9 @@ export class TotalRetention {
       await log.retention.topics.findFirstNeededIndex();
       const from = log.control.logStart.offset;
       await this.#startAt(cut);
-      if (cut.offset > from)
+      if (cut.offset > from) {
         deleted.push({ topic: DEFAULT_TOPIC, partition: 0, from, to: cut.offset });
+      }
       return isComplete && hasRemovedAll;
     } finally {
       this.#report(deleted, cut, sizeBytes);
@@ -162,8 +163,9 @@ export class TotalRetention {
     let bytes = 0;
     for (const { sizeBytes } of all) bytes += sizeBytes;
     if (bytes > this.#options.bytesMax * limits.relocatedFractionMax) return;
-    for (const partition of partitions)
+    for (const partition of partitions) {
       if (isCompacting?.(partition) !== true) relocate?.(partition);
+    }
   }
 
   /**

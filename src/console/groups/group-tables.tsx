@@ -50,8 +50,9 @@ export function Offsets({ group: { kind, partitions } }: Of): VNode {
 
 export function Members({ group }: Of): VNode {
   const title = group.kind === "kafka" ? "Members" : "Workers";
-  if (memberCount(group) === 0)
+  if (memberCount(group) === 0) {
     return <Card title={title} note="None connected, so the group is not making progress." />;
+  }
   return (
     <Card title={title}>
       {group.kind === "kafka" ? <KafkaMembers group={group} /> : <Workers group={group} />}

@@ -19,8 +19,9 @@ function kafka(...offsets: (number | null)[]): object {
 /** The rates after the last description. They are two seconds apart. */
 function after(...groups: object[]): Rates["perSecond"] {
   let rates: Rates | undefined;
-  for (const [at, group] of groups.entries())
+  for (const [at, group] of groups.entries()) {
     rates = ratesOf(group as GroupDetails, at * 2_000, rates);
+  }
   return rates?.perSecond ?? [];
 }
 

@@ -91,8 +91,9 @@ export function stuckKeysIn(topic: GroupTopic): number {
 function factsOf(row: Row, list: GroupLaneState): string {
   const { failures, expiries, ageMs, worker, waitMs } = row;
   const attempts = failures + expiries;
-  if (list === "running")
+  if (list === "running") {
     return `Running for ${formatAge(runningMsOf(row))} · attempt ${formatCount(attempts + 1)}`;
+  }
   if (list === "postponed") return waitMs > 0 ? `Due in ${formatAge(waitMs)}` : "Due";
   const next = worker !== null ? "running" : waitMs > 0 ? `next in ${formatAge(waitMs)}` : "due";
   return `${plural(attempts, "attempt")} in ${formatAge(ageMs)} · ${next}`;

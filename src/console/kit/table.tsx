@@ -135,7 +135,8 @@ export function usePageRange(
   const [wanted, setPage] = useState(0);
   const lastPage = Math.max(0, Math.ceil(count / pageRows) - 1);
   const page = Math.min(wanted, lastPage);
-  const [from, to] = [page * pageRows, Math.min(count, (page + 1) * pageRows)];
+  const from = page * pageRows;
+  const to = Math.min(count, (page + 1) * pageRows);
   const pager = lastPage > 0 && (
     <Pager
       onPrevious={page > 0 ? () => setPage(page - 1) : undefined}

@@ -52,8 +52,9 @@ function stateOf({ behindEntries, silentMs }: MemberStatus): VNode {
     return <span class="row with-dot danger toned">No response for {formatAge(silentMs)}</span>;
   }
   if (behindEntries === null) return <span class="row with-dot muted">Unknown</span>;
-  if (behindEntries > limits.behindEntriesMax)
+  if (behindEntries > limits.behindEntriesMax) {
     return <span class="row with-dot warning toned">Catching up</span>;
+  }
   return <span class="row with-dot good">In sync</span>;
 }
 

@@ -30,8 +30,9 @@ const PERCENTILES = ["p99", "median"];
 
 export function OverviewPage(): VNode {
   const { permissions, monitored } = useSession();
-  if (permissions.data?.monitor === false)
+  if (permissions.data?.monitor === false) {
     return <Unmonitored subject={permissions.data.subject} />;
+  }
   const status = monitored.data?.status;
   const isUnused = status?.topics === 1 && status.activity.appendedRecords === 0;
   return (

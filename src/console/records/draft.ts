@@ -23,7 +23,8 @@ export function draftOf(bytes: Uint8Array | null, field: "input" | "textarea"): 
 export function bytesOf({ text, isHex }: Draft, name: string): Uint8Array | null {
   if (text === null) return null;
   const bytes = isHex ? bytesOfHex(text) : new TextEncoder().encode(text);
-  if (bytes === undefined)
+  if (bytes === undefined) {
     throw invalid(`${name} is not valid hex: enter two digits per byte, such as 00 ff`);
+  }
   return bytes;
 }

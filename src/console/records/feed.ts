@@ -195,8 +195,9 @@ export class RecordFeed {
     this.#hasDropped = true;
     const to: number[] = [];
     for (const item of items.slice(count)) {
-      for (const [at, offset] of this.#offsetsOf(item, "to"))
+      for (const [at, offset] of this.#offsetsOf(item, "to")) {
         to[at] = Math.max(to[at] ?? 0, offset);
+      }
     }
     const older = { kind: "older", id: "older", from: "start", size: undefined } as const;
     return [

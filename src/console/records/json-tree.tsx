@@ -55,7 +55,8 @@ function Container(props: NodeProps): VNode {
   const [isOpen, setOpen] = useState(
     depth === 0 || (depth < limits.jsonOpenDepthMax && (hasMark || members.count <= lines)),
   );
-  const [opening, closing] = [of.text.charAt(value[0]), of.text.charAt(value[1] - 1)];
+  const opening = of.text.charAt(value[0]);
+  const closing = of.text.charAt(value[1] - 1);
   const unit = opening === "{" ? "field" : "item";
   const [focus] = useState(() => (hasMark ? members.indexAt(mark) : 0));
   const { from, to, before, after } = usePart(members.count, limits.jsonLines, unit, focus);

@@ -54,7 +54,12 @@ export function membersOf(text: string, [start, end]: Range): Members {
   };
 }
 
-const [OTHER, SEPARATOR, OPENING, CLOSING, QUOTE, ESCAPE] = [0, 1, 2, 3, 4, 5] as const;
+const OTHER = 0;
+const SEPARATOR = 1;
+const OPENING = 2;
+const CLOSING = 3;
+const QUOTE = 4;
+const ESCAPE = 5;
 /** The kind of each ASCII character, indexed by its code. */
 const KINDS = Uint8Array.from({ length: 128 }, (_, code) => {
   const character = String.fromCharCode(code);
@@ -74,9 +79,13 @@ function endOf(text: string, start: number): number {
     if (kind === QUOTE) {
       while (kindAt(text, at) !== QUOTE) at += kindAt(text, at) === ESCAPE ? 2 : 1;
       at += 1;
-    } else if (kind === OPENING) depth += 1;
-    else if (kind === CLOSING) depth -= 1;
-    else if (depth === 0) while (kindAt(text, at) === OTHER) at += 1;
+    } else if (kind === OPENING) {
+      depth += 1;
+    } else if (kind === CLOSING) {
+      depth -= 1;
+    } else if (depth === 0) {
+      while (kindAt(text, at) === OTHER) at += 1;
+    }
   } while (depth > 0);
   return at;
 }

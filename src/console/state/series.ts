@@ -45,7 +45,8 @@ export function rateOf<T>(
   totalOf: (value: T) => number | undefined,
 ): number | null {
   const known = samples.filter(({ value }) => totalOf(value) !== undefined);
-  const [first, last] = [known[0], known.at(-1)];
+  const first = known[0];
+  const last = known.at(-1);
   if (first === undefined || last === undefined || last.atMs <= first.atMs) return null;
   const growth = (totalOf(last.value) ?? 0) - (totalOf(first.value) ?? 0);
   return (Math.max(0, growth) * 1_000) / (last.atMs - first.atMs);

@@ -16,7 +16,8 @@ test("only the lines that differ are marked", () => {
 });
 
 test("texts that are too large to compare keep all their lines", () => {
-  const [before, after] = ["abc".repeat(2_000), "cba".repeat(2_000)];
+  const before = "abc".repeat(2_000);
+  const after = "cba".repeat(2_000);
   assert.equal(changes(before, after).replace(/\+.|-/g, ""), before);
   assert.equal(changes(before, after).replace(/-.|\+/g, ""), after);
 });

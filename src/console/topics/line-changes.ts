@@ -11,7 +11,8 @@ export interface ChangedLine {
  */
 export function lineChanges(before: readonly string[], after: readonly string[]): ChangedLine[] {
   const shorter = Math.min(before.length, after.length);
-  let [head, tail] = [0, 0];
+  let head = 0;
+  let tail = 0;
   while (head < shorter && before[head] === after[head]) head += 1;
   while (head + tail < shorter && before.at(-1 - tail) === after.at(-1 - tail)) tail += 1;
   const old = before.slice(head, before.length - tail);

@@ -41,11 +41,14 @@ test("the form of a topic takes unlimited, and recognises every way to a retenti
     others,
   });
   assert.deepEqual(changedSettings(form, withAge("Unlimited ")), { "retention.ms": "" });
-  for (const number of ["-1", "0x0", "1,5", "7d"])
+  for (const number of ["-1", "0x0", "1,5", "7d"]) {
     assert.throws(() => changedSettings(form, withAge(number)), /is not a limit/);
-  for (const zero of [withAge("0"), withAge("0.0001"), withAge("", "retention.ms = 0")])
+  }
+  for (const zero of [withAge("0"), withAge("0.0001"), withAge("", "retention.ms = 0")]) {
     assert.ok(deletesAllRecords(form, zero));
-  for (const other of [withAge(" "), withAge("0.5"), withAge("0", "invalid")])
+  }
+  for (const other of [withAge(" "), withAge("0.5"), withAge("0", "invalid")]) {
     assert.ok(!deletesAllRecords(form, other));
+  }
   assert.ok(!deletesAllRecords(withAge("0"), withAge("0", "note=1")));
 });

@@ -29,14 +29,16 @@ export interface TopicForm {
 
 export type Units = Readonly<Record<string, number>>;
 
-const [AGE, SIZE] = ["retention.ms", "retention.bytes"];
+const AGE = "retention.ms";
+const SIZE = "retention.bytes";
 
 /** Converts a setting to the largest unit that represents it exactly. */
 function amountOf(setting: string | undefined, units: Units, usualUnit: string): Amount {
   const value = Number(setting ?? -1);
   const exact = Object.entries(units).findLast(([, size]) => value % size === 0);
-  if (value < 0 || !Number.isSafeInteger(value) || exact === undefined)
+  if (value < 0 || !Number.isSafeInteger(value) || exact === undefined) {
     return { number: "", unit: usualUnit };
+  }
   return { number: String(value / exact[1]), unit: exact[0] };
 }
 
@@ -64,8 +66,11 @@ function settingsOf(form: TopicForm): Map<string, string> {
   const settings = new Map<string, string>();
   const limit = (name: string, { number, unit }: Amount, units: Units): void => {
     if (!isLimit(number)) return;
-    if (!/^(?:\d+\.?\d*|\.\d+)(?:e\d+)?$/.test(number.trim()))
-      throw invalid(`"${number}" is not a valid limit: enter a number such as 7 or 1.5, or unlimited`);
+    if (!/^(?:\d+\.?\d*|\.\d+)(?:e\d+)?$/.test(number.trim())) {
+      throw invalid(
+        `"${number}" is not a valid limit: enter a number such as 7 or 1.5, or unlimited`,
+      );
+    }
     settings.set(name, String(Math.round(Number(number) * (units[unit] ?? 1))));
   };
   limit(AGE, age, TIME_UNITS);
@@ -86,7 +91,8 @@ function settingsOf(form: TopicForm): Map<string, string> {
  * setting. Throws `INVALID_ARGUMENT` for a line that is not a setting.
  */
 export function changedSettings(from: TopicForm, to: TopicForm): TopicSettings {
-  const [before, after] = [settingsOf(from), settingsOf(to)];
+  const before = settingsOf(from);
+  const after = settingsOf(to);
   const names = [...new Set([...before.keys(), ...after.keys()])];
   const changed = names.filter((name) => before.get(name) !== after.get(name));
   return Object.fromEntries(changed.map((name) => [name, after.get(name) ?? ""]));

@@ -153,8 +153,9 @@ function TabContent(
   }
   if (path === "/topic/schema") return <Schemas topic={topic} />;
   if (path === "/topic/settings") return <Settings topic={topic} mayChange={may.administer} />;
-  if (may.consume && path === "/topic/delayed")
+  if (may.consume && path === "/topic/delayed") {
     return <Delayed topic={topic.name} mayChange={may.produce} />;
+  }
   if (may.consume) return <Records topic={topic} may={may} />;
   return (
     <div class="card">

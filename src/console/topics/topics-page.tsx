@@ -207,12 +207,13 @@ function Readers({
 }): VNode {
   const { data, error } = polled;
   const problem = data === undefined ? error?.message : data.problem;
-  if (problem !== undefined)
+  if (problem !== undefined) {
     return (
       <span class="faint" title={problem}>
         Unknown
       </span>
     );
+  }
   if (data === undefined) return <Skeleton />;
   const all = data.readers.filter((each) => each.topic === topic);
   if (all.length === 0) return <None />;

@@ -8,7 +8,13 @@ import type { CallAccess, ConsumerControl, ConsumerTable, Topics } from "#server
 import { ConsumerSource } from "./consumer-source.ts";
 import { unknownGroup } from "./errors.ts";
 import { ELEMENT_BYTES } from "./group-source.ts";
-import type { CommandResponse, CommandRequest, GroupCommand, GroupCommands, GroupSource } from "./group-source.ts";
+import type {
+  CommandResponse,
+  CommandRequest,
+  GroupCommand,
+  GroupCommands,
+  GroupSource,
+} from "./group-source.ts";
 import { KafkaSource } from "./kafka-source.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as coordinatorLimits from "../kafka/driver/limits.ts";
@@ -84,8 +90,12 @@ export class GroupAdmin {
       let taken = 0;
       for (const { name, source, summary: sorted } of found) {
         bytes += ELEMENT_BYTES + Buffer.byteLength(name);
-        if (groups.length === count || (bytes > limits.groupResponseBytesMax && groups.length > 0))
+        if (
+          groups.length === count ||
+          (bytes > limits.groupResponseBytesMax && groups.length > 0)
+        ) {
           break;
+        }
         taken += 1;
         const summary = sorted ?? (await source.summary(name));
         if (summary !== undefined) groups.push(summary);

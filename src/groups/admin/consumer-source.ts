@@ -11,7 +11,12 @@ import type {
 } from "#server/service";
 import { notReading, severalTopics, unknownGroup, unsuitable } from "./errors.ts";
 import { ResponseBudget } from "./group-source.ts";
-import type { CommandResponse, CommandRequest, CommandContext, GroupSource } from "./group-source.ts";
+import type {
+  CommandResponse,
+  CommandRequest,
+  CommandContext,
+  GroupSource,
+} from "./group-source.ts";
 import * as coordinatorLimits from "../kafka/driver/limits.ts";
 import * as limits from "./limits.ts";
 import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
@@ -79,7 +84,9 @@ export class ConsumerSource implements GroupSource {
     return Promise.resolve(new Map(topics.map(({ name }) => [name, lagIn(name)])));
   }
 
-  async describe({ group: name }: CommandRequest<"describe">): Promise<CommandResponse<"describe">> {
+  async describe({
+    group: name,
+  }: CommandRequest<"describe">): Promise<CommandResponse<"describe">> {
     const permitted = this.#permittedTopics(name);
     const lanesMax = Math.ceil(limits.groupLanesShownMax / permitted.length);
     const groups: ConsumerDescription[] = [];
@@ -120,7 +127,10 @@ export class ConsumerSource implements GroupSource {
     return this.#command.fence.pinning(key.topic, () => this.#reset(key, request));
   }
 
-  async #reset(key: ConsumerKey, request: CommandRequest<"reset">): Promise<CommandResponse<"reset">> {
+  async #reset(
+    key: ConsumerKey,
+    request: CommandRequest<"reset">,
+  ): Promise<CommandResponse<"reset">> {
     const { group, topic } = key;
     const { partition, to, order } = request;
     if (to === "none") {

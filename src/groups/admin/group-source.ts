@@ -36,7 +36,9 @@ export interface CommandContext {
 
 /** Each command checks the permission of its client. */
 export type GroupCommands = {
-  readonly [Name in GroupCommand]: (request: CommandRequest<Name>) => Promise<CommandResponse<Name>>;
+  readonly [Name in GroupCommand]: (
+    request: CommandRequest<Name>,
+  ) => Promise<CommandResponse<Name>>;
 };
 
 /** The groups of one kind, for one command of one client. */

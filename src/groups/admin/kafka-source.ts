@@ -6,7 +6,12 @@ import type { Coordinator, GroupClient, LoadedGroups } from "#groups/kafka/drive
 import type { GroupDescription, GroupTable } from "#groups/kafka/core";
 import { errorOf, unknownGroup, unsuitable, withoutOffsets } from "./errors.ts";
 import { ResponseBudget } from "./group-source.ts";
-import type { CommandResponse, CommandRequest, CommandContext, GroupSource } from "./group-source.ts";
+import type {
+  CommandResponse,
+  CommandRequest,
+  CommandContext,
+  GroupSource,
+} from "./group-source.ts";
 import * as limits from "./limits.ts";
 import { positionOf, ProgressReader } from "./progress.ts";
 import type { DecodeAssignment } from "./progress.ts";
@@ -76,7 +81,9 @@ export class KafkaSource implements GroupSource {
     return this.#progress.lags(name, new Set(topics.map(({ id }) => id)));
   }
 
-  async describe({ group: name }: CommandRequest<"describe">): Promise<CommandResponse<"describe">> {
+  async describe({
+    group: name,
+  }: CommandRequest<"describe">): Promise<CommandResponse<"describe">> {
     const group = await this.#permitted(name);
     const first = new Firsts<GroupPartition>(
       limits.groupPartitionsShownMax,
@@ -120,11 +127,16 @@ export class KafkaSource implements GroupSource {
     };
   }
 
-  async reset({ group, topic, partition, to, order }: CommandRequest<"reset">): Promise<CommandResponse<"reset">> {
+  async reset({
+    group,
+    topic,
+    partition,
+    to,
+    order,
+  }: CommandRequest<"reset">): Promise<CommandResponse<"reset">> {
     await this.#permitted(group);
     if (order !== undefined || to === undefined) throw onlyConsumers(group, "order");
-    if (!topic)
-      throw unsuitable(group, "is a Kafka group, so name its topic with --topic");
+    if (!topic) throw unsuitable(group, "is a Kafka group, so name its topic with --topic");
     if (to === "none") return this.#deleteOffsets(group, topic, partition);
     return this.#command.fence.pinning(topic, () => this.#commit(group, topic, partition, to));
   }
@@ -221,8 +233,5 @@ export class KafkaSource implements GroupSource {
 }
 
 function onlyConsumers(group: string, what: string): Error {
-  return unsuitable(
-    group,
-    `is a Kafka group, so it has no ${what}: reset its offsets instead`,
-  );
+  return unsuitable(group, `is a Kafka group, so it has no ${what}: reset its offsets instead`);
 }

@@ -52,8 +52,9 @@ export async function listReaders(
 /** Computes the lags once per group, because a Kafka group has one assignment for all its topics. */
 async function withLags(found: readonly Reader[]): Promise<TopicReader[]> {
   const topicsOf = new Map<string, TopicState[]>();
-  for (const { group, topic } of found)
+  for (const { group, topic } of found) {
     topicsOf.set(group, [...(topicsOf.get(group) ?? []), topic]);
+  }
   const lagsOf = new Map<string, ReadonlyMap<string, number>>();
   const readers: TopicReader[] = [];
   for (const { topic, group, source } of found) {

@@ -33,8 +33,9 @@ export async function offsetsAt(
     await Promise.allSettled(searches);
     for (const search of searches) offsets.push(await search);
     const { topic, partition } = some.at(-1) as PartitionReader;
-    if (to instanceof Date && performance.now() > command.searchEndMs)
+    if (to instanceof Date && performance.now() > command.searchEndMs) {
       throw searchTooLong(topic, partition);
+    }
   }
   return offsets;
 }

@@ -46,7 +46,10 @@ export function counted(call: UnaryCall, bytes: Buffer): Buffer {
 }
 
 /** Like `unary`, for a method that calls `counted` itself. */
-export function unaryCounted(statusOf: StatusOf, handle: UnaryHandler): handleUnaryCall<Buffer, Buffer> {
+export function unaryCounted(
+  statusOf: StatusOf,
+  handle: UnaryHandler,
+): handleUnaryCall<Buffer, Buffer> {
   return (call, callback) => {
     void reply(statusOf, handle, call, callback);
   };

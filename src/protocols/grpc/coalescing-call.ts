@@ -41,7 +41,9 @@ class CoalescingCall extends InterceptedCall {
       isAhead = true;
       this.#open?.holdResponse(length);
       callback();
-    } else this.#held = callback;
+    } else {
+      this.#held = callback;
+    }
   }
 }
 

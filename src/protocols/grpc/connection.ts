@@ -157,8 +157,9 @@ export class GrpcConnection {
     // Buffered request data counts as waste until it is read, so the limit is larger than a flow-control window.
     const waste = this.#waste + wasteOf(last, traffic) - limits.wasteBytesPerCheck;
     this.#waste = Math.max(0, waste);
-    if (this.#waste > limits.wasteBytesMax)
+    if (this.#waste > limits.wasteBytesMax) {
       return "the client sends too many frames without content";
+    }
     this.#isSilent = last.read === traffic.read;
     this.#stillChecks = last.written === traffic.written ? this.#stillChecks + 1 : 0;
     if (this.#stillChecks >= limits.stillChecksMin) this.responseSlots.force();

@@ -175,8 +175,9 @@ export class GrpcConnections {
       if (!this.#begin(stream, headers, rawHeaders)) return;
       const call = this.#beginning;
       const logins = this.#gate?.logins;
-      if (call === undefined || logins === undefined) dispatch(stream, headers, flags, rawHeaders);
-      else {
+      if (call === undefined || logins === undefined) {
+        dispatch(stream, headers, flags, rawHeaders);
+      } else {
         const { socket, account } = call.connection;
         const login = logins.callerOf(socket, headers.authorization, account);
         this.#afterLogin(call, login, dispatch.bind(undefined, stream, headers, flags, rawHeaders));
@@ -277,7 +278,9 @@ export class GrpcConnections {
       if (reason !== undefined && !connection.account.isClosed) {
         connection.account.close();
         this.#reject(connection, reason);
-      } else if (connection.isGone(nowMs)) connection.destroy();
+      } else if (connection.isGone(nowMs)) {
+        connection.destroy();
+      }
     }
   }
 
@@ -309,8 +312,9 @@ type StreamListener = (this: Http2Server, ...event: StreamEvent) => void;
 function rejectCompression(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
   stream.respond = respondWithEncodings;
   const { "grpc-encoding": encoding = "identity" } = headers;
-  if (encoding !== "identity")
+  if (encoding !== "identity") {
     headers["grpc-encoding"] = "any: compress the record batch, not the message";
+  }
 }
 
 /** Overrides `grpc-accept-encoding`, because grpc-js advertises encodings that this server rejects. */
@@ -337,8 +341,9 @@ function limitDeadline(headers: IncomingHttpHeaders): void {
   const { "grpc-timeout": timeout } = headers;
   if (typeof timeout !== "string") return;
   const [, count = "", unit = ""] = /^(\d+)([HMSm])$/.exec(timeout) ?? [];
-  if (Number(count) * (MS_BY_UNIT[unit] ?? 0) > baseLimits.timerMsMax)
+  if (Number(count) * (MS_BY_UNIT[unit] ?? 0) > baseLimits.timerMsMax) {
     delete headers["grpc-timeout"];
+  }
 }
 
 function ignore(): void {

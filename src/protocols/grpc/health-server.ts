@@ -138,8 +138,9 @@ export class HealthServer {
       return;
     }
     try {
-      if (path === "/healthz") end(200, '{"status":"ok"}');
-      else if (path === "/readyz") {
+      if (path === "/healthz") {
+        end(200, '{"status":"ok"}');
+      } else if (path === "/readyz") {
         const result = readiness();
         const body = result.ready ? { status: "ready" } : { status: result.reason };
         end(result.ready ? 200 : 503, JSON.stringify(body));
@@ -147,7 +148,9 @@ export class HealthServer {
         const text = await metrics();
         response.setHeader("content-type", PROMETHEUS_TYPE);
         end(200, text);
-      } else end(404, '{"status":"this port serves only GET /healthz, /readyz and /metrics"}');
+      } else {
+        end(404, '{"status":"this port serves only GET /healthz, /readyz and /metrics"}');
+      }
     } catch (error) {
       end(500, JSON.stringify({ status: ProglogError.from(error).message }));
     }

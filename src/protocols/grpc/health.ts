@@ -54,9 +54,11 @@ export class Health {
 
   #check({ request: { service } }: CheckCall, respond: sendUnaryData<HealthStatus>): void {
     const known = this.#statuses.get(service);
-    if (known !== undefined) respond(null, known);
-    else
+    if (known !== undefined) {
+      respond(null, known);
+    } else {
       respond({ code: status.NOT_FOUND, details: `Health status unknown for service ${service}` });
+    }
   }
 
   #watch(call: WatchCall): void {

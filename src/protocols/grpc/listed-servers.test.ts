@@ -15,8 +15,9 @@ function listed(userAgent: string, leader: string): string {
 }
 
 test("only grpc-go before 1.35 gets no dead servers", () => {
-  for (const old of ["grpc-go/1.32.0", "shop/2 grpc-go/1.34.1"])
+  for (const old of ["grpc-go/1.32.0", "shop/2 grpc-go/1.34.1"]) {
     assert.equal(listed(old, "b"), "ab");
+  }
   for (const other of ["grpc-go/1.35.0", "grpc-go/1.100.0", "grpc-node-js/1.14.7", ""]) {
     assert.equal(listed(other, "b"), "abc");
   }

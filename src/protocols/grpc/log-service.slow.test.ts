@@ -239,7 +239,8 @@ test("a record at the limit is accepted, one above it is rejected, and a frame f
 });
 
 test("a linearizable read uses the topic that exists after its read barrier", async () => {
-  const [deleted, present] = [await ServedLog.start(), await ServedLog.start()];
+  const deleted = await ServedLog.start();
+  const present = await ServedLog.start();
   await deleted.append({ value: bytes("deleted") });
   await present.append({ value: bytes("present") });
   let known = deleted;

@@ -72,7 +72,8 @@ export class WorkStream {
   async #serve(request: Buffer): Promise<void> {
     const call = this.#call;
     const open = openCallOf(call);
-    let [heldBytes, responseBytes] = [0, 0];
+    let heldBytes = 0;
+    let responseBytes = 0;
     const hold = (bytes: number): void => {
       heldBytes += bytes;
       open?.hold(bytes);

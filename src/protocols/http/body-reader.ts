@@ -145,8 +145,9 @@ export function jsonNamesOf(fields: readonly Field[]): ReadonlySet<string> {
 function bytesIn(given: JsonObject, name: string): unknown {
   const other = `${name}_base64`;
   const [text, base64] = [name, other].map((each) => fieldOf(given, each) ?? undefined);
-  if ((text === undefined) === (base64 === undefined))
+  if ((text === undefined) === (base64 === undefined)) {
     throw invalid(`the body needs either "${name}" or "${other}"`);
+  }
   return text === undefined
     ? decodeBase64(textOf(base64, other), `"${other}"`)
     : textOf(text, name);

@@ -87,8 +87,9 @@ function readBookRecord(json: unknown, warnings: string[]): RecordInput {
   // misspelled name.
   if (Object.keys(record).length === 0) return { value: new Uint8Array() };
   const value = readBytes(record, "value", "");
-  if (value === undefined)
+  if (value === undefined) {
     throw invalid('"value" is missing: it must be the record\'s bytes as base64');
+  }
   const timestamp = fieldOf(record, "timestamp_ms") ?? fieldOf(record, "timestampMs");
   return {
     value,

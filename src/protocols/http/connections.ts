@@ -111,7 +111,12 @@ export class HttpConnections {
       this.#cut(socket, reason);
     }, subject);
     socket.once("close", () => account.close());
-    const connection = { account, responseSlots: new ResponseSlots(account), last: undefined, waiting: 0 };
+    const connection = {
+      account,
+      responseSlots: new ResponseSlots(account),
+      last: undefined,
+      waiting: 0,
+    };
     this.#bySocket.set(socket, connection);
     return connection;
   }

@@ -100,8 +100,9 @@ export class ConsoleFiles {
       "cache-control": name.startsWith(ASSETS) ? "max-age=31536000, immutable" : "no-cache",
       vary: "Accept-Encoding",
     });
-    if (request.headers["if-none-match"]?.includes(etag) === true) exchange.empty(304, headers);
-    else {
+    if (request.headers["if-none-match"]?.includes(etag) === true) {
+      exchange.empty(304, headers);
+    } else {
       const encoded =
         packed === undefined ? headers : withFields(headers, { "content-encoding": "gzip" });
       exchange.respond(200, TYPES[extname(name)] as string, bytes, encoded);

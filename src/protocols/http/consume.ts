@@ -84,8 +84,9 @@ export async function consumeRecords(
   sendStream(context, exchange, kind, (stream) => {
     stream.follow(tails, { subject: exchange.subject, offset, maxRecords: left, endOffset });
     if (resumeAt === undefined && isFromEnd) stream.tellPosition(String(offset - 1));
-    if (isFromEnd && (follow || (left > 0 && left <= endOffset - offset)))
+    if (isFromEnd && (follow || (left > 0 && left <= endOffset - offset))) {
       stream.endsWith(LAST_OF_ALL);
+    }
   });
 }
 

@@ -338,8 +338,9 @@ function linger(
   limits: HttpLimits,
 ): void {
   const isStream = request.httpVersionMajor > 1;
-  if (isStream) response.end(text);
-  else {
+  if (isStream) {
+    response.end(text);
+  } else {
     response.write(text);
     response.flushHeaders();
   }

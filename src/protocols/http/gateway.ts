@@ -122,8 +122,9 @@ export class HttpGateway implements ExchangeHost {
       acceptsPasswords,
     });
     const { console: files = false } = options;
-    if (files !== false)
+    if (files !== false) {
       this.#console = new ConsoleFiles(files === true ? undefined : files.directory);
+    }
     this.#context = {
       topics: tails.topics,
       tails,
@@ -207,9 +208,11 @@ export class HttpGateway implements ExchangeHost {
       const isConsoleRequest =
         isConsolePath(path) || (this.#console !== undefined && isPlainVisit(exchange));
       // Other sites may link to the console. Its files have no data, and no CORS headers.
-      if (isConsoleRequest) this.#originCheck.checkHost(request);
-      else
+      if (isConsoleRequest) {
+        this.#originCheck.checkHost(request);
+      } else {
         exchange.headers = this.#originCheck.admit(request, purposeOf(method, path), open.socket);
+      }
       if (this.closing) throw shutdownError({ notAppended: true });
       if (open.isRejected) {
         reportLimit(this.observer, "calls", this.#gate && open.account.subject);

@@ -142,7 +142,9 @@ export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Prom
     lookAt = at + STRETCH_BYTES;
     if (loop.isOver) await loop.next();
   }
-  if (positions !== undefined) throw invalid(`${name} is not JSON: a list is missing its closing bracket`);
+  if (positions !== undefined) {
+    throw invalid(`${name} is not JSON: a list is missing its closing bracket`);
+  }
   frame.push(bytes.subarray(framedTo));
   const join = (): Buffer => Buffer.concat(frame);
   const json = isLargeJson(bytes)

@@ -45,8 +45,9 @@ export async function call<Name extends ControlMethodName>(
   const response = await callMethod(context, name, request, exchange.access, signal);
   const { topics } = context;
   // The next request to this server should see the changed topic. The change is committed even if this fails.
-  if (METHODS[name].changes && topicFieldOf(name) !== undefined && !topics.isLeading)
+  if (METHODS[name].changes && topicFieldOf(name) !== undefined && !topics.isLeading) {
     await topics.readBarrier(exchange.signal).catch(failureOf);
+  }
   return response;
 }
 
@@ -85,7 +86,9 @@ async function readRequest(
   if (hasBody) {
     if (topicField === undefined) readQuery(exchange.search, []);
     given = await readFields(context, exchange, [...jsonNamesOf(fields)]);
-  } else given = parametersOf(fields, exchange, topicField !== undefined);
+  } else {
+    given = parametersOf(fields, exchange, topicField !== undefined);
+  }
   return Object.assign(request, new BodyReader(RULES).fields(fields, given));
 }
 
@@ -101,8 +104,9 @@ function parametersOf(
   ]);
   const entries = fields.map(({ json, type, isList, isRequired }): [string, unknown] => {
     const text = query.get(json);
-    if (text === undefined && isRequired === true)
+    if (text === undefined && isRequired === true) {
       throw invalid(`the query parameter "${json}" is missing`);
+    }
     if (isList === true) return [json, text === "" ? [] : text?.split(",")];
     return [json, type === "bool" ? readFlag(query, json) : text];
   });

@@ -25,11 +25,12 @@ export async function getOffsets(context: GatewayContext, exchange: HttpExchange
   const timestamp = query.get("timestamp_ms");
   const jsonOf = async (log: PartitionReader): Promise<object> => {
     const visibleEnd = (): number | undefined => partitionEnds(log).visibleEnd;
-    if (timestamp === undefined)
+    if (timestamp === undefined) {
       return withFields(offsetsOf(log), {
         visible_end: visibleEnd(),
         last_erasure: log.lastErasure,
       });
+    }
     const timestampMs = asWholeNumber(timestamp, "timestamp_ms");
     const { lowest, next, stable, atTimestamp } = await offsetsSince(log, timestampMs, exchange);
     return { lowest, next, stable, visible_end: visibleEnd(), at_timestamp: atTimestamp ?? null };

@@ -132,8 +132,9 @@ export class OriginCheck {
 
   /** The part of `admit` that is about `Host`. */
   checkHost(request: IncomingMessage): void {
-    if (countOf(request.rawHeaders, "host") > 1)
+    if (countOf(request.rawHeaders, "host") > 1) {
       throw invalid("the request has more than one Host header");
+    }
     const host = hostOf(request);
     // Only HTTP/1.0 allows a request without `Host`, and browsers do not use HTTP/1.0.
     if (host === undefined || isAmong(this.#allowedHosts, host, request)) return;

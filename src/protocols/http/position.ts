@@ -29,7 +29,9 @@ export function readPosition(value: unknown, name: string): Position {
 export function startIn(query: Query): { readonly name: "offset" | "from"; readonly text: string } {
   const offset = query.get("offset");
   if (offset === undefined) return { name: "from", text: query.get("from") ?? "start" };
-  if (query.has("from")) throw invalid('"offset" and "from" cannot be combined: remove one of them');
+  if (query.has("from")) {
+    throw invalid('"offset" and "from" cannot be combined: remove one of them');
+  }
   return { name: "offset", text: offset };
 }
 

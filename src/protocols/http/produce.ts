@@ -24,7 +24,13 @@ import {
   recordSize,
   withFields,
 } from "#base";
-import type { AppendResponse, AppendedBatch, AppendTarget, ProducerStamp, RecordInput } from "#base";
+import type {
+  AppendResponse,
+  AppendedBatch,
+  AppendTarget,
+  ProducerStamp,
+  RecordInput,
+} from "#base";
 import { appendRecord, partitionCountFor, partitionerOf } from "#server/service";
 import { declaredLength } from "./body.ts";
 import type { GatewayContext } from "./context.ts";
@@ -32,12 +38,7 @@ import { JSON_TYPE, readQuery } from "./exchange.ts";
 import type { HttpExchange, Query } from "./exchange.ts";
 import { isLargeJson, largeStep, parseJsonParts, readLargeJson, SharedLoop } from "./json-parts.ts";
 import { largeRecordBytesMax } from "../../base/limits.ts";
-import {
-  namesAllPartitions,
-  TARGET_PARAMETERS,
-  targetIn,
-  setPartitionsHeader,
-} from "./topics.ts";
+import { namesAllPartitions, TARGET_PARAMETERS, targetIn, setPartitionsHeader } from "./topics.ts";
 
 /**
  * The conditions of an append. JSON has them in the body, NDJSON in the query, because its lines
@@ -136,8 +137,9 @@ async function withLargeRecords(
   for (let index = 0; index < request.count; index++) {
     const bytes = request.bytesAt?.(index);
     const path = `record ${index}`;
-    if (bytes === undefined) large.set(index, await largeStep(() => request.recordAt(index)));
-    else if (isLargeJson(bytes)) {
+    if (bytes === undefined) {
+      large.set(index, await largeStep(() => request.recordAt(index)));
+    } else if (isLargeJson(bytes)) {
       const scan = (): Buffer => scanJson(bytes, depthMax, path);
       large.set(index, await readLargeJson(scan, path, (json) => readRecord(json, path), exchange));
     }
@@ -195,7 +197,9 @@ async function appendByKey(
 ): Promise<void> {
   if (request.expectedOffset !== undefined || request.stamp !== undefined) {
     const name = request.stamp === undefined ? "expected_offset" : "producer";
-    throw invalid(`"${name}" applies to one partition: specify a partition number instead of partition=all`);
+    throw invalid(
+      `"${name}" applies to one partition: specify a partition number instead of partition=all`,
+    );
   }
   const { topics, clock } = context;
   const loop = new SharedLoop(clock);
@@ -277,7 +281,10 @@ async function placeAndAppend(
 }
 
 function batchFullError(): ProglogError {
-  return new ProglogError("BATCH_TOO_LARGE", "the records do not fit into one batch: send fewer records per request");
+  return new ProglogError(
+    "BATCH_TOO_LARGE",
+    "the records do not fit into one batch: send fewer records per request",
+  );
 }
 
 /** Reads one record or `{"records":[…]}`, with the conditions in the same object. */

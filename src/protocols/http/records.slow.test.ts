@@ -24,7 +24,8 @@ function json(value: unknown): string {
 /** Records the conditions of the appends to a log. */
 function conditionsOf(log: ServedLog): unknown[] {
   const asked: unknown[] = [];
-  const [append, appendBatch] = [log.append.bind(log), log.appendBatch.bind(log)];
+  const append = log.append.bind(log);
+  const appendBatch = log.appendBatch.bind(log);
   log.append = (record, options) => {
     asked.push({ stamp: options?.stamp, expectedOffset: options?.expectedOffset });
     return append(record, options);
@@ -202,8 +203,9 @@ describe("POST /v1/records", () => {
     const bodies = [lines, `\ufeff${lines}`, utf16(lines), utf16(lines).swap16()];
     // As if several files were concatenated.
     bodies.push(`\ufeff${lines}\ufeff${lines}`.replaceAll("\r\n", "\n"));
-    for (const body of bodies)
+    for (const body of bodies) {
       assert.equal((await server.post("/v1/records", body, NDJSON)).status, 200);
+    }
     const values = linesOf(await server.get("/v1/records")).map(
       (record) => (record as { value: string }).value,
     );

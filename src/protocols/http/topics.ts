@@ -66,8 +66,9 @@ export function setPartitionsHeader(
   const topic = query.get("topic");
   if (topic === undefined || query.has("partition")) return;
   const count = topics.named(topic)?.partitionCount ?? 1;
-  if (count > 1)
+  if (count > 1) {
     exchange.headers = withFields(exchange.headers, { [PARTITIONS_HEADER]: String(count) });
+  }
 }
 
 /** The partition for an append; with `partition=all`, the first one. */

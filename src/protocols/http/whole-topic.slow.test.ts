@@ -94,8 +94,9 @@ describe("whole topics over HTTP", () => {
       const path = await topicWith("keyless", [0, 0, 0]);
       const chosen: string[] = [];
       const records = [{ value: "a" }, { value: "b", key: null }];
-      for (let n = 0; n < 3; n++)
+      for (let n = 0; n < 3; n++) {
         chosen.push((await ok<Placed>(post(path, { records }))).partitions.join());
+      }
       assert.deepEqual(chosen.sort(), ["0,0", "1,1", "2,2"]);
     });
 

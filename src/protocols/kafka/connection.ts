@@ -144,7 +144,9 @@ export class KafkaConnection {
       this.#proceed();
     });
     const unwatch = options.memory.whileCrowded(() => this.#giveWay());
-    const forget = this.#login.onRevoked(() => this.#reject("the client's user was changed or removed"));
+    const forget = this.#login.onRevoked(() =>
+      this.#reject("the client's user was changed or removed"),
+    );
     const timer = setTimeout(() => this.#checkLogin(), baseLimits.loginTimeoutMs);
     socket.on("close", () => {
       this.#state.client.isConnected = false;

@@ -72,8 +72,9 @@ export function retentionChange(
       const next = limit === Infinity ? null : (value ?? null);
       settings[name] = next;
       settings[noteOf(name)] = next;
-      if (isKept && present[name] !== undefined && (!wasInherited || beginsToDelete))
+      if (isKept && present[name] !== undefined && (!wasInherited || beginsToDelete)) {
         kept.push(name);
+      }
     }
   }
   if (changed[RETENTION_UNFINISHED] === null && keepsUnfinished(present)) {

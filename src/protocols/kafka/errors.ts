@@ -108,7 +108,9 @@ export function batchErrorOf(error: ProglogError): number {
   const rejection = transactionRejectionOf(error);
   // Not all clients retry a Produce request after `concurrentTransactions`.
   if (rejection === "no-room") return KAFKA_ERROR.requestTimedOut;
-  return (rejection && TRANSACTION_ERRORS[rejection]) ?? BATCH_ERRORS[error.code] ?? dataErrorOf(error);
+  return (
+    (rejection && TRANSACTION_ERRORS[rejection]) ?? BATCH_ERRORS[error.code] ?? dataErrorOf(error)
+  );
 }
 
 const TRANSACTION_ERRORS: Partial<Record<TransactionRejection, number>> = {
@@ -156,7 +158,5 @@ const ADMIN_ERRORS: Partial<Record<ErrorCode, number>> = {
  */
 export function adminErrorOf(error: ProglogError): number {
   const { kafka } = error.details;
-  return kafka === undefined
-    ? (ADMIN_ERRORS[error.code] ?? dataErrorOf(error))
-    : Number(kafka);
+  return kafka === undefined ? (ADMIN_ERRORS[error.code] ?? dataErrorOf(error)) : Number(kafka);
 }

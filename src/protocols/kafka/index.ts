@@ -35,8 +35,9 @@ export { KafkaServer } from "./kafka-server.ts";
 
 /** Detects a Kafka client from the first bytes of a connection, which must be a valid request length. */
 export function sniffKafka(bytes: Uint8Array): "yes" | "no" | "maybe" {
-  if (bytes.length < 4)
+  if (bytes.length < 4) {
     return (bytes[0] ?? 0) <= limits.kafkaRequestBytesMax >>> 24 ? "maybe" : "no";
+  }
   const length = new DataView(bytes.buffer, bytes.byteOffset).getInt32(0);
   return length >= 0 && length <= limits.kafkaRequestBytesMax ? "yes" : "no";
 }

@@ -95,7 +95,9 @@ export class KafkaServer {
     const { observer } = this.#options;
     observer.count("kafka_connections_refused_total");
     const key = `${client} ${reason}`;
-    if (this.#rejections.has(key) || this.#rejections.size >= limits.kafkaRejectionsLoggedMax) return;
+    if (this.#rejections.has(key) || this.#rejections.size >= limits.kafkaRejectionsLoggedMax) {
+      return;
+    }
     this.#rejections.add(key);
     observer.log("warn", "kafka.connection-refused", {
       reason,

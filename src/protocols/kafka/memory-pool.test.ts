@@ -68,11 +68,13 @@ test("every allocation is served in the end, and nothing is left behind", () => 
   };
   for (let step = 0; step < 2_000; step++) {
     allocations.add(ask(pool, 1 + below(random, 2 ** below(random, 25))));
-    if (below(random, 10) > 0)
+    if (below(random, 10) > 0) {
       release([...allocations][below(random, allocations.size)] as Allocation);
+    }
     assert.ok([...allocations].reduce((sum, { bytes }) => sum + bytes, 0) <= 60 * MiB);
   }
-  while (allocations.size > 0)
+  while (allocations.size > 0) {
     release(granted([...allocations])[0] ?? assert.fail("all allocations wait"));
+  }
   assert.deepEqual([pool.isCrowded, pool.allowance(new Allocation())], [false, 10 * MiB]);
 });

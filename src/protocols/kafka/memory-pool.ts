@@ -155,7 +155,8 @@ export class Pool {
 
   #partOf(allocation: Allocation): Part {
     if (allocation.part !== undefined) return allocation.part;
-    const [main, reserve] = [this.#main, this.#reserve];
+    const main = this.#main;
+    const reserve = this.#reserve;
     const hasMore = main.bytesMax - main.bytes >= reserve.bytesMax - reserve.bytes;
     return hasMore && !this.isCrowded ? main : reserve;
   }

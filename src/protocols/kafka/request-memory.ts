@@ -323,7 +323,9 @@ export class RequestMemory {
     const { work, responses, reads } = this.#memory;
     const ownBytes = this.mayArrive || this.#work.bytes === 0 ? this.#frameBytes : 0;
     const allocatedBytes =
-      work.chargeFor(this.#work) + responses.chargeFor(this.#response) + reads.chargeFor(this.#read);
+      work.chargeFor(this.#work) +
+      responses.chargeFor(this.#response) +
+      reads.chargeFor(this.#read);
     const change = ownBytes + allocatedBytes - this.#chargedBytes;
     this.#chargedBytes += change;
     this.#account.hold(change);

@@ -44,6 +44,7 @@ test("a UUID is converted once, until other UUIDs fill the cache", (t) => {
 });
 
 test("text that is not a UUID is rejected", () => {
-  for (const text of ["", ID.slice(2), ID.replace("a", "x")])
+  for (const text of ["", ID.slice(2), ID.replace("a", "x")]) {
     assert.throws(() => written(text), /not a UUID/);
+  }
 });

@@ -81,7 +81,9 @@ export function checkValueCount(count: number): void {
 }
 
 export function checkDecodedLength(chars: number): void {
-  if (chars > limits.decodedCharsMax) reject(`its JSON is too long (more than ${limits.decodedCharsMax} characters)`);
+  if (chars > limits.decodedCharsMax) {
+    reject(`its JSON is too long (more than ${limits.decodedCharsMax} characters)`);
+  }
 }
 
 export function checkUnique(what: string, names: readonly (string | number)[]): void {

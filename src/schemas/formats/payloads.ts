@@ -100,11 +100,13 @@ export class Payloads {
 
   /** The schema header of a key or value. If it is repeated, the last one wins, as with Kafka's `lastHeader`. */
   #headerOf(cursor: RecordCursor, part: RecordPart): string | undefined {
-    const [bytes, key] = [this.#batch, SCHEMA_HEADERS[part]];
+    const bytes = this.#batch;
+    const key = SCHEMA_HEADERS[part];
     let value: string | undefined;
     cursor.forEachHeader((keyStart, keyEnd, start, end) => {
-      if (keyEnd - keyStart !== key.length || bytes.toString("latin1", keyStart, keyEnd) !== key)
+      if (keyEnd - keyStart !== key.length || bytes.toString("latin1", keyStart, keyEnd) !== key) {
         return;
+      }
       value = start < 0 ? undefined : bytes.toString("latin1", start, end);
     });
     return value;

@@ -22,8 +22,9 @@ test("the meter counts a thread until it ends, and the thread frees what a large
   const value = Buffer.from(
     JSON.stringify(Array.from({ length: 200_000 }, (_, id) => ({ id, name: `${id}`.repeat(9) }))),
   );
-  for (let round = 0; round < 3; round++)
+  for (let round = 0; round < 3; round++) {
     assert.deepEqual(await formats.checkRecords([{ value }], ["value"], () => schema), []);
+  }
   await until(() => held() > 0 && held() < 2 * memoryPlan().schemaThreadGarbageBytes);
   await formats[Symbol.asyncDispose]();
   assert.equal(held(), 0);
@@ -162,11 +163,12 @@ describe("SchemaFormats", () => {
       ),
     );
     const run = t.mock.method(Thread.prototype, "run");
-    for (const schema of [...schemas, ...schemas])
+    for (const schema of [...schemas, ...schemas]) {
       assert.deepEqual(
         await formats.checkRecords([{ value: Buffer.from("1") }], ["value"], () => schema),
         [],
       );
+    }
     const loads = run.mock.calls.filter(({ arguments: [name] }) => name === "load");
     assert.equal(loads.length, schemas.length);
   });

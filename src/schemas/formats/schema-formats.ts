@@ -112,7 +112,8 @@ export class SchemaFormats implements AsyncDisposable {
     find: FindSchema,
     requester: Requester = {},
   ): Promise<InvalidRecord | undefined> {
-    const [codec, block] = [batchCodec(batch), batch.subarray(BATCH_OVERHEAD_BYTES)];
+    const codec = batchCodec(batch);
+    const block = batch.subarray(BATCH_OVERHEAD_BYTES);
     const check = async (records?: Uint8Array): Promise<InvalidRecord | undefined> => {
       const slices = this.#read(cursorIn(batch, records), {
         goal: "check",
@@ -120,8 +121,9 @@ export class SchemaFormats implements AsyncDisposable {
         find,
         ...requester,
       });
-      for await (const { outcomes } of slices)
+      for await (const { outcomes } of slices) {
         if (outcomes[0]) return invalidRecord(outcomes[0], 0, ` of record ${outcomes[0].position}`);
+      }
       return undefined;
     };
     if (codec === BATCH_CODEC.none) return check();
@@ -140,8 +142,9 @@ export class SchemaFormats implements AsyncDisposable {
     const found: InvalidRecord[] = [];
     const builder = new BatchBuilder();
     for (let first = 0, next = 0; first < records.length; first = next) {
-      while (next < records.length && builder.addChecked(records[next] as RecordInput, 0))
+      while (next < records.length && builder.addChecked(records[next] as RecordInput, 0)) {
         next += 1;
+      }
       const cursor = cursorIn(builder.finish(), undefined);
       for await (const { outcomes } of this.#read(cursor, {
         goal: "check",
@@ -178,7 +181,8 @@ export class SchemaFormats implements AsyncDisposable {
     const readSlice = async (thread: Thread, job: Job): Promise<ReadResult> => {
       // Do not time the first slice: most batches have only one, and reading the CPU time would double its cost.
       if (sliceCount++ === 0) return readIn(thread, job);
-      const [beganAtMs, beganWithMs] = [performance.now(), thread.processorMs()];
+      const beganAtMs = performance.now();
+      const beganWithMs = thread.processorMs();
       const result = await readIn(thread, job);
       spentMs += Math.min(performance.now() - beganAtMs, thread.processorMs() - beganWithMs);
       return result;
@@ -200,8 +204,9 @@ export class SchemaFormats implements AsyncDisposable {
       }
       const job = { goal, payloads, schemas, spans: new Int32Array(payloads.spans), from: 0 };
       while (job.from < positions.length) {
-        if (spentMs > limits.batchDeadlineMs)
+        if (spentMs > limits.batchDeadlineMs) {
           job.schemas = job.schemas.map((each) => (isSchema(each) ? UNCHECKED : each));
+        }
         const read = await this.#threads.use(reading, (thread) => readSlice(thread, job));
         job.from = read.next;
         const outcomes = read.outcomes.map(([at, result]): Outcome => {
@@ -265,9 +270,9 @@ async function readIn(thread: Thread, job: Job): Promise<ReadResult> {
     if (!hasCode(caught, "INVALID_ARGUMENT") || !schemas.some(isSchema)) throw caught;
     const { message } = caught;
     const kind = caught instanceof TooCostly ? "costly" : "invalid";
-    if (loading !== undefined)
+    if (loading !== undefined) {
       schemas[loading] = wholeProblem(kind, `its schema cannot be used: ${message}`);
-    else {
+    } else {
       const payload = Atomics.load(thread.progress, 0);
       spans[3 * payload + 2] = schemas.push(wholeProblem(kind, message)) - 1;
     }

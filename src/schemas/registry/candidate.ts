@@ -116,8 +116,9 @@ export async function incompatibilities(
     old: table.resolved(table.schema(id)),
   }));
   for (const { version, old } of earlier) {
-    if (old.type !== schema.type)
+    if (old.type !== schema.type) {
       return [`version ${version} has the type ${old.type}, not ${schema.type}`];
+    }
     const backward = level.startsWith("FORWARD")
       ? []
       : await compare(schema, old, `it cannot read the data of version ${version}`);
@@ -194,8 +195,9 @@ async function findEquivalent(
   const latest = versions
     .slice(-limits.equivalentVersionsMax)
     .map((version) => ({ version, old: table.resolved(table.schema(version.id)) }));
-  for (const { version, old } of latest.reverse())
+  for (const { version, old } of latest.reverse()) {
     if ((await reads(schema, old)) && (await reads(old, schema))) return version;
+  }
   return undefined;
 }
 

@@ -146,8 +146,9 @@ describe("reads with decode", () => {
     const producer = kafka.producer();
     await producer.connect();
     const messages = [framed(0), large, framed(2)].map((value) => ({ value }));
-    for (const compression of [0, 1])
+    for (const compression of [0, 1]) {
       await producer.send({ topic: "large", compression, messages });
+    }
     await producer.disconnect();
     const expected = [jsonOf(0), JSON.stringify({ [FIELD]: text }), jsonOf(2)];
     for (const from of [client, new HttpLog(server.httpUrl, {})]) {

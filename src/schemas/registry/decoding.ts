@@ -74,8 +74,9 @@ export class Decoding {
    */
   async #fill(read: Read, readStored: () => Promise<readonly Uint8Array[]>): Promise<void> {
     let stored = await readStored();
-    if (stored.every(({ length }) => length <= baseLimits.batchBytesMax))
+    if (stored.every(({ length }) => length <= baseLimits.batchBytesMax)) {
       return this.#addAll(stored, read);
+    }
     const wait = this.#large.acquire(read.client);
     try {
       if (wait !== undefined) {
@@ -110,7 +111,8 @@ export class Decoding {
   }
 
   async #addDecoded(batch: Uint8Array, open: () => RecordCursor, read: Read): Promise<void> {
-    const [ahead, cursor] = [open(), open()];
+    const ahead = open();
+    const cursor = open();
     for (const each of [ahead, cursor]) each.skipTo(read.offset);
     const countMax = Math.max(1, Math.ceil(read.leftBytes / RECORD_BYTES));
     // Yield to the event loop: a slice without a known schema never waits for a thread, so it would starve other calls.

@@ -14,12 +14,15 @@ export function deleteSubject(call: Call, name: string): Promise<number[]> {
   const isPermanent = flag(call, "permanent");
   return call.store.change(call, (table) => {
     call.access.check("administer", name);
-    const [versions, live] = [table.versions(name, true), table.versions(name)];
+    const versions = table.versions(name, true);
+    const live = table.versions(name);
     if (versions.length === 0) throw noSubject(name);
-    if (isPermanent && live.length > 0)
+    if (isPermanent && live.length > 0) {
       throw registryError("subjectNotDeleted", `Subject '${name}' ${NOT_DELETED}`);
-    if (!isPermanent && live.length === 0)
+    }
+    if (!isPermanent && live.length === 0) {
       throw registryError("subjectDeleted", `Subject '${name}' ${DELETED}`);
+    }
     const deleted = isPermanent ? versions : live;
     const rows = rowsWithout(table, { kind: "subject", name, versions }, deleted, isPermanent);
     return { response: deleted.map(({ version }) => version), rows };
@@ -33,7 +36,9 @@ export function deleteVersion(call: Call, name: string, version: string): Promis
     call.access.check("administer", name);
     const found = table.version(name, number, isPermanent || number !== LATEST);
     const what = `Subject '${name}' Version ${found.version}`;
-    if (isPermanent && !found.deleted) throw registryError("versionNotDeleted", `${what} ${NOT_DELETED}`);
+    if (isPermanent && !found.deleted) {
+      throw registryError("versionNotDeleted", `${what} ${NOT_DELETED}`);
+    }
     if (!isPermanent && found.deleted) throw registryError("versionDeleted", `${what} ${DELETED}`);
     return {
       response: found.version,

@@ -13,7 +13,13 @@ export interface SchemaResponse {
   readonly [field: string]: unknown;
 }
 
-export function schemaResponse({ guid, type, text, references, metadata }: SchemaRow): SchemaResponse {
+export function schemaResponse({
+  guid,
+  type,
+  text,
+  references,
+  metadata,
+}: SchemaRow): SchemaResponse {
   const shown = references.map(({ name, subject, version }) => ({ name, subject, version }));
   return {
     guid,
@@ -24,7 +30,11 @@ export function schemaResponse({ guid, type, text, references, metadata }: Schem
   };
 }
 
-async function formatted(call: Call, table: RegistryTable, row: SchemaRow): Promise<SchemaResponse> {
+async function formatted(
+  call: Call,
+  table: RegistryTable,
+  row: SchemaRow,
+): Promise<SchemaResponse> {
   const response = schemaResponse(row);
   if (row.type !== "PROTOBUF" || call.query.get("format") !== "serialized") return response;
   return { ...response, schema: await call.formats.serialize(table.resolved(row), call) };
@@ -139,7 +149,8 @@ export async function getVersion(
 /** The latest version whose metadata has each `key` with its `value`. */
 export async function getByMetadata(call: Call, subject: string): Promise<SchemaResponse> {
   const table = await tableFor(call, subject);
-  const [keys, values] = [call.query.getAll("key"), call.query.getAll("value")];
+  const keys = call.query.getAll("key");
+  const values = call.query.getAll("value");
   const version = listedVersions(call, table, subject).findLast(({ id }) => {
     const metadata: { properties?: Record<string, string> } = table.schema(id).metadata ?? {};
     return keys.every((key, at) => metadata.properties?.[key] === (values[at] ?? ""));

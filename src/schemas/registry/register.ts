@@ -178,8 +178,9 @@ function importedRow(
       `The id ${id} belongs to another schema; ids cannot be reused, even after a deletion`,
     );
   }
-  if (previous?.kind !== "schema")
+  if (previous?.kind !== "schema") {
     return checkGuid(table, { kind: "schema", id, hash, guid: guid ?? guidOf(hash), ...content });
+  }
   if (previous.guid === (guid ?? previous.guid)) return previous;
   throw registryError("otherId", `The schema ${id} has the GUID ${previous.guid}, not ${guid}`);
 }
@@ -197,8 +198,9 @@ function versionFor(table: RegistryTable, wanted: Wanted, isImport: boolean): nu
     const message = `Subject '${name}' can have at most ${limits.versionsMax} versions, numbered below 2^31: permanently delete some versions`;
     throw registryError("notPermitted", message);
   }
-  if (isImport ? versions.every((each) => each.version !== version) : version === next)
+  if (isImport ? versions.every((each) => each.version !== version) : version === next) {
     return version;
+  }
   throw registryError(
     "notPermitted",
     `Cannot register this schema as version ${version} of the subject '${name}': its next version is ${next}`,

@@ -57,7 +57,10 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
     };
     try {
       const response = await dispatch(call, method, path);
-      return { status: 200, body: typeof response === "string" ? response : JSON.stringify(response) };
+      return {
+        status: 200,
+        body: typeof response === "string" ? response : JSON.stringify(response),
+      };
     } catch (error) {
       const code = registryCodeOf(error);
       if (code === undefined) throw error;

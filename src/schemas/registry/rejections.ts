@@ -67,7 +67,8 @@ export class RejectionLog {
       return;
     }
     this.#logged.push(rejected);
-    const [subject, omitted] = [client || "anonymous", this.#omitted || undefined];
+    const subject = client || "anonymous";
+    const omitted = this.#omitted || undefined;
     this.#omitted = 0;
     this.#observer.log("warn", "schemas.record-refused", { topic, subject, reason, omitted });
   }

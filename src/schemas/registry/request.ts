@@ -37,9 +37,13 @@ export function flag({ query }: Call, name: string): boolean {
 
 /** The part of a list that `offset` and `limit` select. A negative limit means no limit. */
 export function paged<Item>({ query }: Call, items: readonly Item[]): Item[] {
-  const [offset, limit] = [Number(query.get("offset") || 0), Number(query.get("limit") || -1)];
+  const offset = Number(query.get("offset") || 0);
+  const limit = Number(query.get("limit") || -1);
   if (!Number.isInteger(offset) || !Number.isInteger(limit) || offset < 0) {
-    throw registryError("malformed", "offset must be a non-negative integer, and limit must be an integer");
+    throw registryError(
+      "malformed",
+      "offset must be a non-negative integer, and limit must be an integer",
+    );
   }
   return items.slice(offset, limit < 0 ? undefined : offset + limit);
 }
@@ -134,13 +138,16 @@ export function givenSchema(fields: Fields): GivenSchema {
 
 function referencesOf(list: unknown): Reference[] {
   if (!Array.isArray(list) || list.length > limits.referencesMax) {
-    throw invalidSchema(`"references" must be a list of at most ${limits.referencesMax} references`);
+    throw invalidSchema(
+      `"references" must be a list of at most ${limits.referencesMax} references`,
+    );
   }
   return list.map((each: unknown) => {
     const { name, subject, version } = isObject(each) ? each : ({} as Fields);
     const isVersion = isId(version) || version === LATEST;
-    if (typeof name === "string" && typeof subject === "string" && isVersion)
+    if (typeof name === "string" && typeof subject === "string" && isVersion) {
       return { name, subject, version };
+    }
     throw invalidSchema('each reference must have a "name", a "subject" and a numeric "version"');
   });
 }

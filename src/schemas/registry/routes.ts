@@ -71,6 +71,9 @@ function decodeSegment(segment: string): string {
   try {
     return decodeURIComponent(segment);
   } catch {
-    throw registryError("malformed", "The path contains invalid percent-encoding: write a literal % as %25");
+    throw registryError(
+      "malformed",
+      "The path contains invalid percent-encoding: write a literal % as %25",
+    );
   }
 }

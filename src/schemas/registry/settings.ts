@@ -52,8 +52,9 @@ function lacks(
 
 export async function getConfig(call: Call, subject?: string): Promise<Config> {
   const table = await tableFor(call, subject);
-  if (flag(call, "defaultToGlobal") || !lacks(table, subject, "config"))
+  if (flag(call, "defaultToGlobal") || !lacks(table, subject, "config")) {
     return table.configOf(subject);
+  }
   throw registryError(
     "noConfig",
     `Subject '${subject}' does not have subject-level compatibility configured`,
@@ -105,14 +106,18 @@ export function deleteConfig(call: Call, subject?: string): Promise<Config> {
     call.access.check("administer", subject);
     if (lacks(table, subject, "config")) throw noSubject(subject);
     table.checkWritable(subject);
-    return { response: table.configOf(subject), rows: rowsWith(table, subject, "config", undefined) };
+    return {
+      response: table.configOf(subject),
+      rows: rowsWith(table, subject, "config", undefined),
+    };
   });
 }
 
 export async function getMode(call: Call, subject?: string): Promise<object> {
   const table = await tableFor(call, subject);
-  if (flag(call, "defaultToGlobal") || !lacks(table, subject, "mode"))
+  if (flag(call, "defaultToGlobal") || !lacks(table, subject, "mode")) {
     return { mode: table.modeOf(subject) };
+  }
   throw registryError("noMode", `Subject '${subject}' does not have subject-level mode configured`);
 }
 
@@ -122,7 +127,9 @@ export function setMode(call: Call, subject?: string): Promise<object> {
     const given = choice(fields["mode"], MODES, "invalidMode", "mode");
     return { mode: given, maxId: (given === "IMPORT" && givenNumber(fields, "maxId")) || 0 };
   });
-  if (mode === undefined) throw registryError("invalidMode", 'The request body must contain "mode"');
+  if (mode === undefined) {
+    throw registryError("invalidMode", 'The request body must contain "mode"');
+  }
   return call.store.change(call, (table) => {
     call.access.check("administer", subject);
     if (mode === "IMPORT") call.access.check("administer");

@@ -166,8 +166,9 @@ export class RegistryStore {
         throw registryError("tooLarge", message);
       }
       // Changed settings and soft deletions are exempt, because they are needed to clean up a full registry.
-      if (previous === undefined || addsSchema(row, table))
+      if (previous === undefined || addsSchema(row, table)) {
         grownBytes += bytes - (previous?.bytes ?? 0);
+      }
       return record;
     });
     if (grownBytes <= 0 || table.bytes.admits(client, grownBytes)) return records;

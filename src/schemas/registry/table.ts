@@ -69,14 +69,17 @@ export class RegistryTable {
     if (previous !== undefined) this.#index(previous, false);
     this.#index(sized, true);
     this.rows.set(keyOf(row), sized);
-    if (row.kind === "global") this.global = row;
-    else if (row.kind === "subject") this.subjects.set(row.name, row);
-    else {
+    if (row.kind === "global") {
+      this.global = row;
+    } else if (row.kind === "subject") {
+      this.subjects.set(row.name, row);
+    } else {
       const { id, cluster } = row;
       this.ids.set(id, row);
       this.nextId = Math.max(this.nextId, id + 1);
-      if (cluster !== undefined && id >= (this.lastGiven?.id ?? 0))
+      if (cluster !== undefined && id >= (this.lastGiven?.id ?? 0)) {
         this.lastGiven = { id, cluster };
+      }
     }
   }
 

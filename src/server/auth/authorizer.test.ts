@@ -152,7 +152,10 @@ describe("authorizer", () => {
     const model = DEFAULT_MODEL.replace("r.obj == p.obj", "regexMatch(r.obj, p.obj)");
     const policy = await changing("p, alice, ^(?!default$), produce", model);
     const alice = new AuthorizedCaller(client("alice"), "peer:1", policy);
-    assert.equal(alice.rejection(PRODUCE, "default")?.message, "alice not permitted to produce to *");
+    assert.equal(
+      alice.rejection(PRODUCE, "default")?.message,
+      "alice not permitted to produce to *",
+    );
     assert.equal(alice.rejection(PRODUCE, "other"), undefined);
   });
 

@@ -133,7 +133,10 @@ export class AuthorizedCaller {
     );
     if (decision === true) return undefined;
     if (decision === undefined) {
-      return accessError("PERMISSION_DENIED", `the ACL could not be evaluated for ${subject}: check the server's model and policy files`);
+      return accessError(
+        "PERMISSION_DENIED",
+        `the ACL could not be evaluated for ${subject}: check the server's model and policy files`,
+      );
     }
     return this.#notPermitted(actions, log);
   }
@@ -209,7 +212,10 @@ export class Authorizer {
   callerNamed(socket: Duplex, subject: string, isCurrent?: () => boolean): AuthorizedCaller {
     const rejection: LoginRejection = () =>
       isCurrent?.() === false
-        ? accessError("UNAUTHENTICATED", `the user ${subject} was removed, or its password has changed`)
+        ? accessError(
+            "UNAUTHENTICATED",
+            `the user ${subject} was removed, or its password has changed`,
+          )
         : undefined;
     return new AuthorizedCaller(
       { kind: "client", subject },
@@ -265,6 +271,9 @@ function anonymous(reason: string): Identity {
   return { kind: "anonymous", subject: ANONYMOUS, reason };
 }
 
-function accessError(code: "UNAUTHENTICATED" | "PERMISSION_DENIED", sentence: string): ProglogError {
+function accessError(
+  code: "UNAUTHENTICATED" | "PERMISSION_DENIED",
+  sentence: string,
+): ProglogError {
   return new ProglogError(code, sentence, { notAppended: true });
 }

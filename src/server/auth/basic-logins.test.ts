@@ -45,7 +45,8 @@ test("a connection checks a password once, and then counts for its user", async 
 });
 
 test("a connection is closed without a user, or beyond the share of its user", async () => {
-  const [late, surplus] = [connection(), connection(false)];
+  const late = connection();
+  const surplus = connection(false);
   assert.equal(await late.login("wrong"), late.login("wrong"));
   late.timeOut();
   assert.ok((await surplus.login("secret")).rejection(["produce"], "orders"));

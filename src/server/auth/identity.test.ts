@@ -53,7 +53,8 @@ describe("identity", () => {
   });
 
   test("an intermediate authority signs what its own authority signs", async () => {
-    const [clients, peers] = [await createAuthority("clients"), await createAuthority("peers")];
+    const clients = await createAuthority("clients");
+    const peers = await createAuthority("peers");
     const rules: IdentityRules = {
       ...RULES,
       clientAuthorities: [new X509Certificate(clients.cert)],

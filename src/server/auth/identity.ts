@@ -81,7 +81,9 @@ export function identityOf(
 
 function peerByUri(uri: string, { clusterName, allowsSharedPeers }: IdentityRules): Identity {
   const [, cluster, name = ""] = PEER_URI.exec(uri) ?? [];
-  if (cluster === undefined) return unidentified(`its URI ${shown(uri)} does not identify a server`);
+  if (cluster === undefined) {
+    return unidentified(`its URI ${shown(uri)} does not identify a server`);
+  }
   if (cluster !== clusterName) {
     return unidentified(`it is for the cluster ${shown(cluster)}, not ${shown(clusterName)}`);
   }
@@ -99,7 +101,9 @@ function peer(name: string, what: string): Identity {
 function client(certificate: X509Certificate): Identity {
   const names = commonNames(certificate.subject);
   const [name = ""] = names;
-  if (names.length !== 1) return unidentified(`it has ${names.length} common names, but must have exactly one`);
+  if (names.length !== 1) {
+    return unidentified(`it has ${names.length} common names, but must have exactly one`);
+  }
   if (name.startsWith(PEER_PREFIX)) {
     return unidentified(`its common name ${shown(name)} is reserved for servers`);
   }

@@ -162,8 +162,9 @@ function readSigner({ cert, key }: KeyPairPem) {
     { name: "the CA certificate", bytes: Buffer.from(cert) },
     { name: "the CA key", bytes: Buffer.from(key) },
   );
-  if (!pair.certificate.ca)
+  if (!pair.certificate.ca) {
     throw misconfigured("the signing certificate belongs to a server or a client, not to a CA");
+  }
   return pair;
 }
 

@@ -41,8 +41,9 @@ export function readCertificates(source: PemSource): X509Certificate[] {
   if (blocks.length !== (text.match(CERTIFICATE_BEGIN) ?? []).length) {
     throw misconfigured(`${source.name} is truncated in the middle of a certificate`);
   }
-  if (blocks.length === 0)
+  if (blocks.length === 0) {
     throw misconfigured(`${source.name} has no certificate: it contains ${contentOf(text)}`);
+  }
   return blocks.map((block, at) => {
     try {
       return new X509Certificate(block);

@@ -149,7 +149,9 @@ async function readBounded(path: string): Promise<Buffer> {
     if (isShortage(cause)) throw cause;
     throw new Error(`${path} cannot be read: ${ProglogError.from(cause).message}`, { cause });
   }
-  throw new Error(`${path} is larger than the limit of ${limits.configFileBytesMax} bytes: check the path`);
+  throw new Error(
+    `${path} is larger than the limit of ${limits.configFileBytesMax} bytes: check the path`,
+  );
 }
 
 /** Changes when a file is modified, replaced, deleted or created. */

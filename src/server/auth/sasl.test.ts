@@ -8,7 +8,8 @@ import { userLine, Users } from "./users.ts";
 const FILE = "users.txt";
 
 describe("users with passwords", async () => {
-  const [alice, bob] = [await userLine("alice", "secret"), await userLine("Bob B.", "pass,=word")];
+  const alice = await userLine("alice", "secret");
+  const bob = await userLine("Bob B.", "pass,=word");
   const text = `# A comment.\n\n${alice}\n${bob}\n`;
 
   function passwordsOf(value: Users) {
@@ -46,7 +47,9 @@ describe("users with passwords", async () => {
     test(`${mechanism} answers an unknown user like a known one`, async () => {
       const { passwords } = passwordsOf(Users.parse(text, FILE));
       const challenge = async (name: string): Promise<string> => {
-        const { response: answer } = await passwords.begin(mechanism).next(Buffer.from(`n,,n=${name},r=x`));
+        const { response: answer } = await passwords
+          .begin(mechanism)
+          .next(Buffer.from(`n,,n=${name},r=x`));
         return Buffer.from(answer).toString();
       };
       const form = /^r=x[A-Za-z0-9+/]{24},s=([A-Za-z0-9+/]{22}==),i=(\d+)$/;

@@ -3,7 +3,13 @@ import { ProglogError, reportLimit, Semaphore, silentObserver } from "#base";
 import type { Observer } from "#base";
 import * as limits from "./limits.ts";
 import type { Current } from "./reloaded.ts";
-import { keysOfSalted, readOpening, authenticationError, ScramExchange, type ScramKeys } from "./scram.ts";
+import {
+  keysOfSalted,
+  readOpening,
+  authenticationError,
+  ScramExchange,
+  type ScramKeys,
+} from "./scram.ts";
 import { shown } from "./untrusted-text.ts";
 import { saltedPassword, SCRAM_HASHES } from "./users.ts";
 import type { ScramMechanism, User, Users } from "./users.ts";
@@ -102,10 +108,14 @@ abstract class SaslLogin implements SaslExchange {
 
   /** Unknown users are not rejected until this point, so that they go through the same steps as known users. */
   protected accept(isRight: boolean, response: string): SaslStep {
-    if (this.user === undefined) throw authenticationError(`there is no user ${shown(this.claimed)}`);
+    if (this.user === undefined) {
+      throw authenticationError(`there is no user ${shown(this.claimed)}`);
+    }
     if (!isRight) throw authenticationError(`the password of ${this.user.name} is wrong`);
     // The file may have changed since the first message.
-    if (!this.isCurrent()) throw authenticationError(`the password of ${this.user.name} has changed`);
+    if (!this.isCurrent()) {
+      throw authenticationError(`the password of ${this.user.name} has changed`);
+    }
     return { response: Buffer.from(response), user: this.user.name };
   }
 }
@@ -154,7 +164,9 @@ class PlainLogin extends SaslLogin {
       throw authenticationError("the PLAIN message is malformed");
     }
     this.claimed = name;
-    if (identity !== "" && identity !== name) throw authenticationError("a client cannot act as another user");
+    if (identity !== "" && identity !== name) {
+      throw authenticationError("a client cannot act as another user");
+    }
     const keys = this.findKeys(PLAIN_MECHANISM);
     const salted = await this.#inSlot(() => saltedPassword(PLAIN_MECHANISM, password, keys), name);
     const { storedKey } = keysOfSalted(SCRAM_HASHES[PLAIN_MECHANISM], salted);

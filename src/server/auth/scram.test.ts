@@ -24,7 +24,8 @@ const EXAMPLES = [
 ] as const;
 
 function begun({ hash, nonce, serverNonce, salt }: (typeof EXAMPLES)[number]) {
-  const [salted, iterations] = [Buffer.from(salt, "base64"), 4096];
+  const salted = Buffer.from(salt, "base64");
+  const iterations = 4096;
   const length = hash === "sha1" ? 20 : 32;
   const keys = keysOfSalted(hash, pbkdf2Sync("pencil", salted, iterations, length, hash));
   const opening = readOpening(`n,,n=user,r=${nonce}`);

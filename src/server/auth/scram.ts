@@ -42,7 +42,9 @@ export function keysOfSalted(
 export function readOpening(message: string): ScramOpening {
   const [, header = "", identity, bare = "", name = "", nonce = ""] = OPENING.exec(message) ?? [];
   const user = unescaped(name);
-  if (bare === "" || user === undefined) throw authenticationError("the first SCRAM message is malformed");
+  if (bare === "" || user === undefined) {
+    throw authenticationError("the first SCRAM message is malformed");
+  }
   if (identity !== undefined && unescaped(identity) !== user) {
     throw authenticationError("a client cannot act as another user");
   }
@@ -78,7 +80,9 @@ export class ScramExchange {
     // librdkafka before 2.6.1 sends its nonce twice. The proof still covers the server's nonce.
     const isSame = nonce === this.#nonce || nonce === this.#opening.nonce + this.#nonce;
     if (unproved === "" || header !== this.#opening.header || !isSame) {
-      throw authenticationError("the last SCRAM message is malformed, or belongs to another exchange");
+      throw authenticationError(
+        "the last SCRAM message is malformed, or belongs to another exchange",
+      );
     }
     const { storedKey, serverKey } = this.#keys;
     const signed = `${this.#opening.bare},${this.challenge},${unproved}`;

@@ -80,8 +80,9 @@ export function loadTlsMaterial(
 
 function checkValidity(file: string, certificate: X509Certificate, nowMs: number): void {
   const { validFrom, validTo } = certificate;
-  if (nowMs < Date.parse(validFrom))
+  if (nowMs < Date.parse(validFrom)) {
     throw misconfigured(`${file} is not valid before ${validFrom}`);
+  }
   if (nowMs > Date.parse(validTo)) throw misconfigured(`${file} expired on ${validTo}`);
 }
 

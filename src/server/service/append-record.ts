@@ -35,8 +35,9 @@ export function appendRecord(
   record: RecordInput,
   options: AppendOptions,
 ): Promise<AppendResponse> {
-  if (hasManyHeaders(record) && recordSize(record) <= baseLimits.recordBytesMax)
+  if (hasManyHeaders(record) && recordSize(record) <= baseLimits.recordBytesMax) {
     return appendEncoded(topics, record, options);
+  }
   return topics.append(record, options);
 }
 

@@ -69,8 +69,9 @@ export async function readRecord<T>(
   const end = log.highWatermark;
   if (offset >= end) throw offsetOutOfRange(offset, log);
   for (const at = { offset, fetches: 0 }; at.offset < end;) {
-    if (at.offset >= log.stableOffset)
+    if (at.offset >= log.stableOffset) {
       await tails.waitFor(at.offset, signal(), subject, "stableOffset");
+    }
     const { stableOffset } = log;
     try {
       const record = await inSlot(() => readStable(tails, at, signal, encode, reader));

@@ -64,8 +64,9 @@ export async function listTotals(
   const isWanted = DEFAULT_TOPIC > request.after && DEFAULT_TOPIC.startsWith(request.prefix);
   const at = firstIndex(found, (name) => name > DEFAULT_TOPIC);
   const isOnLaterPage = more && at === found.length;
-  if (!isWanted || isOnLaterPage || access?.allows(DEFAULT_TOPIC) === false)
+  if (!isWanted || isOnLaterPage || access?.allows(DEFAULT_TOPIC) === false) {
     return { topics, more };
+  }
   topics.splice(at, 0, totalsOfDefault(from, ids));
   const count = countOf(request);
   return { topics: topics.slice(0, count), more: more || topics.length > count };

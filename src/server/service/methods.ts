@@ -69,8 +69,9 @@ export async function callMethod<Name extends ControlMethodName>(
   const topic = field && (names[field] ?? "");
   if (topic !== undefined) access?.check(topic);
   if (field !== "log") checkLogName(names.log ?? "");
-  if (topic !== undefined && METHODS[name].allowsInternal !== true)
+  if (topic !== undefined && METHODS[name].allowsInternal !== true) {
     checkNotInternal(topic, host.topics);
+  }
   // The compiler cannot narrow `request` together with `name`.
   const response: unknown = await (isLeaderMethod(name)
     ? (host.control ?? noCluster()).ask(name, request, access, signal)

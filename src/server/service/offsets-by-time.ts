@@ -193,8 +193,9 @@ class Step {
     }
     this.to = reached;
     // The size of a gap batch does not reflect the bytes that were read for it, so assume a full read.
-    if (reached < this.#end && batches.some(isGapBatch))
+    if (reached < this.#end && batches.some(isGapBatch)) {
       this.bytes = Math.max(this.bytes, limits.timeSpanBytes);
+    }
   }
 
   /** Skips the cold records that are too old to match. If the first one may match, throws `ColdRead` to fetch it. */
@@ -235,7 +236,8 @@ class Step {
   ): Promise<void> {
     const meter = processMeter();
     if (meter.free < meter.largeBatchBytes) {
-      const message = "the server does not have enough memory to search a large batch by timestamp: try again";
+      const message =
+        "the server does not have enough memory to search a large batch by timestamp: try again";
       throw reported(observer, limitError("read_memory", message, { notAppended: true }), subject);
     }
     return meter.during(meter.largeBatchBytes, async () =>

@@ -14,10 +14,13 @@ test("an index never excludes a record, in whatever order reads end", () => {
     let lowest = 0;
     for (let step = 0; step < 100; step++) {
       const kind = below(random, 20);
-      if (kind === 0) index.startAt((lowest = Math.max(0, lowest + below(random, 8) - 2)));
-      else if (kind === 1) index.shrinkTo(1 + below(random, 6));
-      else if (kind < 5) times[below(random, times.length)] = -Infinity;
-      else {
+      if (kind === 0) {
+        index.startAt((lowest = Math.max(0, lowest + below(random, 8) - 2)));
+      } else if (kind === 1) {
+        index.shrinkTo(1 + below(random, 6));
+      } else if (kind < 5) {
+        times[below(random, times.length)] = -Infinity;
+      } else {
         const from = below(random, times.length);
         const to = Math.min(times.length, from + 1 + below(random, 12));
         const newestMs = Math.max(...times.slice(from, to));

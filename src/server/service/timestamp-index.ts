@@ -49,7 +49,8 @@ export class TimestampIndex {
 
   /** Returns an upper bound for the timestamps of all records before the offset `end`. */
   newestBefore(end: number): number {
-    let [next, newestMs] = [this.#from, -Infinity];
+    let next = this.#from;
+    let newestMs = -Infinity;
     for (const span of this.#spans) {
       if (next >= end) break;
       newestMs = Math.max(newestMs, span.newestMs);
@@ -62,21 +63,29 @@ export class TimestampIndex {
   note(from: number, read: Span): void {
     const spans = this.#spans;
     if (read.to <= this.#from || from > (spans.at(-1)?.to ?? this.#from)) return;
-    const [first, last] = [this.#positionOf(from), this.#positionOf(read.to)];
-    const [cut, rest] = [spans[first], spans[last]];
+    const first = this.#positionOf(from);
+    const last = this.#positionOf(read.to);
+    const cut = spans[first];
+    const rest = spans[last];
     // The previous span is included, so that the short reads at the end of a partition are joined.
     const start = Math.max(0, first - 1);
     const replacements = spans.slice(start, first);
-    if (cut !== undefined && from > (replacements[0]?.to ?? this.#from))
+    if (cut !== undefined && from > (replacements[0]?.to ?? this.#from)) {
       replacements.push({ to: from, newestMs: cut.newestMs, bytes: cut.bytes });
+    }
     replacements.push(read);
     if (rest !== undefined && last === first) {
       const bytes = Math.max(0, rest.bytes - read.bytes);
       spans[last] = { to: rest.to, newestMs: rest.newestMs, bytes };
     }
-    this.#spans = spans.toSpliced(start, last - start, ...joined(replacements, limits.timeSpanBytes));
-    if (this.spanCount > limits.timeSpansPerIndexMax)
+    this.#spans = spans.toSpliced(
+      start,
+      last - start,
+      ...joined(replacements, limits.timeSpanBytes),
+    );
+    if (this.spanCount > limits.timeSpansPerIndexMax) {
       this.shrinkTo(limits.timeSpansPerIndexMax / 2);
+    }
   }
 
   /** Joins spans. Search results stay exact, and the next search in a joined span divides it again. */
@@ -97,8 +106,9 @@ function joined(spans: readonly Span[], bytesMax: number): Span[] {
   const result: Span[] = [];
   for (const span of spans) {
     const last = result.at(-1);
-    if (last === undefined || last.bytes + span.bytes > bytesMax) result.push(span);
-    else {
+    if (last === undefined || last.bytes + span.bytes > bytesMax) {
+      result.push(span);
+    } else {
       const newestMs = Math.max(last.newestMs, span.newestMs);
       result[result.length - 1] = { to: span.to, newestMs, bytes: last.bytes + span.bytes };
     }

@@ -288,7 +288,8 @@ export function isOutdated(
   batches: readonly Uint8Array[],
 ): boolean {
   if (erasures === log.erasures) return false;
-  const [first, last] = [batches[0], batches.at(-1)];
+  const first = batches[0];
+  const last = batches.at(-1);
   const from = first === undefined ? 0 : batchBaseOffset(first);
   const to = last === undefined ? Infinity : batchEndOffset(last);
   return log.hasChanged?.(erasures, from, to) ?? true;

@@ -243,7 +243,8 @@ export class WorkCalls {
     const nowMs = this.#clock.monotonic();
     const isOverdue = nowMs - this.#largeResponseAtMs >= limits.workResponsePatienceMs;
     if (2 * bytes > this.#meter.free && !isOverdue) {
-      const message = "the server does not have enough memory for the leased records: retry the call";
+      const message =
+        "the server does not have enough memory for the leased records: retry the call";
       throw reported(this.#observer, limitError("read_memory", message), subject);
     }
     this.#largeResponseAtMs = nowMs;

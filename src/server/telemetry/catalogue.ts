@@ -99,7 +99,10 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge("has_leader", "1 while this server knows a leader, else 0."),
   counter("leader_changes_total", "Leader changes that this server observed."),
   counter("elections_total", "Elections that this server observed, successful or not."),
-  gauge("election_timeout_seconds", "Effective election timeout, which rises while disks or the network are slow."),
+  gauge(
+    "election_timeout_seconds",
+    "Effective election timeout, which rises while disks or the network are slow.",
+  ),
   gauge(
     "commit_stalled_seconds",
     "On the leader: how long entries have waited without any progress.",
@@ -257,7 +260,10 @@ export const DEFINITIONS: readonly Definition[] = [
   ...["policy", "server_tls", "peer_tls", "kafka_users"].flatMap((name) => [
     counter(`${name}_reloads_total`, "Reloads of changed files."),
     counter(`${name}_reload_failures_total`, "Reloads that found invalid files."),
-    gauge(`${name}_reload_failed`, "1 while the files are invalid and the previous version remains in use."),
+    gauge(
+      `${name}_reload_failed`,
+      "1 while the files are invalid and the previous version remains in use.",
+    ),
   ]),
 
   // Other replicas.
@@ -327,7 +333,10 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("cpu_seconds_total", "CPU time used, by all threads."),
   gauge("event_loop_delay_seconds", "Event loop lag since the last collection.", ["statistic"]),
   counter("event_loop_blocks_total", "Times that a timer ran more than 150 ms late."),
-  counter("event_loop_blocked_seconds_total", "Total delay of timers that ran more than 150 ms late."),
+  counter(
+    "event_loop_blocked_seconds_total",
+    "Total delay of timers that ran more than 150 ms late.",
+  ),
   gauge(
     "event_loop_utilization_ratio",
     "Share of the time since the last collection in which the event loop was busy.",

@@ -59,8 +59,9 @@ export class DebugFiles {
       this.#hasFailed = false;
     } catch (error) {
       // Logged once per series of failures, which can occur every second.
-      if (!this.#hasFailed)
+      if (!this.#hasFailed) {
         this.#log("warn", "debug-telemetry.write-failed", { error: String(error) });
+      }
       this.#hasFailed = true;
     }
   }

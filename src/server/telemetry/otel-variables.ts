@@ -54,7 +54,8 @@ function readSampleRatio(env: Readonly<Record<string, string | undefined>>): num
   if (sampler === "always_on") return 1;
   if (sampler === "always_off") return 0;
   if (sampler !== "traceidratio") {
-    const expected = "always_on, always_off or traceidratio, optionally with the prefix parentbased_";
+    const expected =
+      "always_on, always_off or traceidratio, optionally with the prefix parentbased_";
     throw unsupported("OTEL_TRACES_SAMPLER", sampler, expected);
   }
   const argument = env["OTEL_TRACES_SAMPLER_ARG"] || "1";

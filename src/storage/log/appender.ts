@@ -529,7 +529,10 @@ export class Appender {
   #resolveWaiters(): void {
     const waiters = this.#waiters;
     let resolvedCount = 0;
-    while (resolvedCount < waiters.length && (waiters[resolvedCount] as Waiter).index < this.#written.index) {
+    while (
+      resolvedCount < waiters.length &&
+      (waiters[resolvedCount] as Waiter).index < this.#written.index
+    ) {
       (waiters[resolvedCount] as Waiter).resolve();
       resolvedCount++;
     }

@@ -29,7 +29,8 @@ test("a lack of space is logged once, and so is its end", async () => {
     assert.equal(space.admission() === undefined, free >= 1_000);
     told.push(heard.events.slice(before).map(({ event }) => event));
   }
-  const [short, room] = ["log.disk-nearly-full", "log.disk-has-room"];
+  const short = "log.disk-nearly-full";
+  const room = "log.disk-has-room";
   assert.deepEqual(told, [[], [short], [], [room], [], [short]]);
   assert.deepEqual(heard.events[0]?.fields, { free_bytes: 999, reserve_bytes: 1_000 });
 });

@@ -35,8 +35,9 @@ export class ZerosAhead {
 
   /** Counts a group commit. Returns the durable writer if the group fits into the preallocated zeros. */
   writerFor(position: number, bytes: number): DurableWriter | undefined {
-    if (bytes > limits.zerosGroupBytesMax) this.rest();
-    else {
+    if (bytes > limits.zerosGroupBytesMax) {
+      this.rest();
+    } else {
       this.#groups += 1;
       this.#groupBytes += bytes;
     }

@@ -57,10 +57,12 @@ export class Controls {
   /** For the output of a redriven letter. */
   returned(offset: number): void {
     const { journal } = this.#scene;
-    if (offset % 2 === 1)
+    if (offset % 2 === 1) {
       journal.violate("controls", `the discarded letter ${offset} has returned`);
-    if (this.#returned.has(offset))
+    }
+    if (this.#returned.has(offset)) {
       journal.violate("twice", `the letter ${offset} has two outputs`);
+    }
     journal.highest("redriven letters", this.#returned.add(offset).size);
   }
 

@@ -28,7 +28,8 @@ function shuffled({ lab, watch, random }: Stage): Place[] {
 }
 
 function swap(places: Place[], a: number, b: number): void {
-  const [first, second] = [places[a] as Place, places[b] as Place];
+  const first = places[a] as Place;
+  const second = places[b] as Place;
   places[a] = second;
   places[b] = first;
 }

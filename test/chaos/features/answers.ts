@@ -73,8 +73,9 @@ async function askEnd(
   ...[log, { offset, history }, reader, signal]: Parameters<Probe>
 ): Promise<number> {
   const { next } = await log.offsets({ signal });
-  if (next < offset)
+  if (next < offset) {
     history.violate("stale-end", `${reader} got the end ${next}; all servers had ${offset}`);
+  }
   return next;
 }
 
@@ -82,8 +83,9 @@ function readFrom(start: "start" | "floor"): Probe {
   return async (log, { offset, history }, reader, signal) => {
     const from = start === "start" ? start : Math.max(0, offset - RECORDS);
     const offsets: number[] = [];
-    for await (const record of log.records({ from, limit: RECORDS, signal }))
+    for await (const record of log.records({ from, limit: RECORDS, signal })) {
       offsets.push(record.offset);
+    }
     const end = offsets.length === 0 ? history.deletedTo : (offsets.at(-1) ?? 0) + 1;
     if (offsets.length === RECORDS || end >= offset) return;
     history.violate(

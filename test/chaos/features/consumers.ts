@@ -15,7 +15,9 @@ import { Tail } from "../load/tail.ts";
 import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
-const [GROUP, OUTPUTS, BATCHES] = ["billing", "invoices", "receipts"];
+const GROUP = "billing";
+const OUTPUTS = "invoices";
+const BATCHES = "receipts";
 const DEAD_LETTERS = `${PAYMENTS}.${GROUP}.dead`;
 const OUTPUT_PARTITIONS = 2;
 const OPTIONS = { leaseMs: 2_000, attempts: 3, backoff: { delayMsMin: 50, delayMsMax: 500 } };
@@ -75,8 +77,9 @@ export async function consumers(scene: Scene): Promise<Part> {
       for (const tail of tails) await tail.finish();
       controls.judge();
       const notes = readNotes(notesFile);
-      for (const note of notes)
+      for (const note of notes) {
         if (note.kind === "start") ledger.sawTransaction(note.worker, note.key);
+      }
       const { attempts } = OPTIONS;
       const acknowledged = ledger.expected();
       const { violations, repeats } = judge({
@@ -86,8 +89,9 @@ export async function consumers(scene: Scene): Promise<Part> {
         deadLetters,
         attempts,
       });
-      for (const { rule, message } of [...violations, ...judgeBatches(acknowledged, receipts)])
+      for (const { rule, message } of [...violations, ...judgeBatches(acknowledged, receipts)]) {
         journal.violate(rule, message);
+      }
       for (const message of workers.surprises) journal.violate("unexpected-error", message);
       journal.count("payments that were handled again", repeats);
     },
@@ -105,8 +109,9 @@ async function watchOffsets({ lab, signal }: Scene, name: string, needed: number
   await using operator = lab.operator();
   while (!signal.aborted) {
     const group = await operator.ask("DescribeGroup", { group: name }).catch(() => undefined);
-    for (const { partition, committed } of group?.partitions ?? [])
+    for (const { partition, committed } of group?.partitions ?? []) {
       needed[partition] = committed ?? 0;
+    }
     await waitUnless(LOOK_MS, signal);
   }
 }

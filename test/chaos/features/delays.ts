@@ -72,14 +72,16 @@ async function checkTopic(scene: Scene, client: Client, name: string): Promise<v
     const { id } = await persist(scene, () => topic.produce({ value }, options));
     await waitUnless(below(random, SPREAD_MS), scene.signal);
     const again = await persist(scene, () => topic.produce({ value }, options));
-    if (!again.duplicate || again.id !== id)
+    if (!again.duplicate || again.id !== id) {
       journal.violate("Q3", `${name}: ${value} was accepted twice`);
+    }
     const reminder: Reminder = { at };
     if (chance(random, 0.5)) {
       reminder.found = await answerOf(async () => {
         const record = await topic.pending(id);
-        if (record !== undefined && record.text() !== value)
+        if (record !== undefined && record.text() !== value) {
           journal.violate("Q4", `${name}: the id of ${value} has found ${record.text()}`);
+        }
         return record !== undefined;
       });
     }
@@ -112,8 +114,9 @@ async function checkTopic(scene: Scene, client: Client, name: string): Promise<v
   });
   for (const [at, reminder] of reminders.entries()) {
     const own = arrivals[at] ?? [];
-    for (const [rule, text] of violationsOf(reminder, own))
+    for (const [rule, text] of violationsOf(reminder, own)) {
       journal.violate(rule, `${name}: ${at} ${text}`);
+    }
     if (own.length > 0) journal.count(RELEASED);
   }
 }
@@ -132,13 +135,16 @@ export function* violationsOf(
   if (moved?.answer === "unknown") earliestMs = Math.min(at, moved.to);
   if (arrivals.length > 1) yield ["Q1", "came twice"];
   if (arrivals.some(({ timestampMs }) => timestampMs < earliestMs)) yield ["Q1", "came early"];
-  if (arrivals.some(({ offset }) => offset >= cancelledAt))
+  if (arrivals.some(({ offset }) => offset >= cancelledAt)) {
     yield ["Q2", "came after its cancellation"];
-  if (cancelled === true && arrivals.length > 0)
+  }
+  if (cancelled === true && arrivals.length > 0) {
     yield ["Q4", "came, although tryCancel had reported it as pending"];
+  }
   const answers = [found, moved?.answer, cancelled];
-  if (answers.includes(false) && answers.includes(true, answers.indexOf(false)))
+  if (answers.includes(false) && answers.includes(true, answers.indexOf(false))) {
     yield ["Q4", "was reported as pending after it was not"];
+  }
 }
 
 /** One attempt, because a repetition would answer for the state after the first. */

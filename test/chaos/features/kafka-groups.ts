@@ -147,9 +147,11 @@ async function takePart(
  * came and went regardless of the group, any number of such waits could follow each other.
  */
 async function untilCommit(journal: Journal, signal: AbortSignal): Promise<void> {
-  const [count, endMs] = [journal.countOf(COMMITS), journal.nowMs + MEMBERSHIP_MS_MAX];
-  while (journal.countOf(COMMITS) === count && journal.nowMs < endMs && !signal.aborted)
+  const count = journal.countOf(COMMITS);
+  const endMs = journal.nowMs + MEMBERSHIP_MS_MAX;
+  while (journal.countOf(COMMITS) === count && journal.nowMs < endMs && !signal.aborted) {
     await waitUnless(PAUSE_MS, signal);
+  }
 }
 
 async function watchOffsets(

@@ -36,8 +36,9 @@ export async function largeRecords({ lab, journal, signal }: Scene): Promise<Par
       await using client = lab.client();
       let end = 0;
       for await (const { value } of client.topic(TOPIC).records({ consistency: "linearizable" })) {
-        if (value === null || !valueAt(end).equals(value))
+        if (value === null || !valueAt(end).equals(value)) {
           journal.violate("S1", `the large record ${end} has changed`);
+        }
         end += 1;
       }
       if (end < acknowledgedEnd) journal.violate("S1", `the large record ${end} was lost`);

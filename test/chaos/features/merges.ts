@@ -66,8 +66,9 @@ export async function merges(scene: Scene): Promise<Part> {
       count();
       for (const line of ["log", "archive"].flatMap((of) =>
         linesWith(lab, `${of}.merge-proof-failed`),
-      ))
+      )) {
         journal.violate("merge-unproven", line);
+      }
       return Promise.resolve();
     },
   };

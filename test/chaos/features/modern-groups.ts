@@ -96,8 +96,9 @@ class Member implements Disposable {
     const answer = await this.#heartbeat(this.#epoch);
     if (answer === undefined) return;
     if (answer.errorCode !== GROUP_ERROR.none) {
-      if (this.#isSure)
+      if (this.#isSure) {
         scene.journal.violate("partition-owner", `${this.#id} got the error ${answer.errorCode}`);
+      }
       this.#reset();
       return;
     }
@@ -107,8 +108,9 @@ class Member implements Disposable {
     this.#sureUntilMs = sentAtMs + SURE_MS;
     for (const partition of this.#partitions.filter((each) => !before.includes(each))) {
       const owners = members.filter((each) => each.#isSure && each.#partitions.includes(partition));
-      if (owners.length > 1)
+      if (owners.length > 1) {
         scene.journal.violate("partition-owner", `two members have partition ${partition}`);
+      }
       await this.#takeOver(partition);
     }
   }

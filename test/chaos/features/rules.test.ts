@@ -25,7 +25,9 @@ const textOf = (key: string, number = 0): string => JSON.stringify({ key, number
 
 test("the floor is what every server has had for long enough to store it", () => {
   const floor = new Floor(new Histories().default);
-  const [first, second, restarted] = [{}, {}, {}];
+  const first = {};
+  const second = {};
+  const restarted = {};
   const offset = (): number => (floor.raise([0, 1]), floor.offset);
   floor.report(0, first, 30, 0);
   floor.report(0, first, 40, STORED_AFTER_MS);

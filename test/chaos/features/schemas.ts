@@ -13,7 +13,8 @@ import { patiently } from "../wait.ts";
 const TOPIC = "validated";
 const TIMEOUT_MS = 5_000;
 const REST_MS_MAX = 600;
-const [REGISTERED, REFUSED] = ["schemas registered", "invalid records refused"];
+const REGISTERED = "schemas registered";
+const REFUSED = "invalid records refused";
 
 export function schemas(scene: Scene): Part {
   const { lab, journal, signal } = scene;

@@ -161,6 +161,8 @@ async function transact(
     ledger.setState(name, "committing");
     await transaction.commit();
     ledger.setState(name, "committed");
-  } else if (ending === "abort") await transaction.abort();
+  } else if (ending === "abort") {
+    await transaction.abort();
+  }
   journal.count(ending === "commit" ? COMMITTED : ABORTED);
 }

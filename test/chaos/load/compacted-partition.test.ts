@@ -25,8 +25,9 @@ function written() {
 describe("the checker of a compacted partition", () => {
   test("accepts all records, and later only the last values", () => {
     const { model, read, values, rules } = written();
-    for (const offsets of [ALL, values, values])
+    for (const offsets of [ALL, values, values]) {
       model.checkTable("reader", read(offsets, true), END);
+    }
     assert.deepEqual(rules(), []);
     assert.equal(model.rounds, 1);
   });

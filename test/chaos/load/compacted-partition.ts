@@ -107,9 +107,11 @@ export class CompactedPartition {
     }
     const expected = new Map(this.#records.slice(0, end).map(({ key, value }) => [key, value]));
     for (const key of new Set([...expected.keys(), ...table.keys()])) {
-      const [value, found] = [expected.get(key) ?? "nothing", table.get(key) ?? "nothing"];
-      if (found !== value)
+      const value = expected.get(key) ?? "nothing";
+      const found = table.get(key) ?? "nothing";
+      if (found !== value) {
         this.violate("compacted-end", `${reader} has ${found} for ${key}, not ${value}`);
+      }
     }
   }
 

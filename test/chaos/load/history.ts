@@ -120,8 +120,9 @@ export class History implements Target {
   /** unknown-topic: a partition that exists for the whole run is never unknown. */
   checkError(error: unknown): void {
     const { code, message } = ProglogError.from(error);
-    if (code === "UNKNOWN_LOG")
+    if (code === "UNKNOWN_LOG") {
       this.violate("unknown-topic", `the topic exists, but a client got: ${message}`);
+    }
   }
 
   /** The content of some records will be erased. Call the result when this is acknowledged. */

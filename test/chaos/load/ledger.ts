@@ -84,12 +84,14 @@ export class Ledger {
   saw(reader: string, partition: number, offset: number, text: string): void {
     const place = `${partition}:${offset}`;
     if (text === "") {
-      if (!this.#erasedPlaces.has(place))
+      if (!this.#erasedPlaces.has(place)) {
         this.#journal.violate("partial-transaction", `${reader} got no content at ${place}`);
+      }
       return;
     }
     const payment = JSON.parse(text) as Payment;
-    const [name, { key }] = [nameOf(payment), payment];
+    const name = nameOf(payment);
+    const { key } = payment;
     this.sawTransaction(reader, key);
     const known = this.#places.get(name);
     if (known === undefined) {
@@ -115,14 +117,16 @@ export class Ledger {
 
   /** The result of a linearizable read after the acknowledgement of the erasure. */
   checkErased({ key }: Erasable, text: string): void {
-    if (text !== "")
+    if (text !== "") {
       this.#journal.violate("erased-read", `${key} was erased, and a reader got ${text}`);
+    }
   }
 
   /** The answer to an erasure of a record's key. No other record has that key. */
   checkErasedKey({ key }: Erasable, count: number): void {
-    if (count > 1)
+    if (count > 1) {
       this.#journal.violate("record-moved", `the erasure of ${key} has found ${count} records`);
+    }
   }
 
   /** The number of payments of each key that every reader must get. */

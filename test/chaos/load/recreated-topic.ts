@@ -110,8 +110,9 @@ export class RecreatedTopic implements Target {
   checkError(invokedAt: number, error: unknown): void {
     const { code, message } = ProglogError.from(error);
     if (this.mayBeDeleted({ invokedAt })) return;
-    if (code === "UNKNOWN_LOG")
+    if (code === "UNKNOWN_LOG") {
       this.violate("unknown-topic", `the topic exists, but a client got: ${message}`);
+    }
     if (code === "DATA_LOSS") this.violate("data-loss", message);
   }
 

@@ -75,8 +75,9 @@ export async function until<T>(
     } catch (error) {
       cause = error;
     }
-    if (Date.now() > deadline)
+    if (Date.now() > deadline) {
       throw new Error(`${what}: timed out after ${timeoutMs / 1_000} s`, { cause });
+    }
     await pause(500);
   }
 }
@@ -127,7 +128,8 @@ export class Lab {
    */
   async serve(kinds: string): Promise<void> {
     run("ip", "link", "set", "lo", "up");
-    const [certificate, key] = [this.#at("api.crt"), this.#at("api.key")];
+    const certificate = this.#at("api.crt");
+    const key = this.#at("api.key");
     const names = `subjectAltName=IP:${LAB_IP},IP:127.0.0.1,IP:10.96.0.1,DNS:kubernetes.default.svc`;
     await this.command("openssl", [
       ...["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN=lab"],
@@ -230,7 +232,8 @@ export class Lab {
 
   async #startMachine(number: number, images: readonly string[]): Promise<void> {
     const name = `machine-${number}`;
-    const [folder, logs] = [this.#at(name), this.#at("logs")];
+    const folder = this.#at(name);
+    const logs = this.#at("logs");
     mkdirSync(join(folder, "cni"), { recursive: true });
     writeFileSync(join(folder, "containerd.toml"), containerdConfig(folder));
     writeFileSync(join(folder, "cni", "lab.conflist"), cniConfig(folder, `10.77.${number}.0/24`));

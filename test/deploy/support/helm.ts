@@ -56,8 +56,9 @@ function unpack(name: Program): string {
   if (existsSync(file)) return file;
   const program = entryOf(readFileSync(LAYER), `${name}/${name}`);
   const digest = createHash("sha256").update(program).digest("hex");
-  if (digest !== wanted)
+  if (digest !== wanted) {
     throw new Error(`the ${name} in ${LAYER} has another digest than the pinned one: ${digest}`);
+  }
   mkdirSync(folder, { recursive: true });
   const temporary = `${file}.${process.pid}`;
   writeFileSync(temporary, program, { mode: 0o755 });

@@ -102,7 +102,9 @@ class Encoder {
     if (typeof field === "object" && field.tag !== undefined) {
       const value = Buffer.concat(this.#field(field, names, lengths));
       parts.push([varint(1), varint(field.tag), varint(value.length), value]);
-    } else if (this.#isFlexible) parts.push([varint(0)]);
+    } else if (this.#isFlexible) {
+      parts.push([varint(0)]);
+    }
     return parts.flat();
   }
 

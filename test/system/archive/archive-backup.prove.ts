@@ -44,7 +44,8 @@ async function run(): Promise<Figures> {
   const taken: Taken[] = [];
   for (let number = 0; number < BACKUPS; number++) {
     await shop.progress(ROUNDS_BETWEEN);
-    const [{ ends }, before] = [shop, await groupsOf(address)];
+    const { ends } = shop;
+    const before = await groupsOf(address);
     // Each server has other segment boundaries, and followers answer too.
     await lab.run("backup", nightly, "--address", `ipv4:${cluster.addresses[number % 3] ?? ""}`);
     const after = await groupsOf(address);

@@ -91,7 +91,8 @@ async function loseAllDisks(): Promise<Figures> {
 async function erase(): Promise<Figures> {
   await using lab = await Lab.open();
   await using cluster = await startCluster(lab);
-  const [address, location] = [cluster.addresses.join(","), lab.location("shop")];
+  const address = cluster.addresses.join(",");
+  const location = lab.location("shop");
   await using client = connect(address);
   await client.createTopic("people");
   const people = client.topic("people");

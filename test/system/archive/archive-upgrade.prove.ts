@@ -18,10 +18,12 @@ const STEP_RECORDS = 2_000;
 async function run(): Promise<Figures> {
   await using lab = await Lab.open();
   const { main } = installRelease(lab.folder, "0.2.0");
-  const [location, flags] = [lab.location("shop"), ["--segment-bytes", "64KiB"]];
+  const location = lab.location("shop");
+  const flags = ["--segment-bytes", "64KiB"];
   const options = { folder: lab.folder, flags, main, env: lab.env };
   await using cluster = await ClusterProcesses.start(options);
-  const [address, [old = "", , upgraded = ""]] = [cluster.addresses.join(","), cluster.addresses];
+  const address = cluster.addresses.join(",");
+  const [old = "", , upgraded = ""] = cluster.addresses;
   await using client = connect(address);
   await using operator = new ClusterClient(address);
   await client.createTopic("orders");
@@ -56,7 +58,8 @@ async function run(): Promise<Figures> {
   // Archiving pauses. The upgraded server must keep what the old leader deletes meanwhile.
   await lead(0);
   const next = await append();
-  const [paused, { commitIndex }] = [await contentsOf(old), await operator.ask("GetStatus", {})];
+  const paused = await contentsOf(old);
+  const { commitIndex } = await operator.ask("GetStatus", {});
   await operator.ask("DeleteBefore", { log: "orders", offset: next });
   await append();
   const metrics = await (await fetch(`http://${upgraded}/metrics`)).text();

@@ -20,7 +20,8 @@ test("servers with an archive in S3", NEEDS_SEAWEED, async (t) => {
   ] as const;
   for (const [what, location, changed, said] of cases) {
     await t.test(`accept appends with ${what}, but do not restore`, async () => {
-      const [flags, env] = [["--archive", location], { ...lab.env, ...changed }];
+      const flags = ["--archive", location];
+      const env = { ...lab.env, ...changed };
       await using server = new AgentProcess({ dataDir: lab.newDirectory(), flags, env });
       const restores = [...flags, "--archive-restore"];
       await using other = new AgentProcess({ dataDir: lab.newDirectory(), flags: restores, env });

@@ -64,16 +64,18 @@ async function fill(address: string, shape: Shape): Promise<number> {
   await using client = connect(address);
   await client.createTopic(TOPIC, { partitions });
   const builder = new BatchBuilder();
-  for (let at = 0; at < batchRecords; at++)
+  for (let at = 0; at < batchRecords; at++) {
     assert.ok(builder.add({ value: randomBytes(valueBytes) }, Date.now()));
+  }
   const batch = builder.finish();
   const request = Array.from({ length: batches }, () => batch);
   const rounds = Math.ceil(logBytes / (partitions * batches * batch.length));
   const logs = Array.from({ length: partitions }, (_, partition) =>
     client.topic(TOPIC, { partition }),
   );
-  for (let round = 0; round < rounds; round++)
+  for (let round = 0; round < rounds; round++) {
     for (const log of logs) await log.produceBatches(request, round * batches * batchRecords);
+  }
   return rounds * partitions * batches * batchRecords;
 }
 
@@ -109,7 +111,9 @@ async function peakOf(
 
 async function run(folder: string, shape: Shape): Promise<Figures> {
   const path = (name: string): string => join(folder, name);
-  const [dataDir, copy, exported] = [path("data"), path("copy"), path("export")];
+  const dataDir = path("data");
+  const copy = path("copy");
+  const exported = path("export");
   writeFileSync(path("limit.cjs"), `process.constrainedMemory = () => ${LIMIT_MIB * 2 ** 20};`);
   await using bucket = await FileBucket.start(path("bucket"));
   const env = cleanEnvironment({
@@ -153,10 +157,8 @@ async function run(folder: string, shape: Shape): Promise<Figures> {
   await checkCopy((to) =>
     measure("mirror", ["mirror", TOPIC, "--from", address, "--to", to, "--until-end"]),
   );
-  const [exporting, importing] = [
-    ["log", "export", "--topic", TOPIC],
-    ["log", "import", exported],
-  ] as const;
+  const exporting = ["log", "export", "--topic", TOPIC];
+  const importing = ["log", "import", exported];
   await measure("log export (server)", [...exporting, "--address", address], exported);
   await checkCopy((to) => measure("log import (server)", [...importing, "--address", to]));
   source.signal("SIGTERM");

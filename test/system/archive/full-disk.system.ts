@@ -15,11 +15,13 @@ test(
   async (t) => {
     await using server = await startTestServer();
     const client = server.client();
-    for (let count = 0; count < 4; count++)
+    for (let count = 0; count < 4; count++) {
       await client.produce({ value: Buffer.alloc(MiB / 2, count) });
+    }
     const env = { PROGLOG_ADDRESS: server.address };
     const disk = mountTmpfs(t, 16 * MiB);
-    const [backup, dataDir] = [join(disk, "backup"), join(disk, "data")];
+    const backup = join(disk, "backup");
+    const dataDir = join(disk, "data");
     const failsWhileFull = async (
       args: string[],
       check: () => Promise<void> | void,

@@ -69,7 +69,8 @@ export class Shop implements AsyncDisposable {
         Object.values(groups[name] ?? {}).reduce((sum: number, each) => sum + (each ?? 0), 0),
       );
     };
-    const [goal, deletions] = [this.rounds + rounds, this.deletions];
+    const goal = this.rounds + rounds;
+    const deletions = this.deletions;
     const before = await until("the groups", sums);
     const made = until("progress of the load", async () => {
       if (this.rounds < goal || this.deletions === deletions) return undefined;
@@ -143,7 +144,9 @@ export class Shop implements AsyncDisposable {
         const name = `scratch-${this.deletions % 3}`;
         if ((await this.#client.createTopic(name, { ifMissing: true })).created) {
           await this.#client.topic(name).produce({ value: "x".repeat(20_000) });
-        } else await this.#client.deleteTopic(name);
+        } else {
+          await this.#client.deleteTopic(name);
+        }
         for (const log of ["clicks", "default"]) {
           const offset = (this.ends.get(`${log}/0`) ?? 0) - KEPT_RECORDS;
           if (offset > 0) await operator.ask("DeleteBefore", { log, offset });

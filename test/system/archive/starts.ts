@@ -25,7 +25,8 @@ export async function startFromEmpty(
   let former: AgentProcess | undefined;
   try {
     for (let start = 1; start <= starts; start++) {
-      const [dataDir, begunMs] = [lab.newDirectory(), performance.now()];
+      const dataDir = lab.newDirectory();
+      const begunMs = performance.now();
       const flags = [...archive, "--node-name", `start-${start}`, "--segment-bytes", "64KiB"];
       const server = new AgentProcess({ dataDir, flags, env: lab.env });
       await using running = former;

@@ -94,7 +94,8 @@ async function run(): Promise<Figures> {
 
 async function runIn(folder: string): Promise<Figures> {
   await using minio = await launchMinio(await freePort());
-  const [{ env }, location] = [minio, `s3://${minio.bucket}/log`];
+  const { env } = minio;
+  const location = `s3://${minio.bucket}/log`;
   const flags = [...FLAGS, "--archive", location, "--local-bytes", String(LOCAL_BYTES)];
   await using tiered = await ClusterProcesses.start({ folder, flags, env, hasKafka: true });
   await using plain = await ClusterProcesses.start({
@@ -141,11 +142,12 @@ async function fill({ tiered, plain }: Stage): Promise<void> {
     const killed = step && killInEviction(tiered, step);
     await Promise.all([appendRound(tiered, round), appendRound(plain, round), killed]);
     // On loopback, appends are faster than uploads.
-    for (const at of SERVERS)
+    for (const at of SERVERS) {
       await eventually(
         "segments are evicted",
         async () => (await tieringOf(tiered, at)).localBytes <= LOCAL_BYTES + ROUND_BYTES,
       );
+    }
     if (round % 16 === 7) tell(`round ${round}: ${JSON.stringify(await tieringOf(tiered, 0))}`);
   }
   assert.deepEqual(steps, []);
@@ -162,16 +164,18 @@ async function appendRound(cluster: ClusterProcesses, round: number): Promise<vo
     for (const name of NAMES) {
       await transaction.send({ topic: "payments", messages: [{ value: `${round} ${name}` }] });
       await using producer = client.topic(name).producer();
-      for (let n = 0; n * VALUE.length * NAMES.length < ROUND_BYTES; n++)
+      for (let n = 0; n * VALUE.length * NAMES.length < ROUND_BYTES; n++) {
         await producer.send({ key: `${round} ${n}`, value: VALUE });
+      }
     }
     await (round % 3 === 1 ? transaction.abort() : transaction.commit());
   } finally {
     await payer.disconnect();
   }
   await using prices = client.topic("prices").producer();
-  for (let n = 0; n < 100; n++)
+  for (let n = 0; n < 100; n++) {
     await prices.send({ key: `${round + n}`, value: `${round}${VALUE}` });
+  }
   const person =
     round % 20 === 1
       ? { key: "ada", value: SECRET }
@@ -245,8 +249,9 @@ async function surviveOutage({ tiered }: Stage, storePid: number): Promise<void>
 async function replace({ tiered }: Stage): Promise<void> {
   const at = ((await tiered.leader()) + 1) % SERVERS.length;
   await tiered.end(at, "SIGKILL");
-  for (const name of readdirSync(tiered.dataDir(at)))
+  for (const name of readdirSync(tiered.dataDir(at))) {
     rmSync(join(tiered.dataDir(at), name), { recursive: true });
+  }
   await tiered.run(at);
   await eventually(
     "the new server is ready",
@@ -270,8 +275,9 @@ async function compare({ tiered, plain }: Stage): Promise<number> {
   };
   for (const [n, name] of NAMES.entries()) {
     await same(name, n % SERVERS.length, name);
-    for (const at of SERVERS)
+    for (const at of SERVERS) {
       for (const topic of ["payments", "people"]) await same(name, at, topic);
+    }
     tell(`${name} agrees`);
   }
   // Rounds of compaction have other times in each cluster, so only the tables are equal.

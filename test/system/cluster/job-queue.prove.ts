@@ -67,8 +67,9 @@ async function runQueue(folder: string): Promise<Figures> {
     let peakBytes = 0;
     for (let step = 1; step <= count / STEP_JOBS; step++) {
       const paced = sleep(STEP_MS);
-      for (let at = 0; at < STEP_JOBS; at++)
+      for (let at = 0; at < STEP_JOBS; at++) {
         await producer.send({ value: String(sent++).padEnd(JOB_BYTES) });
+      }
       await paced;
       await until("the worker keeps up", () => sent - handled <= lagMax);
       if (step % 10 === 0) peakBytes = Math.max(peakBytes, diskBytes());

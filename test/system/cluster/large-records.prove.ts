@@ -12,7 +12,8 @@ const RECORD_BYTES = 10_000_000;
 /** For each of the three ports. */
 const RECORDS = 15;
 /** The chart gives the heap 60 % of 1 GiB. */
-const [MEMORY_MIB, HEAP_MIB] = [1_024, 614];
+const MEMORY_MIB = 1_024;
+const HEAP_MIB = 614;
 
 async function run(folder: string): Promise<Figures> {
   const env = { NODE_OPTIONS: `--max-old-space-size=${HEAP_MIB}` };
@@ -32,7 +33,8 @@ async function run(folder: string): Promise<Figures> {
       maxWaitTimeInMs: 500,
     }),
   );
-  const [admin, sender] = [kafka.admin(), kafka.producer({ idempotent: true })];
+  const admin = kafka.admin();
+  const sender = kafka.producer({ idempotent: true });
   let joins = 0;
   const state = async () => {
     const [group] = (await admin.describeGroups(["billing"])).groups;
@@ -45,8 +47,9 @@ async function run(folder: string): Promise<Figures> {
     for (let count = 0; count < RECORDS; count++) await producer.send({ value });
     await producer.flush();
     await sender.connect();
-    for (let count = 0; count < RECORDS; count++)
+    for (let count = 0; count < RECORDS; count++) {
       await sender.send({ topic: "documents", messages: [{ value }] });
+    }
     const body = Buffer.from(JSON.stringify({ value_base64: value.toString("base64") }));
     for (let count = 0; count < RECORDS; count++) {
       const url = `http://${cluster.addresses[count % cluster.count]}/v1/records?topic=documents`;

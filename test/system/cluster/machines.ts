@@ -65,7 +65,8 @@ export class Machines implements AsyncDisposable {
     const machines = new Machines(folder);
     chmodSync(folder, 0o711);
     for (const name of names) {
-      const [etc, dataDir] = [join(folder, name, "etc"), join(folder, name, "data")];
+      const etc = join(folder, name, "etc");
+      const dataDir = join(folder, name, "data");
       for (const path of [join(etc, "tls"), join(etc, "new"), dataDir]) {
         mkdirSync(path, { recursive: true });
       }
@@ -77,7 +78,8 @@ export class Machines implements AsyncDisposable {
         }
         chownSync(dataDir, SERVICE.id, SERVICE.id);
       }
-      const [port, bindAddr] = [await freePort(), `127.0.0.1:${await freePort()}`];
+      const port = await freePort();
+      const bindAddr = `127.0.0.1:${await freePort()}`;
       machines.#machines.set(name, { name, etc, dataDir, port, bindAddr, server: undefined });
     }
     return machines;

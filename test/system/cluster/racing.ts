@@ -128,6 +128,7 @@ export async function raceForOffsets(options: RacingOptions): Promise<Racing> {
   }
   await endAlike(cluster);
   const won = races.winners.filter((winner) => winner !== undefined).length;
-  const [lost, unanswered] = [races.losers.size, races.unanswered.size];
+  const lost = races.losers.size;
+  const unanswered = races.unanswered.size;
   return { offsets: next, won, lost, unanswered };
 }

@@ -11,7 +11,9 @@ import type { Figures, Proof } from "../../prove/proof.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
 
 const MiB = 1024 * 1024;
-const [TOPIC, GROUP, STUCK] = ["orders", "billing", "stuck"];
+const TOPIC = "orders";
+const GROUP = "billing";
+const STUCK = "stuck";
 const RECORDS = 1_000_000;
 /** Together more than `MEMORY_GROWTH_BYTES_MAX`, so that a leader cannot keep them unnoticed. */
 const VALUE_CHARS = 200;
@@ -64,8 +66,9 @@ class Orders {
     const number = Number(record.text());
     const next = this.finished.get(key) ?? 0;
     // The last record may be repeated.
-    if (number !== next && number !== next - 1)
+    if (number !== next && number !== next - 1) {
       this.#disorders.push(`${key}: ${number}, not ${next}`);
+    }
     if (key === STUCK && this.isStuck) {
       this.failures++;
       throw new Error("a planned failure");

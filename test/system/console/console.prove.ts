@@ -80,8 +80,9 @@ async function measureLimits(folder: string): Promise<Figures> {
   });
   {
     await using producer = client.producer();
-    for (let at = 0; at < TOPICS; at++)
+    for (let at = 0; at < TOPICS; at++) {
       await producer.send({ value: "x" }, { topic: `topic-${at}`, create: true });
+    }
     await producer.flush();
   }
   await sleep(WATCH_MS);
@@ -100,8 +101,9 @@ async function measureLimits(folder: string): Promise<Figures> {
   await link("Topics").click();
   const listPercent = await percentOf(pid);
   const listTaskMs = await longestTaskMs(page, async () => {
-    for (let turns = 0; turns < 10; turns++)
+    for (let turns = 0; turns < 10; turns++) {
       await page.getByRole("button", { name: "Next page" }).click();
+    }
     await open("topic-99990");
     await untilFigure(page, "Records", "1");
   });

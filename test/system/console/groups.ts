@@ -124,8 +124,9 @@ export function groupTests(): void {
   test("a person skips the record of a hung handler, chooses dead letters, pauses and resumes", async () => {
     await using server = await startTestServer({ topics: ["jobs"] });
     const jobs = server.client().topic("jobs");
-    for (const key of ["hung", "later", "chosen", "unwanted"])
+    for (const key of ["hung", "later", "chosen", "unwanted"]) {
       await jobs.produce({ key, value: key });
+    }
     await jobs.produce({ key: "hung", value: "behind" });
     const handled: string[] = [];
     let isRepaired = false;

@@ -24,8 +24,9 @@ export function recordTests(): void {
     const value = `{"id":12345678901234567890,"note":"${MARKUP} '$(exit 1)'","tags":["a"]}`;
     await dialog.getByLabel("Value").fill(value);
     await dialog.getByRole("button", { name: "Add header" }).click();
-    for (const part of ["Name", "Value"])
+    for (const part of ["Name", "Value"]) {
       await dialog.getByLabel(`${part} of header 1`).fill(MARKUP);
+    }
     await expectAccessible(page);
     await dialog.getByRole("button", { name: "Append" }).click();
 
@@ -40,7 +41,8 @@ export function recordTests(): void {
     await details.getByText("7b 22 69 64").waitFor();
 
     await promisify(exec)(await copiedBy(page, "Copy as curl"));
-    const [first, second] = [await orders.read(0), await orders.read(1)];
+    const first = await orders.read(0);
+    const second = await orders.read(1);
     assert.deepEqual(
       [second.key, second.text(), second.headers],
       [first.key, value, first.headers],

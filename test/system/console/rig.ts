@@ -71,8 +71,9 @@ export async function visit(url: string, options: BrowserContextOptions = {}): P
     if (/content security policy/i.test(message.text())) violations.push(message.text());
   });
   context.on("request", (request) => {
-    if (new URL(request.url()).origin !== new URL(url).origin)
+    if (new URL(request.url()).origin !== new URL(url).origin) {
       violations.push(`a request to ${request.url()}`);
+    }
   });
   const close = async (): Promise<void> => {
     await context.close();

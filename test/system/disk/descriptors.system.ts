@@ -47,8 +47,9 @@ async function append(client: Client, count: number): Promise<void> {
 
 async function countRecords(client: Client): Promise<number> {
   let count = 0;
-  for await (const record of client.records({ from: 0, follow: false }))
+  for await (const record of client.records({ from: 0, follow: false })) {
     count += record.value ? 1 : 0;
+  }
   return count;
 }
 

@@ -89,8 +89,9 @@ export class EngineRun {
     if (this.#keptCount === 0) return;
     let kept = 0;
     for await (const batch of log.topic("kept").batches({ from: 0 })) {
-      for (const { value } of decodeBatch(batch))
+      for (const { value } of decodeBatch(batch)) {
         assert.equal(Buffer.from(value ?? []).toString(), valueOf(kept++));
+      }
     }
     assert.ok(kept >= this.#keptCount, "every acknowledged record of the topic exists");
   }

@@ -68,7 +68,8 @@ async function write(log: EmbeddedLog): Promise<void> {
 
 /** Appends records to two topics, removes those of one, and rewrites or merges the segments without them. */
 async function pass(log: EmbeddedLog, signal: AbortSignal): Promise<void> {
-  const [passing, kept] = [log.topic("passing"), log.topic("kept")];
+  const passing = log.topic("passing");
+  const kept = log.topic("kept");
   while (!signal.aborted) {
     await passing.append(Array.from({ length: 9 }, () => ({ value: new Uint8Array(800) })));
     await kept.append([{ value: encoder.encode(valueOf(kept.nextOffset)) }]);

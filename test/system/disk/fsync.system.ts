@@ -88,7 +88,9 @@ test(
     assert.equal(await run.start(options).ended, 0);
     const withDsync = new Set<string>();
     const unsynced = new Set<string>();
-    let [acknowledgements, overwrites, isWritten] = [0, 0, false];
+    let acknowledgements = 0;
+    let overwrites = 0;
+    let isWritten = false;
     for (const line of readFileSync(trace, "utf8").split("\n")) {
       const [, opened] = /openat\(.* = (\d+)</.exec(line) ?? [];
       const [, call, descriptor = "", path = ""] = /(\w+)\((\d+)<([^>]*\.log)>/.exec(line) ?? [];

@@ -119,11 +119,13 @@ class Scene {
       await only.offsets({ consistency: "linearizable" });
       for (const topic of this.topics) {
         const labels = new Map<number, string>();
-        for await (const { offset, value } of only.topic(topic).records())
+        for await (const { offset, value } of only.topic(topic).records()) {
           labels.set(offset, String(Buffer.from(value ?? [])).trimEnd());
+        }
         const from = shortened.includes(topic) ? Math.min(...labels.keys()) : 0;
-        for (const { offset, label } of this.#acknowledged.filter((each) => each.topic === topic))
+        for (const { offset, label } of this.#acknowledged.filter((each) => each.topic === topic)) {
           if (offset >= from) assert.equal(labels.get(offset), label, `server ${at}`);
+        }
       }
     }
   }
@@ -219,12 +221,14 @@ export async function tryRemedy(remedy: Remedy): Promise<number> {
     for (const at of PLACES) mount(`server-${at}`, reserveBytes + ROOM_BYTES + OTHER_FILE_BYTES);
     const archive = mount("archive", ARCHIVE_BYTES);
     const flags = ["--segment-bytes", `${segmentBytes}`];
-    if (localBytes !== undefined)
+    if (localBytes !== undefined) {
       flags.push("--archive", join(archive, "log"), "--local-bytes", localBytes);
+    }
     await using cluster = await ClusterProcesses.start({ folder, flags });
     await using client = connect(cluster.addresses.join(","), ONCE);
-    for (const at of PLACES)
+    for (const at of PLACES) {
       writeFileSync(join(cluster.dataDir(at), "other"), new Uint8Array(OTHER_FILE_BYTES));
+    }
     const scene = new Scene(cluster, client, archive);
     for (const topic of TOPICS.slice(1)) await client.createTopic(topic);
     await remedy.prepare?.(scene);

@@ -51,7 +51,8 @@ async function produce(kcat: Kcat, topic: string, partition: number, value: stri
 function member(kcat: Kcat) {
   const settings = ["-X", "heartbeat.interval.ms=100", "-X", "auto.offset.reset=earliest"];
   const consumer = kcat("-u", ...settings, "-G", "readers", "orders");
-  let [values, events] = ["", ""];
+  let values = "";
+  let events = "";
   consumer.stdout.on("data", (chunk: Buffer) => (values += chunk.toString()));
   consumer.stderr.on("data", (chunk: Buffer) => (events += chunk.toString()));
   return {

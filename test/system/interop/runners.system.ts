@@ -36,8 +36,9 @@ test("the packed file works in test runners", async (t) => {
   }
   for (const release of ["0.5.0", "0.6.0"]) {
     const examples = readFileSync(join(folder, `examples-${release}.md`), "utf8");
-    for (const [path, text] of findFiles(examples))
+    for (const [path, text] of findFiles(examples)) {
       write(join(folder, dirname(path), `released-${release}-${basename(path)}`), text);
+    }
   }
   for (const project of ["jest", "jest-global"]) write(join(folder, project, "package.json"), "{}");
 

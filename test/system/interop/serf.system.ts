@@ -195,7 +195,8 @@ describe("with real Serf agents", { concurrency: true, ...needs }, () => {
   test("a server that is stopped for 3 s refutes its suspicion, a killed one is failed, and a restarted one returns", async (t) => {
     const a = await SerfAgent.start(t, "a");
     const b = await SerfAgent.start(t, "b", { join: a.address });
-    const [port, moved] = [await freePort(), await freePort()];
+    const port = await freePort();
+    const moved = await freePort();
     const start = (bind: number, folder: string): ReturnType<typeof startCli> =>
       startCli(t, [
         ...["agent", "--data-dir", `${folder}/data`, "--node-name", "mine"],

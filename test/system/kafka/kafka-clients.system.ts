@@ -116,11 +116,12 @@ describe("Kafka's clients", () => {
           const sending = { servers: server.kafka, topic, records, codec, idempotent };
           const places = await (await writer(name)).produce(sending);
           const expected = records.map((record, offset) => ({ ...record, partition: 0, offset }));
-          if (places.length > 0)
+          if (places.length > 0) {
             assert.deepEqual(
               places,
               expected.map(({ offset }) => [0, offset]),
             );
+          }
 
           const headers = await headersOf(server, topic);
           const bits = headers.map(({ attributes }) => attributes & CODEC_BITS);

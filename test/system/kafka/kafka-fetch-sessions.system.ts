@@ -73,8 +73,9 @@ test(
       });
 
     await inBoth(verify);
-    for (let kill = 1; kill <= KILLS; kill++)
+    for (let kill = 1; kill <= KILLS; kill++) {
       await phase(`leader kill ${kill}`, () => server.failover());
+    }
     await phase("rebalances", () => inBoth(rebalance));
     await phase("a paused partition", () => inBoth(pause));
     await phase("eviction", () => inBoth(evict));

@@ -36,8 +36,9 @@ async function run(folder: string): Promise<Figures> {
   const assertCopied = async (): Promise<void> => {
     const copied = await until("the last record is committed", async () => {
       const values: string[] = [];
-      for await (const record of output.records({ onIncomplete: () => undefined }))
+      for await (const record of output.records({ onIncomplete: () => undefined })) {
         values.push(record.text());
+      }
       return values.at(-1) === sent.at(-1) ? values : undefined;
     });
     assert.deepEqual(copied, sent);

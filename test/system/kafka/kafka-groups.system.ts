@@ -72,7 +72,8 @@ describe("consumer groups", { concurrency: AT_ONCE }, () => {
         const count = await group.complete();
         // What the killed member has committed is not processed again.
         for (const number of group.repeated) {
-          const [partition, offset] = [number % PARTITIONS, Math.floor(number / PARTITIONS)];
+          const partition = number % PARTITIONS;
+          const offset = Math.floor(number / PARTITIONS);
           assert.ok(offset >= (killed.committed.get(partition) ?? 0), `${number} was committed`);
         }
         await other.leave();

@@ -53,8 +53,9 @@ export async function killKafkaLeaders(folder: string, kills: number): Promise<K
     await cluster.run(leader);
   }
   const acknowledged = { java: 0, confluent: 0 };
-  for (const name of LOAD_CLIENTS)
+  for (const name of LOAD_CLIENTS) {
     acknowledged[name] = await stopLoad(programs[name], cluster, name);
+  }
   return { acknowledged, gapsMs: gapsMs.sort((a, b) => a - b) };
 }
 

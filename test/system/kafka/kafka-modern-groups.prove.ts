@@ -98,7 +98,8 @@ async function runMembers(
 /** The leader does not return. A member of franz-go that commits nothing learns that only from Metadata. */
 async function runLostLeader(cluster: ClusterProcesses): Promise<Figures> {
   await using client = connect(cluster.addresses.join(","));
-  const [servers, name] = [cluster.kafkaAddresses, "franz-go"] as const;
+  const servers = cluster.kafkaAddresses;
+  const name = "franz-go";
   await using run = await GroupRun.start({ client, servers, name, partitions: PARTITIONS });
   const first = await run.join(name, { isModern: true });
   await run.untilShared(first);

@@ -187,8 +187,9 @@ export async function followRunbooks(
   const options = { folder, network, main, hasKafka: true, flags: BALLAST.flags };
   await using cluster = await ClusterProcesses.start(options);
   await using client = connect(cluster.addresses.join());
-  for (let at = 0; at < BALLAST.count; at++)
+  for (let at = 0; at < BALLAST.count; at++) {
     await client.produce({ value: randomBytes(BALLAST.bytes) });
+  }
   for (const name of CLIENTS) await client.createTopic(name, { partitions: 3 });
 
   const services = CLIENTS.map((name, at) => {
@@ -212,8 +213,9 @@ export async function followRunbooks(
   for (const { name, acknowledged } of services) {
     const missing = new Set(acknowledged);
     const topic = client.topic(name, { partition: "all" });
-    for await (const record of topic.records({ from: "start", consistency: "linearizable" }))
+    for await (const record of topic.records({ from: "start", consistency: "linearizable" })) {
       missing.delete(record.text());
+    }
     assert.deepEqual([...missing], [], `the log lacks records of ${name}`);
   }
   return {

@@ -157,11 +157,12 @@ async function serveLoad(
   );
   assert.ok(peakMiB < MEMORY_MIB, `${peakMiB} MiB`);
   // A new leader refuses some requests until it has read the groups.
-  if (!isKilled)
+  if (!isKilled) {
     assert.ok(
       sizes.every((bytes = 0) => bytes >= load.answerBytesMin),
       sizes.join(),
     );
+  }
   if (!isKilled) return;
   await cluster.run(first);
   await cluster.untilVoters(cluster.count);

@@ -72,8 +72,9 @@ test("a record that is larger than every cache reaches a lagging follower and a 
   await cluster.run(2);
   await using follower = cluster.only(2);
   const found: unknown[] = [];
-  for await (const { value } of follower.topic("large").records({ follow: true, limit: 3 }))
+  for await (const { value } of follower.topic("large").records({ follow: true, limit: 3 })) {
     found.push(value?.length);
+  }
   const worker = client.topic("large").consumer("workers", { follow: false });
   await worker.run(({ value }) => void found.push(value?.length), { concurrency: 1 });
   assert.deepEqual(found, [...sizes, ...sizes]);

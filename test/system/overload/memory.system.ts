@@ -211,7 +211,8 @@ async function serve(t: TestContext): Promise<Omit<Server, "others"> & AsyncDisp
   const folder = makeFolder(t);
   const made = await credentials();
   const files = writeServerFiles(folder, made, BOOK_POLICY);
-  const [externalPort, healthPort] = [await freePort(), await freePort()];
+  const externalPort = await freePort();
+  const healthPort = await freePort();
   const flags = Object.entries(files).flatMap(([name, path]) => [
     `--${name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`,
     path,

@@ -36,13 +36,17 @@ function mutate(bytes: Buffer, random: Random): Buffer {
     const at = below(random, mutated.length);
     const length = 1 + below(random, Math.min(16, mutated.length - at));
     const kind = below(random, 5);
-    if (kind === 0) mutated[at] = (mutated[at] ?? 0) ^ (1 << below(random, 8));
-    else if (kind === 1) mutated[at] = below(random, 256);
-    else if (kind === 2)
+    if (kind === 0) {
+      mutated[at] = (mutated[at] ?? 0) ^ (1 << below(random, 8));
+    } else if (kind === 1) {
+      mutated[at] = below(random, 256);
+    } else if (kind === 2) {
       mutated = Buffer.concat([mutated.subarray(0, at), mutated.subarray(at + length)]);
-    else if (kind === 3)
+    } else if (kind === 3) {
       mutated = Buffer.concat([mutated.subarray(0, at + length), mutated.subarray(at)]);
-    else mutated = mutated.subarray(0, at);
+    } else {
+      mutated = mutated.subarray(0, at);
+    }
   }
   return mutated;
 }
@@ -160,7 +164,8 @@ describe("10,000 almost valid inputs", () => {
 
   test("policies and models", async () => {
     const random = seededRandom(3);
-    const [policy, model] = [Buffer.from(BOOK_POLICY), Buffer.from(DEFAULT_MODEL)];
+    const policy = Buffer.from(BOOK_POLICY);
+    const model = Buffer.from(DEFAULT_MODEL);
     let accepted = 0;
     for (let index = 0; index < INPUTS; index++) {
       const isModel = index % 4 === 0;

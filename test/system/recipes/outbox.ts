@@ -42,7 +42,8 @@ export async function checkOutbox(t: TestContext): Promise<void> {
   const postgres = await startPostgres();
   const { PGHOST: host, PGPORT: port, PGUSER: user, PGDATABASE: database } = postgres.env;
   const options = { host, port, user, database };
-  const [first, second] = [new Client(options), new Client(options)];
+  const first = new Client(options);
+  const second = new Client(options);
   t.after(() => Promise.all([first.end(), second.end()]).finally(() => postgres.close()));
   await Promise.all([first.connect(), second.connect()]);
   await first.query(readFileSync(join(cwd, "outbox.sql"), "utf8"));

@@ -105,8 +105,11 @@ test("an update of zod does not stop a program", async (t) => {
     const codec = await client.registerSchema(topic, schema);
     const log = client.topic(topic).typed(codec);
     await log.produce(value);
-    for await (const record of log.values({ onInvalid: () => assert.fail("a record is invalid") }))
+    for await (const record of log.values({
+      onInvalid: () => assert.fail("a record is invalid"),
+    })) {
       assert.deepEqual(record.value, value);
+    }
     return codec.version;
   }
 
@@ -148,11 +151,12 @@ test("an update of zod does not stop a program", async (t) => {
           { zoned: z.iso.datetime() },
           { cents: z.int().min(1) },
         ];
-        for (const shape of second === "installed" ? breaking : [])
+        for (const shape of second === "installed" ? breaking : []) {
           await assert.rejects(
             changed(shape),
             new RegExp(`incompatible.*"${Object.keys(shape)[0]}"`),
           );
+        }
         assert.equal((await changed({ plan: z.string().optional() })).version, 2);
         assert.equal(await start(topic, program), 1);
       });

@@ -76,8 +76,9 @@ export class AgentProcess {
 
   /** Signals the server itself, not the program that runs it. */
   signal(signal: NodeJS.Signals): void {
-    if (this.#pid === undefined) this.#child.kill(signal);
-    else if (this.#child.exitCode === null && this.#child.signalCode === null) {
+    if (this.#pid === undefined) {
+      this.#child.kill(signal);
+    } else if (this.#child.exitCode === null && this.#child.signalCode === null) {
       process.kill(this.#pid, signal);
     }
   }
@@ -86,8 +87,9 @@ export class AgentProcess {
   async says(what: RegExp, after = 0): Promise<void> {
     const end = performance.now() + PATIENCE_MS;
     while (!what.test(this.#said.slice(after))) {
-      if (performance.now() > end)
+      if (performance.now() > end) {
         throw new Error(`no output matches ${String(what)}: ${this.#said}`);
+      }
       await sleep(LOOK_MS);
     }
   }

@@ -43,7 +43,8 @@ interface Place {
 const LOOPBACK: NetworkHost = { address: "127.0.0.1", under: [] };
 /** The ports on a simulated host, where no other program listens. */
 export const OWN_PORT = 8400;
-const [OWN_GOSSIP_PORT, OWN_KAFKA_PORT] = [8401, 9092];
+const OWN_GOSSIP_PORT = 8401;
+const OWN_KAFKA_PORT = 9092;
 /** The interval for requests of the leader while there is none. */
 const LOOK_MS = 20;
 const PATIENCE_MS = 60_000;
@@ -77,8 +78,9 @@ export class ClusterProcesses implements AsyncDisposable {
   static async start(options: ClusterOptions): Promise<ClusterProcesses> {
     const { folder, count = 3, network, main } = options;
     const cluster = new ClusterProcesses(options);
-    for (let at = 0; at < count; at++)
+    for (let at = 0; at < count; at++) {
       cluster.addPlace(folder, network ? (network.hosts[at] ?? assert.fail()) : LOOPBACK, main);
+    }
     if (network === undefined) await cluster.move();
     try {
       for (let at = 0; at < count; at++) await cluster.run(at);

@@ -59,7 +59,8 @@ export function plan(random: Random, counts: Readonly<Record<Fault, number>>): F
   const faults = FAULTS.flatMap((fault) => Array.from({ length: counts[fault] }, () => fault));
   for (let i = faults.length - 1; i > 0; i--) {
     const j = below(random, i + 1);
-    const [a, b] = [faults[i], faults[j]];
+    const a = faults[i];
+    const b = faults[j];
     if (a === undefined || b === undefined) continue;
     faults[i] = b;
     faults[j] = a;

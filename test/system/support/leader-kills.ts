@@ -36,7 +36,8 @@ export async function killLeaders(
 ): Promise<LeaderKills> {
   const random = seededRandom(seed);
   const journal = new Journal();
-  const [own, all] = [new Acks(), new Acks()];
+  const own = new Acks();
+  const all = new Acks();
   const gaps: { ownMs: number; allMs: number }[] = [];
   await using cluster = await ClusterProcesses.start({ folder });
   const { addresses } = cluster;
@@ -55,7 +56,8 @@ export async function killLeaders(
       await sleep(below(random, 200));
       const leader = await cluster.leader();
       await cluster.end(leader, "SIGKILL");
-      const [ownBefore, allBefore] = [own.lastMs, all.lastMs];
+      const ownBefore = own.lastMs;
+      const allBefore = all.lastMs;
       const [ownAfter, allAfter] = await Promise.all([own.more(1), all.more(1)]);
       gaps.push({ ownMs: ownAfter - ownBefore, allMs: allAfter - allBefore });
       await cluster.run(leader);

@@ -21,7 +21,8 @@ const settings = { "max.message.bytes": "2147483647" };
 async function run(folder: string): Promise<Figures> {
   const old = installRelease(folder, "0.3.0");
   const released = (await import(pathToFileURL(old.client).href)) as { connect: typeof connect };
-  const [archive, backup] = [join(folder, "archive"), join(folder, "backup")];
+  const archive = join(folder, "archive");
+  const backup = join(folder, "backup");
   await using cluster = await ClusterProcesses.start({
     folder,
     count: 2,
@@ -79,8 +80,9 @@ async function run(folder: string): Promise<Figures> {
   await proglog(address, "group", "redrive", "copy", "--topic", "documents");
   await consumer().run((record) => record.produce("results", { value: record.value }));
   for (const name of ["documents.copy.dead", "results"]) {
-    for await (const record of client.topic(name).records({ consistency: "linearizable" }))
+    for await (const record of client.topic(name).records({ consistency: "linearizable" })) {
       check(record);
+    }
   }
 
   await untilArchived(address);

@@ -17,8 +17,9 @@ async function merge(cluster: ClusterProcesses, archive: string): Promise<void> 
   const { commitIndex } = await client.status();
   const fill = async (name: string, segments: number): Promise<void> => {
     const topic = client.topic(name, { create: true });
-    for (let n = 0; n < segments; n++)
+    for (let n = 0; n < segments; n++) {
       await retryOnRelease(cluster, () => topic.produce({ value: new Uint8Array(66_000) }));
+    }
     await client.deleteTopic(name);
   };
   await fill("expired", EXPIRED_SEGMENTS);

@@ -99,7 +99,8 @@ export class FeatureLoad implements AsyncDisposable {
   }
 
   async #work(step: number): Promise<void> {
-    const [good, bad] = [`good ${step}`, `bad ${step}`];
+    const good = `good ${step}`;
+    const bad = `bad ${step}`;
     await using producer = this.#client.topic("jobs").producer();
     for (const value of [good, bad]) await producer.send({ key: "one", value });
     this.#expected.receipts.push(good);

@@ -134,6 +134,7 @@ test("a rollback to 0.6.0 can make outcomes unknown, but never wrong", async (t)
     assert.equal(await server.ended, 0);
   }
   t.diagnostic(JSON.stringify(counts));
-  for (const state of ["finished", "dead", "unknown"])
+  for (const state of ["finished", "dead", "unknown"]) {
     assert.ok((counts[state] ?? 0) > QUEUES, state);
+  }
 });

@@ -121,8 +121,9 @@ export async function upgradeAndGoBack(
 
   await Promise.all([old.finish(), present.finish(), stopLoad(program, cluster, "orders")]);
   // From 0.6.0 on, `produce()` is idempotent, so the client retries it after a leader change.
-  if (released.release === "0.6.0")
+  if (released.release === "0.6.0") {
     assert.deepEqual([old.unknown, present.unknown], [0, 0], "appends with an unknown outcome");
+  }
   const count = await group.complete();
   const changesAtEnd = members.map((member) => member.changes);
   assert.deepEqual(changesAtEnd, changes, "there was no rebalance");

@@ -22,8 +22,9 @@ test("segments are merged only when no server has 0.4.0 or holds the level", asy
   // A duplicate of these records does not matter.
   await retryOnRelease(cluster, () => client.produce({ value: "permanent" }));
   const busy = client.topic("busy", { create: true });
-  for (let n = 0; n < EXPIRED_SEGMENTS; n++)
+  for (let n = 0; n < EXPIRED_SEGMENTS; n++) {
     await retryOnRelease(cluster, () => busy.produce({ value: new Uint8Array(66_000) }));
+  }
   await proglog(cluster.addresses.join(","), "topic", "delete", "busy");
 
   const replace = async (at: number, { main }: Version, flags?: readonly string[]) => {

@@ -19,7 +19,9 @@ const TOPIC = "transactions";
 const ROUNDS = 8;
 const READERS = ["node, following", "browser, following", "node", "browser"];
 const PATIENCE_MS = 60_000;
-const [LOADING, NOT_COORDINATOR, TRANSACTIONAL_ID_AUTHORIZATION_FAILED] = [14, 16, 53];
+const LOADING = 14;
+const NOT_COORDINATOR = 16;
+const TRANSACTIONAL_ID_AUTHORIZATION_FAILED = 53;
 
 /** The leader must refuse a transactional producer. */
 export async function assertNoTransactions(cluster: ClusterProcesses): Promise<void> {
@@ -50,8 +52,9 @@ export async function assertIncompleteReads(cluster: ClusterProcesses): Promise<
     const topic = reader.topic(name, { partition: "all" });
     const empty = reader.topic(name, { partition: 1 });
     const reads = [topic.records(once), topic.search(once), topic.consumer(name, once)];
-    for (const read of [...reads, empty.search(once)])
+    for (const read of [...reads, empty.search(once)]) {
       for await (const each of read) assert.ok(each);
+    }
     return all;
   };
   const held = [{ partition: 0, from: 0, to: 2 }];
@@ -110,8 +113,10 @@ export async function readDuringTransactions(
       // Both readers are at the end of the topic when the transactions begin.
       const followers = READERS.slice(0, 2).map((name) => read.get(name));
       await receive(() => followers.every((values) => values?.at(-1) === committed.at(-1)));
-      const [outerCommits, innerCommits] = [round % 2 === 0, round % 4 < 2];
-      const [first, second] = [await outer.transaction(), await inner.transaction()];
+      const outerCommits = round % 2 === 0;
+      const innerCommits = round % 4 < 2;
+      const first = await outer.transaction();
+      const second = await inner.transaction();
       await send(first, `${round} outer`, outerCommits);
       await send(second, `${round} inner`, innerCommits);
       await plain(`${round} between`);

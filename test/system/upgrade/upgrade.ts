@@ -41,7 +41,8 @@ export const HOLD: readonly string[] = ["--feature-level-max", "5"];
 export function installRelease(folder: string, version: Release): Version {
   installOffline(folder, join(root, "test", "fixtures", `release-${version}`, "package.tar.gz"));
   const dist = join(folder, "node_modules", "proglog", "dist");
-  const [main, client] = [join(dist, "cli", "main.js"), join(dist, "client", "index.js")];
+  const main = join(dist, "cli", "main.js");
+  const client = join(dist, "client", "index.js");
   return { release: version, main, client };
 }
 

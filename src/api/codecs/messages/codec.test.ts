@@ -84,12 +84,10 @@ test("the last member of a oneof counts, embedded messages are merged, and unkno
   const settingsOf = (...occurrences: number[][]): object =>
     api.decodeWorkRequest(Buffer.from(occurrences.flatMap((bytes) => embedded(8, ...bytes))))
       .settings;
-  const [three, unlimited, end, time] = [
-    [0x28, 3],
-    [0x30, 1],
-    [0x08, 1],
-    [0x10, 5],
-  ] as const;
+  const three = [0x28, 3];
+  const unlimited = [0x30, 1];
+  const end = [0x08, 1];
+  const time = [0x10, 5];
   const unknown = [0x78, 1];
   assert.deepEqual(settingsOf([...three, ...unlimited, ...unknown]), { attempts: Infinity });
   assert.deepEqual(settingsOf([...unlimited, ...time], [...three]), {
@@ -122,8 +120,9 @@ test("invalid UTF-8, a number above 2^53−1 and endless nesting are refused", (
   const beyond = [0x08, ...Array.from({ length: 7 }, () => 0x80), 0x10];
   assert.throws(() => api.decodeCreateProducerResponse(Buffer.from(beyond)), /not a safe integer/);
   let nested = {};
-  for (let depth = 0; depth < 2 * limits.messageDepthMax; depth++)
+  for (let depth = 0; depth < 2 * limits.messageDepthMax; depth++) {
     nested = { partitions: [nested] };
+  }
   const bytes = untypedCodecOf("GetOffsetsResponse", { conversions }).encode(nested);
   assert.throws(() => api.decodeGetOffsetsResponse(bytes), /too deep/);
 });

@@ -47,7 +47,9 @@ export class MessageDecoder {
       if (planned.isPacked && reader.wireType === LENGTH_DELIMITED) {
         const packed = reader.packed(planned.type === "double" ? FIXED64 : VARINT);
         while (!packed.isAtEnd) this.#readItem(planned, packed, items);
-      } else this.#readItem(planned, reader, items);
+      } else {
+        this.#readItem(planned, reader, items);
+      }
       return items;
     }
     if (!planned.isMember) return this.#readRaw(planned, reader, earlier);
@@ -175,16 +177,21 @@ function fieldValueOf(planned: PlannedField, raw: unknown): unknown {
 /** Converts a raw value to the value that the application sees. */
 function valueOf({ type, plan, field, conversion }: PlannedField, raw: unknown): unknown {
   let value = raw;
-  if (type === "message") value = objectOf(plan as MessagePlan, raw as unknown[]);
-  else if (type === "newRecord") value = asInput(raw as RecordFields);
-  else if (type === "record") {
+  if (type === "message") {
+    value = objectOf(plan as MessagePlan, raw as unknown[]);
+  } else if (type === "newRecord") {
+    value = asInput(raw as RecordFields);
+  } else if (type === "record") {
     const { offset, term, timestampMs, key, value: bytes, headers = [] } = raw as RecordFields;
     value = { offset, term, timestampMs, key, value: bytes, headers };
   } else if (type === "oneof") {
     const { member, raw: inner } = raw as Chosen;
     value = { case: member.field.name, value: valueOf(member, inner) };
-  } else if (typeof raw === "bigint") throw invalid(`${field.json} is not a safe integer: ${raw}`);
-  else if (raw === "") value = field.fallback ?? raw;
+  } else if (typeof raw === "bigint") {
+    throw invalid(`${field.json} is not a safe integer: ${raw}`);
+  } else if (raw === "") {
+    value = field.fallback ?? raw;
+  }
   return conversion === undefined ? value : conversion.fromWire(value, field);
 }
 

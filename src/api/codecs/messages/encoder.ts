@@ -37,16 +37,24 @@ export class MessageEncoder {
   encode(plan: MessagePlan, message: object): Buffer {
     const writer = new ProtoWriter(this.#fields(plan, message as Plain));
     for (const { kind, number, value, size } of this.#chunks) {
-      if (kind === "varint") writer.presentField(number, value as number);
-      else if (kind === "text") writer.textField(number, value as string, size as number);
-      else if (kind === "open") writer.open(number, size as number);
-      else if (kind === "record") {
+      if (kind === "varint") {
+        writer.presentField(number, value as number);
+      } else if (kind === "text") {
+        writer.textField(number, value as string, size as number);
+      } else if (kind === "open") {
+        writer.open(number, size as number);
+      } else if (kind === "record") {
         writer.open(number, (size as RecordSizes).size);
         writeRecord(writer, value as WrittenRecord, size as RecordSizes);
-      } else if (kind === "packedVarint") writer.varint(value as number);
-      else if (kind === "packedDouble") writer.double(value as number);
-      else if (kind === "double") writer.doubleField(number, value as number);
-      else writer.bytesField(number, value as Uint8Array);
+      } else if (kind === "packedVarint") {
+        writer.varint(value as number);
+      } else if (kind === "packedDouble") {
+        writer.double(value as number);
+      } else if (kind === "double") {
+        writer.doubleField(number, value as number);
+      } else {
+        writer.bytesField(number, value as Uint8Array);
+      }
     }
     return writer.finish();
   }
@@ -67,8 +75,9 @@ export class MessageEncoder {
   #fields(plan: MessagePlan, message: Plain): number {
     if (plan.encode !== undefined) return plan.encode(message, this, plan.fields);
     let size = 0;
-    for (const planned of plan.inWireOrder)
+    for (const planned of plan.inWireOrder) {
       size += this.field(planned, message[planned.field.name]);
+    }
     return size;
   }
 

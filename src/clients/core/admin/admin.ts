@@ -81,7 +81,12 @@ const PAGE_OPTIONS = {
   descending: true,
   afterValue: true,
 } as const;
-const TOPIC_CHANGE_OPTIONS = { partitions: true, retention: true, settings: true, ...CALL_OPTIONS } as const;
+const TOPIC_CHANGE_OPTIONS = {
+  partitions: true,
+  retention: true,
+  settings: true,
+  ...CALL_OPTIONS,
+} as const;
 const GROUP_OPTIONS = { topic: true, ...CALL_OPTIONS } as const;
 
 /** Administration methods for topics, groups and cluster status. The Node and browser clients both expose them. */
@@ -107,7 +112,11 @@ export class Admin {
     name: string,
     options: CreateTopicOptions = {},
   ): Promise<{ readonly created: boolean }> {
-    checkOptions("createTopic()", options, { ...TOPIC_CHANGE_OPTIONS, ifMissing: true, compact: true });
+    checkOptions("createTopic()", options, {
+      ...TOPIC_CHANGE_OPTIONS,
+      ifMissing: true,
+      compact: true,
+    });
     const { ifMissing = false, signal } = options;
     const request = topicChangeOf(name, options);
     if (ifMissing && name === DEFAULT_TOPIC) return { created: false };
@@ -329,7 +338,12 @@ export class Admin {
    */
   async resetGroup(name: string, options: ResetGroupOptions): Promise<ResetGroupResponse> {
     checkScalar("the name of a group", "a string", name);
-    checkOptions("resetGroup()", options, { ...GROUP_OPTIONS, partition: true, to: true, order: true });
+    checkOptions("resetGroup()", options, {
+      ...GROUP_OPTIONS,
+      partition: true,
+      to: true,
+      order: true,
+    });
     const { topic, partition, to, order, signal } = options;
     return this.#ports.call("ResetGroup", { group: name, topic, partition, to, order }, signal);
   }

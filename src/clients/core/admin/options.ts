@@ -174,8 +174,9 @@ export function checkOptions(
 
 /** Also rejects a missing name, which the server could interpret as the topic `default`. */
 export function checkName(topic: string): void {
-  if (typeof topic !== "string")
+  if (typeof topic !== "string") {
     throw rejected(`the topic name must be a string, not ${describeValue(topic)}`);
+  }
   checkTopicName(topic);
 }
 
@@ -196,9 +197,7 @@ function withCompaction(settings: TopicSettings, compact: unknown): TopicSetting
   if (typeof compact !== "boolean") throw rejected('"compact" must be true or false');
   const policy = settings["cleanup.policy"];
   if (policy !== undefined && hasCompactPolicy(settings) !== compact) {
-    throw rejected(
-      `compact: ${compact} contradicts cleanup.policy=${policy}: remove one of them`,
-    );
+    throw rejected(`compact: ${compact} contradicts cleanup.policy=${policy}: remove one of them`);
   }
   if (!compact) return settings;
   // With the policy `compact` alone, retention would have no effect.
@@ -228,7 +227,9 @@ function settingsOf(options: ChangeTopicOptions): TopicSettings {
     const limit = digitsAsNumber(retention[unit]);
     if (limit === undefined) continue;
     const name = `retention.${unit}`;
-    if (name in all) throw rejected(`${name} is given twice, in "retention" and in "settings": remove one`);
+    if (name in all) {
+      throw rejected(`${name} is given twice, in "retention" and in "settings": remove one`);
+    }
     if (!isUnlimited(limit) && !(Number.isSafeInteger(limit) && Number(limit) >= -1)) {
       throw rejected(
         `${name} must be a whole number from 0 on, or "unlimited", not ${describeValue(limit)}`,
@@ -240,7 +241,9 @@ function settingsOf(options: ChangeTopicOptions): TopicSettings {
   if (keepUnfinished === undefined) return withNumericRetention(all);
   if (typeof keepUnfinished !== "boolean") throw rejected('"keepUnfinished" must be true or false');
   if (RETENTION_UNFINISHED in all) {
-    throw rejected(`${RETENTION_UNFINISHED} is given twice, in "retention" and in "settings": remove one`);
+    throw rejected(
+      `${RETENTION_UNFINISHED} is given twice, in "retention" and in "settings": remove one`,
+    );
   }
   return withNumericRetention({ ...all, ...unfinishedSetting(keepUnfinished) });
 }
@@ -255,8 +258,9 @@ function digitsAsNumber<Value>(value: Value): Value | number {
 /** Checks the types. Over gRPC, the string "false" would mean true, and a range outside a list would be ignored. */
 export function checkGroupChange(options: ChangeGroupOptions): void {
   for (const name of ["paused", "retryAll"] as const) {
-    if (typeof (options[name] ?? false) !== "boolean")
+    if (typeof (options[name] ?? false) !== "boolean") {
       throw rejected(`"${name}" must be true or false`);
+    }
   }
   for (const name of ["redrive", "discard"] as const) {
     const ranges: unknown = options[name] ?? [];

@@ -120,8 +120,9 @@ function checkedPosition(given: Partial<JobPosition> | undefined, of: JobTopic):
   const { partition = of.partition, offset } = given ?? {};
   const isWhole = (value: unknown): value is number =>
     Number.isSafeInteger(value) && Number(value) >= 0;
-  if (isWhole(offset) && (partition === undefined || isWhole(partition)))
+  if (isWhole(offset) && (partition === undefined || isWhole(partition))) {
     return { partition, offset };
+  }
   throw invalid(
     "the position of a job must be the result of produce(), or { offset } and an optional partition as whole numbers. Delayed and deduplicated appends return no position",
   );

@@ -64,7 +64,9 @@ export class Rows<Value> {
     const { partition, offset, timestampMs } = record;
     const previous = this.byKey.get(key);
     // A key can move when partitions are added. Across partitions, only timestamps order its records.
-    if (previous && previous.partition !== partition && previous.timestampMs > timestampMs) return false;
+    if (previous && previous.partition !== partition && previous.timestampMs > timestampMs) {
+      return false;
+    }
     const bytes = value === undefined ? 0 : bytesOf(record);
     this.#bytes += bytes - (previous?.bytes ?? 0);
     if (value === undefined) return this.byKey.delete(key);

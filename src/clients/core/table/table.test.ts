@@ -102,8 +102,11 @@ class MemoryTopic implements TableSource {
       if (record !== undefined && !(follow && this.isStalled)) {
         position[record.partition] = record.offset + 1;
         yield record;
-      } else if (follow) await new Promise<void>((resolve) => this.#waiting.push(resolve));
-      else return;
+      } else if (follow) {
+        await new Promise<void>((resolve) => this.#waiting.push(resolve));
+      } else {
+        return;
+      }
     }
   }
 }
@@ -119,7 +122,8 @@ async function open(
   topic: MemoryTopic,
   options: TableOptions = {},
 ): Promise<Opened> {
-  const [changes, errors]: [string[], string[]] = [[], []];
+  const changes: string[] = [];
+  const errors: string[] = [];
   const table = await openTable(topic, {
     decode: async (record) => {
       await Promise.resolve();

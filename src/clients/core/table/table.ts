@@ -85,8 +85,9 @@ function checkOptions(options: Options<unknown>): void {
   }
   for (const name of ["decode", "onError"] as const) {
     const given: unknown = options[name] ?? undefined;
-    if (given !== undefined && typeof given !== "function")
+    if (given !== undefined && typeof given !== "function") {
       throw invalid(`${name} must be a function`);
+    }
   }
 }
 
@@ -237,11 +238,13 @@ class LiveTable<Value> implements Table<Value> {
     const applied = [...this.#rows.position];
     const topic = await this.#ends();
     // If the table is ahead of the log, the log was restored from an older copy, so reload.
-    if (applied.some((next, partition) => next > (topic.ends[partition] ?? 0)))
+    if (applied.some((next, partition) => next > (topic.ends[partition] ?? 0))) {
       this.#mustLoad = true;
+    }
     const known = this.#checked?.lastErasures ?? [];
-    if (topic.lastErasures.some((last, partition) => last > 0 && last !== known[partition]))
+    if (topic.lastErasures.some((last, partition) => last > 0 && last !== known[partition])) {
       this.#mustLoad = true;
+    }
     const isOutdated = (): boolean => this.#mustLoad || this.#mayMissTombstones(topic);
     if (!isOutdated()) this.#mustLoad = !(await this.#readTo(topic, this.#rows));
     if (isOutdated()) await this.#load(topic);
@@ -332,8 +335,9 @@ class LiveTable<Value> implements Table<Value> {
     }
     for (const [key, { value, partition, offset }] of rows.byKey) {
       const row = previous.get(key);
-      if (row?.partition !== partition || row.offset !== offset)
+      if (row?.partition !== partition || row.offset !== offset) {
         this.#changed(key, value, row?.value);
+      }
     }
   }
 

@@ -24,8 +24,9 @@ export class Batch {
   constructor(leases: readonly HeldLease[]) {
     this.leases = new Set(leases);
     const items: Item[] = [];
-    for (const held of leases)
+    for (const held of leases) {
       held.lease.records.forEach((_, index) => items.push({ held, index }));
+    }
     this.#parts = [items];
   }
 

@@ -211,8 +211,9 @@ export function failDelivery(record: Delivery, reason: unknown): void {
 }
 
 function checkOutputTopic(topic: string, method = "produce"): void {
-  if (typeof topic !== "string")
+  if (typeof topic !== "string") {
     throw mustBe(`the first argument of ${method}()`, "a topic", topic);
+  }
   checkTopicName(topic);
   checkNotInternal(topic);
   if (topic === DEFAULT_TOPIC) {

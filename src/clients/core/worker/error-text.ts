@@ -60,8 +60,9 @@ function textsOf(thrown: unknown, causes: "all" | "without quoted"): string[] {
   const values = new Set([thrown]);
   for (const value of values) {
     try {
-      if (causes === "all" || !isQuoted(value, texts))
+      if (causes === "all" || !isQuoted(value, texts)) {
         texts.push(textOf(value, value === thrown ? undefined : CAUSE_FIELDS));
+      }
       for (const cause of causesOf(value)) {
         if (values.size < limits.errorPartsMax) values.add(cause);
       }

@@ -178,7 +178,8 @@ export class WorkExchange {
   /** Builds a request that only reports these results, for the `LeaseKeeper`. */
   requestWith(results: readonly WorkResult[]): WorkRequest {
     const { topic, group, worker } = this.#identity;
-    const [topicEpoch, settings] = [this.#topicEpoch, this.#settings];
+    const topicEpoch = this.#topicEpoch;
+    const settings = this.#settings;
     return {
       topic,
       topicEpoch,
@@ -227,7 +228,8 @@ export class WorkExchange {
 
   #sendResults(): void {
     const results: WorkResult[] = [];
-    let [outputs, bytes] = [0, 0];
+    let outputs = 0;
+    let bytes = 0;
     while (results.length < limits.workResultsMax) {
       const next = this.#queue.peek();
       if (next === undefined) break;

@@ -143,7 +143,9 @@ export class GroupConsumer implements Consumer {
   #start(kind: "run" | "loop", handler: Handler, options: RunOptions): Started | undefined {
     const { closeSignal, follow = true } = this.#options;
     if (this.#isClosed || closeSignal?.aborted === true) return undefined;
-    const [ports, topic, group] = [this.#ports, this.#topic, this.#group];
+    const ports = this.#ports;
+    const topic = this.#topic;
+    const group = this.#group;
     const subject = `the consumer "${group}" of "${topic}"`;
     if (this.#started !== undefined) {
       throw rejected(`${subject} is already running: call consumer() again for another worker`);

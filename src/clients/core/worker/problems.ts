@@ -52,10 +52,11 @@ export class Problems {
       const isNews = !this.#waitsSeenMs.has(reason);
       this.#waitsSeenMs.set(reason, nowMs);
       // Marked as not retryable, because programs treat a retryable error without a record as an outage.
-      if (isNews)
+      if (isNews) {
         this.reportWorkerError(
           new ProglogError("UNAVAILABLE", message, { details: { reason, ...NOT_RETRYABLE } }),
         );
+      }
     }
   }
 
@@ -92,10 +93,13 @@ export class Problems {
       this.#count = 0;
     }
     this.#count += 1;
-    if (this.#count <= limits.workerWarningsMax) this.#warn(text());
-    else if (this.#count === limits.workerWarningsMax + 1) {
+    if (this.#count <= limits.workerWarningsMax) {
+      this.#warn(text());
+    } else if (this.#count === limits.workerWarningsMax + 1) {
       const seconds = Math.ceil((this.#intervalEndMs - nowMs) / 1000);
-      this.#warn(`further warnings are suppressed for ${seconds} s. Pass onError to get all errors`);
+      this.#warn(
+        `further warnings are suppressed for ${seconds} s. Pass onError to get all errors`,
+      );
     }
   }
 

@@ -182,8 +182,9 @@ export class Worker {
     for (const held of this.#held.values()) {
       held.isLost = held.isVoid = true;
       // Free the slot now, so that a handler that ignores its signal does not block the next test.
-      if (held.handling !== undefined && !keepsSlots)
+      if (held.handling !== undefined && !keepsSlots) {
         this.#leave(held, held.handling, reason.message);
+      }
       if (held.handling === undefined) this.#continue(held);
     }
     for (const handling of running) handling.abort(reason);
@@ -216,8 +217,9 @@ export class Worker {
       held.confirm(sentMs, nowMs, leaseMs);
       if (held.isStalled) this.#continue(held);
     }
-    if (response.waits !== undefined && this.#state === "running")
+    if (response.waits !== undefined && this.#state === "running") {
       this.#problems.reportWaits(response.waits, nowMs);
+    }
     this.#instructKeeper();
     // After a slow response, a lease can expire before the extension timer fires.
     const needsTimer = this.#cancelExtension === undefined || nowMs - sentMs > leaseMs / 2;
@@ -248,8 +250,9 @@ export class Worker {
       if (held.handling === undefined) this.#continue(held);
       else held.handling.abort(reason);
     }
-    if (isNews || error.code !== "LEASE_LOST")
+    if (isNews || error.code !== "LEASE_LOST") {
       this.#problems.reportRecordError(reason, record, () => message);
+    }
   }
 
   /** Starts the records that can start, or ends a closing worker that has nothing left to do. */
@@ -335,8 +338,9 @@ export class Worker {
     const isAborted =
       this.#interruption !== undefined ||
       (first.isInterrupted && (failure !== undefined || call.length > 1));
-    if (call.length === 1 && (failure ?? first.verdict) !== undefined)
+    if (call.length === 1 && (failure ?? first.verdict) !== undefined) {
       batch.unexplained = undefined;
+    }
     if (failure !== undefined && !isAborted) {
       this.#ports.testServer?.()?.onThrown?.(failure.thrown);
       if (call.length > 1) batch.split(call, failure.thrown);
@@ -344,9 +348,11 @@ export class Worker {
     }
     for (const [at, handling] of call.entries()) {
       const { held } = handling;
-      if (!isAborted && failure === undefined && batch.leases.has(held))
+      if (!isAborted && failure === undefined && batch.leases.has(held)) {
         this.#settle(held, handling);
-      else if (!handling.isDecided) this.#leave(held, handling, error);
+      } else if (!handling.isDecided) {
+        this.#leave(held, handling, error);
+      }
       if (call[at + 1]?.held === held || !batch.leases.has(held)) continue;
       if (isAborted) this.#giveUp(held, "release");
       else this.#continue(held);
@@ -558,10 +564,12 @@ export class Worker {
       deadlineMs = Math.min(deadlineMs, held.deadlineMs);
     }
     const fromMs = deadlineMs - this.#options.settings.leaseMs / 2;
-    while (this.#keepers.length * limits.workResultsMax < results.length)
+    while (this.#keepers.length * limits.workResultsMax < results.length) {
       this.#keepers.push(leaseKeeper());
-    for (const keeper of this.#keepers)
+    }
+    for (const keeper of this.#keepers) {
       keeper.keep(this.#exchange.requestWith(results.splice(0, limits.workResultsMax)), fromMs);
+    }
   }
 
   #noteKept(): void {
@@ -608,7 +616,11 @@ export class Worker {
     if (handling.isReportedAsSlow || nowMs - startedMs < slowMs) return;
     handling.isReportedAsSlow = true;
     const message = `the handler of ${describeRecord(record)} has been running for ${Math.round((nowMs - startedMs) / 1000)} s, and keeps its record until it returns. If it hangs, set timeoutMs in run()`;
-    this.#problems.reportRecordError(new ProglogError("DEADLINE_EXCEEDED", message), record, () => message);
+    this.#problems.reportRecordError(
+      new ProglogError("DEADLINE_EXCEEDED", message),
+      record,
+      () => message,
+    );
   }
 
   #fail(error: ProglogError): void {
@@ -629,11 +641,13 @@ export class Worker {
     const message = `close() gave up after ${timeoutMs} ms, with ${left}. Their records will be delivered again`;
     const error = (this.#interruption = new ProglogError("DEADLINE_EXCEEDED", message));
     const hasLeft = running.length > 0 || this.#exchange.hasResults;
-    if (running.length === 0 || this.#failure !== undefined) this.#end();
-    else
+    if (running.length === 0 || this.#failure !== undefined) {
+      this.#end();
+    } else {
       this.#cancelTimeout = this.#ports.clock.after(limits.consumerAbortMs, () =>
         this.#abandon(message),
       );
+    }
     for (const handling of running) {
       handling?.cancelTimeLimit?.();
       handling?.abort(error);

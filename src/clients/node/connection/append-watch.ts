@@ -94,8 +94,9 @@ export class AppendWatch {
     if (performance.now() - heardMs >= limits.healthIntervalMs) {
       // Skip the health check if there is no other server to fail over to.
       const canCheck = server.isReady && this.#host.ready().length > 1;
-      if (!canCheck || (await this.#host.responds(server))) hear(watch);
-      else if (watch.heardMs === heardMs) {
+      if (!canCheck || (await this.#host.responds(server))) {
+        hear(watch);
+      } else if (watch.heardMs === heardMs) {
         watch.isSilent = true;
         this.#host.silent(server);
       }

@@ -84,7 +84,8 @@ async function failsEverywhere(
 
 describe("no server is reachable", () => {
   test("nothing listens at the addresses", async () => {
-    const [first, second] = [new Stranger(() => undefined), new Stranger(() => undefined)];
+    const first = new Stranger(() => undefined);
+    const second = new Stranger(() => undefined);
     const addresses = [await first.listen(), await second.listen()];
     await first[Symbol.asyncDispose]();
     await second[Symbol.asyncDispose]();
@@ -131,7 +132,8 @@ describe("no server is reachable", () => {
   });
 
   test("the server's authority is not trusted, or only one side uses TLS", async () => {
-    const [ours, theirs] = [await createAuthority("ours"), await createAuthority("theirs")];
+    const ours = await createAuthority("ours");
+    const theirs = await createAuthority("theirs");
     const hosts = ["127.0.0.1"];
     const pair = await issueCertificate({ authority: theirs, kind: "server", name: "s", hosts });
     const shown = { cert_chain: Buffer.from(pair.cert), private_key: Buffer.from(pair.key) };

@@ -380,7 +380,8 @@ describe("TLS in a cluster", () => {
   }
 
   test("each server's certificate is checked for the name under which it is listed", async () => {
-    const [byAddress, byName] = [await serverFor("127.0.0.1"), await serverFor("localhost")];
+    const byAddress = await serverFor("127.0.0.1");
+    const byName = await serverFor("localhost");
     await using cluster = await FakeCluster.start(2, [byAddress, byName]);
     const [first, second] = cluster.servers as [FakeLogServer, FakeLogServer];
     cluster.listedAt.set(second, second.address.replace("127.0.0.1", "localhost"));
@@ -394,7 +395,8 @@ describe("TLS in a cluster", () => {
   });
 
   test("a server with another name, or of another authority, is not used", async () => {
-    const [wrong, right] = [await serverFor("somebody-else"), await serverFor("127.0.0.1")];
+    const wrong = await serverFor("somebody-else");
+    const right = await serverFor("127.0.0.1");
     await using cluster = await FakeCluster.start(2, [wrong, right]);
     const [imposter] = cluster.servers as [FakeLogServer];
     const { cert } = await ca;

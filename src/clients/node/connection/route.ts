@@ -17,8 +17,9 @@ export const ROUTE_KEY = "proglog.route";
 export function routeOf(path: string): Route {
   const [, service, method = ""] = path.split("/");
   if (service !== LOG_SERVICE) return "any";
-  if (method.startsWith("Produce") || method === "CreateProducer" || method.startsWith("Work"))
+  if (method.startsWith("Produce") || method === "CreateProducer" || method.startsWith("Work")) {
     return "leader";
+  }
   if (method === "Schedule") return "leader";
   const reads = method.startsWith("Consume") || method === "GetOffsets" || method === "Search";
   return reads ? "follower" : "any";

@@ -81,8 +81,9 @@ test("a lost connection is reopened, and an attempt to reopen does not affect it
     stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" }));
     // An empty message: a list without servers.
     const end = (): void => void stream.end(Buffer.alloc(5));
-    if (path === LOG_METHODS.GetServers.path) end();
-    else {
+    if (path === LOG_METHODS.GetServers.path) {
+      end();
+    } else {
       answer = end;
       // Closes the connection with the call, as a server does that shuts down.
       stream.session?.goaway();
@@ -92,12 +93,14 @@ test("a lost connection is reopened, and an attempt to reopen does not affect it
   const attempts = new EventEmitter();
   const listener = createServer((socket) => {
     connections += 1;
-    if (connections === 1) server.emit("connection", socket);
-    else
+    if (connections === 1) {
+      server.emit("connection", socket);
+    } else {
       socket
         .on("error", () => undefined)
         .once("close", () => attempts.emit("left"))
         .resume();
+    }
   });
   const port = await listening(listener);
   t.after(() => listener.close());

@@ -220,7 +220,9 @@ export class ServerConnection {
       this.#subchannel = this.#create();
       this.#begin();
       this.#events.lost(this);
-    } else if (state === connectivityState.IDLE) subchannel.startConnecting();
+    } else if (state === connectivityState.IDLE) {
+      subchannel.startConnecting();
+    }
     this.#events.changed(this);
   };
 
@@ -230,7 +232,8 @@ export class ServerConnection {
    * certificate.
    */
   #problemOf(errorMessage: string | undefined): ConnectProblem | undefined {
-    const [isPlaintext, hasCertificate] = [this.#isPlaintext, this.#hasCertificate];
+    const isPlaintext = this.#isPlaintext;
+    const hasCertificate = this.#hasCertificate;
     const { hungUp = false, ...problem } = connectProblem(errorMessage, {
       isPlaintext,
       hasCertificate,

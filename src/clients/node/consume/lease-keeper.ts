@@ -41,8 +41,9 @@ class ThreadKeeper implements LeaseKeeper {
     this.#fromMs = fromMs;
     if (hasThreadFailed) return;
     try {
-      if (thread !== undefined) this.#post(thread);
-      else if (leasesTotal > 1) {
+      if (thread !== undefined) {
+        this.#post(thread);
+      } else if (leasesTotal > 1) {
         thread = new LeaseThread(threadFailed);
         for (const keeper of keepers) keeper.#post(thread);
       }
@@ -77,7 +78,8 @@ class ThreadKeeper implements LeaseKeeper {
   }
 
   #post(to: LeaseThread): void {
-    const [request, access] = [this.#request, this.#connection.directAccess];
+    const request = this.#request;
+    const access = this.#connection.directAccess;
     if (request === undefined || access === undefined) return;
     to.setLeasesTotal(leasesTotal);
     this.#plan ??= to.openPlan(request.settings.leaseMs ?? baseLimits.leaseMsDefault, access);

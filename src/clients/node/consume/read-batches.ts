@@ -172,7 +172,8 @@ function isSameBatch(one: BatchHeader, other: BatchHeader): boolean {
 
 /** Compares the stored batches behind two decoded batches, because each read splits decoded batches differently. */
 function mayHaveSameSource(one: BatchHeader, other: BatchHeader): boolean {
-  const [crc, otherCrc] = [storedCrcOf(one), storedCrcOf(other)];
+  const crc = storedCrcOf(one);
+  const otherCrc = storedCrcOf(other);
   if (crc === undefined || otherCrc === undefined) return true;
   return crc === otherCrc && one.leaderEpoch === other.leaderEpoch;
 }

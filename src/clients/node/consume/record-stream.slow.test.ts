@@ -384,7 +384,8 @@ test("concurrent calls of next are answered in order", () =>
       [0, 1, 2, undefined, undefined],
     );
     const other = client.records();
-    const [first, second] = [other.next(), other.next()];
+    const first = other.next();
+    const second = other.next();
     await first;
     const third = other.next();
     assert.equal((await second).value?.offset, 1, "the first call gets the first record");

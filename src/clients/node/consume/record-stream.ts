@@ -182,8 +182,9 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
     while (!this.#isOpen || !cursor.next() || cursor.offset >= this.#progress.end) {
       this.#isOpen = false;
       const batch = this.#peekBatch();
-      if (batch === undefined || (isCompressed(batch) && this.#inflated === undefined))
+      if (batch === undefined || (isCompressed(batch) && this.#inflated === undefined)) {
         return undefined;
+      }
       this.#nextBatch += 1;
       this.#openBatch(batch);
     }

@@ -88,7 +88,9 @@ export async function* resumedStream<T>(
           return has === false;
         });
         if (backoff.failed(error) && !(await isQuiet)) throw error;
-      } else if (!error.retryable || isLeaderless || backoff.failed(error)) throw error;
+      } else if (!error.retryable || isLeaderless || backoff.failed(error)) {
+        throw error;
+      }
       failure = error;
     } finally {
       silence.end();

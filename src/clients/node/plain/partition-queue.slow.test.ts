@@ -36,7 +36,8 @@ const FORGOTTEN = new ProglogError("UNKNOWN_PRODUCER", "expired", { notAppended:
 /** Each request takes the next of `faults`, or else `usual`. */
 async function start(t: TestContext, faults: Fault[], usual: Fault = validates) {
   const log = await ServedLog.start();
-  const [append, appendBatch] = [log.append.bind(log), log.appendBatch.bind(log)];
+  const append = log.append.bind(log);
+  const appendBatch = log.appendBatch.bind(log);
   const pass = (run: Append, records: readonly { value: Uint8Array | null }[]) =>
     (faults.shift() ?? usual)(
       run,
@@ -70,8 +71,9 @@ async function start(t: TestContext, faults: Fault[], usual: Fault = validates) 
   /** The number of producers that have written to the topic. */
   const producerCount = async (topic = "default"): Promise<number> => {
     const ids = new Set<number>();
-    for await (const batches of client.topic(topic).batches())
+    for await (const batches of client.topic(topic).batches()) {
       for (const batch of batches) ids.add(readBatchHeader(batch).producerId);
+    }
     return ids.size;
   };
   return { log, client, produce, all, stored, producerCount };
@@ -109,7 +111,8 @@ test("stored records that have become invalid are not reported as not appended",
 });
 
 test("a call ends by its own signal or deadline, and the others of its batch continue", async (t) => {
-  const [arrived, resumed] = [new Deferred<void>(), new Deferred<void>()];
+  const arrived = new Deferred<void>();
+  const resumed = new Deferred<void>();
   const faults: Fault[] = [];
   const { produce } = await start(t, faults);
   await produce("first");
@@ -119,7 +122,8 @@ test("a call ends by its own signal or deadline, and the others of its batch con
     return losesResponse(append, []);
   });
   const stop = new AbortController();
-  const [aborted, patient] = [produce("a", { signal: stop.signal }), produce("b")];
+  const aborted = produce("a", { signal: stop.signal });
+  const patient = produce("b");
   const beganAtMs = performance.now() - 29_900;
   const now = t.mock.method(performance, "now", () => beganAtMs);
   const timeout = globalThis.setTimeout;
@@ -269,10 +273,11 @@ test("under random faults, valid calls succeed, once and in their order", async 
   const { produce, stored } = await start(t, [], async (append, values) => {
     const run = (): Promise<AppendResponse> => validates(append, values);
     for (let turns = below(random, 4); turns > 0; turns--) await nextTurn();
-    if (chance(random, 0.2))
+    if (chance(random, 0.2)) {
       delayed
         .shift()?.()
         .catch(() => undefined);
+    }
     if (chance(random, 0.1)) return losesResponse(run, values);
     if (chance(random, 0.1)) throw new ProglogError("NOT_LEADER", "no", { notAppended: true });
     if (chance(random, 0.9)) return run();

@@ -99,8 +99,9 @@ export class PartitionQueue {
     let nextMs = Infinity;
     for (const call of this.#openCalls()) {
       const { deadlineMs } = call.given;
-      if (deadlineMs > nowMs) nextMs = Math.min(nextMs, deadlineMs);
-      else {
+      if (deadlineMs > nowMs) {
+        nextMs = Math.min(nextMs, deadlineMs);
+      } else {
         const message = `the server did not respond within ${this.#host.calls.timeoutMs / 1_000} s`;
         call.fail(new ProglogError("DEADLINE_EXCEEDED", message, { cause: call.lastError }));
       }
@@ -141,13 +142,18 @@ export class PartitionQueue {
     const { registration } = this.#host;
     for (let call = this.#queue.peek(); call !== undefined; call = this.#queue.peek()) {
       const { deadlineMs, isConditional } = call.given;
-      if (call.isOver) this.#queue.shift();
-      else if (deadlineMs <= nowMs) call.fail(call.lastError ?? timedOutInQueue());
-      else if (this.#pause !== undefined) return;
-      else if (isConditional || registration.isSuspended(nowMs)) {
+      if (call.isOver) {
+        this.#queue.shift();
+      } else if (deadlineMs <= nowMs) {
+        call.fail(call.lastError ?? timedOutInQueue());
+      } else if (this.#pause !== undefined) {
+        return;
+      } else if (isConditional || registration.isSuspended(nowMs)) {
         if (this.#batches.length > 0) return;
         this.#host.sendUnstamped(call);
-      } else if (!this.#sendNext(call, nowMs)) return;
+      } else if (!this.#sendNext(call, nowMs)) {
+        return;
+      }
     }
   }
 
@@ -164,7 +170,9 @@ export class PartitionQueue {
       return false;
     }
     // A request carries only one trace, so a traced call gets its own batch unless that would make calls wait.
-    if (first.given.trace !== undefined && this.#queue.length <= capacity) first.batchRecordsMax = 1;
+    if (first.given.trace !== undefined && this.#queue.length <= capacity) {
+      first.batchRecordsMax = 1;
+    }
     const { sequences } = producer;
     const batch = new StampedBatch(this.#queue, producer, sequences.get(this.#key) ?? 0, nowMs);
     const next = batch.stamp.sequence + batch.calls.length;
@@ -184,8 +192,9 @@ export class PartitionQueue {
     // sequences.
     const mayBeForgotten =
       oldest.stamp.sequence === 0 && nowMs - oldest.stampedAtMs > limits.produceRememberedMs;
-    if (deadlineMs <= nowMs || mayBeForgotten) this.#giveUp(oldest.error as ProglogError);
-    else if (this.#pause === undefined) {
+    if (deadlineMs <= nowMs || mayBeForgotten) {
+      this.#giveUp(oldest.error as ProglogError);
+    } else if (this.#pause === undefined) {
       for (const batch of this.#batches) if (batch.state === "due") this.#send(batch, deadlineMs);
     }
   }
@@ -215,8 +224,9 @@ export class PartitionQueue {
   }
 
   #settle(batch: StampedBatch, outcome: AppendOutcome): void {
-    if (outcome instanceof ProglogError) batch.fail(outcome);
-    else if (outcome.duplicate && !batch.mayBeStored) {
+    if (outcome instanceof ProglogError) {
+      batch.fail(outcome);
+    } else if (outcome.duplicate && !batch.mayBeStored) {
       // No earlier attempt explains this duplicate. The stored records may be another client's identical records,
       // because a restored log can assign the same producer epoch again.
       const message = `the server already has this append: either the request was delivered twice, or another client uses producer ${batch.stamp.id}. Read offset ${outcome.baseOffset} before you retry`;
@@ -237,11 +247,14 @@ export class PartitionQueue {
   readonly #registered = (error: ProglogError | undefined): void => {
     this.#schedule();
     if (error === undefined) return;
-    if (maySucceedLater(error)) this.#retryLater(error, performance.now());
-    else if (error.code === "PERMISSION_DENIED" || error.code === "UNAUTHENTICATED") {
+    if (maySucceedLater(error)) {
+      this.#retryLater(error, performance.now());
+    } else if (error.code === "PERMISSION_DENIED" || error.code === "UNAUTHENTICATED") {
       // Do not fall back to unstamped appends: they need the same permission, and would be audited as further denials.
       for (const call of this.#queue) call.fail(error);
-    } else this.#sendQueuedUnstamped();
+    } else {
+      this.#sendQueuedUnstamped();
+    }
   };
 
   #sendQueuedUnstamped(): void {
@@ -297,8 +310,11 @@ export class PartitionQueue {
       if (++this.#renewals > limits.produceRenewalsMax) this.#sendQueuedUnstamped();
     } else if (calls.length > 1 && mayBeCausedByOneRecord(error)) {
       for (const call of calls) call.batchRecordsMax = Math.ceil(calls.length / 2);
-    } else if (maySucceedLater(error)) this.#retryLater(error, nowMs);
-    else for (const call of calls) call.fail(error);
+    } else if (maySucceedLater(error)) {
+      this.#retryLater(error, nowMs);
+    } else {
+      for (const call of calls) call.fail(error);
+    }
   }
 
   /** Removes the batches at and after `position`, and requeues their calls. See invariants 4 and 5. */
@@ -323,7 +339,9 @@ export class PartitionQueue {
   #giveUp(error: ProglogError): void {
     const isCausedByRetry = PRODUCER_ERRORS.has(error.code) || error.message === NO_RECORD_MESSAGE;
     const message = `the response to the append was lost, and the server cannot tell whether it is stored: ${error.message}`;
-    const reported = isCausedByRetry ? new ProglogError("UNAVAILABLE", message, { cause: error }) : error;
+    const reported = isCausedByRetry
+      ? new ProglogError("UNAVAILABLE", message, { cause: error })
+      : error;
     for (const { calls, producer } of this.#batches.splice(0)) {
       this.#host.registration.retire(producer);
       for (const call of calls) call.fail(reported);

@@ -5,7 +5,11 @@ import { slotOf } from "../call-limit.ts";
 import type { Connection } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { Backoff, beforeRetry, isNotAppended } from "../retry.ts";
-import { PartitionQueue, type PartitionQueueCalls, type PartitionQueueHost } from "./partition-queue.ts";
+import {
+  PartitionQueue,
+  type PartitionQueueCalls,
+  type PartitionQueueHost,
+} from "./partition-queue.ts";
 import { PlainCall, type ProduceCall } from "./plain-call.ts";
 import { ProduceGroups } from "./produce-groups.ts";
 import { Registration } from "./registration.ts";

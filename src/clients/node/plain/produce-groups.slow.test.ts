@@ -95,12 +95,14 @@ describe("calls of produce that are made together", () => {
     log.append = (record, options) => {
       proposed += 1;
       const notAppended = true;
-      if (proposed === 5)
+      if (proposed === 5) {
         return Promise.reject(
           new ProglogError("INVALID_ARGUMENT", "not this one", { notAppended }),
         );
-      if (proposed === 6)
+      }
+      if (proposed === 6) {
         return Promise.reject(new ProglogError("UNAVAILABLE", "not now", { notAppended }));
+      }
       return append(record, options);
     };
     log.appendEach = (records, options) =>

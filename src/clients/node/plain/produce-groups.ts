@@ -102,7 +102,9 @@ export class ProduceGroups {
       if (attempt.call.isUnary) {
         this.#sendShared(shared.splice(0), nowMs);
         this.#sendAlone(attempt);
-      } else shared.push(attempt);
+      } else {
+        shared.push(attempt);
+      }
     }
     this.#sendShared(shared, nowMs);
   };

@@ -102,7 +102,9 @@ export class Registration {
         decodeCreateProducerResponse,
         { signal, timeoutMs },
       );
-      if (!isTransientProducer(id)) this.suspend();
+      if (!isTransientProducer(id)) {
+        this.suspend();
+      }
       // Discard the response after a freeze: a process snapshot can include it, so clones would share the producer.
       else if (thawCount === this.#thawCount) {
         this.#current = {
@@ -122,8 +124,9 @@ export class Registration {
     this.#running = undefined;
     const listeners = [...this.#listeners];
     this.#listeners.clear();
-    for (const [listener, own] of listeners)
+    for (const [listener, own] of listeners) {
       listener(error?.retryable || own === log ? error : undefined);
+    }
   }
 }
 

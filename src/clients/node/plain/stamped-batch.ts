@@ -72,7 +72,11 @@ export class StampedBatch {
     const keepsOwn = this.calls.length > 1 && response.replacedTimestamps !== true;
     let offset = response.baseOffset;
     for (const call of this.calls) {
-      call.succeed(offset++, (keepsOwn && call.given.timestampMs) || response.timestampMs, response);
+      call.succeed(
+        offset++,
+        (keepsOwn && call.given.timestampMs) || response.timestampMs,
+        response,
+      );
     }
   }
 }

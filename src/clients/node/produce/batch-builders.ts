@@ -22,8 +22,9 @@ export class Builders {
   /** Returns an empty builder to the pool. */
   release(builder: BatchBuilder): void {
     const { capacityBytes } = builder;
-    if (capacityBytes === 0 || this.#spareBytes + capacityBytes > limits.producerSpareBytesMax)
+    if (capacityBytes === 0 || this.#spareBytes + capacityBytes > limits.producerSpareBytesMax) {
       return;
+    }
     this.#spareBytes += capacityBytes;
     this.#spare.push(builder);
   }

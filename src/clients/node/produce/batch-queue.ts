@@ -404,8 +404,9 @@ export class BatchQueue {
     if (
       batch?.message === undefined ||
       batch.destination.sentCount >= baseLimits.producerBatchesMax
-    )
+    ) {
       return undefined;
+    }
     this.#sentCount += 1;
     batch.destination.sentCount += 1;
     batch.openAttempts += 1;
@@ -458,8 +459,9 @@ export class BatchQueue {
     // Never reuse the buffer of a resent message, because grpc-js may still hold it for the broken stream.
     if (message === undefined || isSentAgain || this.#options.compressor !== undefined) return;
     if (message.buffer.byteLength !== this.#spareBytes) return;
-    if (this.#spare.length < baseLimits.producerBatchesMax)
+    if (this.#spare.length < baseLimits.producerBatchesMax) {
       this.#spare.push(Buffer.from(message.buffer));
+    }
   }
 
   /** Marks all in-flight batches for resending, after a stream has failed. */
@@ -544,8 +546,9 @@ export class BatchQueue {
         : withFields(destination.target, { partitionCount: count });
     batch.sequence = destination.sequence;
     const head = encodeProduceBatchHead(target, size, expectedOffset);
-    if (expectedOffset !== undefined)
+    if (expectedOffset !== undefined) {
       destination.expectedOffset = expectedOffset + batch.recordCount;
+    }
     const stamp = this.#nextStamp(destination, batch.recordCount);
     const { compressor, compressed } = this.#options;
     batch.bufferBytes = head.length + size;

@@ -295,8 +295,9 @@ export class Delivery {
     try {
       this.pump();
       await unlessAborted(Promise.race([ended, watch.overdue]), this.#stop.signal);
-      if (!this.#isOver())
+      if (!this.#isOver()) {
         throw new ProglogError("UNAVAILABLE", `${serverOf(call)} ended the stream`);
+      }
     } finally {
       if (this.#queue.sentCount === 0) this.#restartResponseTimer();
       this.#call = undefined;
@@ -308,7 +309,9 @@ export class Delivery {
   #onResponse(message: Buffer): void {
     const { responses, acceptsSeveral } = decodeServerResponse(decodeBatchResponses, message);
     this.#acceptsSeveral ||= acceptsSeveral;
-    for (const response of responses) this.#events.acknowledged(response, this.#queue.acknowledge(response));
+    for (const response of responses) {
+      this.#events.acknowledged(response, this.#queue.acknowledge(response));
+    }
     this.#progressed();
     this.#events.onCapacity();
     this.pump();

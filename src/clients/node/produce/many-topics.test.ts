@@ -17,8 +17,9 @@ test("batches share a message only on a stream whose server has said that it acc
   });
   await using producer = client.producer({ idempotent: false });
   const sendToThree = async (): Promise<number[]> => {
-    for (const topic of ["a", "b", "c"])
+    for (const topic of ["a", "b", "c"]) {
       producer.trySend({ value: topic }, { topic, partition: 0 });
+    }
     await producer.flush();
     return server.batchMessages.splice(0);
   };

@@ -152,8 +152,9 @@ export class Sent<A extends Ack = Ack> {
   }
 
   #ackIn(result: BatchResult): Ack | TopicAck | Promise<Ack> {
-    if (Array.isArray(result))
+    if (Array.isArray(result)) {
       return (result[this.#index] as Sent).ack.catch((error: unknown) => this.#fail(error));
+    }
     const { baseOffset, term, duplicate } = result;
     const offset = baseOffset + this.#index;
     const { hasTopicAcks, target } = this.#batch.destination;

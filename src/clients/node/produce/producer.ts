@@ -204,8 +204,9 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     try {
       if (options.signal?.aborted) throw abortError(options.signal);
       sent = this.trySend(record, options);
-      if (sent === undefined)
+      if (sent === undefined) {
         return this.#waitForCapacity(this.#recordOf(record), options).catch(throwToCaller);
+      }
     } catch (error) {
       return Promise.reject(notSent(error)).catch(throwToCaller);
     }
@@ -323,8 +324,9 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   async #partitionsCount(target: SendTarget, signal: AbortSignal): Promise<number> {
     const { counts } = this.#calls;
     const count = await counts.forAppend(target, signal);
-    if (signal.aborted || this.#failure !== undefined || this.#watches.has(target.log))
+    if (signal.aborted || this.#failure !== undefined || this.#watches.has(target.log)) {
       return count;
+    }
     const unwatch = counts.watch(target.log, (later) => {
       if (!this.#queue.uncounted.has(target.log)) this.#queue.setPartitionsCount(target, later);
     });

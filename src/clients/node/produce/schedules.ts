@@ -171,14 +171,17 @@ export class Schedules {
       if (open.length > 1 && mayBeCausedByOneChange(error)) {
         await this.#send(target, open.slice(0, open.length >> 1));
         await this.#send(target, open.slice(open.length >> 1));
-      } else for (const each of open) fail(each, error);
+      } else {
+        for (const each of open) fail(each, error);
+      }
     }
   }
 }
 
 function takeGroup(queue: Deque<Waiting>): Waiting[] {
   const group: Waiting[] = [];
-  let [bytes, crons] = [0, 0];
+  let bytes = 0;
+  let crons = 0;
   for (let next = queue.peek(); next !== undefined; next = queue.peek()) {
     bytes += next.bytes.length;
     crons += Number(next.change.cron !== undefined);

@@ -277,7 +277,10 @@ async function askCount(
     if (count >= 1 && count <= baseLimits.partitionsMax) return count;
     throw error;
   }
-  throw new ProglogError("INTERNAL", `the server returned offsets for the nonexistent partition ${partition}`);
+  throw new ProglogError(
+    "INTERNAL",
+    `the server returned offsets for the nonexistent partition ${partition}`,
+  );
 }
 
 /**

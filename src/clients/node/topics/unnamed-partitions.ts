@@ -86,8 +86,9 @@ export class UnnamedPartitions {
       } catch (error) {
         this.#failuresCount += 1;
         const isRetryable = ProglogError.from(error).retryable && !this.#isClosed;
-        if (!isRetryable || this.#failuresCount >= limits.unnamedLookupAttemptsMax)
+        if (!isRetryable || this.#failuresCount >= limits.unnamedLookupAttemptsMax) {
           this.#waiting.clear();
+        }
         break;
       }
       this.#lookupsCount += 1;

@@ -91,8 +91,9 @@ export class WholeTopic {
     input: ProducerRecord,
     options: CallOptions = {},
   ): Promise<TopicProduceAnswer | ScheduleAnswer> {
-    if (isScheduled(options, this.name))
+    if (isScheduled(options, this.name)) {
       return this.#calls.schedules.produce(this.#target, undefined, input, options);
+    }
     if ((options as ProduceOptions).expectedOffset !== undefined) {
       throw rejected('"expectedOffset" needs one partition, not "all"');
     }

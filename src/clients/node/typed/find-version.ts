@@ -64,8 +64,12 @@ export async function versionFor(
 /** Returns the error if the registry has rejected the request. Rethrows errors that say nothing about the schema. */
 function rejectionOf(caught: unknown): ProglogError {
   const error = ProglogError.from(caught);
-  if (error.code === "PERMISSION_DENIED" || REJECTION_CODES.test(error.details["error_code"] ?? ""))
+  if (
+    error.code === "PERMISSION_DENIED" ||
+    REJECTION_CODES.test(error.details["error_code"] ?? "")
+  ) {
     return error;
+  }
   throw caught;
 }
 

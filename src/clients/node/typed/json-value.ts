@@ -36,8 +36,9 @@ export function isPlain(value: unknown, depth = 0, keepsUndefined = false): bool
   if (depth > PLAIN_DEPTH_MAX) return false;
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype === Array.prototype) {
-    for (const item of value as unknown[])
+    for (const item of value as unknown[]) {
       if (!isPlain(item, depth + 1, keepsUndefined)) return false;
+    }
     return true;
   }
   if (prototype !== Object.prototype) return false;
@@ -101,10 +102,13 @@ function compare(
       path.pop();
     }
     for (const name of unmatched === 0 ? [] : Object.keys(after)) {
-      if (!Object.hasOwn(before, name) && after[name] !== undefined)
+      if (!Object.hasOwn(before, name) && after[name] !== undefined) {
         found.push({ path: [...path, name], before: undefined, after: after[name] });
+      }
     }
-  } else if (!isDeepStrictEqual(before, after)) found.push({ path: path.slice(), before, after });
+  } else if (!isDeepStrictEqual(before, after)) {
+    found.push({ path: path.slice(), before, after });
+  }
   parents.pop();
 }
 
@@ -138,8 +142,11 @@ export function patched(value: unknown, changes: readonly Omit<Difference, "befo
       if (at < path.length - 1) {
         const part = fieldOf(parent, step);
         parent = isContainer(part) ? (parent[step] = writable(part)) : undefined;
-      } else if (after === undefined) Reflect.deleteProperty(parent, step);
-      else parent[step] = after;
+      } else if (after === undefined) {
+        Reflect.deleteProperty(parent, step);
+      } else {
+        parent[step] = after;
+      }
     }
   }
   return root;

@@ -57,17 +57,16 @@ export function registeredCodec(
     const isCertain =
       (fits === "always" || (fits === "unchanged" && isOutput === true)) &&
       !SURROGATES.test(written);
-    if (isCertain || validation.isKnownOff || check?.(asJson(value)) === undefined)
+    if (isCertain || validation.isKnownOff || check?.(asJson(value)) === undefined) {
       return Buffer.from(written);
+    }
     return after(form.of(given, check), bytesOf);
   };
   const bytesOf = ({ value, problem, fitting }: Stored): Uint8Array | Promise<Uint8Array> => {
     if (problem === undefined) return stringify(value);
     // Serialize before the wait, during which the program may mutate the value.
-    const [passed, fitted] = [
-      stringify(value),
-      fitting === undefined ? undefined : stringify(fitting),
-    ];
+    const passed = stringify(value);
+    const fitted = fitting === undefined ? undefined : stringify(fitting);
     return after(validation.isOn(), (isOn) => {
       if (isOn === false) return passed;
       if (fitted !== undefined || isOn === undefined) return fitted ?? passed;
@@ -127,8 +126,9 @@ class TopicValidation {
     const listed = await listTopic(this.#calls.connection, this.#topic, options).catch(
       () => undefined,
     );
-    if (listed !== undefined)
+    if (listed !== undefined) {
       this.#isOn = validatedParts(listed.settings)?.includes("value") ?? false;
+    }
     this.#knownUntilMs = performance.now() + limits.topicValidatesMs;
     this.#asking = undefined;
     return this.#isOn;

@@ -58,7 +58,8 @@ describe("what JSON cannot represent", () => {
 
   test("one that is read as another valid value causes one warning, or is refused", async (t) => {
     const warnings = warningsOf(t);
-    const [schema, value] = [z.object({ meta: z.unknown() }), { meta: { seen: new Map() } }];
+    const schema = z.object({ meta: z.unknown() });
+    const value = { meta: { seen: new Map() } };
     await roundTrip(schema, value, { lossy: "allow" });
     await roundTrip(schema, { meta: { none: undefined, zero: -0 } }, { lossy: "refuse" });
     assert.deepEqual(warnings(), []);

@@ -143,10 +143,13 @@ export class StoredForm {
     for (const change of changes) {
       if (change.after !== undefined) {
         if (change.before !== undefined || !this.#isReadAsItself(change)) return undefined;
-      } else if (change.path.length === 0 || typeof change.path.at(-1) === "number")
+      } else if (change.path.length === 0 || typeof change.path.at(-1) === "number") {
         return undefined;
-      else if (unknownFields === "keep" || this.#named.has(change.path.at(-1))) kept += 1;
-      else if (unknownFields !== "drop") return undefined;
+      } else if (unknownFields === "keep" || this.#named.has(change.path.at(-1))) {
+        kept += 1;
+      } else if (unknownFields !== "drop") {
+        return undefined;
+      }
     }
     return kept === 0 ? { value: output } : kept === changes.length ? { value: passed } : undefined;
   }
@@ -158,9 +161,11 @@ export class StoredForm {
   #isReadAsItself({ path, after: value }: Difference): boolean {
     if (!isPlain(value)) return false;
     const read = partAt(this.schema, path)?.["~standard"].validate(value);
-    if (read instanceof Promise) read.catch(() => undefined);
-    else if (read !== undefined && read.issues === undefined)
+    if (read instanceof Promise) {
+      read.catch(() => undefined);
+    } else if (read !== undefined && read.issues === undefined) {
       return differences(value, read.value).length === 0;
+    }
     return false;
   }
 
@@ -214,7 +219,9 @@ export class StoredForm {
         if (!this.#named.has(change.path.at(-1))) (stripped ??= []).push(change.path);
       } else if (applies ?? (isRemoval ? unknownFields === "drop" : change.before === undefined)) {
         chosen.push(change);
-      } else if (unknownFields !== "keep") addFields(change.before, change.path, encoding.changes);
+      } else if (unknownFields !== "keep") {
+        addFields(change.before, change.path, encoding.changes);
+      }
     }
     if (stripped !== undefined) this.#warnOfStripped(stripped);
     return chosen;
@@ -387,10 +394,12 @@ function isMadeBySchema({ given, passed }: Encoding, { path, before }: Differenc
 
 /** Adds the fields within a part that a transformation has replaced, because some may be stripped. */
 function addFields(part: unknown, path: Path, changes: Difference[]): void {
-  if (Array.isArray(part)) part.forEach((item, at) => addFields(item, [...path, at], changes));
-  else if (isContainer(part)) {
-    for (const name in part)
+  if (Array.isArray(part)) {
+    part.forEach((item, at) => addFields(item, [...path, at], changes));
+  } else if (isContainer(part)) {
+    for (const name in part) {
       changes.push({ path: [...path, name], before: part[name], after: undefined });
+    }
   }
 }
 

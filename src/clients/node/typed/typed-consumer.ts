@@ -48,11 +48,14 @@ export class TypedConsumer<T> implements Consumer<TypedDelivery<T>> {
       const values: TypedDelivery<T>[] = [];
       for (const record of records) {
         const typed = await this.#decode(record);
-        if (typed !== undefined) values.push(typed);
+        if (typed !== undefined) {
+          values.push(typed);
+        }
         // Throw, so that bisecting the batch isolates the invalid record. Otherwise the handler would get the later
         // records of its key twice.
-        else if (records.length > 1)
+        else if (records.length > 1) {
           throw new Error(`offset ${record.offset} has an invalid value`);
+        }
       }
       if (values.length > 0) await handler(values);
     }, options);

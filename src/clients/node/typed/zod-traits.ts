@@ -32,8 +32,9 @@ export function traitsOf(schema: StandardSchema): Traits {
     (kind) => PLAIN.test(kind) || /^(any|unknown|omissible|inexact)$/.test(kind),
   );
   // A fallback can equal the invalid value, and one side of an intersection may reject the keys of the other.
-  if (has(/^(catch|inexact|intersection|xor|omissible)$/))
+  if (has(/^(catch|inexact|intersection|xor|omissible)$/)) {
     return { keepsValues, ignoresUndefined, fitsJsonSchema: "unknown" };
+  }
   const fitsJsonSchema = has(/^(coerce|overwrite|preprocess|url)$/) ? "unchanged" : "always";
   return { keepsValues, ignoresUndefined, fitsJsonSchema };
 }
@@ -93,15 +94,17 @@ function kindsIn(schema: object): string[] | undefined {
     // zod's `multiple_of` check tolerates rounding errors.
     if (check === "multiple_of" || INEXACT_FORMAT.test(String(format))) kinds.add("inexact");
     // Before 4.6, zod allows an `any` or `unknown` field to be missing, but marks it as required in the JSON Schema.
-    if ((type === "any" || type === "unknown") && (internals.version?.minor ?? 0) < 6)
+    if ((type === "any" || type === "unknown") && (internals.version?.minor ?? 0) < 6) {
       kinds.add("omissible");
+    }
     // A URL is trimmed before the checks that follow it.
     if (format === "url") kinds.add(format);
     if (coerce === true) kinds.add("coerce");
     if (type === "union" && inclusive === false && discriminator === undefined) kinds.add("xor");
     if (Array.isArray(values) && values.includes(undefined)) kinds.add("undefined");
-    if ((def["in"] as ZodPart | undefined)?._zod.def["type"] === "transform")
+    if ((def["in"] as ZodPart | undefined)?._zod.def["type"] === "transform") {
       kinds.add("preprocess");
+    }
     const inner = [rest, Object.values(shape ?? {}), type === "lazy" ? [internals.innerType] : []];
     for (const each of inner.flat(2)) if (isContainer(each) && "_zod" in each) parts.add(each);
   }

@@ -59,10 +59,12 @@ function setBounds({ zodSchema, jsonSchema }: Described, { resetsBounds }: Habit
     checks
       .slice(resetsBounds ? int : 0)
       .flatMap(({ check, inclusive, value }) => (check === kind && inclusive ? (value ?? []) : []));
-  if (jsonSchema.minimum !== undefined)
+  if (jsonSchema.minimum !== undefined) {
     jsonSchema.minimum = Math.max(Number.MIN_SAFE_INTEGER, ...bounds("greater_than"));
-  if (jsonSchema.maximum !== undefined)
+  }
+  if (jsonSchema.maximum !== undefined) {
     jsonSchema.maximum = Math.min(Number.MAX_SAFE_INTEGER, ...bounds("less_than"));
+  }
 }
 
 function setRequired({ zodSchema, jsonSchema }: Described, { mayOmitPreprocessed }: Habits): void {

@@ -79,8 +79,9 @@ export function* kafkaBacklog(
       readers.owners.push({ ...traffic.members.of(memberId), group: name, committed });
     }
   }
-  for (const readers of all.values())
+  for (const readers of all.values()) {
     yield* new PartitionBacklog(readers, topics, traffic, scope).pending();
+  }
 }
 
 /** The names of the stable groups that have a connected member. */
@@ -174,8 +175,9 @@ class PartitionBacklog {
     // handler.
     const isRunning =
       this.#isHeld && (this.#scope === "delivered" || (behind.length > 0 && lagging.length > 0));
-    if (!isRunning && this.#positions.length - behind.length >= owners.length)
+    if (!isRunning && this.#positions.length - behind.length >= owners.length) {
       return this.#uncommitted();
+    }
     if (
       lagging.length === 0 &&
       behind.length === 0 &&
@@ -243,7 +245,8 @@ class PartitionBacklog {
 
   #lagFrom(offset: number, limit = Infinity): number {
     const { log } = this.#readers;
-    const [from, to] = [Math.max(offset, log.lowestOffset), Math.min(limit, endOf(log, true))];
+    const from = Math.max(offset, log.lowestOffset);
+    const to = Math.min(limit, endOf(log, true));
     return from < to ? this.#topics.countRecords(log, from, to) : 0;
   }
 

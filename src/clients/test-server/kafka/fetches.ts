@@ -130,8 +130,9 @@ export class Fetches {
     // Do not track fetches on a follower. It rejects them, after which the client may rejoin and start elsewhere.
     if (!call.topics.isLeading) return respond(withoutSession(request));
     const fetcher = this.#noteRequest(request, call);
-    if (this.#suspension !== undefined)
+    if (this.#suspension !== undefined) {
       await sleep(systemClock, limits.emptyFetchMs, this.#suspension);
+    }
     // Disable fetch sessions, because only full fetches show all of a client's positions.
     const changed = withoutSession(this.#withoutCleared(request, call));
     const timer = setInterval(() => {

@@ -80,8 +80,9 @@ export class Members {
 
   note(call: KafkaCall, request: GroupRequest, response: GroupResponse = {}): void {
     if (!this.#established.has(call.connection)) this.#noteNewcomer(call, request, response);
-    if (call.api === "OffsetCommit" || call.api === "TxnOffsetCommit")
+    if (call.api === "OffsetCommit" || call.api === "TxnOffsetCommit") {
       remember(this.#committedAtMs, request.groupId ?? "", systemClock.monotonic());
+    }
     const memberId = response.memberId ?? request.memberId;
     if (!memberId || response.errorCode !== 0) return;
     this.#established.add(call.connection);

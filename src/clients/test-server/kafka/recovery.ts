@@ -18,8 +18,9 @@ export function watchRecovery(
   const awaited = sessions.connected.flatMap(({ group, clientId, partitions }) =>
     partitions.flatMap((partition) => {
       const log = previous.topics.partition(partition);
-      if (log === undefined || previous.coordinator?.table?.offset(group, log) !== undefined)
+      if (log === undefined || previous.coordinator?.table?.offset(group, log) !== undefined) {
         return [];
+      }
       // Ignore consumers with a running handler, because the handler may be waiting for the test.
       const fetching = positionsOf(previous, clientId, partition).filter(
         ({ heldTo }) => heldTo === 0,

@@ -22,9 +22,11 @@ export class TopicLookups {
     const response = await respond();
     for (const name of missing) {
       const created = topics.named(name);
-      if (created === undefined)
+      if (created === undefined) {
         remember(this.#failed, name, { clientId, client: connection.client });
-      else remember(this.#autoCreated, name, created.id);
+      } else {
+        remember(this.#autoCreated, name, created.id);
+      }
     }
     return response;
   }

@@ -114,7 +114,8 @@ describe("refused", () => {
 describe("only claims that can be refuted are accepted", () => {
   test("the refutation of the highest accepted incarnation is accepted by others", () => {
     for (const accuse of [suspect, dead]) {
-      const [a, other] = [new Lone("b"), new Lone("b")];
+      const a = new Lone("b");
+      const other = new Lone("b");
       let highest = 0;
       for (let incarnation = 2 ** 31; incarnation < 2 ** 31 + 1_000; incarnation++) {
         const before = a.counts.get("incarnation_refused") ?? 0;

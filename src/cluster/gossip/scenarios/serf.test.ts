@@ -139,9 +139,11 @@ describe("push/pull", () => {
       const a = new Lone();
       const join = a.act((gossip) => gossip.join(addressOf(2)));
       a.act((gossip) => {
-        if (kind === "stream-failed") gossip.step({ kind, stream: join, text });
-        else if (reply.kind === "error") gossip.step({ kind, stream: join, message: reply });
-        else {
+        if (kind === "stream-failed") {
+          gossip.step({ kind, stream: join, text });
+        } else if (reply.kind === "error") {
+          gossip.step({ kind, stream: join, message: reply });
+        } else {
           const message = { kind: "ack", sequence: 1, payload: null } as const;
           gossip.step({ kind, stream: join, message });
         }

@@ -76,8 +76,9 @@ export function isExempt(
 ): boolean {
   if (admitsProgress !== true || subject !== undefined) return false;
   // A permanently failed job is finished only once its dead letter is stored, which may need a new topic.
-  if (content.kind === "topic")
+  if (content.kind === "topic") {
     return content.request.isOfServer === true && isDerivedName(content.request.name);
+  }
   const topic = (content.kind === "batches" ? content.batches[0]?.to : to)?.topic;
   return topic === CONSUMERS_TOPIC || topic === GROUPS_TOPIC;
 }

@@ -476,8 +476,12 @@ export class Appends {
 
   #hasCapacityForProgress(): boolean {
     const { freeBytes, reserveBytes } = this.#log.space;
-    const votersFreeBytes = this.#consensus.isAlone ? Infinity : this.#consensus.fullestVoter().freeBytes;
-    return Math.min(freeBytes, votersFreeBytes) >= reserveBytes * (1 - limits.progressReserveFraction);
+    const votersFreeBytes = this.#consensus.isAlone
+      ? Infinity
+      : this.#consensus.fullestVoter().freeBytes;
+    return (
+      Math.min(freeBytes, votersFreeBytes) >= reserveBytes * (1 - limits.progressReserveFraction)
+    );
   }
 
   /** The error for new data while a voter's disk is nearly full. */
@@ -573,7 +577,11 @@ export class Appends {
     this.#timeouts.stop();
     // A sole voter campaigns again only for a proposal. Without clients, a transaction timeout must provide it.
     if (isAlone && !this.#closed) this.#timeouts.watch([]);
-    this.#responses.fail(commitIndex, isAlone ? notAppendedError : leadershipLost(), notAppendedError);
+    this.#responses.fail(
+      commitIndex,
+      isAlone ? notAppendedError : leadershipLost(),
+      notAppendedError,
+    );
     this.#rejections.fail(notAppendedError);
     this.#observer.log("error", "replica.append-failed", { code: error.code });
     // A sole voter tries once more for the queued proposals. If it could not even write the first entry of its term,

@@ -52,7 +52,9 @@ export function checkConditions({ to, stamp, expectedOffset }: AppendOptions): v
     throw unknownPartition(to, 1);
   }
   if (expectedOffset !== undefined && !isWhole(expectedOffset, Number.MAX_SAFE_INTEGER)) {
-    throw invalid(`expected offset ${expectedOffset} is invalid: an offset must be a non-negative integer`);
+    throw invalid(
+      `expected offset ${expectedOffset} is invalid: an offset must be a non-negative integer`,
+    );
   }
   if (stamp === undefined) return;
   const { id, epoch, sequence } = stamp;
@@ -129,7 +131,9 @@ export function checkBatches(
     const check = isCompressed(batch) ? validateBatchHeader : admitBatch;
     const header = check(batch, false, recordLimit);
     if (batchCodec(batch) > BATCH_CODEC.zstd) throw unsupportedCompression(batchCodec(batch));
-    if (header.producerId >= 0) throw invalid("an append to several topics cannot have producer stamps");
+    if (header.producerId >= 0) {
+      throw invalid("an append to several topics cannot have producer stamps");
+    }
     unchecked.push(...uncheckedOf(batch, header, to, recordLimit));
   }
   const bytes = partsBytes(batches);
@@ -145,8 +149,9 @@ export function checkBatches(
  * its original record, and a rejection would fail the groups of all subjects.
  */
 export function checkOwnBatches(batches: readonly TargetedBatch[]): void {
-  for (const { batch } of batches)
+  for (const { batch } of batches) {
     validateBatchHeader(batch, false, baseLimits.largeRecordBytesMax);
+  }
   assert(
     partsBytes(batches) <= baseLimits.ownAppendBytesMax,
     "the server's batches fit into an entry",
@@ -187,8 +192,9 @@ export function batchStamp(
 }
 
 export function checkOffset(offset: number): void {
-  if (!isWhole(offset, Number.MAX_SAFE_INTEGER))
+  if (!isWhole(offset, Number.MAX_SAFE_INTEGER)) {
     throw invalid(`offset ${offset} is invalid: an offset must be a non-negative integer`);
+  }
 }
 
 /** The same error, marked as not appended. */

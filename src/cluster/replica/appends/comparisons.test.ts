@@ -70,10 +70,8 @@ test("equal records are duplicates independent of compression; different records
 
 test("while a repeated batch is read, its producer waits in order, and other appends continue", async (t) => {
   const { log, disk, replica } = await startFixture(UNCACHED);
-  const [a, b] = [
-    await replica.appends.createProducer("a"),
-    await replica.appends.createProducer("b"),
-  ];
+  const a = await replica.appends.createProducer("a");
+  const b = await replica.appends.createProducer("b");
   const send = (stamp: ProducerStamp, its = record): Promise<AppendResponse> =>
     replica.appends.append(its, { stamp });
   for (const sequence of [0, 1]) await send({ ...a, sequence });

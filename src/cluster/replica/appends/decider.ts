@@ -596,7 +596,9 @@ export class Decider {
     { term, appendedAt, admission }: DecisionRound,
   ): TransactionStep | ProglogError {
     const tooEarly = asked.kind !== "abort" && this.#topics.rejectionOf(TRANSACTIONS_LEVEL);
-    if (tooEarly) return tooEarly.retryable ? tooEarly : rejection("older-servers", tooEarly.message);
+    if (tooEarly) {
+      return tooEarly.retryable ? tooEarly : rejection("older-servers", tooEarly.message);
+    }
     // A new producer's id is the index of its entry, and an entry for the level may come before that.
     const needsLevel = this.#log.control.featureLevel < TRANSACTIONS_LEVEL;
     const index = this.#entries.lastIndex + (needsLevel ? 2 : 1);
@@ -700,7 +702,12 @@ export class Decider {
     recordCount: number,
   ): void {
     const timestampMs = timeOf(recordOf(proposal), appendedAt, partition);
-    proposal.response = responseOf({ baseOffset, recordCount, term }, timestampMs, false, partition);
+    proposal.response = responseOf(
+      { baseOffset, recordCount, term },
+      timestampMs,
+      false,
+      partition,
+    );
     proposal.waitIndex = index;
     this.#responses.add(proposal);
   }
@@ -771,8 +778,9 @@ function responseOf(
 
 /** Writes the append time into the batch if its topic is configured for that. Returns the same batch. */
 function timed(batch: Uint8Array, { topic }: TargetPartition, round: DecisionRound): Uint8Array {
-  if (hasAppendTimes(topic.settings) && !isGapBatch(batch))
+  if (hasAppendTimes(topic.settings) && !isGapBatch(batch)) {
     stampAppendTime(batch, round.appendedAt);
+  }
   return batch;
 }
 

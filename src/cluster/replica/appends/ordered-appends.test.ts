@@ -57,7 +57,8 @@ const origin = (
 
 test("while a batch is decompressed, other callers append, and its own stream waits in order", async () => {
   const { replica, held } = await start();
-  const [one, two] = [{}, {}];
+  const one = {};
+  const two = {};
   const first = [
     replica.appends.appendBatch(packed(), { stream: one }),
     replica.appends.append(record, { stream: one }),

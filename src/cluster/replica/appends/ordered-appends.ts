@@ -144,7 +144,8 @@ export class OrderedAppends {
   /** Throws the reason if the append cannot be proposed. */
   async #check(waiting: Waiting): Promise<void> {
     const { signal, stream } = waiting.options;
-    const rejection = waiting.rejection ?? (stream && (stream.failed ?? this.#rejectedStreams.get(stream)));
+    const rejection =
+      waiting.rejection ?? (stream && (stream.failed ?? this.#rejectedStreams.get(stream)));
     if (rejection !== undefined) throw rejection;
     if (signal?.aborted === true) throw abortError(signal);
     for (const unchecked of waiting.unchecked) {

@@ -117,8 +117,9 @@ export class ProducerRules {
   /** The content of the entry at `index` that creates a producer on request. */
   create(name: string, index: number, subject: string | undefined, nowMs: number): ProducerCreated {
     this.#hasNewProducer = true;
-    if (name === TRANSIENT_PRODUCER_NAME)
+    if (name === TRANSIENT_PRODUCER_NAME) {
       return this.#producers.nextTransient(index, nowMs, subject);
+    }
     return this.#producers.nextIdentity(name, index, subject);
   }
 
@@ -155,7 +156,9 @@ export class ProducerRules {
    * same id from another cluster earlier may keep using it.
    */
   #transactionalIdRejection({ id }: ProducerStamp): ProglogError | undefined {
-    return this.#producers.get(id) === undefined ? this.#transactions.plainRejection(id) : undefined;
+    return this.#producers.get(id) === undefined
+      ? this.#transactions.plainRejection(id)
+      : undefined;
   }
 }
 

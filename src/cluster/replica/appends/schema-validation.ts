@@ -46,8 +46,9 @@ export async function validate(
       "the topic has schema.validation, and only a running server can check its records: append through a server",
     );
   }
-  if (content.kind === "batch") await validator.checkBatch(topic, content.batch, subject);
-  else if (content.kind === "batches") {
+  if (content.kind === "batch") {
+    await validator.checkBatch(topic, content.batch, subject);
+  } else if (content.kind === "batches") {
     for (const { to, batch } of content.batches) {
       if (!isGapBatch(batch)) await validator.checkBatch(to.topic, batch, subject);
     }

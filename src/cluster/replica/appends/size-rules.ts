@@ -13,7 +13,9 @@ type Deps = Pick<TopicRulesDeps, "log" | "olderServers">;
 export function recordLimitFor(to: TopicPartition | undefined, deps: Deps): number {
   const bytes = storedLimit(to, deps);
   if (bytes === baseLimits.recordBytesMax) return bytes;
-  return levelRejection(LARGE_RECORDS_LEVEL, deps) === undefined ? bytes : baseLimits.recordBytesMax;
+  return levelRejection(LARGE_RECORDS_LEVEL, deps) === undefined
+    ? bytes
+    : baseLimits.recordBytesMax;
 }
 
 function storedLimit(to: TopicPartition | undefined, { log }: Deps): number {

@@ -299,7 +299,8 @@ export function levelOf(change: TopicChange, { topics }: TopicRulesDeps["log"]):
   const changesConsumersTopic =
     change.kind === "change" && change.topicId === topics.named(CONSUMERS_TOPIC)?.id;
   if (changesConsumersTopic && allowsControls(change.settings)) return CONTROLS_LEVEL;
-  const changesGroupsTopic = change.kind === "change" && change.topicId === topics.named(GROUPS_TOPIC)?.id;
+  const changesGroupsTopic =
+    change.kind === "change" && change.topicId === topics.named(GROUPS_TOPIC)?.id;
   if (changesGroupsTopic && allowsModernGroups(change.settings)) return MODERN_GROUPS_LEVEL;
   if (change.kind === "create" && sourceIdOfDelayed(change.name) !== undefined) return DELAYS_LEVEL;
   if (change.kind === "change" && allowsOverlap(change.settings)) return OVERLAP_LEVEL;

@@ -38,7 +38,8 @@ test("small topics never wait, but small partitions share the allowance of their
 
 test("rounds that are cancelled use the allowance too", () => {
   const allowance = new Allowance(MiB, { removals: 0 });
-  const [large, small] = [partitionWith(2 * MiB, 0), partitionWith(MiB / 2, 0)];
+  const large = partitionWith(2 * MiB, 0);
+  const small = partitionWith(MiB / 2, 0);
   const waits = [1, 2, 3, 4].map(() => {
     for (const partition of [large, small]) allowance.wasted(partition, partition.ownBytes, 0);
     return allowance.waitMs(large, 0) / HOUR_MS;

@@ -259,8 +259,9 @@ export class Compactor {
     if (!hasWaiting) return false;
     const { first, retry, needsFetch } = this.#notesOf(candidate);
     if (retry !== undefined || needsFetch === true) return true;
-    if (first === undefined)
+    if (first === undefined) {
       return partition.ownBytes >= rule.segmentBytes || firstReads.left-- > 0;
+    }
     if (first.offset !== ownLowestOffset) return true;
     return this.#dueUpTo(candidate, rule, first, stableOffset) !== undefined;
   }
@@ -462,8 +463,9 @@ export class Compactor {
       notes.first = { offset, index, appendedAt, readAtMs: clock.monotonic() };
     }
     const { first } = notes;
-    if (first.appendedAt >= appendedBefore)
+    if (first.appendedAt >= appendedBefore) {
       return agedOffset > offset ? this.#dueUpTo(candidate, rule, first, agedOffset) : undefined;
+    }
     const due = this.#dueUpTo(candidate, rule, first, stableOffset);
     if (due === undefined || partition.lastAppendedAt < appendedBefore) return due;
     reads.count(READ_WORK_BYTES * Math.log2(1 + nextOffset - partition.lowestOffset));
@@ -544,8 +546,9 @@ export class Compactor {
     const durationMs = clock.monotonic() - startedAt;
     observer.count("compaction_rounds_total", 1, OUTCOME(result.outcome));
     this.#report(partition, result, durationMs);
-    if (result.outcome !== "finished")
+    if (result.outcome !== "finished") {
       this.#allowance.wasted(partition, round.copiedBytes, clock.now());
+    }
     if (result.outcome === "cancelled") {
       this.#backlog.cancelled(partition);
       return;
@@ -572,8 +575,9 @@ export class Compactor {
 
   #report(partition: Partition, result: RoundResult, durationMs: number): void {
     const { observer } = this.#deps;
-    if (result.outcome === "skipped")
+    if (result.outcome === "skipped") {
       observer.log("debug", "compaction.skipped", fieldsOf(partition));
+    }
     if (result.outcome === "cancelled") {
       observer.log("info", "compaction.cancelled", fieldsOf(partition, { reason: result.reason }));
     }

@@ -34,8 +34,9 @@ export class CopyWriter {
       const groupBytes = group.reduce((sum, { payload }) => sum + payload.length, 0);
       await this.#waitUntil(isBusy ? 0 : limits.uncommittedBytesMax - groupBytes);
       await pace.copy(groupBytes);
-      for (const entry of group)
+      for (const entry of group) {
         this.#uncommitted.push({ bytes: entry.payload.length, done: propose(entry) });
+      }
       this.#uncommittedBytes += groupBytes;
       at += group.length;
       steps.count(groupBytes);

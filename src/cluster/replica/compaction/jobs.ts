@@ -84,12 +84,14 @@ export const MARK: RoundJob<MarkInput, MarkOutput> = {
       const { batch, firstRecord } = source;
       try {
         if (isCompressed(batch)) await opener.inflate(batch);
-        if (isCompressed(batch) && state.tally.passes === 1)
+        if (isCompressed(batch) && state.tally.passes === 1) {
           await opener.checkSizes(batch, mayBeLarge);
+        }
         opener.cursor.open(batch);
         steps.count(BATCH_WORK_BYTES);
-        for (const work = marking.take(opener.cursor, firstRecord); !steps.advance(work);)
+        for (const work = marking.take(opener.cursor, firstRecord); !steps.advance(work);) {
           await steps.pause();
+        }
       } catch (error) {
         if (!isUndecodable(error)) throw error;
         const { code, message } = error;

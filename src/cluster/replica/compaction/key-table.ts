@@ -235,7 +235,9 @@ export class KeyTable {
         slots[at] = (this.#slotHash & ~this.#positionMask) | (to + 1);
         state.usedWords += length;
         state.count += 1;
-      } else state.recordBytes -= words[entry + ENTRY.recordBytes] as number;
+      } else {
+        state.recordBytes -= words[entry + ENTRY.recordBytes] as number;
+      }
       entry += length;
     }
     return entry;

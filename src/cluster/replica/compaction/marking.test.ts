@@ -161,7 +161,8 @@ test("a copy has exactly the survivors, unchanged, with any size of the table", 
     );
     const batches = batchesOf(groups, 8);
     const records = batches.flatMap((batch) => decodeBatch(batch));
-    const [first, second] = [below(random, 30), 35 + below(random, 30)];
+    const first = below(random, 30);
+    const second = 35 + below(random, 30);
     const rules = {
       lowestOffset: below(random, groups[0]?.length ?? 0),
       ownLowestOffset: 0,
@@ -267,8 +268,9 @@ test("records of different terms do not share a batch, so that each keeps its le
 
 test("records with the time of their append keep it, and its type", () => {
   const batches = batchesOf(distinct(4));
-  for (const [at, timeMs] of [50, 50, 60].entries())
+  for (const [at, timeMs] of [50, 50, 60].entries()) {
     stampAppendTime(batches[at] as Uint8Array, timeMs);
+  }
   const copied = copy(batches, mark(batches)).map(({ batch }) => [
     (readBatchHeader(batch).attributes & 8) !== 0,
     decodeBatch(batch).map(({ timestampMs }) => timestampMs),

@@ -106,8 +106,9 @@ export class Marking {
     let workBytes = 0;
     for (let unread = cursor.unreadBytes; cursor.next(); unread = cursor.unreadBytes) {
       const bytes = unread - cursor.unreadBytes;
-      while (!this.#mark(cursor, record, bytes))
+      while (!this.#mark(cursor, record, bytes)) {
         yield* this.#table.ensureCapacity(cursor.keyEnd - cursor.keyStart);
+      }
       record += 1;
       workBytes += bytes;
       if (workBytes < stepBytes) continue;

@@ -351,8 +351,9 @@ export class RunningCompactionRound {
 
   #endsBefore({ batch, from, appendedAt }: FoundBatch, extent: Extent): boolean {
     const { agedOffset, appendedBefore } = this.#plan;
-    if (from >= Math.max(this.#ownLowestOffset, agedOffset) && appendedAt >= appendedBefore)
+    if (from >= Math.max(this.#ownLowestOffset, agedOffset) && appendedAt >= appendedBefore) {
       return true;
+    }
     const recordCount = extent.spans.recordCount + batchRecordCount(batch);
     extent.isCut = recordCount > this.#deps.limits.recordsMax;
     return extent.isCut;
@@ -376,7 +377,8 @@ export class RunningCompactionRound {
 
   /** Frees the memory used for marking. Safe to call after the round has failed. */
   async #free(): Promise<void> {
-    const [marker, removed] = [this.#marker, this.#removed];
+    const marker = this.#marker;
+    const removed = this.#removed;
     this.#marker = this.#removed = undefined;
     this.#feeder.clear();
     if (marker !== undefined) await complete(marker.close(), this.#pace);

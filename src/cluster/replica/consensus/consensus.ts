@@ -271,7 +271,11 @@ export class Consensus {
     return this.#offsetAfter(matched);
   }
   /** Reads for a follower that was sent a sparse snapshot, at the catch-up rate; undefined for any other replica. */
-  readForSparseSnapshot(follower: ReplicaId, low: number, toIndex: number): Promise<Entry[]> | undefined {
+  readForSparseSnapshot(
+    follower: ReplicaId,
+    low: number,
+    toIndex: number,
+  ): Promise<Entry[]> | undefined {
     const isFetching = this.#core.progress.get(follower)?.state === "snapshot";
     return isFetching ? this.#storage.readForSparseSnapshot(low, toIndex) : undefined;
   }
@@ -623,8 +627,9 @@ export class Consensus {
     // A sparse snapshot may have been installed without `#durable` being called, and the new core could not apply its
     // skips.
     const { commitIndex } = this.#log;
-    if (commitIndex > this.#commitIndex)
+    if (commitIndex > this.#commitIndex) {
       this.#commit(commitIndex, await offsetAfter(this.#log, commitIndex));
+    }
     const end = visibleEnd(this.#log, this.#hard.wanted.damaged, this.#commitIndex);
     await this.#storage.restart(initialState(this.#hard, Math.min(this.#commitIndex, end)), end);
     this.#leadsFrom = undefined;

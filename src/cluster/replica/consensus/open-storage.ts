@@ -47,13 +47,15 @@ export async function openStorage(
   const storage = await RaftStorage.open(withFields(deps, { onAvailable }), initial, end);
   // Reading the terms can find more damage. With an assumed term from the commit index on, a follower would see a
   // conflict, and truncate entries that it has acknowledged.
-  if (log.repairs.damage.some(({ toIndex }) => toIndex >= commitIndex))
+  if (log.repairs.damage.some(({ toIndex }) => toIndex >= commitIndex)) {
     storage.cut(visibleEnd(log, await markIfDamaged(log, hard, replicaId), commitIndex) + 1);
+  }
   // `markIfDamaged` suspends this replica's vote for any damage that the log has registered by then. Rebuilding the
   // committed topics registers no damage: it only reports the skipped range, in `lacked`. This read registers such a
   // committed entry for repair. It runs after `markIfDamaged`, so that the replica keeps its vote.
-  if (lacked !== undefined && lacked.fromIndex <= commitIndex)
+  if (lacked !== undefined && lacked.fromIndex <= commitIndex) {
     await intactEntry(log, lacked.fromIndex);
+  }
   return { storage, commitIndex, commitOffset: await offsetAfter(log, commitIndex) };
 }
 
@@ -110,8 +112,9 @@ async function markIfDamaged(
 /** The offset after the entry at `index`. */
 export async function offsetAfter(log: Log, index: number): Promise<number> {
   if (index === log.lastIndex) return log.nextOffset;
-  if (index < log.entries.firstIndex)
+  if (index < log.entries.firstIndex) {
     return (await log.entries.prefixMarker())?.nextOffset ?? log.records.lowestOffset;
+  }
   // Use only local segments, because startup must not depend on the archive. No segment after the commit index is cold.
   const local = log.tiering.localFrom(index).start;
   if (local.index > index) return local.offset;

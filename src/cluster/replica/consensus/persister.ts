@@ -233,7 +233,9 @@ export class Persister {
     await this.#hard.idle();
     await this.#deps.quiesce();
     try {
-      await (marker.sparseSnapshot ? truncation.installSparseSnapshot(marker.sparseSnapshot.file) : truncation.reset(marker));
+      await (marker.sparseSnapshot
+        ? truncation.installSparseSnapshot(marker.sparseSnapshot.file)
+        : truncation.reset(marker));
     } catch (error) {
       if (marker.sparseSnapshot !== undefined && hasCode(error, "UNAVAILABLE")) return false;
       throw error;
@@ -242,8 +244,12 @@ export class Persister {
     this.#hard.reload();
     // Restore the snapshot's configuration if a save during the installation overwrote it with the previous one.
     const { configuration, configurationIndex } = marker;
-    if (marker.sparseSnapshot !== undefined && configurationIndex > this.#hard.wanted.configurationIndex)
+    if (
+      marker.sparseSnapshot !== undefined &&
+      configurationIndex > this.#hard.wanted.configurationIndex
+    ) {
       await this.#hard.saveConfiguration(configurationIndex, configuration);
+    }
     return true;
   }
 
@@ -258,7 +264,10 @@ export class Persister {
       }
       const conflict = this.#log.entries.conflictWith(entry);
       if (conflict !== undefined) {
-        throw new ProglogError("DATA_LOSS", `entry ${entry.index} conflicts with this server's log: ${conflict}`);
+        throw new ProglogError(
+          "DATA_LOSS",
+          `entry ${entry.index} conflicts with this server's log: ${conflict}`,
+        );
       }
       this.#log.append(entry);
     }

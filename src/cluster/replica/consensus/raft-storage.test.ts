@@ -206,7 +206,9 @@ test("every entry in memory equals the one in the log, after any appends and tru
           log.length = from - 1;
           tail.cut(from);
           term += 1;
-        } else tail.clear();
+        } else {
+          tail.clear();
+        }
         check(tail, log);
       }
     }),

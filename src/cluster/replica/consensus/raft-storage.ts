@@ -130,8 +130,9 @@ export class RaftStorage implements Storage {
       return;
     }
     this.#cutRuns(marker.sparseSnapshot.fromIndex);
-    for (const run of marker.sparseSnapshot.termRuns)
+    for (const run of marker.sparseSnapshot.termRuns) {
       if (run.term !== this.#runs.at(-1)?.term) this.#runs.push(run);
+    }
   }
 
   /** Removes entries from `fromIndex`. */
@@ -172,7 +173,9 @@ export class RaftStorage implements Storage {
       this.#cancelLargeDrop = this.#deps.clock.after(limits.raftLargeKeptMs, () =>
         this.#dropLarge(),
       );
-    } else if (this.#largeBytes === 0) return;
+    } else if (this.#largeBytes === 0) {
+      return;
+    }
     let bytes = this.#tail.largeBytes;
     for (const chunk of this.#chunks) if (chunk.hasLarge) bytes += chunk.bytes;
     heldEntries.bytes += bytes - this.#largeBytes;
@@ -246,7 +249,8 @@ export class RaftStorage implements Storage {
   }
 
   sparseSnapshotEnd(low: number): Snapshot | undefined {
-    return this.#chunks.find((chunk) => chunk.low === low && chunk.sparseSnapshotEnd)?.sparseSnapshotEnd;
+    return this.#chunks.find((chunk) => chunk.low === low && chunk.sparseSnapshotEnd)
+      ?.sparseSnapshotEnd;
   }
 
   snapshot(): Snapshot | undefined {
@@ -263,7 +267,8 @@ export class RaftStorage implements Storage {
    * the response smaller, because the follower waits only briefly for it.
    */
   async readForSparseSnapshot(low: number, toIndex: number): Promise<Entry[]> {
-    const pausedBytes = (this.#deps.catchUpBytesPerSecond * limits.sparseSnapshotPauseMsMax) / 1_000;
+    const pausedBytes =
+      (this.#deps.catchUpBytesPerSecond * limits.sparseSnapshotPauseMsMax) / 1_000;
     const maxBytes = Math.min(pausedBytes || Infinity, baseLimits.raftMessageBytesMax);
     await this.#pause(low, limits.sparseSnapshotPauseMsMax);
     const entries = await this.#log.entries.read(low, { maxBytes, toIndex });
@@ -293,8 +298,9 @@ export class RaftStorage implements Storage {
     const isSparse = (): boolean => this.#log.entries.isSparseAt(low);
     const entries = isSparse() ? [] : await this.#log.entries.read(low, options);
     const misjudged = entries.find(({ index, term }) => term !== (this.term(index) ?? term));
-    if (misjudged !== undefined && generation === this.#generation)
+    if (misjudged !== undefined && generation === this.#generation) {
       await this.#correctTerms(misjudged);
+    }
     // The segment may have been merged during the read, and the archive can have skips for a cold one.
     if (isSparse() || entries.some(isSkip)) return this.#readSparseSnapshotEnd(low, generation);
     if (generation !== this.#generation || entries[0]?.index !== low) return;
@@ -332,8 +338,9 @@ export class RaftStorage implements Storage {
     const generation = this.#generation;
     const termMax = Math.max(this.term(index) as number, actual);
     const earlier = (await this.#log.entries.termRuns()).filter(({ term }) => term <= termMax);
-    if (generation === this.#generation)
+    if (generation === this.#generation) {
       this.#runs = [...earlier, ...this.#runs.filter(({ term }) => term > termMax)];
+    }
   }
 
   /**
@@ -358,8 +365,9 @@ export class RaftStorage implements Storage {
     const generation = this.#generation;
     try {
       const marker = await this.#log.entries.prefixMarker();
-      if (marker === undefined)
+      if (marker === undefined) {
         throw new ProglogError("DATA_LOSS", "the log's first .side file is missing or damaged");
+      }
       if (generation === this.#generation) this.#marker = marker;
     } catch (error) {
       this.#retryLater(error, MARKER_INDEX);

@@ -7,11 +7,13 @@ import type { Raft, RaftEnvelope } from "#cluster/raft";
 import { SparseSnapshotReceiver } from "./sparse-snapshot-receiver.ts";
 
 test("a piece waits until the disk has replaced the entries of a deposed leader before it", async () => {
-  const [{ log: leader }, { log }] = [await newLog(), await newLog()];
+  const { log: leader } = await newLog();
+  const { log } = await newLog();
   await addTraffic(rigOf(leader), 12);
   const entries: Entry[] = [];
-  while (entries.length < leader.lastIndex)
+  while (entries.length < leader.lastIndex) {
     entries.push(...(await leader.entries.read(entries.length + 1, { maxBytes: 1e6 })));
+  }
   await leader.retention.reclaim.run();
   const shared = entries.filter(({ term }) => term === 1);
   const last = shared.at(-1) ?? assert.fail();

@@ -85,8 +85,9 @@ export class SparseSnapshotReceiver {
    */
   mustFetch(envelope: RaftEnvelope): envelope is Offer {
     const { message } = envelope;
-    if (message.kind !== "installSnapshot" || message.snapshot.pieceAfter === undefined)
+    if (message.kind !== "installSnapshot" || message.snapshot.pieceAfter === undefined) {
       return false;
+    }
     const { index, term } = message.snapshot;
     const core = this.#deps.core();
     return core === undefined || (index > core.commitIndex && core.termAt(index) !== term);
@@ -138,15 +139,21 @@ export class SparseSnapshotReceiver {
     // entries that they replace.
     const writtenTerm = await log.entries.termAt(fromIndex - 1);
     if (!fits() || writtenTerm !== first?.termAt(fromIndex - 1)) return;
-    if (marker.firstIndex !== snapshot.index + 1 || marker.previousTerm !== snapshot.term)
-      throw new ProglogError("UNAVAILABLE", "the leader's sparse snapshot does not end at its marker");
+    if (marker.firstIndex !== snapshot.index + 1 || marker.previousTerm !== snapshot.term) {
+      throw new ProglogError(
+        "UNAVAILABLE",
+        "the leader's sparse snapshot does not end at its marker",
+      );
+    }
     const file = await log.truncation.beginSparseSnapshot(fromIndex);
     try {
       const termRuns = await this.#fill(file, offer, fits);
       if (termRuns === undefined) return;
       await file.finish(marker);
       if (!fits() || !file.fitsLog) return;
-      const data: ReceivedMarker = withFields(marker, { sparseSnapshot: { file, fromIndex, termRuns } });
+      const data: ReceivedMarker = withFields(marker, {
+        sparseSnapshot: { file, fromIndex, termRuns },
+      });
       const installing = (this.#installing = new Deferred());
       const whole = withFields(message, { snapshot: withFields(snapshot, { data }) });
       step(withFields(offer, { message: whole }));
@@ -172,7 +179,11 @@ export class SparseSnapshotReceiver {
   }
 
   /** Writes the leader's entries, one response at a time. Returns undefined if the snapshot is no longer needed. */
-  async #fill(file: SparseSnapshot, offer: Offer, fits: () => boolean): Promise<TermRun[] | undefined> {
+  async #fill(
+    file: SparseSnapshot,
+    offer: Offer,
+    fits: () => boolean,
+  ): Promise<TermRun[] | undefined> {
     const { log, clock, fetch } = this.#deps;
     const end = cursorOfMarker(offer.message.snapshot.data as PrefixMarker);
     const termRuns: TermRun[] = [];
@@ -184,8 +195,9 @@ export class SparseSnapshotReceiver {
       const bytes = baseLimits.raftMessageBytesMax * 2 ** failures;
       const entries = (await fetch(offer.from, next, end.index - 1, bytes)) ?? [];
       if (entries.length === 0) {
-        if (++failures >= limits.sparseSnapshotRequestsMax)
+        if (++failures >= limits.sparseSnapshotRequestsMax) {
           throw new ProglogError("UNAVAILABLE", `the leader did not send entry ${next}`);
+        }
         await sleep(clock, limits.repairRetryMs, this.#closed.signal);
         continue;
       }
@@ -193,8 +205,9 @@ export class SparseSnapshotReceiver {
       await file.write(entries, end);
       for (const { index, term, payload } of entries) {
         log.space.take(payload.length);
-        if (term !== termRuns.at(-1)?.term)
+        if (term !== termRuns.at(-1)?.term) {
           termRuns.push({ fromIndex: Math.max(index, next), term });
+        }
       }
     }
     return termRuns;

@@ -4,7 +4,8 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { Trimmer } from "./trimmer.ts";
 
 test("segments are deleted without a pause, up to one that is held", async () => {
-  let [left, held] = [100, 30];
+  let left = 100;
+  let held = 30;
   const startAt = (): Promise<number> => Promise.resolve((left = Math.max(held, left - 10)));
   const trimmer = new Trimmer({ startAt }, assert.ifError);
   trimmer.start({ index: 1, offset: 0, retentionBytes: 0, retentionMs: 0 });

@@ -281,8 +281,11 @@ function readResult(reader: FieldReader, budget: ElementBudget): ForwardResult {
 }
 
 function readResponse(reader: FieldReader, hasEpoch: boolean): AppendResponse {
-  const [baseOffset, recordCount] = [reader.u64(), reader.u32()];
-  const [term, timestampMs, duplicate] = [reader.u64(), reader.u64(), reader.u8() === 1];
+  const baseOffset = reader.u64();
+  const recordCount = reader.u32();
+  const term = reader.u64();
+  const timestampMs = reader.u64();
+  const duplicate = reader.u8() === 1;
   return hasEpoch
     ? { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch: reader.u64() }
     : { baseOffset, recordCount, term, timestampMs, duplicate };

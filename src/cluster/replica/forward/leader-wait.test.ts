@@ -79,7 +79,8 @@ const codeOf = (answer: Promise<unknown>): Promise<string> =>
 
 describe("an append during an election", () => {
   const begun = () => {
-    const [view, clock] = [new View(), new TestClock()];
+    const view = new View();
+    const clock = new TestClock();
     return { view, clock, wait: new LeaderWait(view, clock) };
   };
 

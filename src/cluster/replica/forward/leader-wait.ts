@@ -72,7 +72,8 @@ export class LeaderWait {
   ): Promise<T> {
     const waitMs = limits.adaptedMs(limits.leaderWaitMs, this.#view.consensus?.timeoutMs ?? 0);
     const endMs = this.#clock.monotonic() + waitMs;
-    let [error, seen] = [caught, seenFirst];
+    let error = caught;
+    let seen = seenFirst;
     for (;;) {
       if (!isElsewhere(error) || stream !== undefined) throw error;
       const leftMs = endMs - this.#clock.monotonic();

@@ -92,8 +92,9 @@ export function encodeProducerCreated(created: ProducerCreated): Uint8Array {
 
 /** Throws `UNSUPPORTED_FORMAT` if the payload is invalid. */
 export function decodeProducerCreated(payload: Uint8Array): ProducerCreated {
-  if (payload.length < CREATED_HEAD_BYTES)
+  if (payload.length < CREATED_HEAD_BYTES) {
     throw malformed("a `producerCreated` entry is truncated");
+  }
   const created = {
     id: getU64(payload, 0),
     epoch: getU16(payload, 8),

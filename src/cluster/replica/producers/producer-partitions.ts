@@ -310,7 +310,10 @@ export class ProducerPartitions {
       const count = batchesAt <= bytes.length ? getU32(bytes, at + COUNTS_AT) >>> 16 : 0;
       const end = batchesAt + count * BATCH_BYTES;
       if (count === 0 || end > bytes.length) {
-        throw new ProglogError("UNSUPPORTED_FORMAT", "the stored per-partition producer state is truncated");
+        throw new ProglogError(
+          "UNSUPPORTED_FORMAT",
+          "the stored per-partition producer state is truncated",
+        );
       }
       const id = getU64(bytes, at);
       const partition = { topicId: getU64(bytes, at + 8), partition: getU32(bytes, at + 16) };

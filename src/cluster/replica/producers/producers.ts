@@ -295,7 +295,11 @@ export class ProducerTable implements SideState {
       );
     }
     if (stamp.epoch > producer.epoch) {
-      return rejection("UNKNOWN_PRODUCER", `producer ${stamp.id} has no epoch ${stamp.epoch}`, stamp);
+      return rejection(
+        "UNKNOWN_PRODUCER",
+        `producer ${stamp.id} has no epoch ${stamp.epoch}`,
+        stamp,
+      );
     }
     if (producer.successorName !== undefined && this.#idByName.has(producer.successorName)) {
       const message = `producer ${stamp.id} was replaced by a later producer with the same name`;
@@ -383,7 +387,8 @@ export class ProducerTable implements SideState {
     }
     const searches = this.#searches.get(producer.owner) ?? 0;
     if (searches >= SEARCHES_PER_ROUND_MAX) {
-      const text = "too many batches continue producer sequences that are unknown in their topics; retry later";
+      const text =
+        "too many batches continue producer sequences that are unknown in their topics; retry later";
       return { kind: "refuse", error: exhausted(text) };
     }
     this.#searches.set(producer.owner, searches + 1);
@@ -536,8 +541,9 @@ export class ProducerTable implements SideState {
       else this.#transient.restoreUse(producer.id, batch);
     }
     // Marking too many producers is safe: it only makes their clients register again.
-    for (const producer of this.#transientBefore(this.#evictedIndexMax))
+    for (const producer of this.#transientBefore(this.#evictedIndexMax)) {
       this.#withEvictedRows.add(producer);
+    }
   }
 
   get #evictedIndexMax(): number {

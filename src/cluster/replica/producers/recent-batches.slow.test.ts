@@ -95,7 +95,8 @@ test("rows count to their subject after a restore, also if their producers are f
 
 test("a subject's searches for deleted topics do not use up those of another", () =>
   withSharing(small(), async ({ writer }) => {
-    const [alice, bob] = [await writer("alice"), await writer("bob")];
+    const alice = await writer("alice");
+    const bob = await writer("bob");
     const wrong = Array.from({ length: 20 }, (_, partition) => alice.send(partition, 9));
     const outcomes = await Promise.all([...wrong, bob.send(0, 9)]);
     assert.deepEqual(outcomes.slice(-2), ["RESOURCE_EXHAUSTED", "UNKNOWN_PRODUCER"]);

@@ -12,12 +12,10 @@ const register = (feed: Feed, subject?: string, nowMs = 1_000): ProducerIdentity
 
 test("transient producers replace each other, the least recently used of the largest owner first", () => {
   const feed = new Feed(new ProducerTable(100));
-  const [quiet, other, first, busy] = [
-    feed.create(),
-    register(feed, "b"),
-    register(feed),
-    register(feed),
-  ];
+  const quiet = feed.create();
+  const other = register(feed, "b");
+  const first = register(feed);
+  const busy = register(feed);
   for (let sequence = 0; sequence < 300; sequence++) {
     register(feed);
     feed.records(1, { sequence, ...busy });

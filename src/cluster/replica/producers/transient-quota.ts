@@ -43,7 +43,9 @@ export class TransientQuota {
     if (usage?.epoch === epoch) {
       usage.bytes += bytes;
       if (usage.bytes <= 0) this.#byProducer.delete(id);
-    } else if (bytes > 0) this.#byProducer.set(id, { epoch, bytes });
+    } else if (bytes > 0) {
+      this.#byProducer.set(id, { epoch, bytes });
+    }
   }
 
   clear(): void {

@@ -53,7 +53,9 @@ export interface Fixture extends LogFixture {
 
 /** A new log of a sole voter on the simulated disk. It needs no closing. */
 export async function openLogFixture(options: Partial<LogOptions> = {}): Promise<LogFixture> {
-  const [disk, producers, logClock] = [new HoldingDisk(), new ProducerTable(), new FakeClock()];
+  const disk = new HoldingDisk();
+  const producers = new ProducerTable();
+  const logClock = new FakeClock();
   await disk.makeDirectory("/log");
   const log = await Log.open({
     directory: "/log",

@@ -66,11 +66,9 @@ test("a full table drops the longest unused idle id of the subject with the most
 
 test("a full table drops the ids of connected clients last", () => {
   const { ask, init, open, of, ids } = leaderWith({ transactionalIdsMax: 4 });
-  const [quiet, gone, moved] = [
-    { isConnected: true },
-    { isConnected: true },
-    { isConnected: true },
-  ];
+  const quiet = { isConnected: true };
+  const gone = { isConnected: true };
+  const moved = { isConnected: true };
   ask({ kind: "init", request: { transactionalId: "a1", timeoutMs: 1, client: quiet } });
   ask({ kind: "init", request: { transactionalId: "a2", timeoutMs: 1, client: gone } });
   init("a3");
@@ -86,7 +84,8 @@ test("a full table drops the ids of connected clients last", () => {
 
 test("of the ids of one connection, only the latest counts as connected", () => {
   const { ask, ids } = leaderWith({ transactionalIdsMax: 3 });
-  const [quiet, busy] = [{ isConnected: true }, { isConnected: true }];
+  const quiet = { isConnected: true };
+  const busy = { isConnected: true };
   for (const transactionalId of ["a0", "a1", "a2", "a3", "a4"]) {
     const client = transactionalId === "a0" ? quiet : busy;
     ask({ kind: "init", request: { transactionalId, timeoutMs: 1, client } });

@@ -396,7 +396,10 @@ function checkInit({ transactionalId, timeoutMs, timeoutMsMax }: InitTransaction
   const msMax = timeoutMsMax ?? baseLimits.transactionTimeoutMsMax;
   const bytes = utf8Length(transactionalId);
   if (bytes === 0 || bytes > bytesMax) {
-    throw rejection("invalid-id", `a transactional id has ${bytes} bytes; it needs 1 to ${bytesMax}`);
+    throw rejection(
+      "invalid-id",
+      `a transactional id has ${bytes} bytes; it needs 1 to ${bytesMax}`,
+    );
   }
   if (!Number.isInteger(timeoutMs) || timeoutMs < 1 || timeoutMs > msMax) {
     const message = `the transaction timeout is ${timeoutMs} ms; it must be from 1 to ${msMax}`;

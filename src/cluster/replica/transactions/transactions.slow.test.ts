@@ -141,7 +141,9 @@ test("a batch behind the end in the same round is refused, and one before it is 
   withTopics(async (replica) => {
     const client = await new Client(replica, 1).init();
     await client.add(ORDERS);
-    const [before, end, behind] = [client.send("a", 0), client.end("commit"), client.send("b", 1)];
+    const before = client.send("a", 0);
+    const end = client.end("commit");
+    const behind = client.send("b", 1);
     await Promise.all([before, end, refused(behind, "invalid-state")]);
     assert.deepEqual(await visible(replica), ["a"]);
   }));

@@ -65,12 +65,19 @@ function measured(expression: string): Subexpression | undefined {
       if (before === undefined) return undefined;
       part = groupOf(parts);
       parts = before;
-    } else if (token === "|") part = { text: token, steps: 2, isRepeatable: false };
-    else if (token === "*") part = repeated(parts.pop(), 0, Infinity);
-    else if (token === "+") part = repeated(parts.pop(), 1, Infinity);
-    else if (token === "?") part = repeated(parts.pop(), 0, 1);
-    else if (min === undefined) part = atomOf(token);
-    else part = repeated(parts.pop(), Number(min), max === "" ? Infinity : Number(max));
+    } else if (token === "|") {
+      part = { text: token, steps: 2, isRepeatable: false };
+    } else if (token === "*") {
+      part = repeated(parts.pop(), 0, Infinity);
+    } else if (token === "+") {
+      part = repeated(parts.pop(), 1, Infinity);
+    } else if (token === "?") {
+      part = repeated(parts.pop(), 0, 1);
+    } else if (min === undefined) {
+      part = atomOf(token);
+    } else {
+      part = repeated(parts.pop(), Number(min), max === "" ? Infinity : Number(max));
+    }
     if (part === undefined || part.steps > limits.gossipExpressionStepsMax) return undefined;
     parts.push(part);
   }
@@ -86,7 +93,11 @@ function groupOf(parts: readonly Subexpression[]): Subexpression {
 }
 
 /** Repeats a subexpression. Each optional copy costs a branch instruction, and a loop costs one more to jump back. */
-function repeated(part: Subexpression | undefined, min: number, max: number): Subexpression | undefined {
+function repeated(
+  part: Subexpression | undefined,
+  min: number,
+  max: number,
+): Subexpression | undefined {
   if (part?.isRepeatable !== true || max < min) return undefined;
   const { steps } = part;
   const optional = max === Infinity ? steps + 2 : (max - min) * (steps + 1);

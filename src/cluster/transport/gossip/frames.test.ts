@@ -72,8 +72,9 @@ describe("streams of a real agent", () => {
       const kind = whole.kind === "push-pull" && whole.join ? "push-pull-join" : whole.kind;
       assert.equal(kind, layers.at(-1));
       const reader = new StreamReader(keyring);
-      for (const byte of bytes.subarray(0, -1))
+      for (const byte of bytes.subarray(0, -1)) {
         assert.equal(reader.push(Uint8Array.of(byte)), "more");
+      }
       assert.deepEqual(reader.push(bytes.subarray(-1)), whole);
       if (layers.length === 1) assert.deepEqual(Buffer.from(encodeStream(whole, keyring)), bytes);
     });

@@ -307,17 +307,23 @@ const HEADS = {
 } as const;
 
 function writeValue(writer: FieldWriter, value: Encodable): void {
-  if (value === null) writer.u8(0xc0);
-  else if (typeof value === "boolean") writer.u8(value ? 0xc3 : 0xc2);
-  else if (typeof value === "number") writeInteger(writer, value);
-  else if (typeof value === "string") writeValue(writer, Buffer.from(value, "utf8"));
-  else if (value instanceof Uint8Array) {
+  if (value === null) {
+    writer.u8(0xc0);
+  } else if (typeof value === "boolean") {
+    writer.u8(value ? 0xc3 : 0xc2);
+  } else if (typeof value === "number") {
+    writeInteger(writer, value);
+  } else if (typeof value === "string") {
+    writeValue(writer, Buffer.from(value, "utf8"));
+  } else if (value instanceof Uint8Array) {
     writeLength(writer, "raw", value.length);
     writer.raw(value);
   } else if (isList(value)) {
     writeLength(writer, "array", value.length);
     for (const item of value) writeValue(writer, item);
-  } else writeMap(writer, value instanceof Map ? [...value] : Object.entries(value));
+  } else {
+    writeMap(writer, value instanceof Map ? [...value] : Object.entries(value));
+  }
 }
 
 function writeMap(writer: FieldWriter, entries: readonly (readonly [string, Encodable])[]): void {

@@ -72,10 +72,13 @@ function checksummed(packet: Uint8Array): Uint8Array {
 export function decodePacket(packet: Uint8Array, keyring: Keyring): DecodedPacket {
   const found = new PacketContent();
   const plaintext = keyring.isEmpty ? packet : keyring.open(packet);
-  if (packet[0] === TYPE.label) found.rejected.push("labelled");
-  else if (plaintext === undefined) found.rejected.push("undecryptable");
-  else if (plaintext[0] !== TYPE.crc) found.unwrap(plaintext, 0);
-  else {
+  if (packet[0] === TYPE.label) {
+    found.rejected.push("labelled");
+  } else if (plaintext === undefined) {
+    found.rejected.push("undecryptable");
+  } else if (plaintext[0] !== TYPE.crc) {
+    found.unwrap(plaintext, 0);
+  } else {
     const view = Buffer.from(plaintext.buffer, plaintext.byteOffset, plaintext.byteLength);
     const body = view.subarray(CRC_BYTES);
     const isWhole = view.length > CRC_BYTES && view.readUInt32BE(1) === crc32(body);
@@ -94,11 +97,15 @@ class PacketContent implements DecodedPacket {
 
   unwrap(bytes: Uint8Array, depth: number): void {
     const type = bytes[0];
-    if (type === undefined) this.rejected.push("empty");
-    else if (depth > NESTING_MAX) this.rejected.push("nested");
-    else if (type === TYPE.compound) this.#compound(bytes, depth);
-    else if (type === TYPE.compress) this.#compressed(bytes, depth);
-    else {
+    if (type === undefined) {
+      this.rejected.push("empty");
+    } else if (depth > NESTING_MAX) {
+      this.rejected.push("nested");
+    } else if (type === TYPE.compound) {
+      this.#compound(bytes, depth);
+    } else if (type === TYPE.compress) {
+      this.#compressed(bytes, depth);
+    } else {
       const message = decodeMessage(bytes);
       if (message === undefined) this.rejected.push("message");
       else this.messages.push(message);

@@ -165,7 +165,13 @@ function decodeFields(type: number, fields: StructFields): SerfMessage | undefin
     case TYPE.queryResponse: {
       const ack = (fields.u32("Flags") & FLAG_ACK) !== 0;
       const response = { id: fields.u32("ID"), from: fields.text("From") };
-      return { kind: "query-response", time, ...response, ack, payload: fields.ownBytes("Payload") };
+      return {
+        kind: "query-response",
+        time,
+        ...response,
+        ack,
+        payload: fields.ownBytes("Payload"),
+      };
     }
     case TYPE.conflictResponse:
       return decodeConflict(fields);

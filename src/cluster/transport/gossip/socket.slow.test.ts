@@ -100,7 +100,8 @@ describe("a gossip socket", () => {
   });
 
   test("the log reports different gossip keys, or a missing key on one side", async () => {
-    const [key, other] = [new Keyring([Buffer.alloc(16, 1)]), new Keyring([Buffer.alloc(16, 2)])];
+    const key = new Keyring([Buffer.alloc(16, 1)]);
+    const other = new Keyring([Buffer.alloc(16, 2)]);
     for (const [ours, theirs, said] of [
       [key, other, /another gossip key/],
       [key, none, /^not encrypted: one side has a gossip key/],

@@ -154,8 +154,9 @@ export class GossipSocket implements AsyncDisposable {
     this.#observer.count("gossip_packets_received_total");
     this.#observer.count("gossip_received_bytes_total", packet.length);
     const { messages, rejected } = decodePacket(packet, this.keyring);
-    for (const reason of rejected)
+    for (const reason of rejected) {
       this.#complaints.add("gossip.packet-dropped", reason, from.address);
+    }
     for (const { kind } of messages) {
       this.#observer.count("gossip_messages_received_total", 1, KIND(kind));
     }

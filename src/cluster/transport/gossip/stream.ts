@@ -77,24 +77,30 @@ export class StreamReader {
 
   /** Adds bytes. Call this until the result is not `more`. */
   push(chunk: Uint8Array): StreamVerdict {
-    if (this.#length + chunk.length > limits.gossipStreamBytesMax) return rejected("message too long");
+    if (this.#length + chunk.length > limits.gossipStreamBytesMax) {
+      return rejected("message too long");
+    }
     this.#append(chunk);
     const bytes = this.#buffer.subarray(0, this.#length);
     const first = bytes[0];
     if (first === undefined) return "more";
     if (first === TYPE.label) return rejected("labelled streams are not supported");
     if (first === TYPE.encrypt) return this.#sealed(bytes);
-    if (!this.#keyring.isEmpty)
+    if (!this.#keyring.isEmpty) {
       return rejected("not encrypted: one side has a gossip key, the other has none");
+    }
     return this.#plain(bytes);
   }
 
   #sealed(bytes: Buffer): StreamVerdict {
-    if (this.#keyring.isEmpty)
+    if (this.#keyring.isEmpty) {
       return rejected("encrypted: one side has a gossip key, the other has none");
+    }
     if (bytes.length < SEALED_HEAD_BYTES) return "more";
     const length = bytes.readUInt32BE(1);
-    if (length > limits.gossipStreamBytesMax - SEALED_HEAD_BYTES) return rejected("message too long");
+    if (length > limits.gossipStreamBytesMax - SEALED_HEAD_BYTES) {
+      return rejected("message too long");
+    }
     if (bytes.length < SEALED_HEAD_BYTES + length) return "more";
     const head = bytes.subarray(0, SEALED_HEAD_BYTES);
     const body = bytes.subarray(SEALED_HEAD_BYTES, SEALED_HEAD_BYTES + length);
@@ -214,7 +220,9 @@ class PartialPushPull {
     const value: Value = reader.value();
     if (reader.state === "more") {
       const isTooLong = bytes.length - this.#at > limits.gossipRowBytesMax;
-      return isTooLong ? rejected("push/pull row too long") : this.#reparseBudget.more(reader.at - this.#at);
+      return isTooLong
+        ? rejected("push/pull row too long")
+        : this.#reparseBudget.more(reader.at - this.#at);
     }
     const fields = new StructFields(value);
     if (reader.state === "bad" || !fields.isValid()) return rejected("invalid push/pull row");

@@ -179,8 +179,9 @@ export class GossipDialer {
       isDone = true;
       cancelTimeout();
       socket.destroy();
-      if (typeof reply !== "string") onInput({ kind: "stream-reply", stream, message: reply });
-      else {
+      if (typeof reply !== "string") {
+        onInput({ kind: "stream-reply", stream, message: reply });
+      } else {
         observer.count("gossip_streams_total", 1, FAILED);
         onInput({ kind: "stream-failed", stream, text: reply });
       }

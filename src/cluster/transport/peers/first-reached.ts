@@ -43,7 +43,9 @@ export function firstReached(
       if (errors.size === hosts.length) {
         reject(errors.get(hosts[0] ?? host) ?? error);
         end();
-      } else if (running.size === 0) next();
+      } else if (running.size === 0) {
+        next();
+      }
     };
     const next = (): void => {
       cancelTimer();

@@ -57,8 +57,9 @@ export function checkHello(own: Greeter, hello: Hello, role: PeerRole): Rejected
   if (role.kind === "peer" && role.name !== from.name) {
     return rejected("identity", `the certificate belongs to ${role.name}`);
   }
-  if (!LABEL.test(from.name))
+  if (!LABEL.test(from.name)) {
     return rejected("identity", "the server name is not a valid DNS label");
+  }
   if (from.replicaId === 0 || from.replicaId === own.replicaId) {
     return rejected(
       "identity",

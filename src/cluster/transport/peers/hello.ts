@@ -89,7 +89,9 @@ export function encodeHello(hello: Hello): Frame {
 /** Throws `UNAVAILABLE` if the body is not a valid hello. */
 export function decodeHello(body: Uint8Array): Hello {
   const reader = new FieldReader(body, malformed);
-  const [protocolMin, protocolMax, channel] = [reader.u16(), reader.u16(), reader.u8()];
+  const protocolMin = reader.u16();
+  const protocolMax = reader.u16();
+  const channel = reader.u8();
   if (protocolMin > protocolMax || channel > 1) throw malformed();
   const identity = readIdentity(reader);
   const to = { replicaId: reader.u64(), name: readText(reader) };

@@ -178,7 +178,9 @@ export class IncomingConnection {
    */
   #sendKeepalive(): void {
     const now = this.#deps.clock.monotonic();
-    if (this.#hello === undefined || now - this.#keepaliveSentAt < limits.peerPingIntervalMs) return;
+    if (this.#hello === undefined || now - this.#keepaliveSentAt < limits.peerPingIntervalMs) {
+      return;
+    }
     this.#keepaliveSentAt = now;
     this.#pong();
   }

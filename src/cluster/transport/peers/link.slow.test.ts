@@ -274,7 +274,7 @@ describe("links between replicas", () => {
     await until(() => roundsOf(a).length === 1);
     assert.deepEqual(roundsOf(a), [2]);
     // If it becomes a member later, the connections are kept.
-    const [hellos] = [a.hellos.length];
+    const hellos = a.hellos.length;
     b.connect(a);
     await b.connected(a);
     assert.equal(a.hellos.length, hellos);

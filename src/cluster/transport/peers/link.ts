@@ -52,7 +52,8 @@ export interface PeerLinkOptions {
    */
   readonly onHung?: ((member: ConfigurationMember) => void) | undefined;
   /** Called with the peer's response to the hello: its identity, or the reason for a rejection. */
-  readonly onResponse?: ((member: ConfigurationMember, response: HelloResponse) => void) | undefined;
+  readonly onResponse?:
+    ((member: ConfigurationMember, response: HelloResponse) => void) | undefined;
   readonly clock?: Clock | undefined;
   readonly random?: Random | undefined;
   readonly observer?: Observer | undefined;
@@ -70,7 +71,15 @@ export class PeerLink implements AsyncDisposable {
   constructor(member: ConfigurationMember, options: PeerLinkOptions) {
     this.member = member;
     this.#codec = new RaftCodec(options.wire);
-    const { identity, log, resolve, dial = dialPlain, onUnreachable, onEnded, onResponse } = options;
+    const {
+      identity,
+      log,
+      resolve,
+      dial = dialPlain,
+      onUnreachable,
+      onEnded,
+      onResponse,
+    } = options;
     const { clock = systemClock, random = systemRandom, observer = silentObserver } = options;
     const complaints = new PeerComplaints(observer);
     const channelTo = (channel: Channel): PeerChannel => {

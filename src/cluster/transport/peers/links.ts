@@ -33,8 +33,9 @@ export class PeerLinks implements AsyncDisposable {
   connect(members: readonly ConfigurationMember[]): void {
     if (this.#isClosed) return;
     const wanted = new Map(members.map((member) => [member.replicaId, member]));
-    for (const [id, link] of this.#members)
+    for (const [id, link] of this.#members) {
       if (!wanted.has(id)) this.#drop(this.#members, id, link);
+    }
     for (const [id, member] of wanted) {
       if (this.#members.has(id)) continue;
       this.#forgetOther(member);

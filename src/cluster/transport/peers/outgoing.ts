@@ -93,8 +93,9 @@ export class OutgoingConnection {
 
   #take(body: Uint8Array): void {
     if (this.#hasResponse) {
-      if (!isPing(body, "pong"))
+      if (!isPing(body, "pong")) {
         throw new ProglogError("UNAVAILABLE", "the peer sent an unexpected message");
+      }
       this.#pingsOutstanding = 0;
       return;
     }

@@ -14,7 +14,13 @@ import {
   recordsEntry,
 } from "../testing/peer-messages.ts";
 import { FRAME_HEAD_BYTES, PeerFrameReader, RAFT_MAGIC, sealFrame } from "./frame.ts";
-import { decodeHelloResponse, decodeHello, encodeHelloResponse, encodeHello, REJECTIONS } from "./hello.ts";
+import {
+  decodeHelloResponse,
+  decodeHello,
+  encodeHelloResponse,
+  encodeHello,
+  REJECTIONS,
+} from "./hello.ts";
 import type { Hello, PeerIdentity } from "./hello.ts";
 import { channelOf } from "./message.ts";
 import type { PeerMessage } from "./message.ts";
@@ -80,7 +86,8 @@ describe("the format of messages between replicas", () => {
   });
 
   test("an entry has the same bytes as in the log, and a large one is not copied", () => {
-    const [small, large] = [recordsEntry(1, 10), recordsEntry(2, limits.peerCopyBytesMax + 1)];
+    const small = recordsEntry(1, 10);
+    const large = recordsEntry(2, limits.peerCopyBytesMax + 1);
     const entries = [small, large, recordsEntry(3, 7)];
     const { parts } = codec.encode({ kind: "fetchedEntries", ...ENDS, request: 1, entries });
     assert.ok(parts.includes(large.payload));
@@ -268,7 +275,10 @@ describe("the handshake", () => {
       assert.deepEqual(plain(decodeHello(said)), plain(value));
       assert.deepEqual(plain(decodeHello(Buffer.concat([said, later]))), plain(value));
       const welcome = { kind: "welcome", protocol: 1, from: value.from } as const;
-      assert.deepEqual(plain(decodeHelloResponse(body(encodeHelloResponse(welcome)))), plain(welcome));
+      assert.deepEqual(
+        plain(decodeHelloResponse(body(encodeHelloResponse(welcome)))),
+        plain(welcome),
+      );
     });
     fc.assert(property);
   });
@@ -281,7 +291,11 @@ describe("the handshake", () => {
       assert.deepEqual(decodeHelloResponse(bytes), refused);
     }
     const later = Uint8Array.of(77, 0, 1, 0, 120);
-    assert.deepEqual(decodeHelloResponse(later), { kind: "refused", rejection: "other", text: "x" });
+    assert.deepEqual(decodeHelloResponse(later), {
+      kind: "refused",
+      rejection: "other",
+      text: "x",
+    });
   });
 
   test("modified, truncated or random handshakes cause no crash", () => {
@@ -310,7 +324,8 @@ describe("the handshake", () => {
   });
 
   test("a frame created from several parts equals one created from a single part", () => {
-    const [one, two] = [new Uint8Array(12).fill(1), new Uint8Array(5).fill(2)];
+    const one = new Uint8Array(12).fill(1);
+    const two = new Uint8Array(5).fill(2);
     const apart = Buffer.concat(sealFrame([one.slice(), two]).parts);
     const together = Buffer.concat(sealFrame([Buffer.concat([one, two])]).parts);
     assert.deepEqual(apart, together);

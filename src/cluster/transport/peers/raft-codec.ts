@@ -104,7 +104,9 @@ export class RaftCodec {
     const { log, from, to } = ends;
     switch (code) {
       case OTHER_CODES.fetchEntries: {
-        const [request, fromIndex, toIndex] = [reader.number(), reader.number(), reader.number()];
+        const request = reader.number();
+        const fromIndex = reader.number();
+        const toIndex = reader.number();
         reader.end();
         return { kind: "fetchEntries", log, from, to, request, fromIndex, toIndex };
       }
@@ -163,8 +165,9 @@ export class RaftCodec {
     const { headerBytes } = this.#wire;
     const entries = this.#fitting(all);
     let bytes = 0;
-    for (const { payload } of entries)
+    for (const { payload } of entries) {
       bytes += headerBytes + (isSmall(payload) ? payload.length : 0);
+    }
     const copied = headOf(head, bytes, entries.length);
     const parts: [Uint8Array, ...Uint8Array[]] = [copied];
     let checksums: Map<Uint8Array, number> | undefined;
@@ -205,7 +208,9 @@ export class RaftCodec {
 
   #entries(reader: FrameBodyReader): readonly Entry[] {
     const { body, count } = reader;
-    if (count * this.#wire.headerBytes > body.length - reader.at) throw corrupt("its entry count does not fit its length");
+    if (count * this.#wire.headerBytes > body.length - reader.at) {
+      throw corrupt("its entry count does not fit its length");
+    }
     new ElementBudget(ENTRIES).spend(count);
     const entries: Entry[] = [];
     for (let read = 0; read < count; read++) {
@@ -235,16 +240,26 @@ export class RaftCodec {
   }
 
   #snapshot(reader: FrameBodyReader): Snapshot {
-    const [index, term, membersBytes] = [reader.number(), reader.number(), reader.number()];
+    const index = reader.number();
+    const term = reader.number();
+    const membersBytes = reader.number();
     const sparseFields = reader.code === SPARSE_SNAPSHOT_CODE && {
       pieceAfter: { index: reader.number(), term: reader.number() },
     };
     const configuration = decodeConfiguration(reader.take(membersBytes));
     const { voters, votersOutgoing, learners, learnersNext } = configuration;
     for (const group of [voters, votersOutgoing, learners, learnersNext]) {
-      if (group.length > raftLimits.raftMembersMax) throw corrupt("its configuration has too many members");
+      if (group.length > raftLimits.raftMembersMax) {
+        throw corrupt("its configuration has too many members");
+      }
     }
-    return { index, term, configuration, data: this.#wire.decodeMarker(reader.rest()), ...sparseFields };
+    return {
+      index,
+      term,
+      configuration,
+      data: this.#wire.decodeMarker(reader.rest()),
+      ...sparseFields,
+    };
   }
 }
 
@@ -303,11 +318,12 @@ class FrameBodyReader {
     this.body = body;
     this.code = body[AT.code] as number;
     const flags = body[AT.flags] as number;
-    if (flags > 1)
+    if (flags > 1) {
       throw new ProglogError(
         "UNSUPPORTED_FORMAT",
         `message flags ${flags} are not supported; the sender may have a newer version`,
       );
+    }
     this.flag = flags === 1;
     this.small = (body[AT.small] as number) | ((body[AT.small + 1] as number) << 8);
     this.count = getU32(body, AT.count);
@@ -322,7 +338,9 @@ class FrameBodyReader {
   }
 
   take(length: number): Uint8Array {
-    if (length > this.body.length - this.at) throw corrupt("its length does not match its contents");
+    if (length > this.body.length - this.at) {
+      throw corrupt("its length does not match its contents");
+    }
     this.at += length;
     return this.body.subarray(this.at - length, this.at);
   }

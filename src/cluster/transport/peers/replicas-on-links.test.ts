@@ -44,8 +44,9 @@ async function start(ports: Map<string, number>, at: number, directory: string):
   const server = new PeerServer(ports, {
     ...member,
     handle: (message) => {
-      if (message.kind !== "call" && message.kind !== "reply")
+      if (message.kind !== "call" && message.kind !== "reply") {
         early.replica?.consensus.receive(message);
+      }
     },
   });
   const peers: Peers = server.links;

@@ -336,8 +336,9 @@ class Sniffing {
       undecided ||= verdict === "maybe";
     }
     if (undecided) return;
-    if (sniffTls(this.#bytes) === "no") this.#rejectConnection("an unknown protocol");
-    else {
+    if (sniffTls(this.#bytes) === "no") {
+      this.#rejectConnection("an unknown protocol");
+    } else {
       const peer = addressOf(this.#socket);
       // Any plaintext response reveals the cause to the client: OpenSSL reports "wrong version number".
       this.#socket.write(NO_TLS_HERE);

@@ -42,9 +42,13 @@ export class IpcClient implements AsyncDisposable {
       await once(socket, "connect");
     } catch (cause) {
       const reason = errorText(cause);
-      throw new ProglogError("UNAVAILABLE", `cannot connect to an agent at ${host}:${port}: ${reason}`, {
-        cause,
-      });
+      throw new ProglogError(
+        "UNAVAILABLE",
+        `cannot connect to an agent at ${host}:${port}: ${reason}`,
+        {
+          cause,
+        },
+      );
     }
     const client = new IpcClient(socket);
     try {
@@ -95,7 +99,11 @@ export class IpcClient implements AsyncDisposable {
     return this.close();
   }
 
-  async #ask(command: string, body: Encodable | undefined, hasResponseBody = false): Promise<Value> {
+  async #ask(
+    command: string,
+    body: Encodable | undefined,
+    hasResponseBody = false,
+  ): Promise<Value> {
     const seq = this.#seq++;
     this.#socket.write(encodeValue({ Command: command, Seq: seq }));
     if (body !== undefined) this.#socket.write(encodeValue(body));
@@ -104,7 +112,10 @@ export class IpcClient implements AsyncDisposable {
     const error = head.text("Error");
     if (error === "" && head.isValid()) return response;
     const isDenied = error.includes("uthentication");
-    throw new ProglogError(isDenied ? "UNAUTHENTICATED" : "INVALID_ARGUMENT", error || "invalid response");
+    throw new ProglogError(
+      isDenied ? "UNAUTHENTICATED" : "INVALID_ARGUMENT",
+      error || "invalid response",
+    );
   }
 
   async #next(): Promise<Value> {
@@ -118,7 +129,10 @@ export class IpcClient implements AsyncDisposable {
       const isTooLong = this.#bytes.length > limits.ipcResponseBytesMax;
       const chunk = reader.state === "bad" || isTooLong ? undefined : await this.#read();
       if (chunk === undefined) {
-        throw new ProglogError("UNAVAILABLE", "no valid response: check that this is the RPC port of an agent");
+        throw new ProglogError(
+          "UNAVAILABLE",
+          "no valid response: check that this is the RPC port of an agent",
+        );
       }
       this.#bytes = Buffer.concat([this.#bytes, chunk]);
     }

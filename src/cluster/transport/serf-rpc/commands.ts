@@ -26,7 +26,8 @@ export const COMMANDS: Readonly<Record<string, IpcCommand>> = {
     session.send(seq, { Members: members.map(shownMember) });
   }),
   event: tell((session, seq, body) => {
-    const [name, payload] = [body.text("Name"), body.bytes("Payload")];
+    const name = body.text("Name");
+    const payload = body.bytes("Payload");
     session.membership.userEvent(name, payload, body.flag("Coalesce"));
     session.send(seq);
   }),
@@ -78,8 +79,10 @@ function filterOf(body: StructFields): (member: Member) => boolean {
   const tags = Object.entries(body.tags("Tags")).map(
     ([tag, expression]) => [tag, wholeMatcher(expression)] as const,
   );
-  const [name, status] = [body.text("Name"), body.text("Status")];
-  const [matchesName, matchesStatus] = [wholeMatcher(name), wholeMatcher(status)];
+  const name = body.text("Name");
+  const status = body.text("Status");
+  const matchesName = wholeMatcher(name);
+  const matchesStatus = wholeMatcher(status);
   return (member) =>
     (name === "" || matchesName(member.name)) &&
     (status === "" || matchesStatus(member.status)) &&

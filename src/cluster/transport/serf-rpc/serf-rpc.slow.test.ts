@@ -80,8 +80,9 @@ describe("Serf's agent RPC", () => {
     assert.deepEqual(one, { name: "one", ...at, status: "alive", tags: { role: "x" } });
     const told: string[] = [];
     member.membership.subscribe((event) => {
-      if (event.kind === "user")
+      if (event.kind === "user") {
         told.push(`${event.name} ${Buffer.from(event.payload).toString()}`);
+      }
     });
     await client.event("deploy", Buffer.from("now"), false);
     assert.deepEqual(told, ["deploy now"]);
@@ -192,7 +193,8 @@ describe("Serf's agent RPC", () => {
     };
     const options = { host: "127.0.0.1", port: 0, membership, leave, log };
     const server: IpcServer = await IpcServer.listen(options);
-    const [idle, tool] = [new Tool(t, server.port), new Tool(t, server.port)];
+    const idle = new Tool(t, server.port);
+    const tool = new Tool(t, server.port);
     idle.send(...HELLO);
     await idle.values(1);
     const cut = idle.closed;
@@ -205,7 +207,8 @@ describe("Serf's agent RPC", () => {
 
   test("an invalid or too long request closes its connection, but no others", async (t) => {
     const { port } = await start(t);
-    const [noise, long] = [new Tool(t, port), new Tool(t, port)];
+    const noise = new Tool(t, port);
+    const long = new Tool(t, port);
     noise.raw(Buffer.from("GET / HTTP/1.1\r\n\r\n"));
     long.raw(Buffer.concat([Uint8Array.of(0x81, 0xdb, 0x7f, 0, 0, 0), Buffer.alloc(70_000)]));
     await Promise.all([noise.closed, long.closed]);
@@ -251,7 +254,9 @@ describe("Serf's agent RPC", () => {
       return () => undefined;
     };
     const { port } = await start(t, "token", { ...systemClock, after });
-    const [silent, wrong, right] = [new Tool(t, port), new Tool(t, port), new Tool(t, port)];
+    const silent = new Tool(t, port);
+    const wrong = new Tool(t, port);
+    const right = new Tool(t, port);
     for (const [tool, token] of [
       [wrong, "tokem"],
       [right, "token"],

@@ -56,7 +56,9 @@ for (const order of ["key", "partition"] as const) {
         crashes += 1;
         fixture.failOver();
         fixture.pass(1_000);
-      } else for (const lease of leases) fixture.report(lease);
+      } else {
+        for (const lease of leases) fixture.report(lease);
+      }
     }
     const { first, last } = fixture.group.doomed;
     assert.deepEqual([first?.from, last?.from, first?.failures, crashes], [poison, poison, 0, 4]);

@@ -168,7 +168,9 @@ export class Dispatcher {
   create(value: Omit<GroupValue, "id">, cursors: readonly number[]): Group {
     assert(this.get(value.name, value.topic) === undefined, "a group is created once");
     if (!this.groupQuota.admits(value.owner, 1)) throw quotaExceeded(value, "groups");
-    if (!this.partitionQuota.admits(value.owner, cursors.length)) throw quotaExceeded(value, "partitions");
+    if (!this.partitionQuota.admits(value.owner, cursors.length)) {
+      throw quotaExceeded(value, "partitions");
+    }
     const group = this.#add({ ...value, id: this.#lastId + 1 });
     this.#addSources(group, cursors);
     this.context.changes.group(group);
@@ -283,9 +285,13 @@ export class Dispatcher {
       if (due instanceof Group) {
         due.wakeAtMs = Infinity;
         due.wake();
-      } else if (due.lease === undefined) resume(due);
-      else if (mayBeExtended?.(due.source.group, dueAtMs) === true) spared.set(due, dueAtMs);
-      else expire(due, due.lease);
+      } else if (due.lease === undefined) {
+        resume(due);
+      } else if (mayBeExtended?.(due.source.group, dueAtMs) === true) {
+        spared.set(due, dueAtMs);
+      } else {
+        expire(due, due.lease);
+      }
     }
     for (const [lane, dueAtMs] of spared) timers.set(lane, dueAtMs);
   }
@@ -437,7 +443,10 @@ function restoreLane(source: Source, value: LaneValue, shiftMs: number): void {
   beginLease(lane, { serial, from, to, isProbe, grant: grantFor(group, grant) });
 }
 
-function quotaExceeded({ name }: Pick<GroupValue, "name">, what: "groups" | "partitions"): ProglogError {
+function quotaExceeded(
+  { name }: Pick<GroupValue, "name">,
+  what: "groups" | "partitions",
+): ProglogError {
   return limitError(
     `consumer_${what}`,
     `the group "${name}" would exceed its owner's share of ${what}: remove unused groups with proglog group delete, and delete the dead-letter topics that deleted groups have left behind`,

@@ -38,8 +38,9 @@ export function openLane(source: Source, key: number, offset: number): Lane {
   const { group } = source;
   const lane = new Lane(source, key, offset);
   // The cursor may have moved back over offsets of earlier leases, so late results of those leases must be ignored.
-  if (source === group.dead && group.choice !== undefined)
+  if (source === group.dead && group.choice !== undefined) {
     lane.endedSerial = group.context.serial - 1;
+  }
   source.lanes.set(key, lane);
   source.pending += 1;
   group.laneCount += 1;

@@ -25,11 +25,14 @@ export function roleOf(
     group.wakeAt(isShared ? Math.min(atMs, nowMs + limits.sharedProcessCheckMs) : atMs);
     return "waits";
   };
-  if (holder?.probe !== undefined && nowMs < holder.aloneUntilMs)
+  if (holder?.probe !== undefined && nowMs < holder.aloneUntilMs) {
     return waitUntil(holder.aloneUntilMs);
-  if (group.probes.first === undefined) endDrain(group);
-  else if (holder === undefined) return "probes";
-  else if ((holder.probe?.source.group ?? group) === group) {
+  }
+  if (group.probes.first === undefined) {
+    endDrain(group);
+  } else if (holder === undefined) {
+    return "probes";
+  } else if ((holder.probe?.source.group ?? group) === group) {
     // Replace an overdue drain, because the process being drained may have stopped.
     if (group.drain === undefined || nowMs >= group.drain.untilMs + leaseMs) {
       endDrain(group);
@@ -46,7 +49,8 @@ export function roleOf(
 
 export function endDrain(group: Group): void {
   const { drain, context } = group;
-  if (drain !== undefined && context.draining.get(drain.process) === group)
+  if (drain !== undefined && context.draining.get(drain.process) === group) {
     context.draining.delete(drain.process);
+  }
   group.drain = undefined;
 }

@@ -49,8 +49,9 @@ export function chooseLetters(
   }
   const first = redrive[0]?.from;
   // If there are no lanes, the cursor can move back, because the dead letters that it has passed then become gaps.
-  if (first !== undefined && first < dead.cursor && dead.lanes.size > 0)
+  if (first !== undefined && first < dead.cursor && dead.lanes.size > 0) {
     throw behindRedrive(group, first);
+  }
   let unfinishedFrom = dead.cursor;
   for (const { from } of dead.lanes.values()) unfinishedFrom = Math.min(unfinishedFrom, from);
   const running = within(group.choice?.redriven ?? settledOf(group), unfinishedFrom, Infinity);

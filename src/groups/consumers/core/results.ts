@@ -38,7 +38,9 @@ export function applyResult(
   const token = readToken(group, result.lease);
   if (token === undefined) return { isFirstDone: false, rejection: "unknown" };
   const { offset, outcome } = result;
-  if (offset < token.from || offset >= token.to) return { isFirstDone: false, rejection: "outside" };
+  if (offset < token.from || offset >= token.to) {
+    return { isFirstDone: false, rejection: "outside" };
+  }
   const lane = token.source.lanes.get(token.key);
   const lease = lane?.lease;
   if (lane === undefined || lease?.serial !== token.serial || lease.to !== token.to) {
@@ -52,9 +54,11 @@ export function applyResult(
     return FINISHED;
   }
   if (offset > lane.from) finish(lane, offset, "done");
-  if (outcome === "extend") extendLease(lane, lease);
-  else if (outcome === "done" && !isUnfinished) continueAfter(lane, lease, offset);
-  else {
+  if (outcome === "extend") {
+    extendLease(lane, lease);
+  } else if (outcome === "done" && !isUnfinished) {
+    continueAfter(lane, lease, offset);
+  } else {
     endLease(lane);
     lane.endedSerial = lease.serial;
     const { isEndless, policy: kept = isEndless ? { attempts: Infinity } : {} } = lease.grant;

@@ -80,7 +80,9 @@ export class ActiveGroups {
     const { workers, usedAtMs } = active;
     if (heldMs !== undefined) {
       active.heldPoll = { worker, untilMs: usedAtMs + Math.min(heldMs, limits.heldPollKnownMs) };
-    } else if (active.heldPoll?.worker === worker) active.heldPoll = undefined;
+    } else if (active.heldPoll?.worker === worker) {
+      active.heldPoll = undefined;
+    }
     const wasListed = workers.delete(worker);
     if (wasListed) this.#listed.add(group.owner, -1);
     // Do not list a worker that is closing. It ends its poll with a call without results, and may report its last
@@ -189,8 +191,11 @@ export class ActiveGroups {
       if (polls.of(group).size > 0) {
         const count = this.deps.topics.withId(group.topicId)?.partitionCount ?? 0;
         if (count > group.partitions.length) group.wake();
-      } else if (usedAtMs <= sinceMs) this.#forget(group);
-      else if (usedAtMs <= nowMs - limits.consumerSweepMs) records.unwatch();
+      } else if (usedAtMs <= sinceMs) {
+        this.#forget(group);
+      } else if (usedAtMs <= nowMs - limits.consumerSweepMs) {
+        records.unwatch();
+      }
     }
   }
 

@@ -75,8 +75,9 @@ function groupActivityOf(groups: ActiveGroups, group: Group): GroupActivity {
   for (const source of group.sources) {
     for (const lane of source.lanes.values()) {
       const { lease } = lane;
-      if (waitsForAttempt(lane) && !group.isPaused)
+      if (waitsForAttempt(lane) && !group.isPaused) {
         retryAtMs = Math.min(retryAtMs, lane.notBeforeMs);
+      }
       if (lease === undefined) continue;
       const record = `offset ${lane.from} of partition ${Math.max(0, source.partition)} of "${topicOf(source)}"`;
       running.push({

@@ -197,8 +197,9 @@ function limitOf(topics: Topics, topic: string): number {
 
 export function entryBytesOf(attachments: readonly Attachment[]): number {
   let bytes = new Set(attachments.map(keyOf)).size * limits.attachedBatchBytes;
-  for (const { record, index } of attachments)
+  for (const { record, index } of attachments) {
     bytes += recordSize(record) + (index ? limits.lastRecordBytes : 0);
+  }
   return bytes;
 }
 

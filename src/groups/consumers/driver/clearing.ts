@@ -48,11 +48,12 @@ async function dropDelayed(delays: Delays, topic: DelayedTopic): Promise<void> {
     const { positions, next } = await listing.positions(query);
     const terms = await records.read(positions, (cursor) => decodePending(cursor).terms);
     const delayed = positions.filter(({ offset }) => terms.get(offset)?.cron === undefined);
-    if (delayed.length > 0)
+    if (delayed.length > 0) {
       await delays.write(
         topic,
         delayed.map(({ key }) => records.tombstone(key)),
       );
+    }
     from = next;
   }
 }

@@ -327,8 +327,9 @@ export class Consumers implements ConsumerControl, WorkControl {
     const { code, message: reason } = error;
     const isLoading = session.state === undefined;
     if (session.isLeading()) {
-      if (isLoading && isDamage(error)) this.#setDamage(error);
-      else if (reason !== this.#lastFailure) {
+      if (isLoading && isDamage(error)) {
+        this.#setDamage(error);
+      } else if (reason !== this.#lastFailure) {
         observer.log("warn", "consumer.state-reloaded", { code, reason });
       }
     }

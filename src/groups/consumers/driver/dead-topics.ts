@@ -67,8 +67,9 @@ export class DeadTopics {
   rejection(group: Owned): ProglogError | undefined {
     const topic = this.#topicOf(group);
     const relation = topic && relationOf(topic, group.topic);
-    if (relation === undefined || relation === "derived" || relation === "unknown")
+    if (relation === undefined || relation === "derived" || relation === "unknown") {
       return undefined;
+    }
     return relation !== "taken" && this.#mayProduce(group) ? undefined : notOwn(group);
   }
 

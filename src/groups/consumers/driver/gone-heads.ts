@@ -59,8 +59,9 @@ export class GoneHeads {
         if (!hasHead) continue;
         // Always check a lane with a leased run, because any of the run's records could be the next to fail.
         const isRun = lease !== undefined && lease.to > from + 1;
-        if (isRun || from < Math.max(lowestOffset, unsureTo) || log.isErased(from))
+        if (isRun || from < Math.max(lowestOffset, unsureTo) || log.isErased(from)) {
           this.#suspects.set(lane, lease?.to ?? from + 1);
+        }
       }
     }
     return this.#suspects.size > 0;

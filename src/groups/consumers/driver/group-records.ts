@@ -82,7 +82,10 @@ export class GroupRecords implements RecordsOwner {
       const all = [this.#letters, ...this.#partitions.values()];
       await Promise.all(all.map(async (records) => records?.settled()));
     }
-    throw new ProglogError("UNAVAILABLE", "the server does not have enough memory to read the records: try again");
+    throw new ProglogError(
+      "UNAVAILABLE",
+      "the server does not have enough memory to read the records: try again",
+    );
   }
 
   /** The remaining records of an earlier lease. Any of its records that no longer exist are below `lostBelow`. */
@@ -114,8 +117,9 @@ export class GroupRecords implements RecordsOwner {
   onRead(afterMs: number): void {
     const group = this.#group;
     if (group.isDeleted) return;
-    if (afterMs > 0) group.wakeAt(this.clock.monotonic() + afterMs);
-    else {
+    if (afterMs > 0) {
+      group.wakeAt(this.clock.monotonic() + afterMs);
+    } else {
       group.wake();
       this.#onChange();
     }
@@ -159,8 +163,9 @@ export class GroupRecords implements RecordsOwner {
     const records = isOwn ? this.#partition(origin.partition) : undefined;
     const exists = records !== undefined && origin.offset < records.end;
     const found = exists ? records.recordAt(origin.offset, purpose) : ({ kind: "gone" } as const);
-    if (found?.kind === "unfit")
+    if (found?.kind === "unfit") {
       return { kind: "unfit", record: letter.record, reason: found.reason };
+    }
     if (found?.kind !== "record") return found;
     const bytes = letter.bytes + found.bytes;
     if (bytes <= baseLimits.largeBatchBytesMax) {

@@ -78,8 +78,9 @@ test("many small changes are rewritten, also those of a former leader", () =>
   withRig(async (rig) => {
     await rig.produce(["a"]);
     let lease = await rig.leaseOne();
-    for (let count = 0; count < serviceLimits.stateChangesMin; count++)
+    for (let count = 0; count < serviceLimits.stateChangesMin; count++) {
       lease = await rig.leaseOne({ results: [resultOf(lease, "release")] });
+    }
     await rig.failOver();
     const state = rig.topics.partition({ topic: CONSUMERS_TOPIC, partition: 0 }) ?? assert.fail();
     assert.equal(state.lowestOffset, 0);

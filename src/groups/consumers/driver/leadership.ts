@@ -177,7 +177,9 @@ export class Leadership {
     const dueAtMs = Math.min(core.nextAtMs, polls.nextAtMs, isEmpty ? Infinity : this.#sweepAtMs);
     const atMs = Math.max(hasWork ? 0 : dueAtMs, notBeforeMs);
     const waitMs = atMs - deps.clock.monotonic();
-    if (waitMs <= 0) this.#requestRound();
+    if (waitMs <= 0) {
+      this.#requestRound();
+    }
     // Keep an earlier timer, because firing too early only causes an empty round.
     else if (atMs < (this.#timer?.atMs ?? Infinity)) {
       this.#timer?.cancel();
@@ -244,8 +246,11 @@ export class Leadership {
       this.#rewriter.afterCommit();
       this.jobs.committed();
       settle();
-    } else if (command !== undefined || round.responses.some(statesLeases)) this.#confirm(settle);
-    else settle();
+    } else if (command !== undefined || round.responses.some(statesLeases)) {
+      this.#confirm(settle);
+    } else {
+      settle();
+    }
     this.#runReads();
   }
 
@@ -289,8 +294,9 @@ export class Leadership {
     return () => {
       const nowMs = deps.clock.monotonic();
       // New leases needed no hold, because no round runs before their commit.
-      if (nowMs - decidedAtMs > limits.promptResponseMsMax)
+      if (nowMs - decidedAtMs > limits.promptResponseMsMax) {
         for (const { token } of offered) tokens.push(token);
+      }
       restart(nowMs);
     };
   }
@@ -365,5 +371,8 @@ function leaseOf({ token, source, attempt }: Leased, records: readonly LeasedRec
 }
 
 export function notLeader(): ProglogError {
-  return new ProglogError("NOT_LEADER", "this server is not the leader, so it cannot serve consumers");
+  return new ProglogError(
+    "NOT_LEADER",
+    "this server is not the leader, so it cannot serve consumers",
+  );
 }

@@ -69,8 +69,9 @@ export class RecordCache {
     if (known !== undefined || this.#parseBytes <= 0) return known;
     const batches = log.readCached(offset, readBytes) ?? [];
     const bytes = batches.reduce((sum, { length }) => sum + length, 0);
-    if (bytes === 0 || bytes > limits.roundParseBytes || batches.some(isCompressed))
+    if (bytes === 0 || bytes > limits.roundParseBytes || batches.some(isCompressed)) {
       return undefined;
+    }
     this.#parseBytes -= bytes;
     const opened = batches.map((batch) => ({ batch, records: undefined }));
     return this.#keep(log, [...chunksOf(log, opened, offset)], offset);

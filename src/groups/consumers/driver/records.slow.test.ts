@@ -186,7 +186,8 @@ for (const [kind, valueBytes] of [
       const other = lz4Batch(1, encodeLz4(recordOf(0, valueBytes)));
       const small = lz4Batch(1, encodeLz4(recordOf(0, 1)));
       const waiting: (() => void)[] = [];
-      let [isHolding, otherCount] = [true, 0];
+      let isHolding = true;
+      let otherCount = 0;
       await rig.failOver({
         inflate: async (batch, bytesMax, subject) => {
           // Of a large batch, the attempt that finds out its size passes.
@@ -199,8 +200,9 @@ for (const [kind, valueBytes] of [
       });
       await rig.createTopic("mails");
       await rig.topics.appendBatch(small, { to: { topic: "mails", partition: 0 } });
-      for (let partition = 0; partition < 24; partition++)
+      for (let partition = 0; partition < 24; partition++) {
         await rig.topics.appendBatch(other.slice(), { to: { ...TO, partition } });
+      }
       const ofOther = rig.lease({ maxLeases: 24, ...POLL });
       await rig.until(() => otherCount >= (kind === "large" ? 1 : consumerReadsMax));
       const load = t.mock.method(RecordCache.prototype, "load");

@@ -12,8 +12,9 @@ const settings = { delayMsMin: 10_000, delayMsMax: 10_000, leaseMs: 600_000 };
 
 async function leaseAll(rig: Rig, count: number, maxLeases: number): Promise<Lease[]> {
   const leases: Lease[] = [];
-  while (leases.length < count)
+  while (leases.length < count) {
     leases.push(...(await rig.lease({ maxLeases, settings, waitMs: 30_000 })));
+  }
   return leases;
 }
 
@@ -28,7 +29,8 @@ for (const [partitions, maxLeases] of [
 ] as const) {
   test(`due retries read each batch once: ${partitions} partitions, ${maxLeases} leases in a call`, () =>
     withRig(async (rig) => {
-      const [batches, records] = [12, 20];
+      const batches = 12;
+      const records = 20;
       let reads = 0;
       await rig.failOver({
         // The cache has room for two batches.

@@ -112,8 +112,9 @@ export class ConsumerRound {
         continue;
       }
       const used = this.#used;
-      if (this.#admit(call)) backlog.shift(this.#used - used);
-      else {
+      if (this.#admit(call)) {
+        backlog.shift(this.#used - used);
+      } else {
         held.add(subject);
         calls.charge(this.#used - used);
       }
@@ -134,7 +135,11 @@ export class ConsumerRound {
       if (!queued.has(group)) groups.push(group.owner, group);
       queued.add(group);
     }
-    for (let group = groups.peek(); group !== undefined && this.#hasCapacity(); group = groups.peek()) {
+    for (
+      let group = groups.peek();
+      group !== undefined && this.#hasCapacity();
+      group = groups.peek()
+    ) {
       const used = this.#used;
       queued.delete(group);
       if (awake.delete(group)) this.#serve(group);

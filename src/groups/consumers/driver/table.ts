@@ -113,8 +113,9 @@ export class OperatorTable implements ConsumerTable {
       const cursors = new Map<Source, number>();
       for (const { partition, offset } of request.offsets) {
         const source = group.partitions[partition];
-        if (source === undefined)
+        if (source === undefined) {
           throw unknownPartition({ topic, partition }, group.partitions.length);
+        }
         checkRange("an offset", offset, 0, Number.MAX_SAFE_INTEGER);
         const log = findPartition(deps.topics, { topic, partition });
         if (offset > log.highWatermark) throw inPartition(offsetOutOfRange(offset, log), partition);

@@ -44,8 +44,9 @@ export function expire(group: GroupContext): void {
   for (;;) {
     const due = group.deadlines.takeDue(group.nowMs);
     if (due === undefined) return;
-    if (due.kind === PHASE.kind) endPhase(group);
-    else if (due.kind === "pending") {
+    if (due.kind === PHASE.kind) {
+      endPhase(group);
+    } else if (due.kind === "pending") {
       group.dropPending(due.id);
       completeIfJoined(group);
     } else if (due.kind === "modern") {

@@ -213,7 +213,8 @@ export function splitGroup(bytes: Uint8Array): {
 }
 
 function readMemberChange(reader: FieldReader): MemberChange {
-  const [id, member] = [reader.text(), reader.bytes()];
+  const id = reader.text();
+  const member = reader.bytes();
   // A malformed member must not reach the table, where it would make every new leader fail.
   if (member.length > 0) decodeMember(member);
   return [id, member];

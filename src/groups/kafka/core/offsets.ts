@@ -91,7 +91,11 @@ export function endOffsets(
 }
 
 /** Responds with `errorCode` for every partition that has no error yet. */
-export function rejectOffsets(group: GroupContext, waiting: WaitingOffsets, errorCode: number): void {
+export function rejectOffsets(
+  group: GroupContext,
+  waiting: WaitingOffsets,
+  errorCode: number,
+): void {
   const errorCodes = waiting.errorCodes.map((code) => (code === 0 ? errorCode : code));
   group.reply(waiting.request, offsetsReply(waiting.kind, errorCodes));
 }

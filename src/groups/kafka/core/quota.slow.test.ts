@@ -91,8 +91,9 @@ describe("shares of the table of groups", () => {
       lab.committed(commit(lab, "greedy-0", "more", 1, "")),
       GROUP_ERROR.invalidCommitSize,
     );
-    for (let n = 0; n < 100; n++)
+    for (let n = 0; n < 100; n++) {
       assert.equal(lab.committed(commit(lab, "bob", `bob-${n}`, 12, "")), 0);
+    }
     assert.equal(
       lab.reply("sync", assign(lab, "bob-0", join(lab, "bob", "bob-0"), 100)).errorCode,
       0,

@@ -11,8 +11,9 @@ function stable(lab: Lab, count: number): { ids: string[]; generation: number } 
   const members = Array.from({ length: count }, () => lab.enter());
   const ids = members.map(({ id }) => id);
   // Each further member waits for the earlier ones to join again.
-  for (const id of ids)
+  for (const id of ids) {
     if (lab.groups.describe("g")?.groupState !== "Stable") lab.join({ memberId: id });
+  }
   const generation = lab.reply("join", lab.last).generationId;
   const assignments = ids.map((memberId, at) => ({ memberId, assignment: bytes(at) }));
   for (const id of ids.slice(1)) lab.sync(id, generation);

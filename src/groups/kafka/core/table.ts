@@ -214,14 +214,16 @@ export class GroupTable {
         if (known === undefined && change.changes.every(({ metadata }) => metadata === null)) break;
         this.#change(known ?? this.#add(change.groupId), (row) => {
           for (const { topicId, partition, offset, leaderEpoch, metadata } of change.changes) {
-            if (metadata === null) this.#forget(row, topicId, partition);
-            else
+            if (metadata === null) {
+              this.#forget(row, topicId, partition);
+            } else {
               this.#store(row, topicId, partition, {
                 offset,
                 leaderEpoch,
                 metadata,
                 committedAt: entry.appendedAt,
               });
+            }
           }
         });
         break;
@@ -293,8 +295,9 @@ export class GroupTable {
   /** Like `restore`, but in steps, between which other work can run. */
   *restoreInSteps(bytes: Uint8Array): Generator<void, void> {
     const restored = new GroupTable();
-    if (bytes.length > 0)
+    if (bytes.length > 0) {
       yield* restored.#read(storedReader(bytes, "the table of consumer groups"));
+    }
     this.#rows = restored.#rows;
     this.#bytes = restored.#bytes;
     this.#bytesByOwner = restored.#bytesByOwner;

@@ -69,7 +69,8 @@ test("a name is refused while its kind of group is unknown, and a refusal is log
   const topicsOf = (name: string): string[] => (name === "billing" ? ["orders"] : []);
   consumers.table = { topicsOf } as unknown as ConsumerTable;
   assert.equal(names.rejection("free", ""), undefined);
-  for (let at = 0; at < 3; at++)
+  for (let at = 0; at < 3; at++) {
     assert.equal(names.rejection("billing", ""), GROUP_ERROR.invalidGroupId);
+  }
   assert.deepEqual(events, ["kafka.group-refused"]);
 });

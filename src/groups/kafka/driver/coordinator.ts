@@ -259,7 +259,9 @@ export class Coordinator {
     }
     const reply = new Promise<ReplyTo<Kind>>((resolve) => {
       this.#replies.set(request.request, resolve as (reply: GroupReply) => void);
-      if (canGrowBy(request) && this.#groups.isShortOfCapacity(groupId, subject)) this.updateUsage();
+      if (canGrowBy(request) && this.#groups.isShortOfCapacity(groupId, subject)) {
+        this.updateUsage();
+      }
       this.#carryOut(this.#groups.handle(groupId, request, this.#nowMs, subject));
     });
     if (request.kind === "commit" && this.#replies.has(request.request)) {
@@ -444,8 +446,9 @@ export class Coordinator {
     for (const action of actions) {
       if (action.kind === "reply") {
         const { body } = action;
-        if (body.kind === "commit" && body.entry !== undefined)
+        if (body.kind === "commit" && body.entry !== undefined) {
           this.transactions.accept(body.entry);
+        }
         this.#replies.get(action.request)?.(body);
         this.#replies.delete(action.request);
       } else {
@@ -546,8 +549,9 @@ export class Coordinator {
 
 /** The topics that a request asks for. They are not decoded for a client without any permission. */
 function subscriptionIn(request: GroupRequest, access: CallAccess): Iterable<string> | undefined {
-  if (request.kind === "consumerHeartbeat")
+  if (request.kind === "consumerHeartbeat") {
     return request.names?.filter((name) => isTopicName(name));
+  }
   const isConsumer = request.kind === "join" && request.protocolType === CONSUMER;
   return isConsumer && access.allowsSomething ? topicsOf(request.protocols) : undefined;
 }

@@ -174,7 +174,10 @@ const record = {
   properties: {
     offset: described("The record's offset in its partition.", ref("Offset")),
     timestamp_ms: { type: "integer", description: "Milliseconds since 1970." },
-    topic: { type: "string", description: "The record's topic. Reads include it only with `partition=all`." },
+    topic: {
+      type: "string",
+      description: "The record's topic. Reads include it only with `partition=all`.",
+    },
     partition: described(
       "The record's partition. Reads include it only with `partition=all`.",
       WHOLE,

@@ -7,7 +7,10 @@ import type { Json } from "./parts.ts";
 const SHORT_TEXT = { minLength: 1, maxLength: baseLimits.scheduleTextBytesMax };
 
 /** Schema refinements for the fields that schedule changes share with worker outputs. */
-export const DELAY_REFINEMENTS: Readonly<Record<string, Json>> = { partition: WHOLE, id: SHORT_TEXT };
+export const DELAY_REFINEMENTS: Readonly<Record<string, Json>> = {
+  partition: WHOLE,
+  id: SHORT_TEXT,
+};
 
 const change = bodyOf("ScheduleChange", {
   ...DELAY_REFINEMENTS,

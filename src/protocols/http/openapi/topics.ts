@@ -35,7 +35,8 @@ const changeFields = {
     additionalProperties: false,
   },
   settings: {
-    description: "Topic settings, by their Kafka names. In a change, an empty value removes the setting.",
+    description:
+      "Topic settings, by their Kafka names. In a change, an empty value removes the setting.",
     ...settings,
   },
 };
@@ -62,7 +63,8 @@ const WARNINGS = {
   warnings: {
     type: "array",
     items: { type: "string" },
-    description: "Warnings about settings that are stored but have no effect, and about a retention of 0.",
+    description:
+      "Warnings about settings that are stored but have no effect, and about a retention of 0.",
   },
 };
 

@@ -24,7 +24,10 @@ const settings = bodyOf("WorkSettings", {
 });
 
 const withRecord = OUTPUT_FIELDS.filter(({ name }) => name !== "cancel");
-const output = { ...bodyOf("WorkOutput", DELAY_REFINEMENTS, withRecord), required: ["topic", "record"] };
+const output = {
+  ...bodyOf("WorkOutput", DELAY_REFINEMENTS, withRecord),
+  required: ["topic", "record"],
+};
 
 const cancellation = {
   description: "Removes a pending record together with the result.",

@@ -318,8 +318,9 @@ export class PartitionRead {
   #mustSkip(batches: Batches): boolean {
     const log = this.#log as PartitionReader;
     const last = batches.at(-1);
-    if (last === undefined || !skipsErased(this.#context.topics.withId(log.topicId)?.settings))
+    if (last === undefined || !skipsErased(this.#context.topics.withId(log.topicId)?.settings)) {
       return false;
+    }
     const from = batchBaseOffset(batches[0] as Uint8Array);
     return (log.erasedIn?.({ from, to: batchEndOffset(last, lastBatchAt(last)) }) ?? 0) > 0;
   }
@@ -358,8 +359,11 @@ export class PartitionRead {
       if (bytes + batch.length <= bytesMax) {
         bytes += batch.length;
         count += 1;
-      } else if (batchSizeAt(batch, 0) === batch.length) break;
-      else batches = [...batches.slice(0, count), ...splitBatches(batch)];
+      } else if (batchSizeAt(batch, 0) === batch.length) {
+        break;
+      } else {
+        batches = [...batches.slice(0, count), ...splitBatches(batch)];
+      }
     }
     const added = count === batches.length ? batches : batches.slice(0, count);
     const last = added.at(-1);
@@ -391,8 +395,9 @@ export class PartitionRead {
   noteServed(bytesMax: number): void {
     const { ahead, isolation } = this.#context;
     const stepBytes = Math.min(bytesMax, this.#bytesMax);
-    if (this.isFromDisk && this.errorCode === KAFKA_ERROR.none && this.#ends !== undefined)
+    if (this.isFromDisk && this.errorCode === KAFKA_ERROR.none && this.#ends !== undefined) {
       ahead.served(this.#log as PartitionReader, this.#from, this.#next, stepBytes, isolation);
+    }
   }
 
   /** Returns the response without `batches`. */
@@ -450,8 +455,9 @@ function joined(batches: Batches): Batches {
       let next = batches[at];
       next?.byteOffset === end && next.buffer === buffer;
       next = batches[++at]
-    )
+    ) {
       end += next.length;
+    }
     views.push(
       end === byteOffset + first.length
         ? first

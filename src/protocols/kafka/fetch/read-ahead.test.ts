@@ -151,7 +151,9 @@ for (const [name, change] of Object.entries(CHANGES)) {
   test(`batches are dropped after ${name}, also if it happens during the read`, async (t) => {
     t.mock.timers.enable({ apis: ["setInterval"] });
     const { account, fetched, take } = connect();
-    const [during, after, unasked] = [new Partition(), new Partition(), new Partition()];
+    const during = new Partition();
+    const after = new Partition();
+    const unasked = new Partition();
     during.onRead = () => {
       change(during);
       return [BATCH];
@@ -185,7 +187,8 @@ test("batches are dropped if the client does not come for them, and a slow clien
 
 test("a read that fails, or ends after the connection, keeps nothing", async () => {
   const { memory, ahead, fetched, take } = connect();
-  const [failing, late] = [new Partition(), new Partition()];
+  const failing = new Partition();
+  const late = new Partition();
   failing.onRead = () => assert.fail("the disk is damaged");
   late.onRead = () => {
     ahead.clear();

@@ -183,7 +183,8 @@ export class ReadAhead {
       const isBlocked = this.#hasLargeBatches && this.#bytes > 0;
       const hasCapacity = !isBlocked && this.#hasCapacityFor(reserved + reservedBytesOf(range));
       const [first] = ranges;
-      const mayJoin = hasCapacity && !this.#hasLargeBatches && range.log.topicId === first?.log.topicId;
+      const mayJoin =
+        hasCapacity && !this.#hasLargeBatches && range.log.topicId === first?.log.topicId;
       if (first !== undefined && !mayJoin) break;
       this.#waiting.delete(range);
       if (!hasCapacity) {

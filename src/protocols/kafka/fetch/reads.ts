@@ -300,8 +300,9 @@ export class FetchReads {
         const response = this.#finish(partition);
         if (listing !== undefined || hasNews(response, lastResponse)) partitions.push(response);
       }
-      if (listing !== undefined || partitions.length > 0)
+      if (listing !== undefined || partitions.length > 0) {
         responses.push({ topic, topicId, partitions });
+      }
     }
     return responses;
   }
@@ -321,8 +322,9 @@ export class FetchReads {
     }
     for (const { log } of served) this.#context.ahead.drop(log as PartitionReader);
     let bytes = 0;
-    for (const read of [...leftOut, ...served].slice(0, limits.kafkaAheadPartitionsMax))
+    for (const read of [...leftOut, ...served].slice(0, limits.kafkaAheadPartitionsMax)) {
       if (bytes < maxBytes) bytes += read.expectNext(maxBytes);
+    }
   }
 
   /** The fetch that opens a session follows the order of its request, but the next one follows the session's queue. */
@@ -365,8 +367,9 @@ export class FetchReads {
     const log = this.#all.find(({ isLeftOut }) => isLeftOut)?.log;
     if (log === undefined) return;
     const starts = this.#call.connection.fetchSession.starts.add(log);
-    if (starts.size > limits.kafkaFetchStartsMax)
+    if (starts.size > limits.kafkaFetchStartsMax) {
       starts.delete(starts.values().next().value as PartitionReader);
+    }
   }
 }
 

@@ -150,8 +150,9 @@ export class FetchSession {
 
   async #beginIncremental(request: Request, usesTopicIds: boolean): Promise<FetchContext | number> {
     const watched = this.#watched;
-    if (watched === undefined || this.#id === NO_SESSION_ID || request.sessionId !== this.#id)
+    if (watched === undefined || this.#id === NO_SESSION_ID || request.sessionId !== this.#id) {
       return KAFKA_ERROR.unknownFetchSession;
+    }
     if (request.sessionEpoch !== this.#nextEpoch) return KAFKA_ERROR.invalidFetchSessionEpoch;
     if (watched.usesTopicIds !== usesTopicIds) return KAFKA_ERROR.fetchSessionTopicId;
     await watched.update(request);

@@ -38,8 +38,7 @@ const CLUSTER_OPERATIONS: ReadonlyMap<string, number> = new Map([
 /** Tools hide their pages about permissions after this error. */
 const NO_ACLS = {
   errorCode: KAFKA_ERROR.securityDisabled,
-  errorMessage:
-    "proglog's ACL is kept in a file: edit --acl-policy-file on each server",
+  errorMessage: "proglog's ACL is kept in a file: edit --acl-policy-file on each server",
 } as const;
 
 interface Binding {
@@ -100,8 +99,9 @@ function bindingsOf([subject = "", object = "", action = ""]: readonly string[])
   const onTopic = (name: string): Binding[] =>
     (TOPIC_OPERATIONS.get(action) ?? []).map((operation) => bind(RESOURCE.topic, name, operation));
   const clusterOperation = CLUSTER_OPERATIONS.get(action);
-  if (clusterOperation === undefined || (object !== WILDCARD && object !== DEFAULT_TOPIC))
+  if (clusterOperation === undefined || (object !== WILDCARD && object !== DEFAULT_TOPIC)) {
     return onTopic(object);
+  }
   // A cluster operator is also an operator of all topics.
   return [bind(RESOURCE.cluster, CLUSTER, clusterOperation), ...onTopic(WILDCARD)];
 }

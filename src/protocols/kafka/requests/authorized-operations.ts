@@ -101,7 +101,8 @@ function checksOf(requests: Requests, call: KafkaCall): Check[] {
 
 function allowedBits(checks: readonly Check[], allows: (access: CallAccess) => boolean): number {
   let allowed = 0;
-  for (const { access, bits } of checks)
+  for (const { access, bits } of checks) {
     if (access === undefined || allows(access)) allowed |= bits;
+  }
   return allowed;
 }

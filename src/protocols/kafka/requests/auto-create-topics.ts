@@ -57,8 +57,9 @@ async function create(name: string, call: KafkaCall): Promise<void> {
   const { control, newTopics } = call.services;
   const { partitions } = newTopics;
   const settings = inheritedSettings(newTopics.settings);
-  if (partitions === 1 && Object.keys(settings).length === 0)
+  if (partitions === 1 && Object.keys(settings).length === 0) {
     return createByAppend(call.topics, name, call.origin);
+  }
   try {
     // Create all partitions in one entry: a producer that saw fewer partitions would send its keys to the wrong ones.
     const request = { name, partitions, settings };

@@ -20,7 +20,12 @@ import type {
   LIST_CONFIG_RESOURCES,
 } from "../messages/index.ts";
 import { inSyncMin, isListConfig, TOPIC_CONFIGS, TYPE, visibleNames } from "../topic-configs.ts";
-import { RESPONSE_ELEMENTS_MAX, mapElements, checkElementCount, withoutRepeats } from "./elements.ts";
+import {
+  RESPONSE_ELEMENTS_MAX,
+  mapElements,
+  checkElementCount,
+  withoutRepeats,
+} from "./elements.ts";
 import { shownNames } from "./metadata.ts";
 import {
   attemptEach,
@@ -73,8 +78,9 @@ export async function describeConfigs(
       return reject(KAFKA_ERROR.invalidRequest, `unknown resource type ${resourceType}`);
     }
     if (resourceType !== RESOURCE.topic) {
-      if (!call.isAllowedSomewhere)
+      if (!call.isAllowedSomewhere) {
         return reject(KAFKA_ERROR.clusterDenied, "the client may not use any topic");
+      }
       // An empty broker name asks for the cluster-wide dynamic settings, of which there are none.
       if (resourceType !== RESOURCE.broker || resourceName === "") return respond([]);
       if (resourceName === own) return respond(brokerConfigs(call, votersCount));
@@ -112,8 +118,9 @@ export async function listConfigResources(
   { resourceTypes }: RequestOf<typeof LIST_CONFIG_RESOURCES>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof LIST_CONFIG_RESOURCES>> {
-  if (!call.isAllowedSomewhere)
+  if (!call.isAllowedSomewhere) {
     return { errorCode: KAFKA_ERROR.clusterDenied, configResources: [] };
+  }
   checkElementCount("ListConfigResources", [resourceTypes], ({ length }) => length);
   if (!resourceTypes.every((type) => KINDS.has(type))) {
     return { errorCode: KAFKA_ERROR.unsupportedVersion, configResources: [] };
@@ -279,7 +286,8 @@ async function alterEach<Asked extends Resource>(
   const outcomes = await attemptEach(call, items, async ({ resource }) => {
     const { resourceType, resourceName: name } = resource;
     if (resourceType !== RESOURCE.topic) {
-      const text = "only topic settings can be changed: set server settings in the server's configuration file";
+      const text =
+        "only topic settings can be changed: set server settings in the server's configuration file";
       throw rejection(KAFKA_ERROR.invalidRequest, text);
     }
     checkMayChange(call, name);

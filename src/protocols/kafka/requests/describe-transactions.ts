@@ -42,13 +42,19 @@ export async function describeTransactions(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DESCRIBE_TRANSACTIONS>> {
   const maySee = viewOf(call);
-  const transactionStates = await mapElements(call, new Set(transactionalIds), (transactionalId) => {
-    const reject = (errorCode: number): Described => ({ errorCode, transactionalId });
-    const info = call.services.transactions.describe(transactionalId);
-    if (!maySee(info)) return reject(KAFKA_ERROR.transactionalIdDenied);
-    if (!call.topics.isLeading) return reject(KAFKA_ERROR.notCoordinator);
-    return info === undefined ? reject(KAFKA_ERROR.unknownTransactionalId) : described(info, call);
-  });
+  const transactionStates = await mapElements(
+    call,
+    new Set(transactionalIds),
+    (transactionalId) => {
+      const reject = (errorCode: number): Described => ({ errorCode, transactionalId });
+      const info = call.services.transactions.describe(transactionalId);
+      if (!maySee(info)) return reject(KAFKA_ERROR.transactionalIdDenied);
+      if (!call.topics.isLeading) return reject(KAFKA_ERROR.notCoordinator);
+      return info === undefined
+        ? reject(KAFKA_ERROR.unknownTransactionalId)
+        : described(info, call);
+    },
+  );
   return { transactionStates };
 }
 

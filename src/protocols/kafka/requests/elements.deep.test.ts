@@ -229,7 +229,8 @@ describe("a short request does not get a long answer", () => {
     const many = Array.from({ length: 1.2 * COUNT }, (_, at) => `t${at}`);
     const asked = many.map((resourceName) => ({ resourceType: TOPIC, resourceName }));
     const { results } = await ask(log, DESCRIBE_CONFIGS, { resources: asked });
-    const [first, last] = [results[0], results.at(-1)];
+    const first = results[0];
+    const last = results.at(-1);
     assert.deepEqual([first?.errorCode, last?.errorCode, last?.configs.length], [0, 44, 0]);
 
     const topics = many.map((name) => ({ name, numPartitions: 1, replicationFactor: -1 }));

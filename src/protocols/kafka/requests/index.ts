@@ -179,7 +179,9 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
     handler(apis.ALTER_PARTITION_REASSIGNMENTS, afterElection(alterPartitionReassignments)),
     handler(apis.LIST_PARTITION_REASSIGNMENTS, listPartitionReassignments),
     handler(apis.DELETE_RECORDS, topics.deleteRecords),
-    handler(apis.DESCRIBE_CONFIGS, configs.describeConfigs, { responseBytes: sizes.describeConfigs }),
+    handler(apis.DESCRIBE_CONFIGS, configs.describeConfigs, {
+      responseBytes: sizes.describeConfigs,
+    }),
     handler(apis.ALTER_CONFIGS, afterElection(configs.alterConfigs)),
     handler(apis.INCREMENTAL_ALTER_CONFIGS, afterElection(configs.incrementalAlterConfigs)),
     handler(apis.DESCRIBE_CLUSTER, cluster.describeCluster),

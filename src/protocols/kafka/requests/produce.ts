@@ -153,8 +153,9 @@ async function append(
     const { errorCode, errorMessage } = rejected;
     return { index, errorCode, baseOffset: -1, errorMessage };
   }
-  if (batch.length < BATCH_OVERHEAD_BYTES)
+  if (batch.length < BATCH_OVERHEAD_BYTES) {
     return { index, errorCode: log as number, baseOffset: -1 };
+  }
   const { order } = call.connection;
   const partition = `${topic}/${index}`;
   const header = readBatchHeader(batch);
@@ -221,11 +222,13 @@ function produceErrorOf(error: ProglogError, batch: Uint8Array, version: number)
   const { kafka } = error.details;
   if (kafka !== undefined) return Number(kafka);
   // The record may be valid, but its check is too costly. Clients do not retry after this code.
-  if (isRejectedRecord(error) && error.code === "RESOURCE_EXHAUSTED")
+  if (isRejectedRecord(error) && error.code === "RESOURCE_EXHAUSTED") {
     return KAFKA_ERROR.policyViolation;
+  }
   // This batch was rejected because an earlier batch was a duplicate. Clients would treat that code as success.
   if (error.code === "DUPLICATE_SEQUENCE" && error.notAppended) return KAFKA_ERROR.requestTimedOut;
-  const isOutside = transactionRejectionOf(error) === "invalid-state" && isTransactionalBatch(batch);
+  const isOutside =
+    transactionRejectionOf(error) === "invalid-state" && isTransactionalBatch(batch);
   if (isOutside && version >= ABORTABLE_SINCE) return KAFKA_ERROR.transactionAbortable;
   return hasWrongChecksum(error, batch) ? KAFKA_ERROR.corruptMessage : batchErrorOf(error);
 }

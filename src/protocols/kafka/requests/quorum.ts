@@ -34,7 +34,10 @@ export async function describeQuorum(
   const asked =
     topics.length === 1 && topics[0]?.topicName === RAFT_TOPIC ? topics[0].partitions : [];
   if (asked.length !== 1 || asked[0]?.partitionIndex !== 0) {
-    return reject(KAFKA_ERROR.unknownTopicOrPartition, `only partition 0 of ${RAFT_TOPIC} can be described`);
+    return reject(
+      KAFKA_ERROR.unknownTopicOrPartition,
+      `only partition 0 of ${RAFT_TOPIC} can be described`,
+    );
   }
   let status: ClusterStatus;
   try {
@@ -43,8 +46,9 @@ export async function describeQuorum(
     const error = call.shown(caught);
     return reject(dataErrorOf(error), error.message);
   }
-  if (status.answeredBy !== status.leader)
+  if (status.answeredBy !== status.leader) {
     return reject(KAFKA_ERROR.notLeader, "this server cannot reach a leader");
+  }
   const name = call.login.securityProtocol;
   return {
     errorCode: KAFKA_ERROR.none,

@@ -70,7 +70,10 @@ function problemOf(
   const invalid = replicasProblem(replicas, voters);
   if (invalid !== undefined) return problem(KAFKA_ERROR.invalidReplicaAssignment, invalid);
   if (new Set(replicas).size < replicas.length) {
-    return problem(KAFKA_ERROR.invalidReplicaAssignment, "the replica list contains a duplicate broker id");
+    return problem(
+      KAFKA_ERROR.invalidReplicaAssignment,
+      "the replica list contains a duplicate broker id",
+    );
   }
   if (allowsOtherFactor || replicas.length === factor) return undefined;
   const text = `the request does not allow changing the replication factor, which is ${factor}`;

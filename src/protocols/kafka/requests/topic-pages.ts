@@ -36,8 +36,9 @@ export async function describeTopicPartitions(
     const topic = topicNamed(topicName, call, brokers);
     const from = topicName === firstName ? firstIndex : 0;
     const partitions = topic.partitions.slice(from, from + left);
-    if (from + left < topic.partitions.length)
+    if (from + left < topic.partitions.length) {
       nextCursor = { topicName, partitionIndex: from + left };
+    }
     left -= partitions.length;
     page.push(Object.assign({}, topic, { partitions }));
   });

@@ -48,7 +48,9 @@ export async function createTopics(
     }
     const { partitions, factors } = shapeOf(topic, voters, newTopics.partitions);
     const empty = configs.find(({ value }) => value === null);
-    if (empty !== undefined) throw rejection(KAFKA_ERROR.invalidConfig, `${empty.name} has no value`);
+    if (empty !== undefined) {
+      throw rejection(KAFKA_ERROR.invalidConfig, `${empty.name} has no value`);
+    }
     const given = settingsOf(configs);
     checkSettings(given, voters.length);
     const settings = {
@@ -56,8 +58,9 @@ export async function createTopics(
       ...inheritedSettings(newTopics.settings, given),
       ...factorSettings(factors),
     };
-    if (!validateOnly)
+    if (!validateOnly) {
       await call.services.control.ask("CreateTopic", { name, partitions, settings }, call.access());
+    }
     const counts = { numPartitions: partitions, replicationFactor: factors[0] ?? voters.length };
     return shown.isFull
       ? { ...counts, configs: null, topicConfigErrorCode: KAFKA_ERROR.policyViolation }
@@ -99,12 +102,16 @@ function shapeOf(
     return { partitions: count, factors: replicationFactor === DEFAULT ? [] : [replicationFactor] };
   }
   if (numPartitions !== DEFAULT || replicationFactor !== DEFAULT) {
-    const text = "a replica assignment cannot be combined with a partition count or replication factor";
+    const text =
+      "a replica assignment cannot be combined with a partition count or replication factor";
     throw rejection(KAFKA_ERROR.invalidRequest, text);
   }
   const indexes = new Set(assignments.map(({ partitionIndex }) => partitionIndex));
   if (assignments.some((_, index) => !indexes.has(index))) {
-    throw rejection(KAFKA_ERROR.invalidReplicaAssignment, "the assigned partitions must be numbered consecutively from 0");
+    throw rejection(
+      KAFKA_ERROR.invalidReplicaAssignment,
+      "the assigned partitions must be numbered consecutively from 0",
+    );
   }
   const factors = assignments
     .toSorted((a, b) => a.partitionIndex - b.partitionIndex)

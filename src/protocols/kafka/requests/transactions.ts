@@ -78,7 +78,9 @@ export async function addPartitionsToTxn(
   const isComplete = topics.every((topic) =>
     topic.partitions.every(({ errorCode }) => errorCode === KAFKA_ERROR.none),
   );
-  const remainingCode = isComplete ? await add(request, partitions, call) : KAFKA_ERROR.notAttempted;
+  const remainingCode = isComplete
+    ? await add(request, partitions, call)
+    : KAFKA_ERROR.notAttempted;
   for (const topic of topics) for (const each of topic.partitions) each.errorCode ||= remainingCode;
   return { topics };
 }

@@ -29,8 +29,9 @@ test("comments of Avro are dropped, except in strings", () => {
     jobs.parse(schemaOf("AVRO", text)).canonical,
     '{"type":"int","doc":"\\"http://a/*b*/"}',
   );
-  for (const invalid of ['"int" /* open', '"int" /', "1/**/2"])
+  for (const invalid of ['"int" /* open', '"int" /', "1/**/2"]) {
     assert.throws(() => jobs.parse(schemaOf("AVRO", invalid)), /not JSON/);
+  }
 });
 
 test("invalid Avro schemas are refused", () => {
@@ -44,8 +45,9 @@ test("invalid Avro schemas are refused", () => {
     [enumOf(["A"], { default: "B" }), /default/],
     [record(), /defined twice/],
     [deep, /64 levels/],
-  ] as const)
+  ] as const) {
     assert.throws(() => jobs.parse(withField(type)), reason);
+  }
 });
 
 test("Avro's rules of resolution name the field", () => {
@@ -60,8 +62,9 @@ test("Avro's rules of resolution name the field", () => {
     [withField("int", { name: "b", aliases: ["a"] }), withField("int"), /^$/],
     [withField(enumOf(["A"])), withField(enumOf(["A", "B"])), /"a".*lacks B/],
     [withField(enumOf(["A"], { default: "A" })), withField(enumOf(["A", "B"])), /^$/],
-  ] as const)
+  ] as const) {
     assert.match(reasons(reader, writer), expected);
+  }
 });
 
 test("a primitive type of Avro is readable only as itself and as its promotions", () => {
@@ -91,8 +94,9 @@ test("Avro is decoded exactly", () => {
     ["float", [205, 204, 204, 61], "0.1"],
     [{ type: "bytes", logicalType: "decimal", scale: 2 }, [2, 251], '"-0.05"'],
     [{ type: "map", values: ["null", "int"] }, [1, 8, 2, 34, 2, 3, 0], '{"\\"":-2}'],
-  ] as const)
+  ] as const) {
     assert.equal(readerOf(withField(type)).decode(bytes), `{"a":${json}}`);
+  }
 });
 
 test("invalid Avro is refused with its field", () => {
@@ -108,6 +112,7 @@ test("invalid Avro is refused with its field", () => {
     [{ type: "array", items: "int" }, [1, 4, 2, 0], /wrong size/],
     [{ type: "array", items: "null" }, [254, 255, 255, 127], /1000000 values/],
     ["R", [], /100 levels/],
-  ] as const)
+  ] as const) {
     assert.match(readerOf(withField(type)).problem(bytes), problem);
+  }
 });

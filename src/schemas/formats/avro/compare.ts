@@ -34,8 +34,9 @@ export function compareAvro(readerSchema: AvroSchema, writerSchema: AvroSchema):
     } else if (reader.kind === "enum" && reader.json["default"] === undefined) {
       const known = new Set(reader.json["symbols"] as string[]);
       const missing = (writer.json["symbols"] as string[]).filter((symbol) => !known.has(symbol));
-      if (missing.length > 0)
+      if (missing.length > 0) {
         report(path, `the reader's ${label(reader)} lacks ${missing.join(", ")}`);
+      }
     } else if (reader.members[0] !== undefined) {
       compare(reader.members[0], writer.members[0] as AvroType, path);
     }
@@ -46,9 +47,13 @@ export function compareAvro(readerSchema: AvroSchema, writerSchema: AvroSchema):
     for (const field of reader.fields) {
       const path = [...outer, field.name];
       const type = written.get(namesOf(field).find((name) => written.has(name)) ?? "");
-      if (type !== undefined) compare(field.type, type, path);
-      else if (!isDefaultOf(field.type, field.json["default"])) {
-        report(path, "it is missing from the writer schema, and the reader schema has no valid default for it");
+      if (type !== undefined) {
+        compare(field.type, type, path);
+      } else if (!isDefaultOf(field.type, field.json["default"])) {
+        report(
+          path,
+          "it is missing from the writer schema, and the reader schema has no valid default for it",
+        );
       }
     }
   }

@@ -149,7 +149,9 @@ class AvroReader {
       } catch (caught) {
         throw within(index, caught);
       }
-      if (end !== undefined && end !== input.at) reject("the declared size of an array or map block does not match its contents");
+      if (end !== undefined && end !== input.at) {
+        reject("the declared size of an array or map block does not match its contents");
+      }
     }
     this.#output?.add(isMap ? "}" : "]");
   }

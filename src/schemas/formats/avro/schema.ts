@@ -162,8 +162,9 @@ function parseField(json: JsonObject, scope: Scope, depth: number): AvroField {
 }
 
 function checkName(name: unknown, { aliases = [] }: JsonObject = {}): string {
-  if (typeof name !== "string" || !NAME.test(name))
+  if (typeof name !== "string" || !NAME.test(name)) {
     reject(`${printJson(name)} is not a valid name`);
+  }
   if (!isStrings(aliases)) reject(`the aliases of "${name}" are not a list of names`);
   return name;
 }
@@ -199,9 +200,11 @@ export function printAvro({ source, root }: AvroSchema, isSorted: boolean): stri
     const members = type.members.map((member) => print(member, outer));
     if (kind === "union") return members;
     if (members.length > 0) return merged({ type: kind, [memberKey(kind)]: members[0] }, json);
-    if (owner === undefined)
+    if (owner === undefined) {
       return Object.keys(json).length > 1 ? merged({ type: kind }, json) : kind;
-    const [namespace, short] = [namespaceOf(name), shortName(name)];
+    }
+    const namespace = namespaceOf(name);
+    const short = shortName(name);
     if (owner !== source || printed.has(type)) {
       return namespace === outer && !PRIMITIVE.test(short) ? short : name;
     }

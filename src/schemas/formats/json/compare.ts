@@ -88,8 +88,9 @@ class Comparison {
       (writer.patterns ?? []).some(
         (own) => own.source === pattern.source || (!isStrict && isRespelled(own, pattern)),
       );
-    if (type === "string" && reader.patterns?.every(isKept) === false)
+    if (type === "string" && reader.patterns?.every(isKept) === false) {
       yield reasonAt(path, `the reader's "pattern" may reject values that the writer allows`);
+    }
     for (const key of narrowedKeys(reader, writer, type)) {
       yield reasonAt(path, `the reader's "${key}" may reject values that the writer allows`);
     }
@@ -121,8 +122,9 @@ class Comparison {
     let candidates = union.candidates(kind, (name) => constants.get(name));
     if (candidates.length === 0) {
       const { tag } = union;
-      if (tag !== undefined && union.lacks(constants.get(tag)))
+      if (tag !== undefined && union.lacks(constants.get(tag))) {
         return [reasonAt([...path, tag], `the reader does not accept ${constants.get(tag)}`)];
+      }
       const sameKindBranches = union.candidates(kind);
       candidates = sameKindBranches.length > 0 ? sameKindBranches : branches;
     }
@@ -143,17 +145,20 @@ class Comparison {
   *#compareObjects(reader: Rules, writer: Rules, path: Path): Generator<string> {
     const written = new Set(writer.required);
     for (const name of reader.required ?? []) {
-      if (written.has(name) || this.#withDefault.has(reader.properties?.get(name) ?? ANYTHING))
+      if (written.has(name) || this.#withDefault.has(reader.properties?.get(name) ?? ANYTHING)) {
         continue;
+      }
       yield reasonAt([...path, name], "the reader requires it, and the writer does not");
     }
     const keysOf = (key: "properties" | "patternProperties"): Set<string> =>
       new Set([reader, writer].flatMap((rules) => [...(rules[key]?.keys() ?? [])]));
     for (const name of keysOf("properties")) {
-      const [own, at] = [rulesFor(writer, name).reduce(both), [...path, name]];
+      const own = rulesFor(writer, name).reduce(both);
+      const at = [...path, name];
       const reasons = rulesFor(reader, name).flatMap((rules) => this.of(rules, own, at));
-      if (writer.properties?.has(name) === true || !isEmpty(own)) yield* reasons;
-      else if (reasons.length > 0 && this.#leniency !== "all") {
+      if (writer.properties?.has(name) === true || !isEmpty(own)) {
+        yield* reasons;
+      } else if (reasons.length > 0 && this.#leniency !== "all") {
         const reason =
           'only the reader declares it, and the writer allows any value there; use "additionalProperties": false, or the compatibilityPolicy LENIENT';
         yield reasonAt(at, reason);
@@ -199,8 +204,9 @@ function* narrowedKeys(reader: Rules, writer: Rules, type: string): Generator<st
     if (!fits) yield key;
   }
   const step = writer.multipleOf ?? (type === "integer" ? 1 : NaN);
-  if (kind === "number" && reader.multipleOf && !isMultiple(step, reader.multipleOf))
+  if (kind === "number" && reader.multipleOf && !isMultiple(step, reader.multipleOf)) {
     yield "multipleOf";
+  }
 }
 
 function takes(rules: Rules, text: string): boolean {
@@ -246,12 +252,14 @@ function both(a: Rules, b: Rules): Rules {
   if (a.required && b.required) joined.required = [...new Set(a.required.concat(b.required))];
   if (a.patterns && b.patterns) joined.patterns = [...a.patterns, ...b.patterns];
   if (a.type && b.type && b.type.length < a.type.length) joined.type = b.type;
-  if (a.$ref ?? a.allOf)
+  if (a.$ref ?? a.allOf) {
     joined.allOf = [a.allOf ?? [], b.allOf ?? [], (a.$ref && b.$ref) ?? []].flat();
+  }
   if (a.properties && b.properties) {
     const properties = new Map(b.properties);
-    for (const [name, rules] of a.properties)
+    for (const [name, rules] of a.properties) {
       properties.set(name, both(rules, properties.get(name) ?? ANYTHING));
+    }
     joined.properties = properties;
   }
   return joined;
@@ -275,7 +283,8 @@ function isSame(
   const result = pairs.once(a, b, true, () => {
     const entriesOf = (of: object): Map<unknown, unknown> =>
       of instanceof Map ? of : new Map(Object.entries(of));
-    const [first, second] = [entriesOf(a), entriesOf(b)];
+    const first = entriesOf(a);
+    const second = entriesOf(b);
     return (
       first.size === second.size &&
       [...first].every(([key, value]) => isSame(value, second.get(key), differences, pairs))

@@ -79,11 +79,13 @@ test("a narrower type, option or pattern is refused", () => {
       [z.record(z.enum(["a"]), z.number()), z.record(z.enum(["a", "b"]), z.number())],
       [z.partialRecord(z.enum(["a"]), z.number()), z.object({ a: z.number() })],
     ] as const
-  ).entries())
+  ).entries()) {
     assert.notEqual(change(from, to), "", `change ${at}`);
+  }
 });
 
 test("a new property is no matter of spelling", () => {
-  const [from, to] = [z.object({}), z.object({ note: z.string().optional() })];
+  const from = z.object({});
+  const to = z.object({ note: z.string().optional() });
   assert.match(change(from, to, "spelling"), /only the reader declares it/);
 });

@@ -84,8 +84,9 @@ export function withImpliedLimits(writer: Rules, reader: Rules): Rules {
   const length = writer.prefixItems?.length;
   // zod before 4.5 states no length for a tuple, and does not say which items are optional.
   if (length !== undefined && length === reader.prefixItems?.length) {
-    if (writer.items === NOTHING || (writer.minItems ?? writer.maxItems) !== undefined)
+    if (writer.items === NOTHING || (writer.minItems ?? writer.maxItems) !== undefined) {
       return writer;
+    }
     return { ...writer, minItems: length, ...(writer.items ? {} : { maxItems: length }) };
   }
   // zod 4.2 does not state that a record needs all keys of its enum.

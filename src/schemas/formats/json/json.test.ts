@@ -10,7 +10,9 @@ const json = (source: unknown) => schemaOf("JSON", source);
 const open = (properties: object, more = {}) => ({ type: "object", properties, ...more });
 const closed = (properties: object, more = {}) =>
   open(properties, { additionalProperties: false, ...more });
-const [text, integer, number] = [{ type: "string" }, { type: "integer" }, { type: "number" }];
+const text = { type: "string" };
+const integer = { type: "integer" };
+const number = { type: "number" };
 
 test("invalid JSON Schemas are refused", () => {
   for (const [source, reason] of [
@@ -22,8 +24,9 @@ test("invalid JSON Schemas are refused", () => {
     [{ $ref: "#/constructor" }, /not in the schema/],
     [{ allOf: [{ $ref: "#" }] }, /itself/],
     [{ $dynamicRef: "#a" }, /not supported/],
-  ] as const)
+  ] as const) {
     assert.throws(() => jobs.parse(json(source)), reason);
+  }
 });
 
 test("invalid JSON is refused with its field", () => {
@@ -41,8 +44,9 @@ test("invalid JSON is refused with its field", () => {
     ["{secret", /^: it is not JSON$/],
     [[34, 200, 34], /UTF-8/],
     ["[".repeat(300), /100 levels/],
-  ] as const)
+  ] as const) {
     assert.match(reader.problem(value), problem);
+  }
 });
 
 test("a wider JSON Schema reads a narrower one, and not the other way", () => {
@@ -71,7 +75,8 @@ test("a wider JSON Schema reads a narrower one, and not the other way", () => {
     ],
     [{ dependencies: { b: ["c"] } }, { dependencies: { b: ["c", "d"] } }],
   ]) {
-    const [reader, writer] = [json(open({ a: wide })), json(open({ a: narrow }))];
+    const reader = json(open({ a: wide }));
+    const writer = json(open({ a: narrow }));
     assert.equal(reasons(reader, writer), "", reader.text);
     assert.match(reasons(writer, reader), /^field "a/, reader.text);
   }
@@ -126,8 +131,9 @@ test("a pattern without a translation has a doubt, and can still be used", () =>
     raw`[\z]`,
     raw`\2`,
   ]) {
-    for (const source of [{ items: { pattern } }, { patternProperties: { [pattern]: {} } }])
+    for (const source of [{ items: { pattern } }, { patternProperties: { [pattern]: {} } }]) {
       assert.match(jobs.parse(json(source)).ambiguity ?? "", /no certain meaning/, pattern);
+    }
   }
   assert.ok(fits({ pattern: raw`\h` }, "h"));
   assert.match(readerOf(json({ pattern: raw`\h` })).problem('" "'), /no certain meaning \(\\h\)/);
@@ -174,8 +180,9 @@ test("constants select the one branch of a union that is checked", () => {
         ),
       ),
     },
-  ])
+  ]) {
     assert.equal(readsOfLeaf(source, node), once, JSON.stringify(source));
+  }
 });
 
 test("a union without constants checks a value once for each branch, at any depth", () => {
@@ -209,8 +216,9 @@ test("a union gives the verdict of all its branches, and the field of the select
     ['{"type":"a","other":1}', /several/],
     ['{"type":"b","n":""}', /^n: must be integer/],
     ["1", /^: matches no schema/],
-  ] as const)
+  ] as const) {
     assert.match(reader.problem(value), problem, value);
+  }
   assert.match(readerOf(json({ oneOf: oneOf.slice(0, 2) })).problem('{"type":"z"}'), /^type: /);
 });
 
@@ -228,7 +236,8 @@ test("the comparison of unions takes a step for each branch, not for each pair",
     assert.equal(reasons(union(reader), union(writer)), "");
     assert.ok(steps.mock.callCount() < 50 * kinds.length, `${steps.mock.callCount()} steps`);
   }
-  const [few, more] = [union(kinds.slice(0, 2).map(tagged)), union(kinds.slice(0, 3).map(tagged))];
+  const few = union(kinds.slice(0, 2).map(tagged));
+  const more = union(kinds.slice(0, 3).map(tagged));
   assert.equal(reasons(few, more), 'field "type": the reader does not accept "kind2"');
   const nullable = open({ type: { ...text, enum: [null, "kind0"] }, ...children });
   assert.equal(reasons(few, union([nullable])), "", "null is not a constant that is written");

@@ -139,13 +139,15 @@ function translatedClass(token: string): string {
 }
 
 function translatedEscape(escape: string, isInClass: boolean): string {
-  const [letter = "", rest] = [escape[1], escape.slice(2)];
+  const letter = escape[1] ?? "";
+  const rest = escape.slice(2);
   const argument = rest.replace(/^\{|\}$/g, "");
   if (letter === "Q") return Array.from(rest.replace(/\\E$/, ""), literal).join("");
   if (letter === "p" || letter === "P") return property(letter, argument, isInClass);
   if (/^\\(x\{|U\w)/.test(escape)) return `\\u{${argument}}`;
-  if (/^\\(0|\d{3})/.test(escape))
+  if (/^\\(0|\d{3})/.test(escape)) {
     return literal(String.fromCharCode(parseInt(escape.slice(1), 8)));
+  }
   if (/[bBcdDfknrsStuvwWx\d]/.test(letter)) return escape;
   // Most other letters have a meaning that differs between languages: `\h` is a space in Java, and a hex digit in Ruby.
   return (

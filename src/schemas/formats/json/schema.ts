@@ -131,7 +131,9 @@ class JsonSchemaParser {
     const finished = new Map<Rules, boolean>();
     const visit = (rules: Rules | undefined): void => {
       if (rules === undefined || finished.get(rules) === true) return;
-      if (finished.has(rules)) reject('a "$ref" leads back to itself without descending into a property or item');
+      if (finished.has(rules)) {
+        reject('a "$ref" leads back to itself without descending into a property or item');
+      }
       finished.set(rules, false);
       const { $ref, not, allOf, anyOf, oneOf } = rules;
       [$ref, not, rules.if, allOf, anyOf, oneOf].flat().forEach(visit);
@@ -191,7 +193,9 @@ class JsonSchemaParser {
 
   #pattern(text: unknown, format: unknown, { owner }: Scope): Pattern {
     const pattern = new Pattern(text as string, format);
-    if (pattern.ambiguity && !this.ambiguities.has(owner)) this.ambiguities.set(owner, pattern.ambiguity);
+    if (pattern.ambiguity && !this.ambiguities.has(owner)) {
+      this.ambiguities.set(owner, pattern.ambiguity);
+    }
     return pattern;
   }
 
@@ -221,15 +225,17 @@ class JsonSchemaParser {
     };
     if (key === "items" && isList(value)) return value.map(child);
     if (TAKES_SCHEMA.test(key)) return this.parse(value, scope);
-    if (TAKES_SCHEMA_LIST.test(key))
+    if (TAKES_SCHEMA_LIST.test(key)) {
       return (must(isList(value) && value.length > 0, "a list of schemas") as unknown[]).map(child);
+    }
     if (TAKES_SCHEMA_MAP.test(key)) {
       const entries = Object.entries(must(isObject(value), "an object") as JsonObject);
       const children = new Map(entries.map(([name, json]) => [name, child(json, name)]));
       return key === "definitions" || key === "$defs" ? undefined : children;
     }
-    if (TAKES_COUNT.test(key))
+    if (TAKES_COUNT.test(key)) {
       return must(Number.isInteger(value) && (value as number) >= 0, "a non-negative integer");
+    }
     if (TAKES_NUMBER.test(key)) {
       const mayBeFlag = key.startsWith("exclusive") && (scope.draft ?? 4) === 4;
       return must(
@@ -272,8 +278,9 @@ function modernized({
   dependentRequired,
   ...read
 }: JsonObject): Rules {
-  if (isList(read["items"]))
+  if (isList(read["items"])) {
     [read["prefixItems"], read["items"]] = [read["items"], additionalItems];
+  }
   for (const [flag, bound] of [
     ["exclusiveMinimum", "minimum"],
     ["exclusiveMaximum", "maximum"],

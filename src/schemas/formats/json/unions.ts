@@ -86,7 +86,8 @@ function agrees(constants: Constants, constantOf: ConstantOf): boolean {
 function tagOf(branches: readonly Branch[]): string | undefined {
   // Equal lists count once: an enum that all branches share does not distinguish them.
   const lists = new Map<string, Set<string>>();
-  let [tag, most]: [string | undefined, number] = [undefined, 0];
+  let tag: string | undefined = undefined;
+  let most: number = 0;
   for (const { constants } of branches) {
     for (const [name, values] of constants) {
       const { size } = remembered(lists, name, () => new Set<string>()).add([...values].join());
@@ -120,8 +121,9 @@ function constantsOf(rules: Rules): Constants {
       if (values !== undefined) found.set(name, intersection([values, found.get(name)]) ?? values);
     };
     for (const [name, property] of rules.properties ?? []) add(name, outlineOf(property).values);
-    for (const part of partsOf(rules))
+    for (const part of partsOf(rules)) {
       constantsOf(part).forEach((values, name) => add(name, values));
+    }
     for (const branches of unionsOf(rules)) {
       const all = branches.map(constantsOf);
       for (const name of all[0]?.keys() ?? []) add(name, union(all.map((each) => each.get(name))));

@@ -44,8 +44,9 @@ export function readJson(payload: Payload): { text: string; value: unknown } {
 
 export function checkJson({ root }: JsonSchema, payload: Payload): void {
   const failure = checkOf(root)(readJson(payload).value);
-  if (failure !== undefined)
+  if (failure !== undefined) {
     throw Object.assign(new Rejection(failure.reason), { path: failure.path });
+  }
 }
 
 export function checkOf(rules: Rules): Check {
@@ -113,8 +114,9 @@ export const BOUNDS: Readonly<Record<Bound, string>> = {
 
 function sizeOf(value: unknown): number {
   if (typeof value === "number") return value;
-  if (typeof value === "string")
+  if (typeof value === "string") {
     return value.replace(/[\ud800-\udbff][\udc00-\udfff]/g, "_").length;
+  }
   return (isList(value) ? value : Object.keys(value as object)).length;
 }
 
@@ -126,7 +128,8 @@ export function isMultiple(value: number, divisor: number): boolean {
     const [digits = "", exponent] = Math.abs(number).toExponential().replace(".", "").split("e");
     return [BigInt(digits), Number(exponent) - digits.length];
   };
-  const [[a, aExponent], [b, bExponent]] = [split(value), split(divisor)];
+  const [a, aExponent] = split(value);
+  const [b, bExponent] = split(divisor);
   const scale = 10n ** BigInt(Math.abs(aExponent - bExponent));
   return (aExponent > bExponent ? (a * scale) % b : a % (b * scale)) === 0n;
 }
@@ -136,8 +139,9 @@ function* valueChecks(rules: Rules): Generator<Check> {
   if (type !== undefined) {
     const takesIntegers = type.includes("integer");
     yield (value) => {
-      if ((takesIntegers && Number.isInteger(value)) || type.includes(typeOf(value)))
+      if ((takesIntegers && Number.isInteger(value)) || type.includes(typeOf(value))) {
         return undefined;
+      }
       return fail(
         type.length === 0 ? "is not allowed" : `must be ${type.join(" or ")}, not ${typeOf(value)}`,
       );
@@ -145,13 +149,15 @@ function* valueChecks(rules: Rules): Generator<Check> {
   }
   for (const values of [rules.enum, rules.const]) {
     if (values === undefined) continue;
-    const [allowed, reason] = [new Set(values), `must be ${values.join(" or ")}`];
+    const allowed = new Set(values);
+    const reason = `must be ${values.join(" or ")}`;
     yield (value) => (allowed.has(identityOf(value)) ? undefined : fail(reason));
   }
   for (const [key, boundType] of Object.entries(BOUNDS)) {
     const bound = rules[key as Bound];
     if (bound === undefined) continue;
-    const [isLower, isInclusive] = [/min/i.test(key), !key.startsWith("exclusive")];
+    const isLower = /min/i.test(key);
+    const isInclusive = !key.startsWith("exclusive");
     yield (value) => {
       if (typeOf(value) !== boundType) return undefined;
       const size = sizeOf(value);
@@ -204,7 +210,8 @@ function* objectChecks(rules: Rules): Generator<Check> {
 function* arrayChecks(rules: Rules): Generator<Check> {
   const { prefixItems = [], items, contains, minContains = 1, maxContains = Infinity } = rules;
   if (prefixItems.length > 0 || items !== undefined) {
-    const [first, others] = [prefixItems.map(checkOf), items && checkOf(items)];
+    const first = prefixItems.map(checkOf);
+    const others = items && checkOf(items);
     yield (value, seen) => {
       let failure: Failure | undefined;
       for (let at = 0; isList(value) && at < value.length && failure === undefined; at++) {
@@ -253,8 +260,9 @@ function* combinedChecks(rules: Rules): Generator<Check> {
     (each) => each && checkOf(each),
   );
   if (not) yield (value) => (not(value) ? undefined : fail('matches the schema of "not"'));
-  if (condition)
+  if (condition) {
     yield (value, seen) => (attempt(condition, value, seen) ? otherwise : then)?.(value, seen);
+  }
 }
 
 function unionCheck(key: "anyOf" | "oneOf", branches: readonly Rules[]): Check {
@@ -282,10 +290,16 @@ function unionCheck(key: "anyOf" | "oneOf", branches: readonly Rules[]): Check {
   return (value, seen) => {
     const constantOf = isObject(value) ? (name: string) => constantIn(value, name) : undefined;
     const candidates = union.candidates(typeOf(value), constantOf);
-    if (candidates.length === 0 && union.tag !== undefined && union.lacks(constantOf?.(union.tag)))
+    if (
+      candidates.length === 0 &&
+      union.tag !== undefined &&
+      union.lacks(constantOf?.(union.tag))
+    ) {
       return fail(reason, union.tag);
-    if (candidates.length < 2 || typeof value !== "object" || value === null)
+    }
+    if (candidates.length < 2 || typeof value !== "object" || value === null) {
       return among(candidates, value, seen);
+    }
     let result = results.get(value);
     if (result?.round !== round || (seen && !result.steps)) {
       const steps: Seen = seen && new Set();

@@ -105,8 +105,9 @@ const DEFINITIONS = new Map(
 /** Returns a built-in file as `.proto` source or as a base64 descriptor. */
 export function builtInFile(name: string): string | undefined {
   const file = WELL_KNOWN.find((type) => type.file.proto.name === name)?.file;
-  if (file !== undefined)
+  if (file !== undefined) {
     return Buffer.from(toBinary(pb.FileDescriptorProtoSchema, file.proto)).toString("base64");
+  }
   const definitions = DEFINITIONS.get(name.replace(/\.proto$/, ""));
   const folders = name.replace("/types/", "/type/").split("/").slice(0, -1);
   return definitions && `syntax = "proto3"; package ${folders.join(".")}; ${definitions}`;

@@ -18,7 +18,8 @@ export function compareProtobuf(
   { file: readerFile }: ProtoSchema,
   { file: writerFile }: ProtoSchema,
 ): string[] {
-  const [from, to] = [writerFile.proto.package, readerFile.proto.package];
+  const from = writerFile.proto.package;
+  const to = readerFile.proto.package;
   if (from !== to) return [`the writer's package is "${from}", but the reader's is "${to}"`];
   const reasons: string[] = [];
   const compared = new Pairs<void>();
@@ -29,8 +30,9 @@ export function compareProtobuf(
     const byName = new Map(readers.map((reader) => [reader.name, reader]));
     for (const writer of writers) {
       const reader = byName.get(writer.name);
-      if (reader === undefined) reasons.push(`the reader lacks the message ${writer.typeName}`);
-      else {
+      if (reader === undefined) {
+        reasons.push(`the reader lacks the message ${writer.typeName}`);
+      } else {
         compared.once(reader, writer, undefined, () => compareFields(reader, writer));
         compareAll(reader.nestedMessages, writer.nestedMessages);
       }
@@ -42,11 +44,12 @@ export function compareProtobuf(
     for (const { name, fields } of reader.oneofs) {
       const [first, ...others] = fields.flatMap(({ number }) => written.get(number) ?? []);
       const other = others.find(({ oneof }) => oneof === undefined || oneof !== first?.oneof);
-      if (other)
+      if (other) {
         report(
           other,
           `the writer can set it together with "${first?.name}", but the reader has both in the oneof "${name}"`,
         );
+      }
     }
     for (const field of reader.fields) {
       const old = written.get(field.number);
@@ -57,16 +60,17 @@ export function compareProtobuf(
       if (old !== undefined) compareTypes(field, old);
     }
     for (const old of written.values()) {
-      if (old.proto.label === Label.REQUIRED)
+      if (old.proto.label === Label.REQUIRED) {
         report(old, "it is required, and the reader lacks it");
-      else if (reader.oneofs.some(({ name }) => name === old.oneof?.name)) {
+      } else if (reader.oneofs.some(({ name }) => name === old.oneof?.name)) {
         report(old, `the reader's oneof "${old.oneof?.name}" lacks it`);
       }
     }
   }
 
   function compareTypes(reader: DescField, writer: DescField): void {
-    const [read, own] = [typesOf(reader), typesOf(writer)];
+    const read = typesOf(reader);
+    const own = typesOf(writer);
     const fits =
       read.length === own.length &&
       read.every(
@@ -76,8 +80,9 @@ export function compareProtobuf(
       );
     const label = (types: string[]): string =>
       types.length > 1 ? `map<${types.join(", ")}>` : types.join();
-    if (!fits) report(reader, `${label(own)} cannot be read as ${label(read)}`);
-    else if (writer.fieldKind === "list" && writer.packed && reader.fieldKind !== "list") {
+    if (!fits) {
+      report(reader, `${label(own)} cannot be read as ${label(read)}`);
+    } else if (writer.fieldKind === "list" && writer.packed && reader.fieldKind !== "list") {
       report(reader, "a packed list cannot be read as a single value");
     } else if (reader.message && writer.message) {
       const pair = [reader.message, writer.message] as const;

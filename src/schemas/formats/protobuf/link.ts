@@ -97,8 +97,9 @@ function namesFor(file: pb.FileDescriptorProto, imports: readonly ProtoSchema[])
   const files = filesOf(imports);
   const visible = new Set(imports.map((each) => each.file.proto));
   for (const { dependency, publicDependency } of visible) {
-    for (const at of publicDependency)
+    for (const at of publicDependency) {
       visible.add(files.get(dependency[at] as string) as typeof file);
+    }
   }
   return new Names([...visible, file]);
 }
@@ -127,8 +128,9 @@ function link({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): P
     if ("field" in of) checkMembers(of, of.field, [...of.reservedRange, ...of.extensionRange], 1);
     for (const type of of.enumType) {
       const first = type.value[0] ?? reject(`the enum "${type.name}" has no values`);
-      if (file.syntax === "proto3" && first.number !== 0)
+      if (file.syntax === "proto3" && first.number !== 0) {
         reject(`the first value of the enum "${type.name}" must be 0 in proto3`);
+      }
       checkMembers(type, type.value, type.reservedRange, 0);
     }
   }

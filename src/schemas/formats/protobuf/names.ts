@@ -14,8 +14,9 @@ export function* scopesOf(
   checkDepth(depth);
   const scope = "field" in of ? `${outer}.${of.name}` : of.package && `.${of.package}`;
   yield [scope, of];
-  for (const inner of "field" in of ? of.nestedType : of.messageType)
+  for (const inner of "field" in of ? of.nestedType : of.messageType) {
     yield* scopesOf(inner, scope, depth + 1);
+  }
 }
 
 /** The names that a file can use: its own, and those of its imports. */
@@ -46,8 +47,9 @@ export class Names {
       if (!IDENTIFIER.test(name)) reject(`"${name}" is not a valid name`);
       const full = `${scope}.${name}`;
       const known = this.#kinds.get(full);
-      if (known && (known !== kind || kind !== "package"))
+      if (known && (known !== kind || kind !== "package")) {
         reject(`"${full.slice(1)}" is defined twice`);
+      }
       this.#kinds.set(full, kind);
     }
   }

@@ -43,7 +43,8 @@ class ProtoParser {
   }
 
   parse(): ParsedFile {
-    const [tokens, file] = [this.#tokens, this.#file];
+    const tokens = this.#tokens;
+    const file = this.#file;
     if (tokens.skip("edition")) tokens.fail("editions are not supported; use proto2 or proto3");
     if (tokens.skip("syntax")) {
       tokens.expect("=");
@@ -57,13 +58,17 @@ class ProtoParser {
         this.#service();
         continue;
       }
-      if (file.package === "" && tokens.skip("package")) file.package = tokens.dottedName();
-      else if (tokens.skip("option")) this.#option(file, pb.FileOptionsSchema);
-      else if (tokens.skip("import")) {
+      if (file.package === "" && tokens.skip("package")) {
+        file.package = tokens.dottedName();
+      } else if (tokens.skip("option")) {
+        this.#option(file, pb.FileOptionsSchema);
+      } else if (tokens.skip("import")) {
         if (tokens.skip("public")) file.publicDependency.push(file.dependency.length);
         else if (tokens.skip("weak")) file.weakDependency.push(file.dependency.length);
         file.dependency.push(this.#string().toString());
-      } else if (tokens.next !== ";") tokens.unexpected("a definition");
+      } else if (tokens.next !== ";") {
+        tokens.unexpected("a definition");
+      }
       tokens.expect(";");
     }
     return { file, options: this.#options };
@@ -85,18 +90,20 @@ class ProtoParser {
       if (type !== undefined && tokens.skip("option")) {
         this.#option(owner, type);
         tokens.expect(";");
-      } else if (!tokens.skip(";")) statement();
+      } else if (!tokens.skip(";")) {
+        statement();
+      }
     }
   }
 
   #option(owner: WrittenOption["owner"], type: DescMessage): void {
     const tokens = this.#tokens;
     const names: string[] = [];
-    do
+    do {
       names.push(
         tokens.skip("(") ? `(${tokens.dottedName()}${tokens.take(/^\)$/, '")"')}` : tokens.name(),
       );
-    while (tokens.skip("."));
+    } while (tokens.skip("."));
     tokens.expect("=");
     this.#options.push({ owner, type, scope: this.#scope, names, value: tokens.value() });
   }
@@ -117,19 +124,24 @@ class ProtoParser {
     messages: pb.DescriptorProto[],
   ): boolean {
     const tokens = this.#tokens;
-    if (tokens.skip("message")) messages.push(this.#message());
-    else if (tokens.skip("enum")) parent.enumType.push(this.#enum());
-    else if (tokens.skip("extend")) {
+    if (tokens.skip("message")) {
+      messages.push(this.#message());
+    } else if (tokens.skip("enum")) {
+      parent.enumType.push(this.#enum());
+    } else if (tokens.skip("extend")) {
       const extendee = tokens.dottedName();
       this.#block({}, undefined, () =>
         parent.extension.push(Object.assign(this.#field(), { extendee })),
       );
-    } else return false;
+    } else {
+      return false;
+    }
     return true;
   }
 
   #message(): pb.DescriptorProto {
-    const [tokens, outer] = [this.#tokens, this.#scope];
+    const tokens = this.#tokens;
+    const outer = this.#scope;
     const message = create(pb.DescriptorProtoSchema, { name: tokens.name() });
     const { field: fields, oneofDecl: oneofs } = message;
     this.#scope = [...outer, message.name];
@@ -151,7 +163,9 @@ class ProtoParser {
         for (const range of this.#ranges(FIELD_NUMBER_MAX, 1)) {
           message.extensionRange.push(create(pb.DescriptorProto_ExtensionRangeSchema, range));
         }
-      } else if (!this.#definition(message, message.nestedType)) fields.push(this.#field(message));
+      } else if (!this.#definition(message, message.nestedType)) {
+        fields.push(this.#field(message));
+      }
     });
     // In proto3, an optional field is the only member of a hidden oneof.
     const names = new Set([...fields, ...oneofs].map(({ name }) => name));
@@ -169,8 +183,9 @@ class ProtoParser {
   *#ranges(max: number, past: number, names?: string[]): Generator<{ start: number; end: number }> {
     const tokens = this.#tokens;
     do {
-      if (names !== undefined && tokens.isAtString) names.push(this.#string().toString());
-      else {
+      if (names !== undefined && tokens.isAtString) {
+        names.push(this.#string().toString());
+      } else {
         const start = tokens.integer();
         const last = !tokens.skip("to") ? start : tokens.skip("max") ? max : tokens.integer();
         if (last < start || last > max) tokens.fail(`${start} to ${last} is not a valid range`);
@@ -198,7 +213,9 @@ class ProtoParser {
       entry = [fieldOf(key, "key", 1), fieldOf(tokens.dottedName(), "value", 2)];
       tokens.expect(">");
     } else if (isProto3 ? label === "required" : label === undefined && !isInOneof) {
-      tokens.fail(isProto3 ? "required fields are not allowed in proto3" : "in proto2, a field needs a label");
+      tokens.fail(
+        isProto3 ? "required fields are not allowed in proto3" : "in proto2, a field needs a label",
+      );
     }
     const name = tokens.name();
     if (entry !== undefined) {
@@ -234,8 +251,9 @@ class ProtoParser {
     if (type === "bool") pattern = /^(true|false)$/;
     if (type === "float" || type === "double") pattern = /^(\.?\d|inf$|nan$)/;
     const text = this.#tokens.take(pattern, `a value of type ${type}`);
-    if (!/^([su]?int|s?fixed)(32|64)$/.test(type))
+    if (!/^([su]?int|s?fixed)(32|64)$/.test(type)) {
       return sign + (/^[\d.]/.test(text) ? String(Number(text)) : text);
+    }
     return sign + String(BigInt(text.replace(/^0(?=\d)/, "0o")));
   }
 
@@ -272,8 +290,9 @@ class ProtoParser {
       if (tokens.skip("stream")) method.serverStreaming = true;
       method.outputType = tokens.dottedName();
       tokens.expect(")");
-      if (!tokens.skip(";"))
+      if (!tokens.skip(";")) {
         this.#block(method, pb.MethodOptionsSchema, () => tokens.unexpected("an option"));
+      }
       service.method.push(method);
     });
   }

@@ -58,8 +58,9 @@ export function printProtobuf(
       typeName === "" ? String(ScalarType[type as number]).toLowerCase() : nameOf(typeName, scope);
     const { name, jsonName, defaultValue: value } = field;
     const options = [...optionsOf(pb.FieldOptionsSchema, field.options, scope)];
-    if (jsonName !== "" && jsonName !== jsonNameOf(name))
+    if (jsonName !== "" && jsonName !== jsonNameOf(name)) {
       options.unshift(`json_name = ${quote(jsonName)}`);
+    }
     if (Object.hasOwn(field, "defaultValue")) {
       options.unshift(
         `default = ${field.type === Type.STRING ? quote(value) : field.type === Type.BYTES ? `"${value}"` : value}`,

@@ -8,7 +8,8 @@ const message = (body: string) => proto(`syntax = "proto3"; message M { ${body} 
 
 test("text and descriptor have one canonical text, which has the same descriptor", () => {
   for (const schema of [proto(PROTO2), proto(PROTO3)]) {
-    const [texts, descriptor] = [jobs.parse(schema), jobs.serialize(schema)];
+    const texts = jobs.parse(schema);
+    const descriptor = jobs.serialize(schema);
     assert.deepEqual(jobs.parse(proto(descriptor)), texts);
     assert.equal(jobs.serialize(proto(texts.canonical)), descriptor);
   }
@@ -59,8 +60,9 @@ test("invalid .proto files are refused", () => {
     ["\nint32 a = 1", /line 2: expected ";"/],
     ["enum E { A = 1; }", /begin with 0/],
     ["message M {".repeat(70), /64 levels/],
-  ] as const)
+  ] as const) {
     assert.throws(() => jobs.parse(message(body)), reason);
+  }
   assert.throws(() => jobs.parse(proto('import "a.proto";')), /not among the references/);
 });
 
@@ -73,8 +75,9 @@ test("Protobuf's rules of compatibility name the field, also in a reference", ()
     ["oneof o { M a = 1; M b = 2; }", "M a = 1; M b = 2;", /"M.b".*oneof/],
     ["oneof o { M a = 1; }", "oneof o { M a = 1; M b = 2; }", /"M.b".*lacks/],
     ["", "message N {}", /lacks the message M.N/],
-  ] as const)
+  ] as const) {
     assert.match(reasons(message(reader), message(writer)), expected);
+  }
   const using = (body: string) =>
     schemaOf("PROTOBUF", 'import "m"; message O { optional M m = 1; }', { m: message(body) });
   assert.match(reasons(using("string a = 1;"), using("float a = 1;")), /"M.a"/);
@@ -92,7 +95,8 @@ test("Protobuf is read by its message indexes, or without them", () => {
 });
 
 test("invalid Protobuf is refused with its field", () => {
-  const [order, old] = [readerOf(proto(PROTO3)), readerOf(proto(PROTO2))];
+  const order = readerOf(proto(PROTO3));
+  const old = readerOf(proto(PROTO2));
   assert.match(order.problem([0, 8, 1]), /^id: .*wire type 0/);
   assert.match(order.problem([0, 18, 5, 18, 3, 10, 1, 200]), /^by_sku.value.sku: .*UTF-8/);
   assert.match(order.problem([0, 74, 3, 0, 0, 0]), /^weights: .*too early/);

@@ -16,7 +16,10 @@ import * as limits from "../limits.ts";
 import type { ProtoSchema } from "./link.ts";
 import { FIELD_NUMBER_MAX } from "./parse.ts";
 
-const [VARINT, FIXED64, DELIMITED, FIXED32] = [0, 1, 2, 5];
+const VARINT = 0;
+const FIXED64 = 1;
+const DELIMITED = 2;
+const FIXED32 = 5;
 const ANY = "google.protobuf.Any";
 
 /** The wire layout of a message or a map entry. */
@@ -77,7 +80,10 @@ function messageOf(schema: ProtoSchema, payload: Payload): DescMessage {
   if (indexes !== undefined) {
     if ((indexes[0] ?? 0) === 0) return first;
     const input = { bytes: Buffer.from(indexes), at: 0, end: indexes.length };
-    return readIndexes(schema, input) ?? reject("the message indexes in its header do not match any message in the schema");
+    return (
+      readIndexes(schema, input) ??
+      reject("the message indexes in its header do not match any message in the schema")
+    );
   }
   const found = at < end ? readIndexes(schema, payload) : undefined;
   if (found === undefined) payload.at = at;
@@ -175,10 +181,13 @@ function checkMessage(
     }
     missing?.delete(field);
     try {
-      if (wireType === field.wireType) checkValue(field, input, depth);
-      else if (wireType === DELIMITED && field.isList) {
+      if (wireType === field.wireType) {
+        checkValue(field, input, depth);
+      } else if (wireType === DELIMITED && field.isList) {
         for (const list = delimited(input); list.at < list.end;) checkValue(field, list, depth);
-      } else reject(`has the wire type ${wireType} instead of ${field.wireType}`);
+      } else {
+        reject(`has the wire type ${wireType} instead of ${field.wireType}`);
+      }
     } catch (caught) {
       throw within(field.name, caught);
     }

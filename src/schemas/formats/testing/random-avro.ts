@@ -68,8 +68,9 @@ export function avroCase(seed: number): AvroCase {
       branch: name,
       value,
     });
-    if (kind === 8)
+    if (kind === 8) {
       return named({ type: "enum", symbols: ["A", "B"] }, () => same("AB"[below(random, 2)]));
+    }
     if (kind === 9) return named({ type: "fixed", size: 2 }, () => binary([random.u32(), 0]));
     const first = make(depth + 1);
     if (kind === 10) {

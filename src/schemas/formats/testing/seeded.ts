@@ -37,9 +37,11 @@ function fuzz(reader: DirectReader, valid: Uint8Array, seed: number, count: numb
       JSON.parse(reader.decode(bytes));
     } catch (caught) {
       // Protobuf's JSON has no form for a time outside of the years 1 to 9999.
-      const isExpected = caught instanceof Rejection || String(caught).includes("Timestamp to JSON");
-      if (!isExpected)
+      const isExpected =
+        caught instanceof Rejection || String(caught).includes("Timestamp to JSON");
+      if (!isExpected) {
         assert.fail(`seed ${seed}, ${Buffer.from(bytes).toString("hex")}: ${String(caught)}`);
+      }
       rejections += 1;
     }
   }

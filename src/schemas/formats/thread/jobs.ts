@@ -80,8 +80,9 @@ export interface ReadResult {
 export function problemOf(caught: unknown, isNamed = (_name: string): boolean => true): Problem {
   const { message } = caught as Error;
   const isRejection = caught instanceof Rejection;
-  if (!isRejection && /^(Array buffer allocation failed|Failed to allocate memory)/.test(message))
+  if (!isRejection && /^(Array buffer allocation failed|Failed to allocate memory)/.test(message)) {
     throw caught;
+  }
   const path = isRejection ? caught.path : [];
   const masked = path.map((step) => (typeof step === "number" || isNamed(step) ? step : "*"));
   return {
@@ -147,8 +148,9 @@ export class Jobs {
     const positions = new Map([[root, 0]]);
     const description: unknown[] = [root.type];
     for (const schema of positions.keys()) {
-      for (const { schema: each } of schema.references)
+      for (const { schema: each } of schema.references) {
         if (!positions.has(each)) positions.set(each, positions.size);
+      }
       description.push(
         schema === root ? null : this.#idOf(schema.text),
         schema.references.map((each) => [each.name, positions.get(each.schema)]),
@@ -208,8 +210,9 @@ export class Jobs {
         const at = spans[3 * index] as number;
         const end = spans[3 * index + 1] as number;
         const payload = { bytes, at, end, indexes: schema.indexes };
-        if (goal === "check") format.check(parsed, payload);
-        else {
+        if (goal === "check") {
+          format.check(parsed, payload);
+        } else {
           checkDecodedLength(end - at);
           const json = format.decode(parsed, payload);
           checkDecodedLength(json.length);

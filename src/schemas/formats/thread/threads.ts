@@ -73,7 +73,8 @@ export class Threads implements AsyncDisposable {
         return this.#newThread(program).use(work);
       }
     };
-    const [queue, party] = [client === "" ? this.#unnamedSlots : this.#slots, partyOf(requester)];
+    const queue = client === "" ? this.#unnamedSlots : this.#slots;
+    const party = partyOf(requester);
     if (!queue.mayWait(party, limits.waitingJobsMax)) {
       const message = "too many schemas and records are waiting to be checked; retry later";
       return Promise.reject(reported(this.#observer, limitError("schema_checks", message), client));
@@ -219,8 +220,11 @@ export class Thread {
       this.#hold(memory.bytes);
       this.#hasTooManySchemas = memory.liveBytes > memoryPlan().schemaCacheBytes;
       if (this.#hasTooManySchemas && this.isIdle) void this.end();
-    } else if (problem === undefined) this.#caller?.resolve(result);
-    else this.#caller?.reject(invalid(problemText(problem)));
+    } else if (problem === undefined) {
+      this.#caller?.resolve(result);
+    } else {
+      this.#caller?.reject(invalid(problemText(problem)));
+    }
   }
 
   #hold(bytes: number): void {
@@ -252,7 +256,9 @@ export function checkedBytes(root: Schema): number {
     if (seen.has(schema)) return;
     seen.add(schema);
     bytes += Buffer.byteLength(schema.text);
-    if (schema.type !== root.type) throw invalid(`a referenced schema has the type ${schema.type}, not ${root.type}`);
+    if (schema.type !== root.type) {
+      throw invalid(`a referenced schema has the type ${schema.type}, not ${root.type}`);
+    }
     if (bytes > limits.schemaBytesMax || depth > limits.schemaDepthMax) {
       throw invalid(
         `a schema and its references must not exceed ${limits.schemaBytesMax} bytes in total or ${limits.schemaDepthMax} levels of references`,

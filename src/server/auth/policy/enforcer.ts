@@ -193,7 +193,10 @@ export class PolicyEnforcer {
     try {
       return this.#enforcer.enforceExSync(...request);
     } catch (cause) {
-      throw misconfigured(`the model cannot be evaluated: ${ProglogError.from(cause).message}`, cause);
+      throw misconfigured(
+        `the model cannot be evaluated: ${ProglogError.from(cause).message}`,
+        cause,
+      );
     }
   }
 }

@@ -55,7 +55,8 @@ function checkOfField(model: PolicyModel, field: string): FieldCheck {
 /** The server evaluates only `p` lines, so a deny rule of another type (such as `p2`) would be silently ignored. */
 function checkOfUnusedField(_model: PolicyModel, field: string): FieldCheck {
   if (!field.endsWith("_eft")) return acceptAll;
-  return (effect) => (effect === "deny" ? "is a deny rule, but only p lines are evaluated" : undefined);
+  return (effect) =>
+    effect === "deny" ? "is a deny rule, but only p lines are evaluated" : undefined;
 }
 
 const acceptAll: FieldCheck = () => undefined;

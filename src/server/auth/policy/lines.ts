@@ -32,7 +32,9 @@ export async function parseLines(text: string, model: PolicyModel): Promise<Poli
       throw misconfigured(`${shownPosition(position)} ${why}`);
     };
     if (position.number % limits.policyLinesPerTurn === 0) await nextTurn();
-    if (lines.length >= limits.policyLinesMax) reject(`exceeds the limit of ${limits.policyLinesMax} lines`);
+    if (lines.length >= limits.policyLinesMax) {
+      reject(`exceeds the limit of ${limits.policyLinesMax} lines`);
+    }
     const [section = "", ...fields] = splitFields(line);
     const checks = definitions.get(section);
     if (checks === undefined) {
@@ -46,10 +48,14 @@ export async function parseLines(text: string, model: PolicyModel): Promise<Poli
     // Spreadsheets pad every row with empty cells to the length of the longest row.
     while (fields.length > checks.length && fields.at(-1) === "") fields.pop();
     if (fields.length !== checks.length) {
-      reject(`has ${fields.length} fields after the first, but the model requires ${checks.length}`);
+      reject(
+        `has ${fields.length} fields after the first, but the model requires ${checks.length}`,
+      );
     }
     if (!fields.every((field) => /^[ -~]+$/.test(field) && !/["\\]/.test(field))) {
-      reject("has a field that is empty or invalid: use printable ASCII without double quotes or backslashes");
+      reject(
+        "has a field that is empty or invalid: use printable ASCII without double quotes or backslashes",
+      );
     }
     for (const [at, field] of fields.entries()) {
       const problem = checks[at]?.(field);

@@ -273,8 +273,10 @@ async function tryLines(
     }
   }
   for (const request of trials.values()) {
-    if (request[0] === UNKNOWN_SUBJECT || !enforcer.isQuick(request))
+    if (request[0] === UNKNOWN_SUBJECT || !enforcer.isQuick(request)) {
       await enforcer.tryAll(request);
-    else enforcer.decide(request);
+    } else {
+      enforcer.decide(request);
+    }
   }
 }

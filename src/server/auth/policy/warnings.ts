@@ -133,10 +133,14 @@ function reasonOf(part: number, value: string, objects: readonly string[]): stri
   const [log = ""] = objects;
   const isStar = value === "*";
   if (part === 1) {
-    const remedy = isStar ? `, and "*" is not a wildcard in this matcher: specify a topic, such as ${log}` : "";
+    const remedy = isStar
+      ? `, and "*" is not a wildcard in this matcher: specify a topic, such as ${log}`
+      : "";
     return `no topic can have the name ${shown(value)}${remedy}`;
   }
-  if (part === 2) return `there is no action ${shown(value)}; expected one of ${ACTIONS.join(", ")}`;
+  if (part === 2) {
+    return `there is no action ${shown(value)}; expected one of ${ACTIONS.join(", ")}`;
+  }
   const remedy = isStar ? ": specify a name, or use keyMatch in the matcher" : "";
   return `no client can have the name ${shown(value)}${remedy}`;
 }

@@ -169,7 +169,9 @@ export class CallAccess {
   /** Rechecks a previously allowed topic (by default the last one), because the policy may have changed. */
   rejectionAfterWait(topic: string | undefined = this.#topic): ProglogError | undefined {
     const error =
-      topic === undefined ? this.#rejectionEverywhere() : this.#rejectionFor(this.#permission, topic);
+      topic === undefined
+        ? this.#rejectionEverywhere()
+        : this.#rejectionFor(this.#permission, topic);
     if (error !== undefined) this.#report("revoked", topic ?? DEFAULT_TOPIC, error);
     return error;
   }
@@ -271,7 +273,9 @@ export class CallAccess {
     // through `ListDelayed`.
     if (isInternal && sourceIdOfDelayed(topic) !== undefined) {
       if (scope !== "group" && this.#has(operators)) return undefined;
-      return denied(`${caller.subject} not permitted to use ${topic}, which stores delayed records`);
+      return denied(
+        `${caller.subject} not permitted to use ${topic}, which stores delayed records`,
+      );
     }
     if (error === undefined) {
       if (permission !== OPERATIONS.consume) return undefined;

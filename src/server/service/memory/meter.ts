@@ -193,8 +193,9 @@ export class Account {
    * is no memory for it.
    */
   begin(bytes: number): boolean {
-    if (this.#isClosed || !this.meter.hasCapacityFor(bytes, this.#callsBytes, this.subject))
+    if (this.#isClosed || !this.meter.hasCapacityFor(bytes, this.#callsBytes, this.subject)) {
       return false;
+    }
     this.#calls += 1;
     this.#callsBytes += bytes;
     this.meter.changeCalls(this.subject, 1, bytes);

@@ -32,7 +32,8 @@ export interface ScanHost {
 }
 
 /** The memory of a response, or of the matches of one batch. */
-export const RESPONSE_MEMORY_BYTES: number = limits.searchResponseBytesMax + baseLimits.recordBytesMax;
+export const RESPONSE_MEMORY_BYTES: number =
+  limits.searchResponseBytesMax + baseLimits.recordBytesMax;
 /** The memory for one step: one read, a small batch after decompression, and its matches. */
 const STEP_MEMORY_BYTES =
   baseLimits.readChunkBytes +
@@ -93,8 +94,9 @@ export class SearchScan {
       try {
         await (mayFetch ? withFetches(step, subject, signal) : step());
       } catch (caught) {
-        if (!(caught instanceof ProglogError) || (caught instanceof ColdRead && !mayFetch))
+        if (!(caught instanceof ProglogError) || (caught instanceof ColdRead && !mayFetch)) {
           throw caught;
+        }
         if (caught.code === "OFFSET_OUT_OF_RANGE" && range.skipDeleted()) continue;
         // Return the records found before the unreadable batch. The next page will report the error.
         if (this.records.length > 0 && !signal.aborted) return "answer";
@@ -206,8 +208,9 @@ export class SearchScan {
         await this.#pause();
       }
       const isLarge = contentBytes > limits.searchWindowBytes;
-      if (!(isLarge ? await this.#isInLarge(cursor) : (this.#finder?.isIn(cursor) ?? true)))
+      if (!(isLarge ? await this.#isInLarge(cursor) : (this.#finder?.isIn(cursor) ?? true))) {
         continue;
+      }
       const match = copyRecord(cursor, range.log, leaderEpoch, recordBytesMax);
       matches.push(match);
       matchesBytes += match.bytes;

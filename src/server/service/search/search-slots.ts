@@ -22,8 +22,9 @@ export class SearchSlots {
     // Searches take CPU time from all other calls, so anonymous clients are limited like one named subject.
     const name = subject || "anonymous";
     const count = this.#slots.countOf(name);
-    if (count < limits.searchesPerSubjectMax + this.#waitingMax)
+    if (count < limits.searchesPerSubjectMax + this.#waitingMax) {
       return this.#slots.run(search, name);
+    }
     const message = `this client already has ${count} searches running or queued: retry later or on another server`;
     return Promise.reject(reported(observer, limitError("searches", message), subject));
   }

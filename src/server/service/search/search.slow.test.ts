@@ -207,8 +207,9 @@ describe("a search", () => {
     const batch = batchOf({ value: Buffer.alloc(baseLimits.recordBytesMax - 100) });
     const [reader = assert.fail()] = topic.readers;
     // The same bytes stand for many batches.
-    for (const end of ["highWatermark", "stableOffset", "visibleEnd"])
+    for (const end of ["highWatermark", "stableOffset", "visibleEnd"]) {
       Object.defineProperty(reader, end, { value: 1_000 });
+    }
     reader.readCached = (offset) => {
       Buffer.from(batch.buffer, batch.byteOffset).writeBigInt64BE(BigInt(offset));
       return [batch];

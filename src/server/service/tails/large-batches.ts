@@ -240,7 +240,9 @@ export class LargeBatches {
     const hasCapacity = (): boolean =>
       this.#freeBytes >= this.#batchBytesMax &&
       (this.#account?.held ?? 0) <= (limits.largeBatchesMax - 1) * this.#batchBytesMax;
-    for (const large of this.#held) if (large.readers.size === 0 && !hasCapacity()) this.#drop(large);
+    for (const large of this.#held) {
+      if (large.readers.size === 0 && !hasCapacity()) this.#drop(large);
+    }
     for (const large of this.#held) {
       const endsAtMs = Math.min(large.stayEndsAtMs, large.usedAtMs + limits.largeBatchStayMs);
       if (nowMs >= endsAtMs && !hasCapacity()) this.#drop(large);
@@ -330,6 +332,7 @@ export class LargeBatches {
 }
 
 function noMemory(): ProglogError {
-  const message = "the server does not have enough memory for a large batch: retry later or on another server";
+  const message =
+    "the server does not have enough memory for a large batch: retry later or on another server";
   return new ProglogError("RESOURCE_EXHAUSTED", message);
 }

@@ -86,7 +86,8 @@ class Reader {
 }
 
 test("readers share a batch, the meter counts it, and it leaves when it is not read", async () => {
-  const [server, partition] = [new Server(), new Partition()];
+  const server = new Server();
+  const partition = new Partition();
   await Promise.all(Array.from({ length: 10 }, () => new Reader(server, partition).step()));
   assert.equal(partition.reads, 1);
   assert.equal(server.meter.bytesMax - server.meter.free, 2 * RECORD_BYTES);
@@ -96,7 +97,8 @@ test("readers share a batch, the meter counts it, and it leaves when it is not r
 
 test("a reader that stalls within a record gives way, and continues at the same byte", async () => {
   const server = new Server();
-  const [first, third] = [new Partition(), new Partition()];
+  const first = new Partition();
+  const third = new Partition();
   const stalled = new Reader(server, first);
   await stalled.step();
   await new Reader(server, new Partition()).step();
@@ -122,7 +124,8 @@ test("a record that is erased while it is sent is not completed", async () => {
 });
 
 test("large answers wait for room, but not for ever", async () => {
-  const [server, partition] = [new Server(), new Partition()];
+  const server = new Server();
+  const partition = new Partition();
   await new Reader(server, partition).step();
   const other = server.meter.open(() => assert.fail("the meter has closed a connection"));
   other.hold(server.meter.free - 1.5 * RECORD_BYTES);
@@ -141,7 +144,8 @@ test("large answers wait for room, but not for ever", async () => {
 });
 
 test("a batch waits while connections hold the memory", async () => {
-  const [server, partition] = [new Server(), new Partition()];
+  const server = new Server();
+  const partition = new Partition();
   const other = server.meter.open(() => assert.fail("the meter has closed a connection"));
   other.hold(5 * RECORD_BYTES);
   const read = new Reader(server, partition).step();
@@ -153,7 +157,8 @@ test("a batch waits while connections hold the memory", async () => {
 });
 
 test("readers of a batch that is large as it is stored share one read, and wait for room", async () => {
-  const [server, partition] = [new Server(), new Partition()];
+  const server = new Server();
+  const partition = new Partition();
   const value = Buffer.alloc(2 * RECORD_BYTES - 100);
   partition.batch = encodeBatch([{ value }], { nowMs: 1, recordBytesMax: value.length });
   const readers = [0, 1, 2].map(

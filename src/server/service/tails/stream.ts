@@ -148,8 +148,9 @@ export class TailStream extends TailEntry implements TailReader {
 
   /** Called when the sink can accept data again. */
   resume(): void {
-    if (!this.#ended && this.#read === undefined && this.#fetching === undefined)
+    if (!this.#ended && this.#read === undefined && this.#fetching === undefined) {
       this.#tails.ready(this);
+    }
   }
 
   /** Closes the stream. The sink receives no further calls. */

@@ -176,7 +176,8 @@ async function startWithGaps(cached = true): Promise<{ log: ServedLog; removed: 
   const asLeft = (batch: Uint8Array): Uint8Array =>
     withoutRecords(batch, (offset) => removed.has(offset));
   const { reader } = log;
-  const [read, readCached] = [reader.read.bind(reader), reader.readCached.bind(reader)];
+  const read = reader.read.bind(reader);
+  const readCached = reader.readCached.bind(reader);
   reader.read = async (...given) => (await read(...given)).map(asLeft);
   reader.readCached = (...given) => readCached(...given)?.map(asLeft);
   return { log, removed };

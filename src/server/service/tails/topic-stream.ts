@@ -169,11 +169,12 @@ export class WholeTopicStream implements ChangeListener {
   #addNew(): void {
     const { log } = this.#sources[0] as Source;
     const added = partitionsFrom(this.#tails.topics, log, this.#sources.length);
-    if (added.length > 0)
+    if (added.length > 0) {
       this.#add(
         added.map((each) => log.viewOf?.(each) ?? each),
         [],
       );
+    }
   }
 
   /** Partitions without an offset begin at their start. */

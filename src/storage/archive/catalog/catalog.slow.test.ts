@@ -89,8 +89,9 @@ describe("head", () => {
     assert.deepEqual(decodeHead(bytes, { location: "here" }), full);
     for (let at = 0; at < bytes.length; at++) {
       const changed = bytes.with(at, (bytes[at] ?? 0) ^ 1);
-      for (const wrong of [changed, bytes.subarray(0, at)])
+      for (const wrong of [changed, bytes.subarray(0, at)]) {
         assert.throws(() => decodeHead(wrong, { location: "here" }), { code: "DATA_LOSS" });
+      }
     }
   });
 
@@ -134,8 +135,9 @@ describe("a view", () => {
       const answer = carryOut();
       const isAtOdd = method === "list" && JSON.stringify(answer).includes("8-0000000000000009");
       const first = isAtOdd ? uploads.shift() : undefined;
-      if (first !== undefined)
+      if (first !== undefined) {
         for (const index of [first, first + 1]) await writer.tail(index, index);
+      }
       return answer;
     };
     assert.equal((await readArchive(reader))?.nextIndex, 15);
@@ -148,8 +150,9 @@ describe("a view", () => {
       assert.ok(copy.objects.delete(key ?? ""));
       return readArchive(copy);
     };
-    for (const key of ["head", ...store.keys("pages/"), store.keys("tail/")[0]])
+    for (const key of ["head", ...store.keys("pages/"), store.keys("tail/")[0]]) {
       await assert.rejects(without(key), { code: "DATA_LOSS" }, key);
+    }
     await Writer.claiming(store, source);
     await assert.rejects(without(store.keys("tail/")[1]), /entry 8 is missing/);
   });
@@ -257,8 +260,9 @@ describe("a sweep", () => {
     for (const isOnlyCopy of [false, true]) {
       const { catalog, store, source } = await begun();
       await catalog.update(() => ({ isOnlyCopy }));
-      for (const from of [catalog.head.packsEnd, catalog.head.packsEnd + 2])
+      for (const from of [catalog.head.packsEnd, catalog.head.packsEnd + 2]) {
         catalog.release(await catalog.upload(await source.pack(from, from + 1)));
+      }
       const all = store.keys("packs/");
       await sweepAll(catalog);
       assert.deepEqual(store.keys("packs/"), isOnlyCopy ? all : all.slice(0, -2));

@@ -151,8 +151,9 @@ async function claimOnce(ports: CatalogPorts, request: ClaimRequest): Promise<Cl
   const state = first.listing ?? emptyState(kind, owner, random);
   const nextIndex = first.listing?.chain.nextIndex ?? 0;
   const isPart = nextIndex > 0 && isIncomplete(state.head, nextIndex);
-  if (isPart && request.log === undefined)
+  if (isPart && request.log === undefined) {
     throw firstUploadUnfinished(store, { head: state.head, nextIndex });
+  }
   const isFirstUpload = kind === "continuous" && (nextIndex === 0 || isPart);
   const catalog = new Catalog(ports, state, first.listing?.version);
   // A previous archive in this location may still have uploads and deletions in flight. Keys include the epoch, so a
@@ -216,8 +217,9 @@ export function checkOwner(store: NamedStore, head: HeadSummary, request: ClaimR
     const isVacant = head.epoch === request.start.vacantEpoch && !head.isOnlyCopy;
     if (!isVacant) throw reservedArchive(store, head);
   }
-  if (request.isTakeOver === true && head.owner !== request.owner)
+  if (request.isTakeOver === true && head.owner !== request.owner) {
     checkTakeOver(store, head, request.isForced);
+  }
   const isRebuilt = head.owner === NO_OWNER;
   // The kind of a rebuilt `head` is only a guess, so ignore it, unless `isOnlyCopy` proves that the archive is
   // continuous.
@@ -270,13 +272,15 @@ async function compare(
       { details: { reason: "diverged" } },
     );
   const lastIndex = listing.chain.nextIndex - 1;
-  if (commitIndex < lastIndex)
+  if (commitIndex < lastIndex) {
     throw diverged(`the log ends at index ${commitIndex}, and the archive at index ${lastIndex}`);
+  }
   const isGap = firstIndex > end.index;
-  if (isGap && !(allowsGap && listing.head.owner !== NO_OWNER))
+  if (isGap && !(allowsGap && listing.head.owner !== NO_OWNER)) {
     throw diverged(
       `the log begins at index ${firstIndex}, and the archive ends at index ${lastIndex}`,
     );
+  }
   const cursor = await log.cursorAt(Math.max(end.index, firstIndex), signal);
   if (cursor === undefined) {
     const message = "retention deleted entries while the log was being compared with its archive";
@@ -350,8 +354,9 @@ export async function takeOverForStart(options: StartOptions): Promise<ArchiveVi
     // has all records.
     if (head.isOnlyCopy) throw reservedArchive(store, head);
     options.onAsking?.(head.owner, limits.ownerResponseMsMax);
-    if (await isOwnerRunning(ports, options.clock ?? systemClock))
+    if (await isOwnerRunning(ports, options.clock ?? systemClock)) {
       throw reservedArchive(store, head);
+    }
   }
   const start = { vacantEpoch: head.epoch };
   const view = await takeOverWith({ ...options, isForced: true }, { start });

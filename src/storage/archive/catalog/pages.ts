@@ -64,16 +64,19 @@ export function paginate(
     const isSame = rows.length === page.rows.length && rows.every((row, i) => row === page.rows[i]);
     const last = pages.at(-1)?.rows;
     if (rows.length === 0) continue;
-    if (last !== undefined && last.length + rows.length <= rowsMax)
+    if (last !== undefined && last.length + rows.length <= rowsMax) {
       pages[pages.length - 1] = { rows: [...last, ...rows] };
-    else pages.push(isSame ? { rows, same: page } : { rows });
+    } else {
+      pages.push(isSame ? { rows, same: page } : { rows });
+    }
   }
   const lastCount = pages.at(-1)?.rows.length ?? Infinity;
   if (lastCount + all.length - at < rowsMax) {
     pages.pop();
     at -= lastCount;
   }
-  for (; all.length - at >= rowsMax; at += rowsMax)
+  for (; all.length - at >= rowsMax; at += rowsMax) {
     pages.push({ rows: all.slice(at, at + rowsMax) });
+  }
   return { pages, rest: all.slice(at) };
 }

@@ -31,7 +31,11 @@ export async function isOwnerRunning(ports: CatalogPorts, clock: Clock): Promise
   const { store, signal, retry } = ports;
   await retry(() => store.put(QUESTION_KEY, bodyOf(QUESTION), { signal }));
   // Count only the time spent sleeping: while the store is failing, the owner cannot respond either.
-  for (let waitedMs = 0; waitedMs < limits.ownerResponseMsMax; waitedMs += limits.ownerResponsePollMs) {
+  for (
+    let waitedMs = 0;
+    waitedMs < limits.ownerResponseMsMax;
+    waitedMs += limits.ownerResponsePollMs
+  ) {
     await sleep(clock, limits.ownerResponsePollMs, signal);
     if (!(await isAsked(ports))) return true;
   }

@@ -139,9 +139,11 @@ function choosePacks(
       packs.length,
       (each) => (packs[each] as Row).before.index < row.before.index,
     );
-    const [earlier, later] = [packs[at], packs[at - 1]];
-    if (!(earlier && conflicts(earlier, row)) && !(later && conflicts(row, later)))
+    const earlier = packs[at];
+    const later = packs[at - 1];
+    if (!(earlier && conflicts(earlier, row)) && !(later && conflicts(row, later))) {
       packs.splice(at, 0, row);
+    }
   }
   packs.reverse();
   // Packs are uploaded in parallel, so the last one can exist although the one before it failed.

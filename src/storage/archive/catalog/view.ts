@@ -214,10 +214,11 @@ async function requireEmpty(store: ListableStore, { signal }: CallOptions): Prom
     }
     hasObjects = true;
   }
-  if (hasObjects)
+  if (hasObjects) {
     throw headless(
       "They cannot be restored, because there is no pack. Delete them, or use another location",
     );
+  }
 }
 
 /**
@@ -231,8 +232,9 @@ export async function inParallel<T, R>(
   let next = 0;
   const work = async (): Promise<void> => {
     try {
-      for (let at = next++; at < items.length; at = next++)
+      for (let at = next++; at < items.length; at = next++) {
         results[at] = await call(items[at] as T);
+      }
     } finally {
       next = items.length;
     }

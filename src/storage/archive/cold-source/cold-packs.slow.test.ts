@@ -28,7 +28,9 @@ async function tiered(
   options: Partial<ArchiveWriterOptions> = {},
   segmentBytesMax = 4_000,
 ) {
-  const [program, time, store] = [orders(60), new Time(), new MemoryStore()];
+  const program = orders(60);
+  const time = new Time();
+  const store = new MemoryStore();
   const server = await (await Server.open({ segmentBytesMax })).follow(program);
   const source = server.source();
   const reliance = {
@@ -178,8 +180,9 @@ describe("an archive that is the only copy", () => {
 
   test("returns any range, also after a rewrite and with a damaged index", async (t) => {
     const { store, program, packs, read, settle, coldOf } = await tiered(t);
-    for (let from = 1; from < 40; from += 3)
+    for (let from = 1; from < 40; from += 3) {
       assert.deepEqual(await read(from, from + 20), range(from, from + 20));
+    }
     program.erase(ORDERS, 0, 1);
     await settle();
     assert.ok(!store.objects.has(keyOf(packs[0])));

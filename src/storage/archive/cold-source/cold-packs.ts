@@ -113,8 +113,9 @@ export class ColdPacks implements ColdSource {
     } catch (error) {
       // The whole store is failing, not just one pack. Drop the cached listing, so that the next call lists again and
       // that one failure applies to all segments. Otherwise each segment would wait for its own request to fail.
-      if (operationalError(error).code !== "DATA_LOSS" && !isFrozen(error))
+      if (operationalError(error).code !== "DATA_LOSS" && !isFrozen(error)) {
         this.#forEvictions = undefined;
+      }
       return false;
     }
     this.#coveringId = String(listed.head.archiveId);
@@ -219,11 +220,13 @@ export class ColdPacks implements ColdSource {
       const found = listed.from(next);
       const row = found !== undefined && found.before.index <= next ? found : undefined;
       try {
-        if (row === undefined)
+        if (row === undefined) {
           throw new ProglogError("DATA_LOSS", `no pack in ${store.location} has entry ${next}`);
+        }
         const byteRange = await unlessAborted(this.#indexes.find(row, next, toIndex), signal);
-        if (byteRange.to - byteRange.from >= limits.replayRequestBytesMin)
+        if (byteRange.to - byteRange.from >= limits.replayRequestBytesMin) {
           this.#indexes.fetchAhead(listed.from(row.after.index));
+        }
         const range = { fromIndex: next, toIndex };
         let memory: ArrayBuffer | undefined;
         const access = { store, signal, sortedPacks: this.#sortedPacks };
@@ -245,19 +248,22 @@ export class ColdPacks implements ColdSource {
         await unlessAborted(Promise.allSettled([this.#listing]), signal);
         listed = await unlessAborted(this.#list(), signal);
         // A rebuilt `head` does not record lost packs after its last pack, so check the store itself.
-        if (listed.from(next) === undefined && failures.length > 0)
+        if (listed.from(next) === undefined && failures.length > 0) {
           throw unavailable(await this.#absentFrom(listed.head.packsEnd, error));
+        }
         const [key = "", listedKey] = [found, listed.from(next)].map((each) => each && keyOf(each));
-        if (hasCode(error, "DATA_LOSS") && failures.includes(key) && key === listedKey)
+        if (hasCode(error, "DATA_LOSS") && failures.includes(key) && key === listedKey) {
           throw lossOf(error, found as Row, next, toIndex);
+        }
         failures.push(key);
       }
     }
   }
 
   #recent(): Promise<ListedPacks | undefined> {
-    if (this.#forEvictions !== undefined && this.#clock.monotonic() < this.#forEvictions.untilMs)
+    if (this.#forEvictions !== undefined && this.#clock.monotonic() < this.#forEvictions.untilMs) {
       return this.#forEvictions.listed;
+    }
     const listed = this.#list()
       .catch((error: unknown) => void operationalError(error))
       .finally(() => (recent.untilMs = this.#clock.monotonic() + limits.coldHeadAgeMsMax));
@@ -281,8 +287,9 @@ export class ColdPacks implements ColdSource {
     const { store, signal } = ports;
     const { reliance } = this.#options;
     const previous = this.#listed;
-    if (previous && previous.head.token === (await readHeadSummary(store, { signal }))?.token)
+    if (previous && previous.head.token === (await readHeadSummary(store, { signal }))?.token) {
       return previous;
+    }
     const head = (await readHead(store, { signal }))?.head;
     const wrong = wrongArchive(store, head, reliance.archiveId);
     if (head === undefined) throw await this.#withoutHead(wrong);
@@ -351,8 +358,9 @@ export class ColdPacks implements ColdSource {
   /** The key of a pack in the store, listed or not, whose first index is accepted. */
   async #findPack(accepts: (firstIndex: number) => boolean): Promise<string | undefined> {
     const { store, signal } = this.#ports;
-    for await (const { key } of store.list(PACK_PREFIX, { signal }))
+    for await (const { key } of store.list(PACK_PREFIX, { signal })) {
       if (accepts(firstIndexOfPack(key))) return key;
+    }
     return undefined;
   }
 }

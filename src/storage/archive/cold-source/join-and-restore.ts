@@ -35,8 +35,9 @@ function current<T>(
 ): Promise<T> {
   return reading.run(() => {
     const row = reading.chain.with(before.index)?.row;
-    if (row?.before.index === before.index && row.after.index === after.index)
+    if (row?.before.index === before.index && row.after.index === after.index) {
       return read(reading, row);
+    }
     throw overtaken(reading.store);
   });
 }
@@ -45,8 +46,9 @@ async function coldPackOf(reading: Reading, row: Row): Promise<ColdPack> {
   const side = await readSide(reading, row);
   const sizeBytes = row.sectionBytes.log;
   const { index, time, parts } = await readIndexes(reading, row);
-  if (Indexes.decode({ index, time }, side.previousTerm, sizeBytes) === undefined)
+  if (Indexes.decode({ index, time }, side.previousTerm, sizeBytes) === undefined) {
     throw damagedObject(reading.store, keyOf(row), "its index is invalid");
+  }
   return { side, sizeBytes, index, time, parts };
 }
 
@@ -116,7 +118,9 @@ function stretchesOf(
     if (last?.why === why) {
       last.end = to;
       last.rows.push(...rows);
-    } else stretches.push({ why, start: from, end: to, rows });
+    } else {
+      stretches.push({ why, start: from, end: to, rows });
+    }
   };
   for (const { row, why } of unread) {
     extend("lost", row.before, []);
@@ -188,8 +192,9 @@ export async function resetCold(reading: Reading, history: ColdHistory): Promise
         }
         const row = left.shift() as Row;
         rereads = 0;
-        if (typeof pack === "string") unread.push({ row, why: pack });
-        else {
+        if (typeof pack === "string") {
+          unread.push({ row, why: pack });
+        } else {
           yield* standIns(pack.side);
           yield pack;
           previous = row;
@@ -243,7 +248,8 @@ export async function planJoin(options: ReadOptions): Promise<JoinPlan | undefin
  * reached the entry that advances the log start.
  */
 function lacksFirstPack({ head, packs }: ArchiveView): boolean {
-  const [first, last] = [packs[0], packs.at(-1)] as [Row, Row];
+  const first = packs[0] as Row;
+  const last = packs.at(-1) as Row;
   return !head.isFirstUpload && first.before.index > last.logStartAfter;
 }
 

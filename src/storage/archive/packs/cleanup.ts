@@ -215,10 +215,13 @@ async function divide(
   };
   for (const part of parts) {
     const offset = await offsetOf(part.erasure);
-    if (offset === undefined) for (const half of [earlier, later]) half.push(part);
-    else if (part.to <= offset) earlier.push(part);
-    else if (part.from >= offset) later.push(part);
-    else {
+    if (offset === undefined) {
+      for (const half of [earlier, later]) half.push(part);
+    } else if (part.to <= offset) {
+      earlier.push(part);
+    } else if (part.from >= offset) {
+      later.push(part);
+    } else {
       earlier.push({ ...part, to: offset });
       later.push({ ...part, from: offset });
     }
@@ -279,7 +282,8 @@ export async function* packsWithRemoved(
     const removableBytesMax = row.batchBytes - row.defaultBytes * (1 - removedFraction);
     const wantedBytes = row.sectionBytes.log * limits.rewrittenFractionMin;
     if (removableBytesMax < wantedBytes) continue;
-    const [before, after] = [await topicsBefore(row), await topicsBefore(next)];
+    const before = await topicsBefore(row);
+    const after = await topicsBefore(next);
     if (before === undefined || after === undefined) continue;
     const { keptBytes } = await topicBytesBetween(before, after, topics);
     if (removableBytesMax - keptBytes >= wantedBytes) yield row;

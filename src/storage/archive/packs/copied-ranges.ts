@@ -19,7 +19,8 @@ export class CopiedRanges {
     const { topicId, partition } = origin;
     const key = keyOf(origin);
     const known = this.#byOrigin.get(key) ?? range;
-    const [from, to] = [Math.min(known.from, range.from), Math.max(known.to, range.to)];
+    const from = Math.min(known.from, range.from);
+    const to = Math.max(known.to, range.to);
     this.#byOrigin.set(key, { topicId, partition, from, to });
   }
 
@@ -51,8 +52,9 @@ export class CopiedRanges {
   /** Decodes a non-empty section. Undefined if it is damaged. */
   static decode(bytes: Uint8Array): CopiedRanges | undefined {
     const end = bytes.length - CHECKSUM_BYTES;
-    if (end % ROW_BYTES !== 0 || getU32(bytes, end) !== crc32(bytes.subarray(0, end)))
+    if (end % ROW_BYTES !== 0 || getU32(bytes, end) !== crc32(bytes.subarray(0, end))) {
       return undefined;
+    }
     const ranges = new CopiedRanges();
     for (let at = 0; at < end; at += ROW_BYTES) {
       const origin = { topicId: getU64(bytes, at), partition: getU32(bytes, at + 8) };

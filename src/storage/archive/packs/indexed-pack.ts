@@ -108,8 +108,9 @@ export class IndexedPack {
       for (const [number, { offset, position }] of rows.entries()) {
         const to = rows[number + 1]?.offset ?? Infinity;
         const end = to > offset ? wanted.within(id, { from: offset, to }).at(-1)?.to : undefined;
-        if (end !== undefined)
+        if (end !== undefined) {
           lookups.push({ position, isComplete: ({ ends }) => (ends.get(key) ?? 0) >= end });
+        }
       }
     }
     await this.#read(lookups, take);
@@ -149,7 +150,9 @@ export class IndexedPack {
       if (isNear && to - last.from <= limits.readBytesMax) {
         last.to = Math.max(last.to, to);
         last.lookups.push(lookup);
-      } else runs.push({ from: lookup.position, to, lookups: [lookup] });
+      } else {
+        runs.push({ from: lookup.position, to, lookups: [lookup] });
+      }
     }
     await inParallel(runs, (run) => downloads.run(() => this.#readRun(offsets, run, take)));
   }
@@ -161,7 +164,8 @@ export class IndexedPack {
   #firstEnd(offsets: OffsetIndex, position: number): number {
     const end = this.#endOf(offsets, position);
     const at = firstRowFrom(offsets, position);
-    const [own, next] = [offsets.row(at), offsets.row(at + 1)];
+    const own = offsets.row(at);
+    const next = offsets.row(at + 1);
     const isAlone = own?.position === position && next?.index === own.index + 1;
     const ownEnd = isAlone ? next.position : 0;
     return Math.max(ownEnd, Math.min(end, position + 2 * baseLimits.indexIntervalBytes));

@@ -76,8 +76,9 @@ export class Boundaries {
     const marker = await read(this.#access, row);
     assert(marker.firstIndex === index, "a dense pack is merged only if another one continues it");
     // The offsets of an incomplete state are guessed, so the proof cannot use them.
-    if (flagsOfTable(topicsIn(marker.state)).isIncomplete)
+    if (flagsOfTable(topicsIn(marker.state)).isIncomplete) {
       throw damagedObject(this.#access.store, keyOf(row), "its state is incomplete");
+    }
     return (this.#last = marker);
   }
 }
@@ -87,7 +88,8 @@ export function spanOf(
   before: PrefixMarker,
   after: PrefixMarker,
 ): LogSpan {
-  const [first, last] = [topicsIn(before.state), topicsIn(after.state)];
+  const first = topicsIn(before.state);
+  const last = topicsIn(after.state);
   return { start, end, before: new TopicRows(first), after: new TopicRows(last) };
 }
 

@@ -108,9 +108,11 @@ export async function* sortedAgain(
       const isSorted = chunk !== undefined && position >= chunk.position;
       const end = (chunk?.position ?? Infinity) + (isSorted ? chunk.sizeBytes : 0);
       const part = rest.subarray(0, Math.min(rest.length, end - position));
-      if (!isSorted) yield part;
-      else
+      if (!isSorted) {
+        yield part;
+      } else {
         (buffer ??= Buffer.allocUnsafeSlow(chunk.sizeBytes)).set(part, position - chunk.position);
+      }
       rest = rest.subarray(part.length);
       position += part.length;
       if (buffer === undefined || position < end) continue;

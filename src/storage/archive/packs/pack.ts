@@ -164,8 +164,9 @@ export class EntryFacts {
    * replaced.
    */
   addErasuresOf(end: PrefixMarker, firstIndex: number): void {
-    for (const erasure of erasuresIn(end.state))
+    for (const erasure of erasuresIn(end.state)) {
       if (erasure.index >= firstIndex) this.erasures.add(erasure);
+    }
   }
 
   #note(entry: Entry): void {
@@ -208,8 +209,9 @@ export class PackBuilder {
   readonly #sorter: PackSorter | undefined;
 
   private constructor(start: PrefixMarker, { needsMd5, sortedChunkBytes }: PackOptions) {
-    if (sortedChunkBytes !== undefined)
+    if (sortedChunkBytes !== undefined) {
       this.#sorter = new PackSorter(sortedChunkBytes, (bytes) => this.#hash(bytes));
+    }
     this.#md5 = needsMd5 === true ? createHash("md5") : undefined;
     this.entries = new EntryFacts(cursorOfMarker(start));
     this.#start = start;
@@ -226,8 +228,9 @@ export class PackBuilder {
   add(frames: Frames): void {
     const { entries, positions, bytes } = frames;
     const { logBytes } = this.entries;
-    for (let at = 0; at < entries.length; at++)
+    for (let at = 0; at < entries.length; at++) {
       this.#indexes.note(entries[at] as Entry, logBytes + (positions[at] as number));
+    }
     this.entries.add(frames);
     if (this.#sorter === undefined) this.#hash(bytes);
     else this.#sorter.add(frames);
@@ -417,6 +420,7 @@ export function storedFrames(
 
 /** Views of at most `copyStepBytes`. */
 export function* inSteps(bytes: Uint8Array): Generator<Uint8Array, void, undefined> {
-  for (let at = 0; at < bytes.length; at += logLimits.copyStepBytes)
+  for (let at = 0; at < bytes.length; at += logLimits.copyStepBytes) {
     yield bytes.subarray(at, at + logLimits.copyStepBytes);
+  }
 }

@@ -26,15 +26,17 @@ async function put(store: MemoryStore, pack: Pack, serial = 0): Promise<Row> {
 
 async function packAll(store: MemoryStore, source: PackSource, from = 1): Promise<Row[]> {
   const rows: Row[] = [];
-  for (let next = from; next <= source.commitIndex; next = rows.at(-1)?.after.index ?? 0)
+  for (let next = from; next <= source.commitIndex; next = rows.at(-1)?.after.index ?? 0) {
     rows.push(await put(store, await source.pack(next, source.commitIndex, store)));
+  }
   return rows;
 }
 
 async function entriesIn(store: MemoryStore, rows: readonly Row[]): Promise<Entry[]> {
   const all: Entry[] = [];
-  for (const row of rows)
+  for (const row of rows) {
     await readObject({ store }, row, { frames: ({ entries }) => void all.push(...entries) });
+  }
   return all;
 }
 
@@ -115,8 +117,9 @@ describe("a pack", () => {
       [5, 4],
       [5, 103],
       [1.5, 5],
-    ] as const)
+    ] as const) {
       await assert.rejects(source.pack(from, to), { code: "INVALID_ARGUMENT" });
+    }
     assert.equal(await source.cursorAt(104), undefined);
     assert.deepEqual(await source.cursorAt(103), rows.at(-1)?.after);
   });
@@ -197,8 +200,9 @@ describe("a stored object", () => {
         ...ranges,
         { from: bytes.length - ROW_BYTES, to: bytes.length },
       ]) {
-        for (let at = to - 1; at >= from; at -= Math.ceil((to - from) / 40))
+        for (let at = to - 1; at >= from; at -= Math.ceil((to - from) / 40)) {
           broken.push(bytes.with(at, (bytes[at] ?? 0) ^ 4));
+        }
       }
       for (const each of broken) {
         store.objects.set(key, each);
@@ -218,8 +222,9 @@ describe("a stored object", () => {
     const newer = encodeRow(row);
     putU32(newer, 4, 2);
     putU32(newer, ROW_BYTES - 4, crc32(newer.subarray(0, -4)));
-    for (const bytes of [newer, encodeRow({ ...row, featureLevel: 99 })])
+    for (const bytes of [newer, encodeRow({ ...row, featureLevel: 99 })]) {
       assert.throws(() => decodeRow(bytes), { code: "UNSUPPORTED_FORMAT" });
+    }
   });
 
   test("returns any of its entries", async () => {
@@ -239,8 +244,9 @@ describe("rewriting", () => {
     const program = new Program();
     const topic = program.create("orders");
     for (let round = 0; round < 12; round++) {
-      for (const codec of ["none", "gzip", "snappy", "lz4", "zstd"] as const)
+      for (const codec of ["none", "gzip", "snappy", "lz4", "zstd"] as const) {
         program.append(topic, 3, codec);
+      }
       program.append(DEFAULT_PARTITION, 3, round % 2 === 0 ? "gzip" : "none");
     }
     const server = await serverWith(program);

@@ -184,9 +184,12 @@ export function encodeRow(row: Row): Uint8Array {
   if (isSparse(row)) {
     putU32(bytes, AT.defaultBytes, Math.min(row.defaultBytes, U32_MAX));
     putU32(bytes, AT.afterBytes, row.sectionBytes.after);
-  } else putU64(bytes, AT.defaultBytes, row.defaultBytes);
-  for (const [at, section] of SECTIONS.slice(0, SECTIONS.indexOf("copies")).entries())
+  } else {
+    putU64(bytes, AT.defaultBytes, row.defaultBytes);
+  }
+  for (const [at, section] of SECTIONS.slice(0, SECTIONS.indexOf("copies")).entries()) {
     putU32(bytes, AT.sections + 4 * at, row.sectionBytes[section]);
+  }
   bytes.set(row.sha256, AT.sha256);
   putU32(bytes, AT.checksum, crc32(bytes.subarray(0, AT.checksum)));
   return bytes;

@@ -35,7 +35,8 @@ test("sorted packs restore every earlier run and no erased record, for random en
   for (let seed = 1; seed <= 3; seed++) {
     const random = seededRandom(seed);
     const { program, ids } = interleaved(40);
-    const [server, store] = [await Server.open(SIZES), new MemoryStore()];
+    const server = await Server.open(SIZES);
+    const store = new MemoryStore();
     const backUp = async (): Promise<number> => {
       await (await server.follow(program)).log.retention.reclaim.run();
       return (await runBackup({ store, source: server.source() })).lastIndex;
@@ -58,7 +59,8 @@ test("sorted packs restore every earlier run and no erased record, for random en
 describe("a cold reader of one partition", () => {
   async function evicted() {
     const { program, ids } = interleaved(200);
-    const [time, store] = [new Time(), new MemoryStore()];
+    const time = new Time();
+    const store = new MemoryStore();
     const server = await (await Server.open(SIZES)).follow(program);
     const { log } = server;
     const reliance = { archiveId: undefined, isCold: () => false, takeSuspectIndexes: () => [] };
@@ -84,8 +86,9 @@ describe("a cold reader of one partition", () => {
       );
       for (let next = 0; next < 200;) {
         const options = { maxBytes: 1e6, limitOffset: 200 };
-        for (const batch of await withFetches(() => reader.readBatches(next, options)))
+        for (const batch of await withFetches(() => reader.readBatches(next, options))) {
           assert.deepEqual(await recordsIn(batch), [[next, valueAt(id, next++)]]);
+        }
       }
     };
     return { store, rows, id, readAll: () => time.answer(readAll()) };

@@ -244,8 +244,9 @@ export class PackSource implements BackupSource {
     }
     this.#stateAfter = state?.marker();
     const { after, logBytes, hasEmptied } = builder.entries;
-    if (sparse !== undefined && !isSamePlace(after, cursorOfMarker(sparse.end)))
+    if (sparse !== undefined && !isSamePlace(after, cursorOfMarker(sparse.end))) {
       throw otherEntries(after.index - 1);
+    }
     // The upload must repeat the same reads to produce the same bytes.
     const sameEnd: EndOf = (index) =>
       Promise.resolve(index === sparse?.fromIndex ? sparse.end : undefined);
@@ -428,8 +429,9 @@ export class PackSource implements BackupSource {
           ? -1
           : entries.findIndex((each) => (rangesLeft -= erasedRangesIn(each)) <= 0);
       if (fullAt >= 0) [entries.length, bytesMax] = [fullAt + 1, 0];
-      if (erased !== undefined && erased.count > 0)
+      if (erased !== undefined && erased.count > 0) {
         entries = await copyEntries(entries, { erasures: erased, requiredErasures: erased });
+      }
       const last = entries.at(-1) as Entry;
       const wantedBytes = limits.readEntriesMin * last.payload.length;
       readBytes = Math.max(logLimits.copyStepBytes, Math.min(wantedBytes, limits.readBytesMax));
@@ -471,8 +473,9 @@ function fitBetween(entries: Entry[], start: Cursor | undefined, end: Cursor): v
     entries[at] = clipped(entry, start ?? { index: entry.index, offset: entry.baseOffset }, end);
   }
   const { index, baseOffset } = entries[0] as Entry;
-  if (start !== undefined && (index !== start.index || baseOffset !== start.offset))
+  if (start !== undefined && (index !== start.index || baseOffset !== start.offset)) {
     throw otherEntries(start.index - 1);
+  }
 }
 
 function otherEntries(index: number): ProglogError {

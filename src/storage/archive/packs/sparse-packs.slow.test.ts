@@ -74,7 +74,8 @@ for (const [name, sourceOf] of [
     test("and its restore follow the live records, not the traffic", async () => {
       const costs = [];
       for (const count of [100, 1_000]) {
-        const [program, store] = [traffic(pinned(), count), new MemoryStore()];
+        const program = traffic(pinned(), count);
+        const store = new MemoryStore();
         const server = await serverOf(program);
         await expire(server, program);
         const { totalBytes, packs } = await backUp(store, server);
@@ -90,7 +91,8 @@ for (const [name, sourceOf] of [
     test("continues wherever its last run ended in what is sparse since", async () => {
       const program = traffic(pinned(), 60, 5);
       for (let end = 4; end < 14; end++) {
-        const [server, store] = [await Server.open(), new MemoryStore()];
+        const server = await Server.open();
+        const store = new MemoryStore();
         const own = traffic(pinned(), 60, 5);
         await backUp(store, await server.follow(own, end));
         await expire(server, own);
@@ -107,7 +109,9 @@ for (const [name, sourceOf] of [
       let sparse = 0;
       for (let seed = 1; seed <= 4; seed++) {
         const random = seededRandom(seed);
-        const [program, server, store] = [pinned(), await Server.open(), new MemoryStore()];
+        const program = pinned();
+        const server = await Server.open();
+        const store = new MemoryStore();
         const ends: number[] = [];
         for (let run = 0; run < 4; run++) {
           program.grow(random, 20 + below(random, 100));
@@ -126,7 +130,8 @@ for (const [name, sourceOf] of [
 describe("a backup across skips", () => {
   /** A backup of 20 entries, and a server that has merged them with many later ones. */
   async function behind(meanwhile?: (program: Program) => void) {
-    const [program, store] = [traffic(pinned(), 16), new MemoryStore()];
+    const program = traffic(pinned(), 16);
+    const store = new MemoryStore();
     const server = await serverOf(program);
     await runBackup({ store, source: remote(server) });
     meanwhile?.(program);
@@ -143,8 +148,9 @@ describe("a backup across skips", () => {
       { kind: "index", index: 21 },
       { kind: "time", timeMs: program.timeOf(20) + 1 },
       { kind: "time", timeMs: program.timeOf(50) },
-    ] as const)
+    ] as const) {
       await assert.rejects(planRestore({ store, target }), { code: "INVALID_ARGUMENT", message });
+    }
     const target = { kind: "time", timeMs: program.timeOf(20) } as const;
     assert.equal((await planRestore({ store, target })).index, 20);
     const { restorable } = await describeArchive({ store });
@@ -193,7 +199,8 @@ describe("a backup across skips", () => {
 
   test("continues after a merge between two packs, also into a tar file", async () => {
     for (const isOneTime of [false, true]) {
-      const [program, store] = [traffic(pinned(), 100, 10), new MemoryStore()];
+      const program = traffic(pinned(), 100, 10);
+      const store = new MemoryStore();
       const server = await serverOf(program);
       let requests = 0;
       const source = remote(server, async () => {
@@ -227,12 +234,14 @@ describe("a backup across skips", () => {
 describe("a restore of sparse packs", () => {
   /** Packs of ten entries each, of which the last nine are skipped. Entries are `stepMs` apart. */
   async function manySmall({ isLost = false, stepMs = 1 } = {}) {
-    const [program, store] = [pinned(), new MemoryStore()];
+    const program = pinned();
+    const store = new MemoryStore();
     program.removeBefore(ORDERS, 1);
     const first = program.lastIndex + 1;
     for (let at = 0; at < 200; at++) program.newProducer();
-    for (const [at, entry] of program.entries.entries())
+    for (const [at, entry] of program.entries.entries()) {
       program.entries[at] = { ...entry, appendedAt: START_MS + at * stepMs };
+    }
     const server = await serverOf(program);
     const { committed } = server.log.entries;
     const ports = commandPorts({ store });
@@ -244,7 +253,8 @@ describe("a restore of sparse packs", () => {
     const stateAt = (index: number) => committed.stateAt(index, server.source().newState());
     const upload = async (from: number, next: number): Promise<Row> => {
       const builder = await PackBuilder.after(await stateAt(from));
-      const [start, end] = [await committed.cursorAt(from + 1), await committed.cursorAt(next)];
+      const start = await committed.cursorAt(from + 1);
+      const end = await committed.cursorAt(next);
       const skip = skipBetween(start, end, {
         requiredCommitIndex: 1,
         isLost: isLost && from === first,
@@ -254,8 +264,9 @@ describe("a restore of sparse packs", () => {
       return catalog.upload(await builder.finish(0, () => [frames.bytes], await stateAt(next)));
     };
     const packs = [await catalog.upload(await server.source().pack(1, first - 1))];
-    for (let from = first; from <= program.lastIndex; from += 10)
+    for (let from = first; from <= program.lastIndex; from += 10) {
       packs.push(await upload(from, from + 10));
+    }
     await catalog.update(() => ({ packs }));
     return { program, store, first, catalog, upload };
   }

@@ -38,8 +38,9 @@ async function watchWrites(t: TestContext) {
 describe("a pack spool", { skip: statfsSync(folder).type === TMPFS }, () => {
   const content = randomBytes(3_000_000);
   const fill = async (spool: PackSpool): Promise<PackSpool> => {
-    for (let at = 0; at < content.length; at += 700_001)
+    for (let at = 0; at < content.length; at += 700_001) {
       await spool.add(content.subarray(at, at + 700_001));
+    }
     return spool;
   };
 
@@ -47,8 +48,9 @@ describe("a pack spool", { skip: statfsSync(folder).type === TMPFS }, () => {
     const writes = await watchWrites(t);
     const spool = await PackSpool.with({ spoolDirectories }, fill);
     t.after(() => spool.close());
-    for (const pass of ["first", "second"])
+    for (const pass of ["first", "second"]) {
       assert.ok(content.equals(await buffer(spool.chunks())), pass);
+    }
     const [file = assert.fail("it has no file")] = writes.files();
     const stored = await file.readFile();
     assert.ok(content.length - stored.length <= HELD_BYTES_MAX);
@@ -107,7 +109,8 @@ describe("a pack spool", { skip: statfsSync(folder).type === TMPFS }, () => {
       await verifyArchive({ store });
       writes.mock.resetCalls();
     };
-    const [store, output] = [new MemoryStore(), new MemoryStore()];
+    const store = new MemoryStore();
+    const output = new MemoryStore();
     await check(output, await runOneTimeBackup({ output, source, spoolDirectories }));
     await check(store, await runBackup({ store, source, spoolDirectories }));
     program.erase(ORDERS, 5, 6);

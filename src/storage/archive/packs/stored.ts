@@ -111,10 +111,12 @@ export async function readRow(access: ReadAccess, object: ListedObject): Promise
   const { key, sizeBytes } = object;
   const range = { from: sizeBytes - ROW_BYTES, to: sizeBytes };
   const row = range.from > 0 && decodeRow(await readRange(access, object, range));
-  if (row === false || row === undefined)
+  if (row === false || row === undefined) {
     throw damagedObject(access.store, key, "it does not end with a valid row");
-  if (keyOf(row) !== key || objectBytes(row) !== sizeBytes)
+  }
+  if (keyOf(row) !== key || objectBytes(row) !== sizeBytes) {
     throw damagedObject(access.store, key, "its name or size does not match its catalog row");
+  }
   return row;
 }
 
@@ -188,13 +190,15 @@ export async function readObject(
       }
     }
     const isSame = isSparse(row) ? isSamePlace : isSameCursor;
-    if (!isSame(decoder.end() ?? row.before, row.after))
+    if (!isSame(decoder.end() ?? row.before, row.after)) {
       throw damaged("its entries do not end where its row says");
+    }
     for await (const chunk of reader.chunks(index + time + parts + copies)) hash?.update(chunk);
     const end = isSparse(row) ? await nextSide("after", after) : undefined;
     for await (const chunk of reader.chunks(runs)) hash?.update(chunk);
-    if (!equalBytes(await reader.bytes(ROW_BYTES), encodeRow(row)))
+    if (!equalBytes(await reader.bytes(ROW_BYTES), encodeRow(row))) {
       throw damaged("its row does not match the catalog");
+    }
     if (hash?.digest().equals(row.sha256) === false) throw damaged("its SHA-256 is wrong");
     // Reading to the end lets a store use the connection again.
     await reader.isAtEnd();
@@ -363,8 +367,9 @@ export async function* entriesAt(
         yield entries;
         if (next <= lastIndex) continue;
         // Reading to the end lets a store use the connection again.
-        if (leftBytes <= logLimits.copyStepBytes)
+        if (leftBytes <= logLimits.copyStepBytes) {
           await reader.bytes(leftBytes).then(() => reader.isAtEnd());
+        }
         return;
       }
     }

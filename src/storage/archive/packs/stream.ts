@@ -81,8 +81,9 @@ async function receiveInto(
     const start =
       (await nextState(reader)) ??
       (await archivedStart(options, fromIndex, getU64(await reader.bytes(INDEX_BYTES), 0)));
-    if (start.firstIndex !== fromIndex)
+    if (start.firstIndex !== fromIndex) {
       throw invalid(`it begins at index ${start.firstIndex}, not ${fromIndex}`);
+    }
     const builder = await PackBuilder.after(start, options);
     await receiveFrames(reader, start, builder, spool);
     const end = await reader.bytes(END_BYTES);
@@ -131,8 +132,9 @@ async function receiveFrames(
 function continuing(frames: Frames, start: Cursor): Frames {
   const first = frames.entries[0] as Entry;
   const own = clipped(first, start);
-  if (own.index !== start.index || own.baseOffset !== start.offset || own.term < start.term)
+  if (own.index !== start.index || own.baseOffset !== start.offset || own.term < start.term) {
     throw invalid(`entry ${start.index} does not continue the entries before it`);
+  }
   return first.index === own.index ? frames : encodeFrames(frames.entries.with(0, own));
 }
 

@@ -63,7 +63,8 @@ export function packJob(newState: () => SideState): PackJob {
       const { row, body } = (await builder.finish(0, () => [])).named(name);
       const rest = await allOf(body);
       const { side } = row.sectionBytes;
-      const [before, after] = [rest.subarray(0, side), rest.subarray(side)];
+      const before = rest.subarray(0, side);
+      const after = rest.subarray(side);
       const inFiles = { ...read, before, after, sortedChunks: builder.sortedChunks };
       return { row, md5: body.md5, inFiles, stateAfter: state?.marker() };
     },
@@ -115,8 +116,9 @@ async function readPlain(
       checksum = checksumOf(frames, checksum);
       add(frames);
     }
-    if (facts.hasEmptied || facts.erasures.count > 0)
+    if (facts.hasEmptied || facts.erasures.count > 0) {
       throw new ProglogError("UNAVAILABLE", "the entries have removed or erased records");
+    }
     if (facts.logBytes >= bytesMax) break;
   }
   return { entries: { ...entries, toIndex: facts.after.index - 1 }, checksum };

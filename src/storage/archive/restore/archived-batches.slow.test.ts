@@ -74,7 +74,8 @@ test("every batch of a range is found, whatever the sizes of the entries around 
     }
     const { found, search } = await archived(await serverWith(program, 150_000 * seed));
     for (const { topicId, partition, next } of program.partitionsAt()) {
-      const [from, gap] = [below(random, next / 3), Math.floor(next / 2)];
+      const from = below(random, next / 3);
+      const gap = Math.floor(next / 2);
       const ranges = [
         { topicId, partition, from, to: gap },
         { topicId, partition, from: gap + 500, to: next + 500 },
@@ -89,11 +90,12 @@ test("every batch of a range is found, whatever the sizes of the entries around 
         const offsets = offsetsOf(each.batch);
         const isOwn = each.topicId === topicId && each.partition === partition;
         const isWanted = ranges.some((range) => range.from < offsets.to && offsets.from < range.to);
-        if (isOwn && isWanted && !isEmptiedBatch(each.batch))
+        if (isOwn && isWanted && !isEmptiedBatch(each.batch)) {
           assert.ok(
             found.includes(nameOf(each, offsets.from)),
             `${seed}: ${nameOf(each, offsets.from)}`,
           );
+        }
       }
     }
   }
@@ -172,10 +174,8 @@ test("a frozen pack keeps neither the search nor the cleaner from the others", a
 test("present and former copies are found, also those of deleted letters, and no others", async () => {
   const server = await Server.open({ segmentBytesMax: 20_000 });
   const prices = await PriceList.create(server.log);
-  const [letters, other] = [
-    await prices.createTopic("prices.a.dead"),
-    await prices.createTopic("other"),
-  ];
+  const letters = await prices.createTopic("prices.a.dead");
+  const other = await prices.createTopic("other");
   await prices.write("s");
   await prices.write("s", letters);
   await prices.write("s", other);
@@ -221,7 +221,8 @@ test("the cleaner downloads the packs that it rewrites, and lists them together"
   assert.ok(replaced.length >= 20 && replaced.length < packs.length);
   assert.deepEqual(store.wholePacks, replaced);
   assert.ok(headWrites < 15, `${headWrites} writes of head`);
-  for (const value of [valueAt(users, 0), valueAt(users, 3_998), valueAt(rare, 3)])
+  for (const value of [valueAt(users, 0), valueAt(users, 3_998), valueAt(rare, 3)]) {
     assert.deepEqual(keysWith(store, value), []);
+  }
   assert.equal(keysWith(store, valueAt(users, 3_999)).length, 1);
 });

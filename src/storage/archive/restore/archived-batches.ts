@@ -86,8 +86,9 @@ export class ArchivedBatches {
       try {
         const view = await readIntactPart(store, { signal });
         if (view === undefined) return;
-        if (view.head.owner !== owner)
+        if (view.head.owner !== owner) {
           throw misconfigured(`${store.location} belongs to another cluster`);
+        }
         const rows = [...view.packs, ...view.tail];
         this.#forgetAllBut(rows);
         await this.#pass({ ...search, access, wanted }, rows, done);
@@ -271,8 +272,9 @@ function createdBy({ index: id, type, payload }: Entry): Content | undefined {
 }
 
 async function takeBatches({ take }: Pick<BatchSearch, "take">, entry: Entry): Promise<void> {
-  if (entry.type === ENTRY_TYPE.records)
+  if (entry.type === ENTRY_TYPE.records) {
     await take({ ...DEFAULT_PARTITION, batch: entry.payload, isCopy: false });
+  }
   for (const part of partsIn(entry)) {
     const { topicId, partition } = part.origin ?? part;
     await take({ topicId, partition, batch: part.batch, isCopy: part.origin !== undefined });

@@ -121,14 +121,16 @@ async function stateAfterPacks(
       state = new ReplayedState(await readSideAfter(reading, row), source.newState());
       return;
     }
-    for await (const entries of entriesOf(reading, row, state.cursor.index))
+    for await (const entries of entriesOf(reading, row, state.cursor.index)) {
       for (const entry of entries) state.apply(entry);
+    }
   };
   for (const row of losses.packs) {
     if (
       isSparse(row) ? row.after.index > state.cursor.index : row.before.index === state.cursor.index
-    )
+    ) {
       await reading.run(() => replay(row)).catch(undefinedIfDamaged);
+    }
   }
   if (state.cursor.index === losses.packs.at(-1)?.after.index) return { marker: state.marker() };
   const guess = await guessState(reading, state, losses.packs);

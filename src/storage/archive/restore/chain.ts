@@ -104,8 +104,9 @@ export class Chain {
       const { lastIndex } = link;
       if (!this.isExact(link, lastIndex, link.logStartAfter)) continue;
       let firstIndex = await this.#firstExactIn(link);
-      if (ranges.at(-1)?.lastIndex === firstIndex - 1)
+      if (ranges.at(-1)?.lastIndex === firstIndex - 1) {
         firstIndex = (ranges.pop() as IndexRange).firstIndex;
+      }
       ranges.push({ firstIndex, lastIndex });
     }
     return ranges;
@@ -156,8 +157,9 @@ export class Chain {
     );
     if (link === undefined) return { index: 0, isCertain: false };
     const { before, after } = link.row;
-    if (after.appendedAt <= timeMs)
+    if (after.appendedAt <= timeMs) {
       return { index: link.lastIndex, isCertain: after.appendedAt === timeMs };
+    }
     let index = before.index - 1;
     if (isSparse(link.row)) return { index, isCertain: before.appendedAt === timeMs };
     const frames = ({ entries }: Frames): void => {
@@ -175,7 +177,8 @@ function canFollow(previous: Row | undefined, { kind, before }: Row): boolean {
 }
 
 function linkAfter(previousLink: Link | undefined, row: Row): Link {
-  const previous = row.before.index <= (previousLink?.row.after.index ?? 0) ? previousLink : undefined;
+  const previous =
+    row.before.index <= (previousLink?.row.after.index ?? 0) ? previousLink : undefined;
   const firstIndex = previous?.row.after.index ?? row.before.index;
   const logStartBefore = row.logStartBefore || (previous?.logStartAfter ?? 0);
   const waiting = (previous?.waiting ?? []).filter(

@@ -27,8 +27,9 @@ async function start() {
   const at = async (timeMs: number): Promise<PriceList> =>
     new PriceList((await restored(store, { kind: "time", timeMs })).log);
   const assertPoints = async (change = (record: string): string => record): Promise<void> => {
-    for (const [timeMs, records] of points)
+    for (const [timeMs, records] of points) {
       assert.deepEqual(await (await at(timeMs)).read(), records.map(change));
+    }
     await verifyArchive({ store });
   };
   return { server, prices, store, note, at, assertPoints };

@@ -84,8 +84,9 @@ export async function withAdvice<T>(reading: Reading, work: () => Promise<T>): P
     const skipAdvice = adviceToSkip(reading, error);
     if (point === undefined && skipAdvice === "") throw error;
     const { code, message, details } = error as ProglogError;
-    if (point === undefined)
+    if (point === undefined) {
       throw new ProglogError(code, `${message}. ${skipAdvice}`, { details, cause: error });
+    }
     const isRisky = reading.view.damage !== undefined;
     const flags = `--data-dir DIRECTORY --to-index ${point.index}${isRisky ? ` ${FLAG}` : ""}`;
     const command = commandText("restore", reading.store, flags);

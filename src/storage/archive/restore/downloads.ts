@@ -40,8 +40,9 @@ export class Downloads extends ForwardingStore {
 
   override async get(key: string, options: GetOptions = {}): Promise<StoredObject | undefined> {
     const sizeBytes = this.#tailBytes.get(key);
-    if (sizeBytes !== undefined)
+    if (sizeBytes !== undefined) {
       this.#fetch({ key, sizeBytes }, memoryPlan().restoreKeptBytes, options.signal);
+    }
     const whole = await this.#kept.get(key)?.whole;
     if (whole === undefined) return this.inner.get(key, options);
     const { bytes, of } = whole;

@@ -35,8 +35,9 @@ export function archiveEntrySource(
   };
 
   const read = async (fromIndex: number, toIndex: number): Promise<Entry[]> => {
-    if (known === undefined || clock.monotonic() - known.readAtMs >= limits.repairPauseMs)
+    if (known === undefined || clock.monotonic() - known.readAtMs >= limits.repairPauseMs) {
       known = await readKnown();
+    }
     const row = known?.chain.with(fromIndex)?.row;
     return row === undefined ? [] : readEntries(ports, row, { fromIndex, toIndex });
   };

@@ -82,8 +82,9 @@ export async function guessState(
   skipOffsets(topics, traces, hasOnlyDefault ? 0 : count);
   addProducers(topics, traces, end.index);
   // Recover the lost entries' erasures from `head`, which keeps an erasure until no pack has the erased content.
-  for (const erasure of reading.view.erasures)
+  for (const erasure of reading.view.erasures) {
     if (erasure.index >= start.index && erasure.index < end.index) topics.erasures.add(erasure);
+  }
   await removeBefore(reading, topics, packs[0] as Row);
   const marker = state.marker();
   // A row stores the log start's index but not its offset, so use the start of the first pack. The log has no earlier
@@ -131,8 +132,9 @@ function addTopics(topics: TopicTable, { firstOffsets, copies }: Traces): string
   for (const [topicId, offsets] of [...firstOffsets].sort(([a], [b]) => a - b)) {
     const partitions = [...offsets.keys()].reduce((count, each) => Math.max(count, each + 1), 1);
     const topic = topics.withId(topicId);
-    if (topics.copyWithId(topicId) !== undefined || partitions <= (topic?.partitionCount ?? 0))
+    if (topics.copyWithId(topicId) !== undefined || partitions <= (topic?.partitionCount ?? 0)) {
       continue;
+    }
     let name = `lost-topic-${topicId}`;
     while (topics.named(name) !== undefined) name += "_";
     const change =

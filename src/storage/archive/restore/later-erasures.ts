@@ -54,21 +54,23 @@ export async function appendLaterErasures(options: LaterErasuresOptions): Promis
       : (log.topics.partition(erasure)?.lowestOffset ?? 0));
   const capacity = erasedRangesMax - log.topics.erasures.count;
   // If there are too many ranges, drop those of removed records first, because no consumer can read them.
-  if (erasures.length > capacity)
+  if (erasures.length > capacity) {
     erasures.sort((a, b) => Number(isReadable(b)) - Number(isReadable(a)));
+  }
   if (erasures.splice(capacity).some(isReadable)) {
     const message = `more than ${erasedRangesMax} ranges of the restored records are erased`;
     warn(new ProglogError("RESOURCE_EXHAUSTED", message));
   }
   if (erasures.length === 0) return;
   raiseLevel(log, nowMs, TOPICS_LEVEL);
-  for (let at = 0; at < erasures.length; at += REMOVALS_MAX)
+  for (let at = 0; at < erasures.length; at += REMOVALS_MAX) {
     appendTo(
       log,
       nowMs,
       ENTRY_TYPE.removal,
       encodeRemovals([], erasures.slice(at, at + REMOVALS_MAX)),
     );
+  }
   await log.sync();
 }
 
@@ -88,7 +90,8 @@ async function erasuresAfter(
       found.push(await erasuresUpTo(reading, link, next));
       if (isWarned || !(await lacksErasures(reading, link, next))) return;
       isWarned = true;
-      const message = "some erasures after the target are no longer recorded, because their entries were merged";
+      const message =
+        "some erasures after the target are no longer recorded, because their entries were merged";
       warn(new ProglogError("DATA_LOSS", message));
     };
     // Damage after the target does not prevent a restore.

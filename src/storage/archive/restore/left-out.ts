@@ -24,7 +24,8 @@ export async function listLastPack(options: ReadOptions): Promise<void> {
   await checkConditions(ports.store, ports);
   const request = { kind: "continuous", owner: NO_OWNER, allowsGap: false } as const;
   const { catalog, chain } = await claim(ports, request);
-  const [last, next] = [catalog.packs.at(-1), chain.objects[0]];
+  const last = catalog.packs.at(-1);
+  const next = chain.objects[0];
   if (last === undefined || next === undefined || next.firstIndex <= last.after.index) return;
   const { before: after, featureLevel } = await ports.retry(() => readRow(ports, next));
   const row: Row = {

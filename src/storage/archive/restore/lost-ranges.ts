@@ -34,7 +34,11 @@ export function lostRangesOf(log: Log, { kind, start, side, next }: Unread): Los
   const after = new ReplayedState(next).topics;
   const defaultTopicFields = { topic: DEFAULT_TOPIC, partition: 0, isInternal: false, kind };
   const ranges: LostRange[] = [
-    { ...defaultTopicFields, from: Math.max(start.offset, log.records.lowestOffset), to: next.nextOffset },
+    {
+      ...defaultTopicFields,
+      from: Math.max(start.offset, log.records.lowestOffset),
+      to: next.nextOffset,
+    },
   ];
   for (const topic of log.topics.sorted) {
     for (const own of topic.partitions) {
@@ -47,13 +51,14 @@ export function lostRangesOf(log: Log, { kind, start, side, next }: Unread): Los
         const to = after.partition(source)?.nextOffset ?? 0;
         if (from >= to) continue;
         const open = kind === "lost" ? openRangeOf(before, source) : undefined;
-        if (open !== undefined)
+        if (open !== undefined) {
           ranges.push({
             ...where,
             kind: "undecided",
             from: Math.max(open.from, lowest),
             to: open.to,
           });
+        }
         ranges.push({ ...where, kind, from, to });
       }
     }
@@ -69,7 +74,8 @@ function openRangeOf(
   const from = topics?.transactions.firstOpenOffset(partition);
   if (topics === undefined || from === undefined) return undefined;
   let to = from;
-  for (const { open } of topics.transactions.open)
+  for (const { open } of topics.transactions.open) {
     to = Math.max(to, open?.partitions.get(partition)?.endOffset ?? 0);
+  }
   return { from, to };
 }

@@ -106,10 +106,11 @@ async function planIn(
     throw await rejected(why, end + 1);
   }
   const around = chain.with(isCertain ? index : index + 1)?.row;
-  if (around !== undefined && (isCertain ? hidesStateAfter(around, index) : isSparse(around)))
+  if (around !== undefined && (isCertain ? hidesStateAfter(around, index) : isSparse(around))) {
     throw await rejected(
       "the entries from that time were merged, and only the records that were still live at the merge are archived",
     );
+  }
   const link = isCertain && Number.isInteger(index) ? chain.with(index) : undefined;
   if (link === undefined) throw await rejected(whyOutside(chain, index, end));
   const logStart = await chain.logStartAt(link, index);
@@ -118,8 +119,11 @@ async function planIn(
     const why = "at that point, the log contained older records that the archive does not have";
     throw await rejected(skipAdvice === "" ? why : `${why}. ${skipAdvice}`);
   }
-  if (!chain.isExact(link, index, Math.max(logStart, link.runStart)))
-    throw await rejected("at that point, the log contained records that were deleted later and are not archived");
+  if (!chain.isExact(link, index, Math.max(logStart, link.runStart))) {
+    throw await rejected(
+      "at that point, the log contained records that were deleted later and are not archived",
+    );
+  }
   const isEarlyEnough = ({ row, firstIndex }: Link): boolean =>
     row.kind === "pack" && firstIndex <= Math.min(logStart, index);
   const first = Math.max(0, chain.links.findLastIndex(isEarlyEnough));
@@ -186,8 +190,9 @@ async function nearestExact({ view, chain }: Reading, position: number): Promise
   const later = ranges.find(({ firstIndex }) => firstIndex > position)?.firstIndex;
   const texts: string[] = [];
   for (const index of [earlier && Math.min(earlier, Math.floor(position)), later]) {
-    if (index !== undefined)
+    if (index !== undefined) {
       texts.push(pointText({ index, appendedAt: await chain.timeOf(index) }));
+    }
   }
   if (texts.length === 0) return `No target is exact yet: ${untilFilled(view.head)}`;
   const subject = texts.length === 1 ? "target is" : "targets are";
@@ -224,8 +229,9 @@ export function describe(reading: Reading): Promise<ArchiveDescription> {
       appendedAt: await chain.timeOf(index),
     });
     const restorable: RestorableRange[] = [];
-    for (const { firstIndex, lastIndex } of await chain.exactRanges())
+    for (const { firstIndex, lastIndex } of await chain.exactRanges()) {
       restorable.push({ first: await pointAt(firstIndex), last: await pointAt(lastIndex) });
+    }
     const last = chain.links.at(-1);
     return {
       head: view.head,

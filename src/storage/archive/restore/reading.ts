@@ -145,7 +145,9 @@ export async function readView(options: ReadOptions): Promise<ArchiveView | unde
   const { store, signal, retry } = commandPorts(options);
   for (;;) {
     const view = await retry(() => readIntactPart(store, { signal }));
-    if (!(options.store instanceof Downloads && options.store.evictIfSuspect(view?.damage))) return view;
+    if (!(options.store instanceof Downloads && options.store.evictIfSuspect(view?.damage))) {
+      return view;
+    }
   }
 }
 

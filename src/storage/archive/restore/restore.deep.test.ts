@@ -180,7 +180,8 @@ describe("the target of a restore", () => {
   test("must be named until a continuous archive has caught up once", async () => {
     const program = appendTo(new Program(), 100);
     const server = await (await Server.open({ segmentBytesMax: 4_000 })).follow(program);
-    const [store, source] = [new MemoryStore(), server.source()];
+    const store = new MemoryStore();
+    const source = server.source();
     const ports = { store, random: seededRandom(1), retry: <T>(step: () => Promise<T>) => step() };
     const leadUpTo = async (lastIndex: number): Promise<void> => {
       const request = { kind: "continuous", owner: "one", log: source, allowsGap: true } as const;
@@ -374,7 +375,8 @@ describe("a restore", () => {
 
   test("leaves out what is removed at the target, and keeps it in a tail that it continues", async () => {
     const program = new Program();
-    const [busy, gone] = [program.create("busy"), program.create("gone")];
+    const busy = program.create("busy");
+    const gone = program.create("gone");
     program.append(DEFAULT_PARTITION, 2);
     for (let at = 0; at < 30; at++) for (const id of [busy, gone]) program.append(id, 20);
     const server = await (await Server.open()).follow(program);
@@ -406,8 +408,9 @@ describe("a restore", () => {
       );
       await program.check(log, producers, index);
       const stored: Entry[] = [];
-      while (stored.length < index)
+      while (stored.length < index) {
         stored.push(...(await log.entries.read(stored.length + 1, { maxBytes: 1_000_000 })));
+      }
       assert.equal((await valuesIn(stored)).length, count);
     }
   });
@@ -528,8 +531,9 @@ describe("a damaged archive", () => {
         END,
         { kind: "index", index: last + 1 },
         { kind: "time", timeMs: timeMs + 1 },
-      ] as const)
+      ] as const) {
         await assert.rejects(planRestore({ store: broken, target, allowLostErasures }), command);
+      }
       for (const target of [
         { kind: "index", index: 30 },
         { kind: "time", timeMs },
@@ -583,7 +587,8 @@ describe("a damaged archive", () => {
     const erasing = view.tail.find(({ erasureCount }) => erasureCount > 0) ?? assert.fail();
     const early = { kind: "index", index: 30 } as const;
     await assert.rejects(restored(damaged(store, erasing, flip(20)), early), /--allow-lost/);
-    const [pack, tail] = [view.packs[1] ?? assert.fail(), view.tail[4] ?? assert.fail()];
+    const pack = view.packs[1] ?? assert.fail();
+    const tail = view.tail[4] ?? assert.fail();
     for (const [row, change] of [[tail, flip(20)], [pack, flip(20)], [pack]] as const) {
       const broken = damaged(store, row, change);
       const last = row.before.index - 1;
@@ -605,8 +610,9 @@ describe("the archive as a source of entries", () => {
     const { program, server, store } = await archived();
     await server.log.close();
     const { disk } = server;
-    for (const name of disk.medium.names(DIRECTORY).filter((each) => each.endsWith(".log")))
+    for (const name of disk.medium.names(DIRECTORY).filter((each) => each.endsWith(".log"))) {
       disk.medium.flipBit(`${DIRECTORY}/${name}`, 500 * 8);
+    }
     const { log, producers } = await Server.open({}, disk);
     assert.equal((await log.repairs.verify()).size, log.entries.segmentCount);
     const clock = new ManualClock();

@@ -10,7 +10,15 @@ import {
   isDiskFull,
   partsIn,
 } from "#storage/log";
-import type { Frames, Log, SparseSnapshot, PrefixMarker, Proven, Removed, SideState } from "#storage/log";
+import type {
+  Frames,
+  Log,
+  SparseSnapshot,
+  PrefixMarker,
+  Proven,
+  Removed,
+  SideState,
+} from "#storage/log";
 import * as logLimits from "../../log/limits.ts";
 import type { ArchiveView } from "../catalog/view.ts";
 import { resetCold, sideBefore } from "../cold-source/join-and-restore.ts";
@@ -210,7 +218,9 @@ class Restore {
     const after = (marker: PrefixMarker): void => {
       if (this.#open !== undefined) this.#open.end = marker;
     };
-    if (this.#open !== undefined && endsBefore(this.#open, row)) await this.#installSparseSnapshot();
+    if (this.#open !== undefined && endsBefore(this.#open, row)) {
+      await this.#installSparseSnapshot();
+    }
     await readObject(this.#reading, row, { side, frames, after });
     this.#doneBytes += objectBytes(row);
     if (!isSparse(row)) await this.#reclaim();
@@ -227,7 +237,11 @@ class Restore {
       await this.#syncing;
       const snapshot = await log.truncation.beginSparseSnapshot(log.lastIndex + 1);
       // A log's first pack has no preceding timestamp, so fall back to the pack's end time.
-      this.#open = { snapshot, fromMs: snapshot.cursor.appendedAt || row.after.appendedAt, sizeBytes: 0 };
+      this.#open = {
+        snapshot,
+        fromMs: snapshot.cursor.appendedAt || row.after.appendedAt,
+        sizeBytes: 0,
+      };
     }
     const open = this.#open;
     const wanted = await this.#wantedOf(entries, open.snapshot.cursor.index);
@@ -255,8 +269,9 @@ class Restore {
       limits.restoreReclaimBytesMin,
       log.entries.sizeBytes * limits.restoreReclaimFractionMin,
     );
-    if (this.#emptiedBytes < bytesMin || log.lastIndex >= this.#leftOut.keepRemovedFromIndex)
+    if (this.#emptiedBytes < bytesMin || log.lastIndex >= this.#leftOut.keepRemovedFromIndex) {
       return;
+    }
     this.#emptiedBytes = 0;
     await this.#startSync();
     await this.#syncing;
@@ -274,8 +289,9 @@ class Restore {
     if (
       link === undefined ||
       (link.row.requiredCommitIndex > plan.index && link.row.after.index > plan.logStart)
-    )
+    ) {
       throw overtaken(store);
+    }
     if (view === this.#erasuresFrom) return link;
     this.#erasuresFrom = view;
     for (const erasure of view.erasures) {
@@ -305,8 +321,9 @@ class Restore {
     for (const entry of wanted) {
       log.append(entry);
       const batch = entry.type === ENTRY_TYPE.records ? entry.payload : partsIn(entry)[0]?.batch;
-      if (batch !== undefined && isEmptiedBatch(batch))
+      if (batch !== undefined && isEmptiedBatch(batch)) {
         this.#emptiedBytes += limits.emptiedEntryBytes;
+      }
       this.#unsyncedBytes += limits.restoredEntryBytes + entry.payload.length;
     }
     this.#next = next + wanted.length;
@@ -354,8 +371,9 @@ function bytesWithout({ topics, lowestOffset }: Removed, rows: readonly Row[]): 
     ({ defaultBytes, before, after }) =>
       defaultBytes * (1 - fractionBelow(lowestOffset, before.offset, after.offset)),
   );
-  for (const { partitions } of topics.all)
+  for (const { partitions } of topics.all) {
     for (const each of partitions) keptBytes += each.sizeBytes;
+  }
   const batchBytes = sum((row) => row.batchBytes);
   const totalBytes = sizeOf(rows);
   const keptFraction = keptBytes >= batchBytes ? 1 : keptBytes / batchBytes;

@@ -102,7 +102,8 @@ async function faultOf(access: ReadAccess, row: Row): Promise<Fault | undefined>
     const hasParts = why === "lost" && !isMissingObject(error);
     const succeeds = async (read: typeof readEach): Promise<boolean> =>
       hasParts && (await read(access, row).then(() => true, undefinedIfDamaged)) === true;
-    const [hasSide, hasEntries] = [await succeeds(readSide), await succeeds(readEach)];
+    const hasSide = await succeeds(readSide);
+    const hasEntries = await succeeds(readEach);
     return { why, error: error as ProglogError, hasSide, hasEntries };
   }
 }

@@ -40,14 +40,17 @@ export async function verifyArchive(options: VerifyOptions): Promise<ArchiveDesc
     let readBytes = doneBytes;
     const side = (marker: PrefixMarker): void => {
       const index = state?.cursor.index ?? 0;
-      if (index < marker.firstIndex) state = new ReplayedState(marker);
-      else if (state !== undefined && index === marker.firstIndex)
+      if (index < marker.firstIndex) {
+        state = new ReplayedState(marker);
+      } else if (state !== undefined && index === marker.firstIndex) {
         checkState(store, row, marker, state);
+      }
     };
     const frames = ({ entries, bytes }: Frames): void => {
       assert(state !== undefined, "an archive begins with a pack");
-      for (const entry of isSparse(row) ? [] : entries)
+      for (const entry of isSparse(row) ? [] : entries) {
         if (entry.index === state.cursor.index) state.apply(entry);
+      }
       readBytes += bytes.length;
       const index = state.cursor.index - 1;
       onProgress?.({ doneBytes: Math.min(readBytes, totalBytes), totalBytes, index });
@@ -78,8 +81,9 @@ export async function checkPacksListed(options: ReadOptions, fromIndex = 0): Pro
   const check = async (): Promise<void> => {
     const lost = new Set(reading.view.head.lostPacks);
     const sizes = new Map<string, number>();
-    for await (const { key, sizeBytes } of store.list(PACK_PREFIX, { signal }))
+    for await (const { key, sizeBytes } of store.list(PACK_PREFIX, { signal })) {
       sizes.set(key, sizeBytes);
+    }
     for (const row of reading.view.packs) {
       const pack = objectOf(row);
       if (row.after.index <= fromIndex) continue;

@@ -27,7 +27,10 @@ export async function md5Of(body: ObjectBody, signal: AbortSignal | undefined): 
 }
 
 export function bodyChanged(key: string): ProglogError {
-  return new ProglogError("UNAVAILABLE", `the bytes of ${key} changed while they were being stored`);
+  return new ProglogError(
+    "UNAVAILABLE",
+    `the bytes of ${key} changed while they were being stored`,
+  );
 }
 
 /** The chunks of a body. Throws after the last one if their total differs from `sizeBytes`. */

@@ -33,7 +33,8 @@ function loseAnswer(store: MemoryStore, number: number): void {
 
 describe("the test of a store's conditions", () => {
   test("passes with a store that accepts one write a second to a key", async () => {
-    const [store, clock] = [new MemoryStore(), jumpingClock()];
+    const store = new MemoryStore();
+    const clock = jumpingClock();
     const writtenAtMs = new Map<string, number>();
     store.intercept = ({ method, key }, carryOut) => {
       if (method === "swap" || method === "delete") {

@@ -18,7 +18,8 @@ const headOf = (epoch: number): Uint8Array =>
 
 /** A directory, a bucket and a tar file with these files. The first two can list their names. */
 async function storesWith(t: TestContext, files: Record<string, Uint8Array>) {
-  const [folder, tar] = [makeFolder(t), join(makeFolder(t), "a.tar")];
+  const folder = makeFolder(t);
+  const tar = join(makeFolder(t), "a.tar");
   await using writer = new TarWriter(await tarFileOutput(tar), systemClock);
   for (const [name, bytes] of Object.entries(files)) {
     fs.writeFileSync(join(folder, name), bytes);
@@ -36,7 +37,8 @@ async function storesWith(t: TestContext, files: Record<string, Uint8Array>) {
 
 describe("a head that was copied between kinds of stores", () => {
   test("the newest one counts under either name, and a swap leaves one", async (t) => {
-    const [older, newer] = [headOf(4), headOf(5)];
+    const older = headOf(4);
+    const newer = headOf(5);
     for (const files of [
       { head: newer },
       { "head.3": newer },
@@ -59,13 +61,15 @@ describe("a head that was copied between kinds of stores", () => {
   });
 
   test("a damaged one is reported, because it may be the newer one", async (t) => {
-    const [whole, cut] = [headOf(4), headOf(5).subarray(0, 50)];
+    const whole = headOf(4);
+    const cut = headOf(5).subarray(0, 50);
     for (const files of [
       { head: whole, "head.3": cut },
       { head: cut, "head.3": whole },
     ]) {
-      for (const [store] of await storesWith(t, files))
+      for (const [store] of await storesWith(t, files)) {
         await assert.rejects(readHead(store), { code: "DATA_LOSS" });
+      }
     }
   });
 

@@ -59,8 +59,9 @@ export class CopiedHeadStore extends ForwardingStore {
       let copy = own;
       for (const { name } of copies) {
         const next = await this.#read(name, { signal });
-        if (next !== undefined && (copy === undefined || isCopyNewer(next.bytes, copy.bytes)))
+        if (next !== undefined && (copy === undefined || isCopyNewer(next.bytes, copy.bytes))) {
           copy = next;
+        }
       }
       if (copy !== undefined && copy !== own) {
         const { from, to } = rangeIn(copy.bytes.length, options);

@@ -139,10 +139,13 @@ export class DirectoryStore implements ObjectStore {
       const folders = new Set<string>();
       for (const key of keys) {
         throwIfAborted(options.signal);
-        if (key.includes("/"))
+        if (key.includes("/")) {
           await inPool(() => fs.unlink(this.#pathOf(key))).catch(unlessMissing);
+        }
         // Delete the oldest version first, so that a previous version never becomes current again.
-        else await this.#unlinkAll((await this.#filesOf(key)).reverse());
+        else {
+          await this.#unlinkAll((await this.#filesOf(key)).reverse());
+        }
         folders.add(dirname(this.#pathOf(key)));
       }
       for (const folder of folders) {
@@ -166,7 +169,10 @@ export class DirectoryStore implements ObjectStore {
         if (errnoOf(error) !== "ENOENT") throw error;
       }
     }
-    throw new ProglogError("UNAVAILABLE", `the folder of ${key} was deleted while the object was being written`);
+    throw new ProglogError(
+      "UNAVAILABLE",
+      `the folder of ${key} was deleted while the object was being written`,
+    );
   }
 
   async #call<T>({ signal }: CallOptions, call: () => Promise<T>): Promise<T> {
@@ -323,8 +329,9 @@ export class DirectoryStore implements ObjectStore {
   }
 
   async #unlinkAll(files: readonly Numbered[]): Promise<void> {
-    for (const { name } of files)
+    for (const { name } of files) {
       await inPool(() => fs.unlink(this.#pathOf(name))).catch(unlessMissing);
+    }
   }
 }
 
@@ -339,7 +346,8 @@ async function sizesOf(
   files: readonly Numbered[],
 ): Promise<Map<string, number | undefined>> {
   const sizes = new Map<string, number | undefined>();
-  for (const { name } of files)
+  for (const { name } of files) {
     sizes.set(name, (await fs.stat(join(folder, name)).catch(unlessMissing))?.size);
+  }
   return sizes;
 }

@@ -74,7 +74,10 @@ export async function* fileChunks(
   signal: AbortSignal | undefined,
 ): AsyncGenerator<Uint8Array> {
   const changed = (): ProglogError =>
-    new ProglogError("UNAVAILABLE", `${printable(path)} was deleted or truncated while it was being read`);
+    new ProglogError(
+      "UNAVAILABLE",
+      `${printable(path)} was deleted or truncated while it was being read`,
+    );
   try {
     const file = await inPool(() => open(path, "r")).catch(unlessMissing);
     if (file === undefined) throw changed();
@@ -105,8 +108,9 @@ export async function writeChunks(
   const write = async (): Promise<void> => {
     const { bytesWritten } = await inPool(() => file.writev(gathered));
     // A full disk cuts a write short, and only the next write reports it.
-    if (bytesWritten < gatheredBytes)
+    if (bytesWritten < gatheredBytes) {
       await inPool(() => file.writeFile(Buffer.concat(gathered).subarray(bytesWritten)));
+    }
     gathered = [];
     gatheredBytes = 0;
   };

@@ -151,11 +151,15 @@ export class TarReader implements ObjectStore {
       for (let at = 0; members.size <= tarObjectsMax;) {
         throwIfAborted(signal);
         const { bytesRead } = await file.read(blocks, 0, END_BYTES, at);
-        if (bytesRead < END_BYTES) throw this.#damaged("is truncated: it has no end-of-archive marker");
+        if (bytesRead < END_BYTES) {
+          throw this.#damaged("is truncated: it has no end-of-archive marker");
+        }
         if (blocks.every((byte) => byte === 0)) return withoutFolder(members);
         const header = decodeHeader(blocks.subarray(0, BLOCK_BYTES));
         if (header === undefined && at === 0) {
-          throw this.#damaged("does not start with a tar header; decompress it if it is compressed");
+          throw this.#damaged(
+            "does not start with a tar header; decompress it if it is compressed",
+          );
         }
         if (header === undefined) throw this.#damaged(`is damaged at byte ${at}`);
         const { name, sizeBytes } = header;

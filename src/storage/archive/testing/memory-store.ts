@@ -79,7 +79,10 @@ export class MemoryStore implements ObjectStore {
     await this.#request("put", key, options, () => {
       const { sizeBytes, md5 } = body;
       if (bytes.length !== sizeBytes || (md5 !== undefined && !md5Of(bytes).equals(md5))) {
-        throw new ProglogError("UNAVAILABLE", `the bytes of ${key} changed while they were being stored`);
+        throw new ProglogError(
+          "UNAVAILABLE",
+          `the bytes of ${key} changed while they were being stored`,
+        );
       }
       this.objects.set(key, bytes);
     });

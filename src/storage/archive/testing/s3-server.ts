@@ -98,8 +98,9 @@ async function isWritable(bucketUrl: string): Promise<boolean> {
   };
   try {
     await succeeds("PUT", "");
-    for (const body of ["first", "second"])
+    for (const body of ["first", "second"]) {
       if (!(await succeeds("PUT", "/ready", body))) return false;
+    }
     return await succeeds("DELETE", "/ready");
   } catch {
     return false;

@@ -81,8 +81,9 @@ export function testReading(
 
   void test("a read can be left or cancelled, and the store still works", async (t) => {
     const store = await storeWith(t, { "packs/long": LONG });
-    for await (const chunk of (await store.get("packs/long"))?.chunks ?? [])
+    for await (const chunk of (await store.get("packs/long"))?.chunks ?? []) {
       if (chunk.length > 0) break;
+    }
     const signal = AbortSignal.abort();
     await assert.rejects(store.get("packs/long", { signal }), { code: "CANCELLED" });
     assert.ok((await read(store, "packs/long"))?.equals(LONG));

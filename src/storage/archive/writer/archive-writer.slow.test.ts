@@ -260,8 +260,9 @@ describe("the continuous writer", () => {
       const left = (): string[] => [3, 33].flatMap((at) => keysWith(store, valueAt(ORDERS, at)));
       assert.equal(left().length, 2);
       await assertRestores(store, program, 30);
-      if (by === "the leader") await time.pass(9.9 * MINUTE_MS);
-      else {
+      if (by === "the leader") {
+        await time.pass(9.9 * MINUTE_MS);
+      } else {
         rig.writer.setLeading(false);
         await leader(t, { peer: rig });
       }

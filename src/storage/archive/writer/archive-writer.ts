@@ -167,8 +167,9 @@ export class ArchiveWriter implements AsyncDisposable {
 
   /** Updates the gauges for failing tasks, damaged objects and pending erasures. */
   collect(): void {
-    for (const task of TASKS)
+    for (const task of TASKS) {
       this.#observer.gauge("archive_failing", Number(this.#problems.has(task)), byTask(task));
+    }
     const damaged = this.#lead === undefined ? undefined : (this.#session?.losses.length ?? 0);
     this.#observer.gauge("archive_damaged_objects", damaged);
     const pendingMs = this.#clock.now() - (this.#session?.erasurePendingSinceMs ?? Infinity);
@@ -369,8 +370,9 @@ export class ArchiveWriter implements AsyncDisposable {
     const { store, source } = this.#options;
     const random = this.#random;
     const { clusterId: owner } = await source.barrier(signal);
-    if (owner === NO_OWNER)
+    if (owner === NO_OWNER) {
       throw new ProglogError("UNAVAILABLE", "this server has no cluster id yet");
+    }
     const patience = { giveUpAfterMs: requestRetriesMsMax, sharesProgress: false };
     const ports = commandPorts({ store, clock: this.#clock, random, signal, ...patience });
     if (this.#options.onLost !== undefined) await checkOwnerFirst(ports, this.#request(owner));
@@ -412,8 +414,9 @@ export class ArchiveWriter implements AsyncDisposable {
     } else {
       this.#problems.set(task, error);
       this.#observer.count("archive_failures_total", 1, byTask(task));
-      if (previous?.code !== error.code || rejectionOf(previous) !== rejectionOf(error))
+      if (previous?.code !== error.code || rejectionOf(previous) !== rejectionOf(error)) {
         this.#report(task, error);
+      }
     }
     this.#changed();
   }
@@ -428,7 +431,9 @@ export class ArchiveWriter implements AsyncDisposable {
     if (rejection === "diverged") {
       this.#hasDiverged = true;
       this.#observer.log("error", "archive.diverged", fields);
-    } else this.#observer.log("error", "archive.lost", fields);
+    } else {
+      this.#observer.log("error", "archive.lost", fields);
+    }
     this.#options.onLost?.(error);
   }
 

@@ -87,8 +87,9 @@ describe("a backup", () => {
     const keys = store.keys("packs/");
     const erased = [3, 55].map((offset) => valueAt(ORDERS, offset));
     const intact = erased.flatMap((value) => keysWith(store, value));
-    for (const key of keys.filter((each) => !intact.includes(each)))
+    for (const key of keys.filter((each) => !intact.includes(each))) {
       store.objects.set(key, new Uint8Array(store.objects.get(key)?.length ?? 0));
+    }
     for (const offset of [3, 30, 55]) program.erase(ORDERS, offset, offset + 1);
     const source = (await server.follow(program)).source();
     await assert.rejects(runBackup({ store, source }), { code: "DATA_LOSS" });
@@ -180,8 +181,9 @@ describe("a backup", () => {
           return result;
         };
         const run = time.answer(runBackup({ store, source, limits, clock: time.clock }));
-        if (error.code === "UNAVAILABLE") await run;
-        else if ((hasFailed = await run.then(() => false, Boolean))) {
+        if (error.code === "UNAVAILABLE") {
+          await run;
+        } else if ((hasFailed = await run.then(() => false, Boolean))) {
           const target = { kind: "index", index: lastIndex } as const;
           await planRestore({ store, target });
           await runBackup({ store, source, limits });

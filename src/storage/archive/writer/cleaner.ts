@@ -275,7 +275,8 @@ export class Cleaner {
     const rewrites = this.#rewritesOf(rows, state);
     const failures = new Map<Row, ProglogError>();
     await this.#replaceAll(this.#takeInTurn(rewrites), failures);
-    const nextIndex = (rewrites[0]?.originals[0] ?? left[examinedPacksMax])?.before.index ?? Infinity;
+    const nextIndex =
+      (rewrites[0]?.originals[0] ?? left[examinedPacksMax])?.before.index ?? Infinity;
     pass.nextIndex = nextIndex > index ? Infinity : nextIndex;
     throwFirst(failures);
     return rewrites.length > 0;
@@ -300,7 +301,10 @@ export class Cleaner {
     const { ports } = catalog;
     return [...rows].map((row) => {
       const options = () => ({ erasures: catalog.head.erasures, removed, pause });
-      return { originals: [row], make: () => ports.retry(() => rewritePack(ports, row, options())) };
+      return {
+        originals: [row],
+        make: () => ports.retry(() => rewritePack(ports, row, options())),
+      };
     });
   }
 
@@ -319,7 +323,8 @@ export class Cleaner {
       for (const each of all) {
         const row = await this.#upload(each).catch((error: unknown) => {
           if (!(error instanceof ProglogError)) throw error;
-          const isPackError = error.code === "DATA_LOSS" || error.code === "UNSUPPORTED_COMPRESSION";
+          const isPackError =
+            error.code === "DATA_LOSS" || error.code === "UNSUPPORTED_COMPRESSION";
           if (error instanceof ProofFailed) this.#options.onUnproven(each.originals, error);
           else if (!isPackError && !isFrozen(error)) throw error;
           failures.set(each.originals[0] as Row, error);
@@ -333,8 +338,9 @@ export class Cleaner {
           elapsedMs < listAfterMs &&
           bytes < limits.unlistedRewriteBytesMax &&
           uploaded.size < limits.unlistedRewritePacksMax
-        )
+        ) {
           continue;
+        }
         bytes = 0;
         listAfterMs = Math.max(listAfterMs, 2 * elapsedMs);
         await this.#list(uploaded);
@@ -359,8 +365,9 @@ export class Cleaner {
     const results = [...uploaded];
     uploaded.clear();
     const replaced = new Map<Row, Row[]>();
-    for (const [row, originals] of results)
+    for (const [row, originals] of results) {
       for (const [at, each] of originals.entries()) replaced.set(each, at === 0 ? [row] : []);
+    }
     try {
       await catalog.update(({ packs }) => {
         const count = packs.filter((each) => replaced.has(each)).length;

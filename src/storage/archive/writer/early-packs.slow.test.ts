@@ -14,10 +14,13 @@ import { MemoryStore } from "../testing/memory-store.ts";
 import { ArchiveWriter } from "./archive-writer.ts";
 
 /** Records in each of the ten appends of a second. */
-const [LIGHT, HEAVY] = [4, 30];
+const LIGHT = 4;
+const HEAVY = 30;
 
 async function start(t: TestContext, earlyPackSidesMin = 1, tiers = false) {
-  const [program, time, store] = [orders(2), new Time(), new MemoryStore()];
+  const program = orders(2);
+  const time = new Time();
+  const store = new MemoryStore();
   const server = await (await Server.open({ segmentBytesMax: 300_000 })).follow(program);
   const writer = new ArchiveWriter({
     store,

@@ -44,7 +44,8 @@ async function backUp(store: MemoryStore, server: Server): Promise<number[]> {
 
 test("a backup that has missed a forgotten erasure says so, and a new one has no content", async () => {
   const program = withSecret();
-  const [server, store] = [await serverOf(program), new MemoryStore()];
+  const server = await serverOf(program);
+  const store = new MemoryStore();
   await backUp(store, server);
   const end = program.lastIndex + 1;
   await (await server.follow(eraseAndForget(program))).clean();
@@ -56,12 +57,14 @@ test("a backup that has missed a forgotten erasure says so, and a new one has no
 
 test("a backup that gets the entry of a forgotten erasure applies it, also to an earlier restore", async () => {
   const program = withSecret();
-  const [server, store] = [await serverOf(program), new MemoryStore()];
+  const server = await serverOf(program);
+  const store = new MemoryStore();
   await backUp(store, server);
   const target = { kind: "index", index: program.lastIndex } as const;
   await server.follow(eraseAndForget(program));
   assert.deepEqual([await backUp(store, server), keysWith(store, SECRET)], [[], []]);
-  const [plan, { log }] = [await planRestore({ store, target }), await Server.open()];
+  const plan = await planRestore({ store, target });
+  const { log } = await Server.open();
   await restoreLog({ store, plan, log });
   await log.saveHardState({ ...log.hardState, term: 2 });
   await appendLaterErasures({ store, plan, log, nowMs: 0 });
@@ -71,12 +74,14 @@ test("a backup that gets the entry of a forgotten erasure applies it, also to an
 
 test("a restore warns if a sparse pack after its target lacks a forgotten erasure", async () => {
   const program = withSecret();
-  const [server, store] = [await serverOf(program), new MemoryStore()];
+  const server = await serverOf(program);
+  const store = new MemoryStore();
   await backUp(store, server);
   const target = { kind: "index", index: program.lastIndex } as const;
   await (await server.follow(eraseAndForget(program))).clean();
   await backUp(store, server);
-  const [plan, { log }] = [await planRestore({ store, target }), await Server.open()];
+  const plan = await planRestore({ store, target });
+  const { log } = await Server.open();
   await restoreLog({ store, plan, log });
   const reasons: unknown[] = [];
   const observer: Observer = {

@@ -97,7 +97,8 @@ async function backUp(store: MemoryStore, program: Program, server: Server, rete
 
 /** A backup without a retention. Its last pack has one entry, so a retention of 1 ms begins at the end of the others. */
 async function backedUp(program: Program) {
-  const [store, server] = [new MemoryStore(), await Server.open()];
+  const store = new MemoryStore();
+  const server = await Server.open();
   await backUp(store, program, server);
   program.newTerm();
   await backUp(store, program, server);
@@ -112,7 +113,8 @@ const bytesOf = ({ objects }: MemoryStore): number =>
 /** Counts the requests and the downloaded bytes of packs. */
 function watch(t: TestContext, store: MemoryStore) {
   const seen = { gets: 0, bytes: 0, puts: 0 };
-  const [get, put] = [store.get.bind(store), store.put.bind(store)];
+  const get = store.get.bind(store);
+  const put = store.put.bind(store);
   t.mock.method(store, "get", async (...[key, options]: Parameters<typeof get>) => {
     const object = await get(key, options);
     if (!key.startsWith("packs/")) return object;
@@ -174,7 +176,9 @@ test("nothing is merged with an unlimited retention, or before the retention beg
 test("every entry within the retention, and every target that is offered, is restored exactly", async () => {
   let mergedCount = 0;
   for (let seed = 1; seed <= 2; seed++) {
-    const [store, program, random] = [new MemoryStore(), newProgram(), seededRandom(seed)];
+    const store = new MemoryStore();
+    const program = newProgram();
+    const random = seededRandom(seed);
     const server = await Server.open();
     program.append(KEPT);
     for (let run = 0; run < 4; run++) {
@@ -183,11 +187,13 @@ test("every entry within the retention, and every target that is offered, is res
       await assertRestores(store, program);
     }
     const fromMs = program.timeOf(program.lastIndex) - 150;
-    for (let index = program.lastIndex; program.timeOf(index) >= fromMs; index -= 3)
+    for (let index = program.lastIndex; program.timeOf(index) >= fromMs; index -= 3) {
       await assertRestores(store, program, index);
+    }
     const { restorable } = await describeArchive({ store });
-    for (const { first, last } of restorable)
+    for (const { first, last } of restorable) {
       for (const { index } of [first, last]) await assertRestores(store, program, index);
+    }
     if ((await packsOf(store)).some(isSparse)) mergedCount += 1;
     await verifyArchive({ store });
   }
@@ -212,7 +218,8 @@ test("dropped entries are not downloaded, and live packs are not copied again", 
     for (let at = 0; at < 8; at++) program.append(BUSY, 700);
   }
   removeAllOf(program, BUSY);
-  const [store, server] = [new MemoryStore(), await Server.open({ segmentBytesMax: 500_000 })];
+  const store = new MemoryStore();
+  const server = await Server.open({ segmentBytesMax: 500_000 });
   await backUp(store, program, server);
   const formerBytes = bytesOf(store);
   const seen = watch(t, store);
@@ -330,7 +337,11 @@ test("a damaged or frozen pack stays, and the packs around it are merged", async
 
 /** The leader cannot repair the first packs. */
 function cold(): Options["reliance"] {
-  return { archiveId: undefined, isCold: (_, toIndex) => toIndex < 90, takeSuspectIndexes: () => [] };
+  return {
+    archiveId: undefined,
+    isCold: (_, toIndex) => toIndex < 90,
+    takeSuspectIndexes: () => [],
+  };
 }
 
 test("an only copy lists no result that it has not read back", async (t) => {
@@ -371,7 +382,8 @@ async function mergeAll(store: MemoryStore, server: Server, addEntry: () => Prom
 }
 
 test("an abort stays with its records, and a transaction stays open across a merged pack", async () => {
-  const [store, server] = [new MemoryStore(), await Server.open()];
+  const store = new MemoryStore();
+  const server = await Server.open();
   const rig = rigOf(server.log);
   rig.init("slow");
   rig.produce("slow", "kept/0");
@@ -385,7 +397,8 @@ test("an abort stays with its records, and a transaction stays open across a mer
 });
 
 test("a merged pack has the current copy of a compacted topic, and erasures find it there", async (t) => {
-  const [store, server] = [new MemoryStore(), await Server.open()];
+  const store = new MemoryStore();
+  const server = await Server.open();
   const prices = await PriceList.create(server.log);
   await prices.put(ENTRY_TYPE.featureLevel, Uint8Array.of(SPARSE_LEVEL, 0, 0, 0));
   for (const keys of ["s", ""]) {
@@ -529,8 +542,9 @@ test("a join that a merge overtakes gets a cold segment for each entry", async (
     const { log } = await server.reopen();
     assert.equal(log.entries.firstIndex, 1);
     assert.deepEqual(log.repairs.damage, []);
-    for (let index = 1; index <= log.lastIndex; index++)
+    for (let index = 1; index <= log.lastIndex; index++) {
       assert.equal(await log.entries.termAt(index), program.entries[index - 1]?.term);
+    }
   });
 });
 

@@ -162,8 +162,9 @@ export class PackMerger {
       return result.pack;
     }
     // The estimates were wrong. The inputs count as full until more of their records are removed.
-    for (const row of rows)
+    for (const row of rows) {
       this.#mergedBytes.set(row.sha256, this.#estimates.get(row.sha256)?.keptBytes ?? 0);
+    }
     return undefined;
   }
 
@@ -181,8 +182,9 @@ export class PackMerger {
     const nowMs = clock.monotonic();
     return packs.flatMap((row, at) => {
       const next = packs[at + 1];
-      if (next === undefined || Math.max(row.after.index, row.requiredCommitIndex) > index)
+      if (next === undefined || Math.max(row.after.index, row.requiredCommitIndex) > index) {
         return [];
+      }
       if (lost.has(row.before.index) || nowMs < (this.#retryAtMs.get(row) ?? -Infinity)) return [];
       const isContinued = next.before.index === row.after.index && !lost.has(next.before.index);
       return isSparse(row) || isContinued ? { row, next } : [];
@@ -204,7 +206,8 @@ export class PackMerger {
     const live = packs.filter((row) => this.#estimates.get(row.sha256)?.mayHaveLive);
     const changed = await ports.retry(() => originalsIn(ports, live, removed));
     for (const row of changed.keys()) this.#estimates.delete(row.sha256);
-    const [before, after] = [new TopicRows(new Uint8Array(0)), new TopicRows(topics.encode())];
+    const before = new TopicRows(new Uint8Array(0));
+    const after = new TopicRows(topics.encode());
     const all = { start: { ...cursor, offset: 0 }, end: cursor, before, after };
     this.#estimated = { index: cursor.index - 1, live: await liveRanges(all, removedIn(state)) };
   }

@@ -116,8 +116,9 @@ export class PackRun {
       if (
         this.nextIndex > 0 &&
         pack.forgottenIndex >= Math.max(this.nextIndex, this.#appliedIndex + 1)
-      )
+      ) {
         onMissedErasures?.(this.nextIndex);
+      }
       const upload = this.#upload(pack, this.nextIndex);
       // The upload is awaited later, in its order. Until then its failure must not count as
       // unhandled.
@@ -141,8 +142,9 @@ export class PackRun {
    */
   async #packBeforeGap(firstIndex: number): Promise<Pack | undefined> {
     const { packOfTail } = this.#options;
-    if (packOfTail === undefined || this.nextIndex === 0 || firstIndex === this.nextIndex)
+    if (packOfTail === undefined || this.nextIndex === 0 || firstIndex === this.nextIndex) {
       return undefined;
+    }
     await this.#listAll();
     return packOfTail();
   }

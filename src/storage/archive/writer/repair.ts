@@ -50,13 +50,15 @@ export function repairsOf(
   let previousEnd = 0;
   for (const row of packs) {
     const { before, after } = row;
-    if (before.index > Math.max(previousEnd, neededFrom))
+    if (before.index > Math.max(previousEnd, neededFrom)) {
       repairs.push({ fromIndex: Math.max(previousEnd, firstIndex), end: before, key: keyOf(row) });
+    }
     previousEnd = after.index;
     if (lost.size === 0 || !lost.has(keyOf(row))) continue;
     const fromIndex = Math.max(before.index, firstIndex);
-    if (fromIndex === before.index || after.index > neededFrom)
+    if (fromIndex === before.index || after.index > neededFrom) {
       repairs.push({ fromIndex, end: after, lost: row, key: keyOf(row) });
+    }
   }
   return repairs;
 }
@@ -82,11 +84,12 @@ export async function repair(catalog: Catalog, source: PackSource, due: Repair):
   }
   const states = new Map<number, PrefixMarker | undefined>();
   const archivedStateAt = async (index: number): Promise<PrefixMarker | undefined> => {
-    if (!states.has(index))
+    if (!states.has(index)) {
       states.set(
         index,
         await stateInPacks(catalog.ports, [...catalog.packs, ...rows], index, source),
       );
+    }
     return states.get(index);
   };
   const rows: Row[] = [];
@@ -99,8 +102,9 @@ export async function repair(catalog: Catalog, source: PackSource, due: Repair):
     let next = fromIndex;
     do {
       const pack = await source.pack(next, nextIndex - 1, options);
-      if (pack.facts.after.index > nextIndex)
+      if (pack.facts.after.index > nextIndex) {
         throw new ProglogError("UNAVAILABLE", `the log merged entry ${nextIndex} during a repair`);
+      }
       rows.push(await catalog.upload(pack));
       // The erasures in a lost pack entered `head` when that pack was listed. Those in a gap may
       // never have.

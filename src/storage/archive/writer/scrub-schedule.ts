@@ -55,8 +55,9 @@ export class ScrubSchedule {
     const { unproven } = progress;
     // A beginning far in the future comes from a wrong clock, and must not postpone the next round.
     const isOld = Math.abs(clock.now() - progress.begunAtMs) >= roundMs;
-    if (isOld && progress.packsEnd >= Math.min(progress.roundEnd, catalog.head.packsEnd))
+    if (isOld && progress.packsEnd >= Math.min(progress.roundEnd, catalog.head.packsEnd)) {
       Object.assign(progress, newRound(catalog, clock));
+    }
     const keys = new Set(needed.map(({ key }) => key));
     for (const key of unproven) if (!keys.has(key)) unproven.delete(key);
     const isPassed = (object: T): boolean => object.nextIndex <= progress[endFor(object)];

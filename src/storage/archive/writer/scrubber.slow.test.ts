@@ -46,8 +46,9 @@ class Succession {
     const get = store.get.bind(store);
     store.get = (key, options) => {
       if (key === this.refused) return Promise.reject(new ProglogError("CONFIGURATION", "denied"));
-      if (/^(packs|tail)\//.test(key) && (options?.range?.from ?? 0) === 0)
+      if (/^(packs|tail)\//.test(key) && (options?.range?.from ?? 0) === 0) {
         this.downloads.push(key);
+      }
       return get(key, options);
     };
     await this.rig.server.clean();

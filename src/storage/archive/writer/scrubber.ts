@@ -81,8 +81,9 @@ export class Scrubber {
     const sizes = new Map<string, number>();
     for (const prefix of [PACK_PREFIX, TAIL_PREFIX, PAGE_PREFIX]) {
       if (!needed.some(({ key }) => key.startsWith(prefix))) continue;
-      for await (const { key, sizeBytes } of store.list(prefix, { signal }))
+      for await (const { key, sizeBytes } of store.list(prefix, { signal })) {
         sizes.set(key, sizeBytes);
+      }
     }
     await readHead(store, { signal });
     await catalog.confirm();
@@ -101,8 +102,9 @@ export class Scrubber {
   async readBack(keys: readonly string[]): Promise<void> {
     if (keys.length === 0) return;
     const sought = new Set(keys);
-    for (const object of this.#needed().filter(({ key }) => sought.has(key)))
+    for (const object of this.#needed().filter(({ key }) => sought.has(key))) {
       await this.#examine([object], () => this.#readAll(object));
+    }
   }
 
   /** Reads the next object that is due, at the rate that `pause` allows. Returns whether more are due. */
@@ -123,8 +125,9 @@ export class Scrubber {
         // Advance anyway, so that one rejected read does not stop this leader or the next from scrubbing the other
         // objects.
         schedule.pass(object, { isIntact: false });
-        if (error instanceof ProglogError && isLasting(error))
+        if (error instanceof ProglogError && isLasting(error)) {
           await schedule.store({ isLast: true });
+        }
         throw error;
       }
     }
@@ -172,8 +175,9 @@ export class Scrubber {
         } catch (error) {
           if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) throw error;
           // Update the error, because a frozen object that turns out to be lost can be repaired.
-          if (isFrozen(this.#losses.get(object.key)?.error))
+          if (isFrozen(this.#losses.get(object.key)?.error)) {
             this.#losses.set(object.key, { ...object, error });
+          }
           return [{ ...object, error }];
         }
       });
@@ -236,8 +240,9 @@ export function damageOf(
     const text = `${what}: ${error.message}. New records are still archived. The leader notices a restored object within ten minutes`;
     return new ProglogError(error.code, text, { details: error.details });
   }
-  if (lasting.length === 0 || row === undefined)
+  if (lasting.length === 0 || row === undefined) {
     return new ProglogError("DATA_LOSS", `${what}. The leader will upload the entries again`);
+  }
   const end = new Date(row.after.appendedAt).toISOString();
   const [failing, otherwise] = isBelowLogStart(row, packs)
     ? ["restores to the past", "wait until the archive's retention or an erasure removes it"]

@@ -272,11 +272,13 @@ export class Session {
     };
     if (chain.missingIndex !== undefined) this.#replaceTail();
     const tasks = Object.values(this.#tasks);
-    if (options.scrubBytesPerSecond > 0)
+    if (options.scrubBytesPerSecond > 0) {
       tasks.push(this.#start("scrub", (loop) => this.#scrub(loop)));
+    }
     tasks.push(this.#start("head", () => this.#pollHead()));
-    if (catalog.verifies)
+    if (catalog.verifies) {
       tasks.push((this.#verifier = this.#start("verify", () => this.#verify())));
+    }
     this.ended = Promise.all(tasks.map(({ ended }) => ended));
   }
 
@@ -401,8 +403,9 @@ export class Session {
     if (commitIndex < this.#archivedEnd) this.#options.onCaughtUp(clock.now());
     // Abandon an unconfirmed object only if packs cover all its entries. Readers then ignore it even if its PUT still
     // arrives.
-    if ((this.#unconfirmed?.row.after.index ?? 0) <= this.#packsEnd)
+    if ((this.#unconfirmed?.row.after.index ?? 0) <= this.#packsEnd) {
       this.#unconfirmed = await this.#nextTail(commitIndex);
+    }
     if (this.#unconfirmed === undefined) return intervalMs;
     const { row, free } = this.#unconfirmed;
     await putObject(store, this.#unconfirmed, signal);
@@ -572,8 +575,9 @@ export class Session {
     const { packs, head } = this.#catalog;
     for (const gap of gapsAfter(packs, this.#handledPacksEnd)) this.#reportGap(gap, GAP_REASON);
     const previousLast = packs.findLast(({ after }) => after.index <= this.#handledPacksEnd);
-    if (this.#merges(head.featureLevel) && !this.#merges(previousLast?.featureLevel ?? 0))
+    if (this.#merges(head.featureLevel) && !this.#merges(previousLast?.featureLevel ?? 0)) {
       this.#tasks.maintenance.wake();
+    }
     const hasPassedTail = head.packsEnd >= this.#tailEnd;
     this.#tail = this.#tail.filter(({ nextIndex }) => nextIndex > head.packsEnd);
     if (this.#brokenTailEnd > 0 && this.#brokenTailEnd <= head.packsEnd) {
@@ -590,8 +594,9 @@ export class Session {
     const hasForced = this.#forcedPackEnd > 0 && this.#forcedPackEnd <= head.packsEnd;
     if (hasForced) this.#forcedPackEnd = 0;
     // `head` now has erasures that the maintenance has waited for, or too many to wait longer.
-    if (hasForced || head.erasures.length >= limits.pendingErasuresMax)
+    if (hasForced || head.erasures.length >= limits.pendingErasuresMax) {
       this.#tasks.maintenance.wake();
+    }
   }
 
   #reportGap({ fromIndex, toIndex }: Gap, reason: string): void {
@@ -634,7 +639,8 @@ export class Session {
     if (repairCount > this.#repairCount) this.#tasks.maintenance.wake();
     this.#repairCount = repairCount;
     const { head, packs } = catalog;
-    const [known, listed] = [new Set(this.#lostRows()), new Set(head.lostPacks)];
+    const known = new Set(this.#lostRows());
+    const listed = new Set(head.lostPacks);
     const missed = reliance?.takeSuspectIndexes() ?? [];
     const isMissed = ({ before, after }: Row): boolean =>
       missed.some((index) => before.index <= index && index < after.index);
@@ -750,8 +756,9 @@ export class Session {
       // The cleaner may have hit a damaged pack that the scrub has not reached. Only the scrubber's losses are
       // repaired, so it must read that pack too.
       const key = error instanceof ProglogError ? error.details["key"] : undefined;
-      if (key !== undefined && !this.losses.some((loss) => loss.key === key))
+      if (key !== undefined && !this.losses.some((loss) => loss.key === key)) {
         await this.#scrubber.readBack([key]);
+      }
       throw error;
     }
     if (failure !== undefined) throw failure;
@@ -773,8 +780,9 @@ export class Session {
     if (!this.#isInheritedTailSearched && inheritedEnd > this.#packsEnd) {
       const { found, isWhole, rows } = await tailErasures(this.#catalog);
       this.#inheritedErasureRows = rows.filter(({ erasureCount }) => erasureCount > 0);
-      if (found.length > 0 || !isWhole)
+      if (found.length > 0 || !isWhole) {
         this.#tailErasuresEnd = Math.max(this.#tailErasuresEnd, inheritedEnd);
+      }
     }
     this.#isInheritedTailSearched = true;
     if (this.#tailErasuresEnd <= this.#packsEnd) return;

@@ -79,7 +79,8 @@ export async function blocksOf(
     const ownBytes = Math.max(baseLimits.indexIntervalBytes, expectedBytes);
     const isForeign = to - index > 1 && endPosition - smallEnd > ownBytes;
     const bytes = (isForeign ? smallEnd : endPosition) - position;
-    const [likelyTo, isSkip] = [isForeign ? to - 1 : to, offsets.isSkipAt(first)];
+    const likelyTo = isForeign ? to - 1 : to;
+    const isSkip = offsets.isSkipAt(first);
     return { from: index, to, likelyTo, position, bytes, end: until, isSkip, hasSkips, part };
   };
   if (isTopic) {
@@ -98,7 +99,8 @@ export async function blocksOf(
   const blocks: Block[] = [];
   let at = Math.max(0, firstWhere((row) => startOf(row) > next) - 1);
   for (; at < offsets.rows && blocks.length < BLOCKS_MAX; at++) {
-    const [from, until] = [startOf(rowAt(at)), startOf(rowAt(at + 1))];
+    const from = startOf(rowAt(at));
+    const until = startOf(rowAt(at + 1));
     if (until > from) blocks.push(blockOf(at, at + 1, from, until));
   }
   return blocks;

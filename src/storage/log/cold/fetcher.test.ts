@@ -83,8 +83,9 @@ test("the memory of a displaced chunk is freed at once, and that of the source i
   await fetch(1);
   const held = fetcher.chunkWith(1)?.entries?.[0]?.payload;
   assert.equal(held?.length, 2 ** 20);
-  for (let index = 2; index <= memoryPlan().coldCacheBytes / payload.length; index++)
+  for (let index = 2; index <= memoryPlan().coldCacheBytes / payload.length; index++) {
     await fetch(index);
+  }
   assert.deepEqual([held.length, payload.length], [0, 2 ** 20]);
 });
 

@@ -93,8 +93,9 @@ export class Fetcher {
   /** The first index at or after `index` that no loaded or loading chunk covers. */
   firstMissing(index: number): number {
     let next = index;
-    for (let at = this.#positionOf(index); (this.#chunks[at]?.from ?? Infinity) <= next; at++)
+    for (let at = this.#positionOf(index); (this.#chunks[at]?.from ?? Infinity) <= next; at++) {
       next = (this.#chunks[at] as Chunk).to;
+    }
     return next;
   }
 
@@ -105,8 +106,9 @@ export class Fetcher {
 
   /** Forgets the lost ranges that overlap these entries. */
   forgetLost(from: number, to: number): void {
-    for (const [end, { from: first }] of this.#lost)
+    for (const [end, { from: first }] of this.#lost) {
       if (first < to && from < end) this.#lost.delete(end);
+    }
   }
 
   /** The end of a lost range that overlaps these entries. */
@@ -159,9 +161,11 @@ export class Fetcher {
     if (nowMs - this.#lostAskedAtMs < limits.lostRetryMs) return;
     this.#lostAskedAtMs = nowMs;
     for (const [end, { from, atMs }] of this.#lost) {
-      if (end <= firstIndex || nowMs - atMs >= limits.lossFinalMs) this.#lost.delete(end);
-      else if (this.chunkWith(from) === undefined)
+      if (end <= firstIndex || nowMs - atMs >= limits.lossFinalMs) {
+        this.#lost.delete(end);
+      } else if (this.chunkWith(from) === undefined) {
         this.#begin({ from, to: from + 1, bytes: 0 }, newDemand(""));
+      }
     }
   }
 
@@ -254,16 +258,18 @@ export class Fetcher {
       stop.signal.throwIfAborted();
       cancel();
       cancel = clock.after(limits.fetchMsMax, timeOut);
-      let [requiredCommitIndex, isSparse] = [givenIndex, isFromSparse];
+      let requiredCommitIndex = givenIndex;
+      let isSparse = isFromSparse;
       for (const entry of entries) {
         this.totals.fetchedBytes += frameBytes(entry.payload.length);
         next = indexAfter(entry);
         // Another replica does not send `requiredCommitIndex` and `isSparse`, so they are derived from its skips.
-        if (isSkip(entry))
+        if (isSkip(entry)) {
           [requiredCommitIndex, isSparse] = [
             Math.max(requiredCommitIndex, decodeSkip(entry).requiredCommitIndex),
             true,
           ];
+        }
       }
       return take(entries, requiredCommitIndex, isSparse, memory);
     };
@@ -290,12 +296,14 @@ export class Fetcher {
         stop.signal,
       );
       this.#isFailing = false;
-      for (const [end, { from }] of this.#lost)
+      for (const [end, { from }] of this.#lost) {
         if (span.from <= from && from < span.to) this.#lost.delete(end);
+      }
     } catch (caught) {
       const error = stop.signal.aborted ? lateError() : caught;
-      if (error instanceof ProglogError && this.source !== undefined)
+      if (error instanceof ProglogError && this.source !== undefined) {
         this.#noteFailure(error, next, lostEntriesMax);
+      }
       throw error;
     } finally {
       cancel();
@@ -310,8 +318,9 @@ export class Fetcher {
     this.totals.failedFetches += 1;
     if (lost !== undefined) {
       const end = Math.min(lost.to, lost.from + lostEntriesMax);
-      if (this.lostEnd(fromIndex, end) === undefined)
+      if (this.lostEnd(fromIndex, end) === undefined) {
         observer.log("error", "log.cold-entries-lost", { fromIndex, toIndex: lost.to - 1, reason });
+      }
       const from = Math.min(fromIndex, this.#lost.get(end)?.from ?? fromIndex);
       this.#lost.set(end, { from, atMs: clock.monotonic() });
     } else if (!this.#isFailing) {

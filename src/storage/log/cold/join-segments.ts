@@ -33,8 +33,9 @@ export async function stageCold(
   try {
     return await writeCold(where, packs, stage);
   } catch (cause) {
-    if (!isDiskFull(cause))
+    if (!isDiskFull(cause)) {
       throw isDiskError(cause) ? directoryError(where.directory, cause) : cause;
+    }
     const message = `there is not enough disk space in ${where.directory} for the indexes of the archive's packs: use a larger disk`;
     throw new ProglogError("RESOURCE_EXHAUSTED", message, { cause });
   }

@@ -113,8 +113,9 @@ async function rebuildRow(
   const side = await readReplaceable(disk, path("side"));
   const index = await readReplaceable(disk, path("index"));
   const head = side && decodeSideHead(side);
-  if (side === undefined || index === undefined || head?.firstIndex !== firstIndex)
+  if (side === undefined || index === undefined || head?.firstIndex !== firstIndex) {
     return undefined;
+  }
   const sizeBytes = indexedBytesOf(index);
   const hasParts = head.featureLevel >= TOPICS_LEVEL;
   const stored = await readStoredIndexes(disk, { path }, { head, sizeBytes, hasParts });
@@ -229,8 +230,9 @@ export async function removeCold(where: LogDirectory, installIndex: number): Pro
   if (list.installIndex === installIndex) return false;
   for (const { head } of list.rows) {
     await removeSegmentFiles(where.disk, where.directory, head.firstIndex);
-    for (const extension of COLD_FILES)
+    for (const extension of COLD_FILES) {
       await unlinkIfThere(where.disk, segmentPath(where.directory, head.firstIndex, extension));
+    }
   }
   await writeColdList(where, { installIndex: 0, rows: [] });
   return true;

@@ -199,8 +199,9 @@ export class ColdReads {
     // The chunk lacks records that entries up to `requiredCommitIndex` have removed. Until this replica has applied
     // those entries, it considers the records present, so record reads must wait. Entry reads do not wait, because a
     // new leader may have to send emptied entries to a follower before it can commit.
-    if (id !== undefined && chunk.requiredCommitIndex > this.#deps.committed.index)
+    if (id !== undefined && chunk.requiredCommitIndex > this.#deps.committed.index) {
       throw behindArchive(chunk.requiredCommitIndex);
+    }
     chunk.isRead = true;
     // An infinite index marks a chunk that came from another replica without a barrier, and cannot serve record reads.
     // Let it expire: if entry reads kept it cached, record reads could never fetch a usable chunk.
@@ -224,8 +225,9 @@ export class ColdReads {
         if (await this.#deps.runs.fetch(request, this.#shared(demand))) return;
       }
       const [planned] = await this.#plan(segment, walk, demand);
-      if (planned !== undefined && planned.from <= from && from < planned.to)
+      if (planned !== undefined && planned.from <= from && from < planned.to) {
         return fetcher.fetch({ ...planned, from }, demand);
+      }
       const to = from < block.likelyTo ? block.likelyTo : block.to;
       return fetcher.fetch({ from, to, bytes: block.bytes }, demand);
     };
@@ -312,8 +314,11 @@ export class ColdReads {
             if (open !== undefined && isNear && from <= open.to && open.bytes < spanBytes) {
               open.to = Math.max(open.to, to);
               open.bytes += addedBytes;
-            } else if (leftBytes <= 0) return spans;
-            else if (from < to) spans.push((open = { from, to, bytes: addedBytes }));
+            } else if (leftBytes <= 0) {
+              return spans;
+            } else if (from < to) {
+              spans.push((open = { from, to, bytes: addedBytes }));
+            }
             leftBytes -= isNear ? addedBytes : Math.max(bytes, limits.fetchBytesMin);
             last = block;
             if (end >= walk.limit && end < Infinity) return spans;

@@ -39,8 +39,9 @@ export class RecentBlocks {
     if (id === undefined) return undefined;
     const key = keyOf(segment, id);
     const known = this.#known.get(key);
-    if (known?.segment.deref() !== segment || known.generation !== segment.generation)
+    if (known?.segment.deref() !== segment || known.generation !== segment.generation) {
       return undefined;
+    }
     const { blocks, from } = known;
     const first = firstIndexWhere(blocks.length, (at) => (blocks[at] as Block).end > next);
     const hasMore = next < Infinity && (blocks.at(-1)?.end ?? Infinity) < Infinity;

@@ -90,7 +90,8 @@ export class ColdRuns {
       const first = firstIndexWhere(runs.length, (at) => (runs[at] as ArchivedRun).to > offset);
       for (const run of runs.slice(first)) {
         const isNeeded = isAwaited && offset === request.offset;
-        const hasCapacity = this.#unreadBytes + run.sizeBytes <= this.#budget * limits.aheadFraction;
+        const hasCapacity =
+          this.#unreadBytes + run.sizeBytes <= this.#budget * limits.aheadFraction;
         if (run.from > offset || (!isNeeded && (leftBytes <= 0 || offset >= limit))) return;
         const isKnown = this.#runWith(id, offset) !== undefined;
         if (!isKnown && !((isNeeded || hasCapacity) && this.#begin(run, demand))) return;
@@ -168,7 +169,8 @@ export class ColdRuns {
     let taken: FetchedRun[] = [];
     const takeNeighbours = (): boolean => (taken = this.#takeAround(run, waiting)).length > 0;
     const download = async (signal: AbortSignal): Promise<number> => {
-      const [first, last] = [taken[0] as FetchedRun, taken.at(-1) as FetchedRun];
+      const first = taken[0] as FetchedRun;
+      const last = taken.at(-1) as FetchedRun;
       const from = first.objectPosition;
       const bytes = await run.pack.read(from, last.objectPosition + last.sizeBytes, signal);
       signal.throwIfAborted();
@@ -176,8 +178,9 @@ export class ColdRuns {
       return bytes.length;
     };
     try {
-      if (waiting.has(run))
+      if (waiting.has(run)) {
         await this.#fetcher.request(run.demand.subject, download, takeNeighbours);
+      }
     } catch (error) {
       ignoreUnlessBug(error);
     } finally {
@@ -199,7 +202,8 @@ export class ColdRuns {
       )
       .sort((a, b) => a.objectPosition - b.objectPosition);
     const follows = (at: number): boolean => {
-      const [before, after] = [near[at - 1], near[at]];
+      const before = near[at - 1];
+      const after = near[at];
       if (before === undefined || after === undefined) return false;
       const gapBytes = after.objectPosition - before.objectPosition - before.sizeBytes;
       return gapBytes <= Math.min(limits.fetchGapBytesMax, after.sizeBytes);

@@ -106,7 +106,8 @@ export function absentRangeOf(error: unknown): IndexRange | undefined {
 }
 
 function rangeIn({ details }: ProglogError): IndexRange | undefined {
-  const [from, to] = [Number(details["from_index"]), Number(details["to_index"]) + 1];
+  const from = Number(details["from_index"]);
+  const to = Number(details["to_index"]) + 1;
   return from < to ? { from, to } : undefined;
 }
 

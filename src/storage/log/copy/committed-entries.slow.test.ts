@@ -14,8 +14,9 @@ async function entriesOf(log: Log): Promise<Entry[]> {
   const { committed, firstIndex } = log.entries;
   const entries: Entry[] = [];
   const { lastIndex } = committed;
-  while (firstIndex + entries.length <= lastIndex)
+  while (firstIndex + entries.length <= lastIndex) {
     entries.push(...(await committed.read(firstIndex + entries.length, lastIndex)));
+  }
   return entries;
 }
 
@@ -143,8 +144,9 @@ describe("frames", () => {
       const reader = new FrameReader(undefined, damaged);
       const found: Entry[] = [];
       for (let at = 0; at < bytes.length; at += size) {
-        for (const frames of reader.take(bytes.subarray(at, at + size)))
+        for (const frames of reader.take(bytes.subarray(at, at + size))) {
           found.push(...frames.entries);
+        }
       }
       assert.equal(reader.end()?.index, entries.length + 1);
       assert.deepEqual(found.map(plain), entries.map(plain));

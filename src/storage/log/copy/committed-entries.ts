@@ -164,8 +164,9 @@ export class CommittedEntries {
     const rules = { removed, dropsOnlyForgotten: true, erasures: table.erasures };
     return copyEntries(entries, rules).catch((error: unknown) => {
       // Do not fall back to the original entries, because the archive would keep their erased content forever.
-      if (error instanceof ProofFailed)
+      if (error instanceof ProofFailed) {
         error.alert(this.#deps.options.observer, "log", { writer: "upload" });
+      }
       throw error;
     });
   }

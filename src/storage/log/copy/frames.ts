@@ -183,11 +183,13 @@ export class FrameReader {
     while (decodedBytes < limits.copyStepBytes) {
       const total = this.#wholeBytesAt(bytes, at);
       if (total === 0) break;
-      if (!isChecked && !frameIsIntact(bytes, at, total))
+      if (!isChecked && !frameIsIntact(bytes, at, total)) {
         throw this.#invalid("has a wrong checksum");
+      }
       const frame = readFrame(bytes, at, total);
-      if (this.#cursor !== undefined && !continues(frame, this.#cursor))
+      if (this.#cursor !== undefined && !continues(frame, this.#cursor)) {
         throw this.#invalid("is out of sequence with the previous entry");
+      }
       const isRun = frame.type === ENTRY_TYPE.emptied;
       for (const entry of isRun ? unpackRun(frame) : [supportedEntry(frame, bytes, at)]) {
         entries.push(entry);

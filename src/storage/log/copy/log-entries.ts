@@ -154,8 +154,9 @@ export class LogEntries {
       const side = await segment.readSide();
       // If the file is damaged or unreadable, search the previous segment, which may have a newer configuration than
       // the caller knows.
-      if (side === undefined && segments.forIndex(segment.firstIndex - 1)?.isCold === false)
+      if (side === undefined && segments.forIndex(segment.firstIndex - 1)?.isCold === false) {
         continue;
+      }
       if (side === undefined || side.configurationIndex <= afterIndex) return undefined;
       if (side.configurationIndex <= upToIndex) {
         return { index: side.configurationIndex, configuration: side.configuration };
@@ -192,7 +193,10 @@ export class LogEntries {
         if (index < segments.first.firstIndex) return undefined;
         if (side && !flagsOfTable(topicsIn(side.state)).isIncomplete) return markerOf(side);
       }
-      throw damagedFile(first.path("log"), "is a sparse segment, and no intact .side file follows it");
+      throw damagedFile(
+        first.path("log"),
+        "is a sparse segment, and no intact .side file follows it",
+      );
     });
   }
 }

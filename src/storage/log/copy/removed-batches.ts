@@ -47,8 +47,9 @@ export async function* removedBatches(
         continue;
       }
       // The search passes over a segment that was evicted meanwhile.
-      if (error instanceof SegmentChanged || !segment.isCold)
+      if (error instanceof SegmentChanged || !segment.isCold) {
         throw isDiskError(error) ? unreadable(error) : error;
+      }
     }
     if (isLast) return;
     index = segment.end.index;

@@ -396,7 +396,11 @@ async function rejectLogsWithoutMeta(disk: Disk, directory: string): Promise<voi
   }
 }
 
-function rejectOtherIdentity(directory: string, meta: Meta, configured: DataDirectoryOptions): void {
+function rejectOtherIdentity(
+  directory: string,
+  meta: Meta,
+  configured: DataDirectoryOptions,
+): void {
   for (const [field, word] of [
     ["clusterName", "cluster name"],
     ["name", "node name"],
@@ -514,8 +518,9 @@ class HeldDirectory implements DataDirectory {
     await this.close();
     // Without a lock, this is not the real disk, so there are no real directories to remove.
     if (this.#lock === undefined) return;
-    for (const empty of [...directories, logs, this.path])
+    for (const empty of [...directories, logs, this.path]) {
       await rmdir(empty).catch(() => undefined);
+    }
   }
 
   async close(): Promise<void> {

@@ -141,7 +141,10 @@ test(
       t.mock.method(Socket.prototype, "connect", function (this: Socket): Socket {
         return this.destroy(systemError("EMFILE", "connect"));
       });
-      await assert.rejects(rejectIfLocked(directory), { code: "STORAGE_FAILED", message: /EMFILE/ });
+      await assert.rejects(rejectIfLocked(directory), {
+        code: "STORAGE_FAILED",
+        message: /EMFILE/,
+      });
     }),
 );
 
@@ -349,7 +352,8 @@ test("on macOS, a claim that refuses connections counts while its process exists
     Object.defineProperty(process, "platform", { value: "darwin" });
     t.after(() => Object.defineProperty(process, "platform", { value: platform }));
     const refusingClaim = async (pid: number): Promise<string> => {
-      const [bound, claim] = ["bound", `LOCK.${pid}.${"0".repeat(16)}.sock`];
+      const bound = "bound";
+      const claim = `LOCK.${pid}.${"0".repeat(16)}.sock`;
       const server = createServer().listen(join(directory, bound));
       await once(server, "listening");
       await rename(join(directory, bound), join(directory, claim));

@@ -62,7 +62,8 @@ test("a file whose removal fails keeps its content", async () => {
 
 test("a deleted file with a hard link keeps its content", async (t) => {
   const folder = makeFolder(t);
-  const [path, backup] = [join(folder, "old"), join(folder, "backup")];
+  const path = join(folder, "old");
+  const backup = join(folder, "backup");
   writeFileSync(path, new Uint8Array(BYTES).fill(7));
   linkSync(path, backup);
   const pool = new FilePool(realDisk, 8);

@@ -192,10 +192,15 @@ test("free space is computed from fragments, not from transfer sizes", () => {
 });
 
 test("O_DSYNC replaces fdatasync only on Linux, and not on copy-on-write file systems", () => {
-  const [ext4, xfs, btrfs, zfs, overlay] = [0xef53, 0x58465342, 0x9123683e, 0x2fc12fc1, 0x794c7630];
+  const ext4 = 0xef53;
+  const xfs = 0x58465342;
+  const btrfs = 0x9123683e;
+  const zfs = 0x2fc12fc1;
+  const overlay = 0x794c7630;
   for (const type of [ext4, xfs]) assert.equal(hasDurableOverwrites("linux", type), true);
-  for (const type of [btrfs, zfs, overlay])
+  for (const type of [btrfs, zfs, overlay]) {
     assert.equal(hasDurableOverwrites("linux", type), false);
+  }
   for (const os of ["darwin", "win32"]) assert.equal(hasDurableOverwrites(os, ext4), false);
 });
 

@@ -12,7 +12,8 @@ import type { Disk } from "./disk.ts";
 import { finishRenames, windowsDisk } from "./windows-disk.ts";
 
 const FOLDER = `${sep}data`;
-const [TARGET, SOURCE] = [join(FOLDER, "target"), join(FOLDER, "source")];
+const TARGET = join(FOLDER, "target");
+const SOURCE = join(FOLDER, "source");
 
 async function textOf(disk: Disk, path: string): Promise<string> {
   return Buffer.from((await readWhole(disk, path)) ?? []).toString();

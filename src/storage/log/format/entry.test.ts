@@ -76,7 +76,8 @@ test("an entry without a payload has the same header alone and in its frame", ()
   // From here on, `crc32` of Node 20 returns 0 for this array.
   assert.equal(empty.buffer.byteLength, 0);
   const noop = { ...entry, type: ENTRY_TYPE.noop, recordCount: 0, payload: empty };
-  const [whole, header] = [new Uint8Array(frameBytes(0)), new Uint8Array(ENTRY_HEADER_BYTES)];
+  const whole = new Uint8Array(frameBytes(0));
+  const header = new Uint8Array(ENTRY_HEADER_BYTES);
   writeEntry(whole, 0, noop);
   writeEntryHeader(header, 0, noop);
   assert.deepEqual(header, whole);

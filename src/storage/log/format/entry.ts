@@ -92,7 +92,11 @@ export function writeEntryHeader(into: Uint8Array, at: number, entry: Entry): vo
 /** The CRC-32 of an entry's payload alone, computed from its header at `at`. The payload is not read. */
 export function payloadChecksum(bytes: Uint8Array, at: number): number {
   const headerChecksum = frameChecksum(bytes, at, at + ENTRY_HEADER_BYTES);
-  return crc32Concat(headerChecksum, getU32(bytes, at + AT.checksum), getU32(bytes, at) - LENGTH_MIN);
+  return crc32Concat(
+    headerChecksum,
+    getU32(bytes, at + AT.checksum),
+    getU32(bytes, at) - LENGTH_MIN,
+  );
 }
 
 function keepChecksum(entry: Entry, checksum: number): void {

@@ -221,8 +221,9 @@ function* joinShort(chunks: readonly Uint8Array[]): Generator<Uint8Array, void, 
       short = [];
       bytes = 0;
     }
-    if (isLong) yield chunk;
-    else {
+    if (isLong) {
+      yield chunk;
+    } else {
       short.push(chunk);
       bytes += chunk.length;
     }

@@ -55,15 +55,17 @@ export function skipBetween(
 /** Throws `UNSUPPORTED_FORMAT` if the payload is malformed. */
 export function decodeSkip({ index, baseOffset, payload }: Entry): Skip {
   if (payload.length === SKIP_PAYLOAD_BYTES) {
-    const [nextIndex, nextOffset] = [getU64(payload, 0), getU64(payload, 8)];
+    const nextIndex = getU64(payload, 0);
+    const nextOffset = getU64(payload, 8);
     const flags = getU32(payload, 24);
-    if (nextIndex > index && nextOffset >= baseOffset && flags <= LOST)
+    if (nextIndex > index && nextOffset >= baseOffset && flags <= LOST) {
       return {
         nextIndex,
         nextOffset,
         requiredCommitIndex: getU64(payload, 16),
         isLost: flags === LOST,
       };
+    }
   }
   throw unsupportedFormat(`the skip entry at index ${index} is malformed`);
 }

@@ -124,7 +124,9 @@ const HAS_ORIGIN = 2 ** 31;
 
 function bytesOf({ batch, origin }: TopicPart): number {
   const isCopy = origin !== undefined;
-  if (hasErasedRecords(batch)) return batch.length + ORIGINAL_SIZE_BYTES + (isCopy ? ORIGIN_BYTES : 0);
+  if (hasErasedRecords(batch)) {
+    return batch.length + ORIGINAL_SIZE_BYTES + (isCopy ? ORIGIN_BYTES : 0);
+  }
   assert(!isCopy, "the batches of a copy have the attribute `erased`");
   return batch.length;
 }
@@ -228,7 +230,12 @@ export function withoutTrailer({ topicId, partition, batch: bytes }: TopicPart):
   const originalSizeAt = bytes.length - ORIGINAL_SIZE_BYTES;
   const originalSize = getU32(bytes, originalSizeAt);
   if (originalSize < HAS_ORIGIN) {
-    return { topicId, partition, batch: bytes.subarray(0, originalSizeAt), formerBytes: originalSize };
+    return {
+      topicId,
+      partition,
+      batch: bytes.subarray(0, originalSizeAt),
+      formerBytes: originalSize,
+    };
   }
   const at = originalSizeAt - ORIGIN_BYTES;
   if (at < BATCH_OVERHEAD_BYTES) throw unsupportedFormat("a compacted batch is truncated");
@@ -295,8 +302,9 @@ export function decodeTopicChange(payload: Uint8Array): TopicChange {
     throw unsupportedFormat("a topic entry is malformed");
   }
   const nameEnd = CHANGE_HEAD_BYTES + ((payload[2] as number) | ((payload[3] as number) << 8));
-  if (nameEnd + getU32(payload, 4) !== payload.length)
+  if (nameEnd + getU32(payload, 4) !== payload.length) {
     throw unsupportedFormat("a topic entry is truncated");
+  }
   const topicId = safe(getU64(payload, 8));
   if (kind === "delete") return { kind, topicId };
   const partitions = getU32(payload, 16);
@@ -403,13 +411,15 @@ export function decodeRemovals(payload: Uint8Array): {
     const first = safe(getU64(payload, at + 16));
     const second = safe(getU64(payload, at + 24));
     const kind = getU32(payload, at + 12);
-    if (kind === REMOVAL_KIND.before)
+    if (kind === REMOVAL_KIND.before) {
       removals.push({ topicId, partition, offset: first, removedBytes: second });
-    else if (kind === REMOVAL_KIND.erasure)
+    } else if (kind === REMOVAL_KIND.erasure) {
       erasures.push({ topicId, partition, from: first, to: second });
-    else if (kind === REMOVAL_KIND.forgotten)
+    } else if (kind === REMOVAL_KIND.forgotten) {
       forgotten.push({ topicId, partition, from: first, to: second });
-    else throw unsupportedFormat("a removal entry has an unknown kind");
+    } else {
+      throw unsupportedFormat("a removal entry has an unknown kind");
+    }
   }
   return { removals, erasures, forgotten };
 }

@@ -53,8 +53,9 @@ export const logWire: LogWire = {
   /** Throws `UNAVAILABLE` or `UNSUPPORTED_FORMAT`, like `read`. */
   decodeMarker(bytes) {
     const side = decodeSide(bytes);
-    if (side === undefined)
+    if (side === undefined) {
       throw new ProglogError("UNAVAILABLE", "a received snapshot has a wrong checksum");
+    }
     return markerOf(side);
   },
 };

@@ -135,8 +135,9 @@ export class BatchFinder {
     if (windowRow !== undefined) {
       const { next } = found;
       // Another reader may have loaded the window during the search.
-      if (!this.#windows.takeCached(id, found))
+      if (!this.#windows.takeCached(id, found)) {
         await this.#windows.load(id, found, segment, windowRow.position);
+      }
       if (found.next > next) found.end();
       else await segment.reading(() => this.#readIndexed(segment, id, found));
     }
@@ -272,8 +273,9 @@ export class BatchFinder {
         !segment.isCold &&
         (cold === undefined || found.gapEnd === undefined) &&
         (found.hasGap || segment === start)
-      )
+      ) {
         await segment.reading(() => scanWhole(segment, id, found));
+      }
       if (found.batches.length > 0) return found.batches;
       // Report the first cause of the gap. Skips and lost packs in later segments do not explain earlier records.
       const isExplained = hasLost || sparse.length > 0 || (cold ?? removedTo) !== undefined;

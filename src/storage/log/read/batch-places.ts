@@ -68,11 +68,13 @@ export class BatchPlaces {
   #chainFrom(id: PartitionId, { next }: FoundBatches): Places[] {
     const own = [...(this.#byPartition.get(id) ?? [])].sort((a, b) => a.from - b.from);
     const chain: Places[] = [];
-    let [offset, rows] = [next, 0];
+    let offset = next;
+    let rows = 0;
     for (const places of own) {
       const { segment, generation, from, to } = places;
-      if (to <= next || segment.generation !== generation) this.#drop(places);
-      else if (from <= offset && offset < to && segment === (chain[0] ?? places).segment) {
+      if (to <= next || segment.generation !== generation) {
+        this.#drop(places);
+      } else if (from <= offset && offset < to && segment === (chain[0] ?? places).segment) {
         chain.push(places);
         offset = to;
         rows += places.rows.length / BATCH_FIELDS;
@@ -94,8 +96,9 @@ export class BatchPlaces {
     );
     const loadedCount = scanned.batches.length / BATCH_FIELDS;
     const run = { ...first, firstRow: 0, rowCount: loadedCount, isPlain: true };
-    if (loadedCount > 0 && segment.generation === generation)
+    if (loadedCount > 0 && segment.generation === generation) {
       new BatchRun(run, scanned).addTo(found);
+    }
     freeBuffer(scanned.bytes.buffer);
     // If at most half of the batches were loaded, they have left the page cache or are damaged. Fall back to a window,
     // which is then cheaper. That path also leads to the error for damaged batches.
@@ -120,11 +123,20 @@ function memoryOf({ rows }: Places): number {
 }
 
 /** The rows of the batches that fit into the read; at least one. */
-function wantedRows(chain: readonly Places[], { next, remainingBytes }: FoundBatches): Float64Array {
+function wantedRows(
+  chain: readonly Places[],
+  { next, remainingBytes }: FoundBatches,
+): Float64Array {
   const wanted = new Float64Array(chain.reduce((sum, { rows }) => sum + rows.length, 0));
-  let [end, bytes, offset] = [0, 0, next];
+  let end = 0;
+  let bytes = 0;
+  let offset = next;
   for (const { rows } of chain) {
-    for (let at = 0; at < rows.length && (end === 0 || bytes < remainingBytes); at += BATCH_FIELDS) {
+    for (
+      let at = 0;
+      at < rows.length && (end === 0 || bytes < remainingBytes);
+      at += BATCH_FIELDS
+    ) {
       const endOffset = rows[at + BATCH_FIELD.endOffset] as number;
       if (endOffset <= offset) continue;
       for (let field = 0; field < BATCH_FIELDS; field++) wanted[end++] = rows[at + field] as number;
@@ -141,8 +153,9 @@ export const loadPlaces: Job<FileInput & { readonly rows: Float64Array }, Scanne
   async run({ file, rows }) {
     const readable = readableOf(file, true);
     let totalBytes = 0;
-    for (let at = BATCH_FIELD.length; at < rows.length; at += BATCH_FIELDS)
+    for (let at = BATCH_FIELD.length; at < rows.length; at += BATCH_FIELDS) {
       totalBytes += rows[at] as number;
+    }
     const bytes = Buffer.allocUnsafeSlow(totalBytes);
     let at = 0;
     try {

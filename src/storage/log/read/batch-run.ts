@@ -41,8 +41,9 @@ export class BatchRun implements PartitionId {
     let end = first;
     let bytes = 0;
     // This includes the first batch that does not fit, from which `found` learns that it is full.
-    while (end < this.#count && (end === first || bytes <= found.remainingBytes))
+    while (end < this.#count && (end === first || bytes <= found.remainingBytes)) {
       bytes += this.#field(end++, BATCH_FIELD.length);
+    }
     const position = this.#field(first, BATCH_FIELD.position);
     const { buffer, byteOffset } = Buffer.from(
       this.#window.bytes.subarray(position, position + bytes),
@@ -52,8 +53,9 @@ export class BatchRun implements PartitionId {
       const batch = new Uint8Array(buffer, byteOffset + at, length);
       const part = { topicId, partition, batch };
       const entry = this.#entryOf(row);
-      if (!found.take(foundBatch(hasErasedRecords(batch) ? withoutTrailer(part) : part, entry)))
+      if (!found.take(foundBatch(hasErasedRecords(batch) ? withoutTrailer(part) : part, entry))) {
         break;
+      }
       at += length;
     }
     return end - first;

@@ -153,12 +153,14 @@ export function readGroup(
           position += total;
           continue;
         }
-        if (isAhead && total > baseLimits.entryPayloadBytesMax)
+        if (isAhead && total > baseLimits.entryPayloadBytesMax) {
           return { batches, isDamaged: false, isPostponed: true };
+        }
         const isWhole = total !== BAD_FRAME && (await loadFrame(window, position, total));
         const at = window.at(position);
-        if (!isWhole || !frameIsIntact(window.bytes, at, total))
+        if (!isWhole || !frameIsIntact(window.bytes, at, total)) {
           return { batches, isDamaged: true };
+        }
         position += total;
         if (!hasParts(frameType(window.bytes, at))) continue;
         batches.push(...batchesIn(readEntry(window.bytes, at, total), id));

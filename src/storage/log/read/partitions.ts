@@ -95,8 +95,9 @@ export class Partitions {
 
   /** As `RecordCounts.count`; 0 for an unknown partition. */
   countRecords(id: PartitionId, from: number, to: number): number {
-    if (id.topicId !== DEFAULT_TOPIC_ID)
+    if (id.topicId !== DEFAULT_TOPIC_ID) {
       return this.#log.committedTopics.records.count(id, from, to);
+    }
     return Math.max(0, Math.min(to, this.default.highWatermark) - from);
   }
 

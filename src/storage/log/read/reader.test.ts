@@ -67,8 +67,9 @@ test("a search by the time of the append does not skip damaged records that may 
   }
   await log.close();
   const path = `${SEGMENT}.log`;
-  for (const text of ["value 2", "value 5"])
+  for (const text of ["value 2", "value 5"]) {
     disk.medium.flipBit(path, 8 * Buffer.from(disk.medium.bytes(path)).indexOf(text));
+  }
   log = await openOn(disk, ONE_SEGMENT);
   const found = [];
   for (const timeMs of [10, 20, 30, 40, 50]) found.push(await log.records.offsetAtTime(timeMs));

@@ -240,8 +240,11 @@ export class Reader {
       take: (entry) => {
         if (isSkip(entry)) {
           if (skipsFrom(entry, 0) && decodeSkip(entry).isLost) lostFrom ??= entry.baseOffset;
-        } else if (entry.appendedAt < timestampMs) lostFrom = undefined;
-        else if (entry.type === ENTRY_TYPE.records) found ??= entry.baseOffset;
+        } else if (entry.appendedAt < timestampMs) {
+          lostFrom = undefined;
+        } else if (entry.type === ENTRY_TYPE.records) {
+          found ??= entry.baseOffset;
+        }
         return found !== undefined;
       },
       onDamage: ({ fromOffset, toOffset }) => {
@@ -267,10 +270,13 @@ export class Reader {
         if (hasCode(error, "OFFSET_OUT_OF_RANGE")) return Number(error.details["lowest"]);
         throw error;
       });
-      if (typeof entry === "number") low = entry;
-      else if (entry === undefined || entry.appendedAt >= timestampMs)
+      if (typeof entry === "number") {
+        low = entry;
+      } else if (entry === undefined || entry.appendedAt >= timestampMs) {
         high = entry?.baseOffset ?? middle;
-      else low = entry.baseOffset + entry.recordCount;
+      } else {
+        low = entry.baseOffset + entry.recordCount;
+      }
     }
     return low < this.#segments.active.end.offset ? low : undefined;
   }
@@ -322,11 +328,12 @@ export class Reader {
     });
     if (hasSome() || next >= gapEnd) return;
     if (!forEntries) throw hasLost ? lostInArchive(next, gapEnd) : behindArchive();
-    if (hasLost)
+    if (hasLost) {
       throw new ProglogError(
         "DATA_LOSS",
         `the archive has lost the entries ${next} to ${gapEnd - 1}: "proglog archive verify" names their pack; restore the pack if you have a copy, or run "proglog archive give-up"`,
       );
+    }
     throw this.#cold.beforeArchive(segment);
   }
 

@@ -43,15 +43,17 @@ export function takeRun(found: FoundBatches, run: Run, bytes: Uint8Array): boole
   const { buffer, byteOffset } = bytes;
   const cursor = new RunCursor(run, bytes);
   const fits = from >= found.next && to <= found.limitOffset && batchBytes <= found.remainingBytes;
-  if (found.joinsBatches && run.isPlain && fits && cursor.next())
+  if (found.joinsBatches && run.isPlain && fits && cursor.next()) {
     return found.takeJoined(new Uint8Array(buffer, byteOffset, batchBytes), run, cursor);
+  }
   while (cursor.next()) {
     const { start, end } = cursor;
     if (batchEndOffset(bytes, start) <= found.next) continue;
     const batch = new Uint8Array(buffer, byteOffset + start, end - start);
     const part = { topicId, partition, batch };
-    if (!found.take(foundBatch(hasErasedRecords(batch) ? withoutTrailer(part) : part, cursor)))
+    if (!found.take(foundBatch(hasErasedRecords(batch) ? withoutTrailer(part) : part, cursor))) {
       return false;
+    }
   }
   return true;
 }
@@ -98,8 +100,9 @@ export class RunReads {
   /** False if the index shows that a range has none of the wanted batches. */
   async #mayHaveBatches(position: number, endPosition: number): Promise<boolean> {
     const rows = (this.#rows ??= await this.#nextRows(FIRST_ROWS_MAX));
-    if (rows.length === FIRST_ROWS_MAX && (rows.at(-1) as PartRow).position < endPosition)
+    if (rows.length === FIRST_ROWS_MAX && (rows.at(-1) as PartRow).position < endPosition) {
       return true;
+    }
     return rows.some((row) => reaches(row, position, endPosition));
   }
 

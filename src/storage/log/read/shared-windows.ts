@@ -115,8 +115,9 @@ export class SharedWindows {
       this.#use(window);
       last = window;
     }
-    if (last !== undefined && !found.isProbe && found.companions === undefined)
+    if (last !== undefined && !found.isProbe && found.companions === undefined) {
       this.#noteDemand(id, found, last.segment).usage = last.usage;
+    }
     return found.next > firstOffset;
   }
 
@@ -128,8 +129,9 @@ export class SharedWindows {
 
   /** Registers a reader that uses no window now, so that windows loaded ahead of it cache its batches. */
   expect(id: PartitionId, found: FoundBatches, segment: Segment): void {
-    if (found.shape !== undefined && !found.isProbe && found.companions === undefined)
+    if (found.shape !== undefined && !found.isProbe && found.companions === undefined) {
       this.#noteDemand(id, found, segment);
+    }
   }
 
   /** Whether the reader would share its windows with no other reader, and has enough rows for `scanRows`. */
@@ -191,15 +193,17 @@ export class SharedWindows {
       if (!this.takeCached(id, found) && count > 0) return;
       loadedBytes += window.memoryBytes;
       // Limit how much one read loads, so that the batches of other readers are not evicted before they are read.
-      if (!found.wantsMore || (loadedBytes >= limits.windowBytes && found.batches.length > 0))
+      if (!found.wantsMore || (loadedBytes >= limits.windowBytes && found.batches.length > 0)) {
         return;
+      }
       if (++count === limits.windowsPerReadMax) return;
       scannedBytes += Math.min(limits.windowBytes, segment.sizeBytes);
       if (
         kept === "topic" &&
         scannedBytes >= memoryPlan().windowCacheBytes * limits.windowFirstReadFraction
-      )
+      ) {
         return;
+      }
     }
   }
 
@@ -266,8 +270,9 @@ export class SharedWindows {
     if (
       window.isComplete ||
       (window.runs.get(id) ?? window.missingPartitions.get(id)) !== undefined
-    )
+    ) {
       return window;
+    }
     // A second load of a window shows that its readers were not predicted. It caches the reader's whole topic, or all
     // topics if the window has nothing of that topic yet.
     const isSecond = known !== undefined && typeof kept === "string";
@@ -305,8 +310,9 @@ export class SharedWindows {
 
   /** The partitions that will probably be read soon in the same range of the log as the partition `id`. */
   #partitionsToKeep(id: PartitionId, kept: PartitionsToKeep): WindowToScan["wanted"] {
-    if (typeof kept !== "string")
+    if (typeof kept !== "string") {
       return { partitions: [id, ...kept].map(wholePartition), wholeTopicId: undefined };
+    }
     const { topicId } = id;
     const partitions = [...this.#demands].map((demand): WantedPartition => {
       const near =
@@ -473,7 +479,8 @@ function newWindow(segment: Segment, number: number): Window {
 
 /** Estimates how many bytes of the log the partition's unread records span. Requires at least two rows. */
 function bytesLeftIn(rows: readonly PartRow[], { next, limitOffset }: FoundBatches): number {
-  const [first, last] = [rows[0] as PartRow, rows.at(-1) as PartRow];
+  const first = rows[0] as PartRow;
+  const last = rows.at(-1) as PartRow;
   return ((limitOffset - next) * (last.position - first.position)) / (last.offset - first.offset);
 }
 
@@ -488,8 +495,9 @@ export function interleavingOf(
 ): number | undefined {
   const first = rows[0];
   const last = rows.at(-1);
-  if (shape === undefined || first === undefined || last === undefined || first === last)
+  if (shape === undefined || first === undefined || last === undefined || first === last) {
     return undefined;
+  }
   const spacing = (last.position - first.position) / (rows.length - 1);
   const ownBytes = (shape.recordBytes * (last.offset - first.offset)) / (rows.length - 1);
   return ownBytes <= limits.windowBatchBytesMax && 2 * ownBytes <= spacing ? spacing : undefined;

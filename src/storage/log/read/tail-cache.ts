@@ -159,8 +159,9 @@ export class TailCache {
 
   #removed({ batch, partition }: CachedBatch): void {
     this.#bytes -= batch.length;
-    if (partition !== this.#default && partition.batches.length === 0)
+    if (partition !== this.#default && partition.batches.length === 0) {
       this.#topics.delete(partition);
+    }
   }
 
   #partition(id: PartitionId): CachedPartition | undefined {

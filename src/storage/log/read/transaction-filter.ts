@@ -99,8 +99,9 @@ export class TransactionFilter {
         const isSure =
           index > this.#lastLostIndex && !isUntracked(batch, this.#deps.committed.table);
         const result = isSure ? this.#resultByRanges(each) : await this.#resultByMarker(each);
-        if (result === undefined && batches.length === 0)
+        if (result === undefined && batches.length === 0) {
           throw unknownResult(each, this.#isLossCold);
+        }
         if (result === undefined) break;
         isAborted = result === "abort";
       }
@@ -130,8 +131,9 @@ export class TransactionFilter {
     // Retention or a merge may have dropped an abort since the batches were read. The first batch is then removed too.
     const partition = committed.table.partition(this.#id);
     const isRemoved = first.to <= (partition?.ownLowestOffset ?? Infinity);
-    if (isRemoved || first.index < segments.first.firstIndex)
+    if (isRemoved || first.index < segments.first.firstIndex) {
       throw offsetOutOfRange(first.from, { lowestOffset: partition?.lowestOffset ?? 0 });
+    }
     for (const ranges of this.#aborted.values()) ranges.reverse();
   }
 

@@ -47,8 +47,9 @@ export class VisibleStart {
   }
 
   appended(entry: Entry): void {
-    if (entry.type === ENTRY_TYPE.records && isEmptiedBatch(entry.payload))
+    if (entry.type === ENTRY_TYPE.records && isEmptiedBatch(entry.payload)) {
       this.#emptiedTo = entry.baseOffset + entry.recordCount;
+    }
   }
 
   /** Sets the first committed log start after opening. It can be lower than the log start as of the last entry. */

@@ -215,8 +215,9 @@ class WindowScan {
       if (total > limits.windowBytesMax) return false;
       if (!file.has(position, total) && !(await file.load(position, total))) return false;
       const at = file.at(position);
-      if (hasParts(frameType(file.bytes, at)) && !this.#takeParts(file.bytes, at, total))
+      if (hasParts(frameType(file.bytes, at)) && !this.#takeParts(file.bytes, at, total)) {
         return false;
+      }
       const decayed = this.#usualFrameBytes - (this.#usualFrameBytes >> 3);
       this.#usualFrameBytes = Math.min(limits.windowStepBytes, Math.max(total, decayed));
       position += total;
@@ -242,8 +243,9 @@ class WindowScan {
         isPlain,
       });
       for (const from of rows) {
-        for (let field = 0; field < BATCH_FIELDS; field++)
+        for (let field = 0; field < BATCH_FIELDS; field++) {
           batches[at + field] = this.#rows[from + field] as number;
+        }
         const start = batches[at + BATCH_FIELD.position] as number;
         const end = start + (batches[at + BATCH_FIELD.length] as number);
         batches[at + BATCH_FIELD.position] = position;
@@ -281,8 +283,9 @@ class WindowScan {
     if (
       run.isClosed ||
       (length === BATCH_OVERHEAD_BYTES && isEmptiedBatch(bytes.subarray(at, end)))
-    )
+    ) {
       return;
+    }
     this.#isFull ||= this.#stagedBytes + length > this.#staged.length;
     run.isClosed =
       this.#isFull || (run.rows.length > 0 && batchBaseOffset(bytes, at) !== run.endOffset);

@@ -33,8 +33,9 @@ class Rig {
     const rig = new Rig();
     await prepare(rig.disk);
     rig.disk.onCall = ({ kind, path }) => {
-      if (kind === "rename" && path.endsWith(".rewrite.tmp"))
+      if (kind === "rename" && path.endsWith(".rewrite.tmp")) {
         rig.rewritten.push(path.replace(/\.\d+\.log/, ".log"));
+      }
       if (kind === "open" && path.endsWith(".side")) rig.sides.push(path);
     };
     rig.#options = { segmentBytesMax: 8_000, clock: rig.clock, ...options };
@@ -203,7 +204,9 @@ test("those looks find all that a search of every segment finds", async () => {
     if (name !== "default" && below(random, 8) === 0) {
       await rig.delete(name);
       rig.create(name);
-    } else await rig.remove(name, lowestOffset + below(random, highWatermark - lowestOffset + 1));
+    } else {
+      await rig.remove(name, lowestOffset + below(random, highWatermark - lowestOffset + 1));
+    }
     await rig.run(40_000, 5_000);
     if (round % 15 < 14) continue;
     const { length } = rig.rewritten;
@@ -321,8 +324,9 @@ test("erasing and freeing alternate in the same segments", async () => {
 test("one pass of retention serves topics with many different limits, and finds the first needed index", async () => {
   const rig = await Rig.with([]);
   const names = Array.from({ length: 20 }, (_, n) => `t${n}`);
-  for (const [n, name] of names.entries())
+  for (const [n, name] of names.entries()) {
     rig.create(name, { "retention.bytes": `${500 * (n + 1)}` });
+  }
   await rig.fill(45, Object.fromEntries(names.map((name) => [name, 400])));
   const removals = await rig.log.retention.planTopicRemovals(1);
   assert.equal(removals.length, names.length);

@@ -87,9 +87,12 @@ export class CleanupLoop {
   #report(error: unknown): void {
     const { options, appender } = this.#deps;
     if (error instanceof AssertionError) throw error;
-    if (hasCode(error, "STORAGE_FAILED")) appender.fail("rewriting a segment failed", error);
+    if (hasCode(error, "STORAGE_FAILED")) {
+      appender.fail("rewriting a segment failed", error);
+    }
     // `UNAVAILABLE` is not logged: the segment was changed or deleted concurrently, and the next pass checks it again.
-    else if (!hasCode(error, "UNAVAILABLE"))
+    else if (!hasCode(error, "UNAVAILABLE")) {
       options.observer.log("warn", "log.rewrite-failed", { reason: errorText(error) });
+    }
   }
 }

@@ -44,7 +44,8 @@ export class ColdSizes {
     const { segments } = this.#deps;
     const { start, end, sizeBytes, cold } = segment;
     const next = segments.after(segment) as Segment;
-    const [before, after] = [await segment.topicsBefore(), await next.topicsBefore()];
+    const before = await segment.topicsBefore();
+    const after = await next.topicsBefore();
     if (before === undefined || after === undefined) return sizeBytes;
     const span = { start, end, before, after };
     const ranges = await liveRanges(span, skippableFor(this.#deps));

@@ -110,8 +110,9 @@ describe("the space of compacted records", () => {
     const [original = "", copy = ""] = segmentsWith(disk, priceAt(100));
     const begun = new Set<string>();
     disk.onCall = ({ kind, path }) => {
-      if (kind === "open" && path.includes(".log."))
+      if (kind === "open" && path.includes(".log.")) {
         begun.add(path.replace(/\.\d+\.log.*/, ".log"));
+      }
     };
     await log.retention.reclaim.run();
     assert.deepEqual([begun.has(original), begun.has(copy)], [true, false]);
@@ -247,8 +248,9 @@ describe("an erasure", () => {
     const wanted = new Set(segmentsWith(disk, priceAt(0)));
     const rewritten = new Set<string>();
     disk.onCall = ({ kind, path }) => {
-      if (kind === "rename" && path.includes(".log"))
+      if (kind === "rename" && path.includes(".log")) {
         rewritten.add(path.replace(/\.\d+\.log.*/, ".log"));
+      }
     };
     await prices.erase(0);
     assert.deepEqual(
@@ -319,8 +321,9 @@ async function copyOf(log: Log): Promise<Log> {
 
 async function follow(log: Log, leader: Log): Promise<void> {
   while (log.lastIndex < leader.lastIndex) {
-    for (const entry of await leader.entries.read(log.lastIndex + 1, { maxBytes: 1_000 }))
+    for (const entry of await leader.entries.read(log.lastIndex + 1, { maxBytes: 1_000 })) {
       log.append(entry);
+    }
     await log.sync();
   }
   log.setCommitIndex(log.lastIndex);

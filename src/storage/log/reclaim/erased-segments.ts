@@ -106,7 +106,8 @@ export class ErasedSegments {
     // Skip unwritten erasures: a leader can commit entries before it has written them.
     const isSought = (each: KnownErasure): boolean =>
       !clean.has(each) && each.index < segments.active.end.index;
-    const [ranges, spans] = [pending.ranges.filter(isSought), pending.spans.filter(isSought)];
+    const ranges = pending.ranges.filter(isSought);
+    const spans = pending.spans.filter(isSought);
     const erased = new ErasedOriginals(deps, new Erasures(ranges), hasErased);
     const own = spans.filter(({ topicId }) => topicId !== DELETED_TOPICS.topicId);
     const forgotten = new ErasedOriginals(deps, new Erasures(own), () => Promise.resolve(true));

@@ -162,8 +162,9 @@ export class Merger {
     // Postpone a large download if the records expire soon. Segment boundaries differ between servers, so retention
     // often stops inside a cold segment until its next step.
     const waits = expiresSoon && candidate.liveBytes >= limits.mergeSmallBytes && !loop.isHurried;
-    if (waits && !this.#deps.owners.hasWaited(segment, "cold-expiry", limits.mergeColdWaitMs))
+    if (waits && !this.#deps.owners.hasWaited(segment, "cold-expiry", limits.mergeColdWaitMs)) {
       return false;
+    }
     candidates.push(candidate);
     return true;
   }
@@ -191,8 +192,9 @@ export class Merger {
       const mayStart = (): boolean => inputs.every(({ found }) => this.#mayMerge(found, loop));
       const merge = (): Promise<boolean> => this.#merge(inputs, { loop, rate, mayStart });
       // Ignore an unavailable archive here, because the fetcher reports it.
-      if (await loop.attempt(downloads ? () => merge().catch(ifUnavailable(false)) : merge))
+      if (await loop.attempt(downloads ? () => merge().catch(ifUnavailable(false)) : merge)) {
         count += 1;
+      }
     }
     this.merges += count;
     return count;
@@ -335,8 +337,9 @@ export class Merger {
     }
     this.#leaveOut(inputs, limits.mergeRejectedRetryMs);
     const file = (inputs[0] as Segment).path("log");
-    if (isUnexplained)
+    if (isUnexplained) {
       result.failure.alert(observer, "log", { file, writer: "merge", segments: inputs.length });
+    }
   }
 
   /**

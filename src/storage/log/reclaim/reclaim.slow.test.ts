@@ -250,7 +250,8 @@ test("records stay if the entry that created their topic is damaged", async (t) 
   const disk = new FaultDisk({ random: seededRandom(4) });
   await prepare(disk);
   const log = await openOn(disk, OPTIONS);
-  const [known, victim] = [createTopic(log, "known"), createTopic(log, "victim")];
+  const known = createTopic(log, "known");
+  const victim = createTopic(log, "victim");
   // A damaged segment is never rewritten, so the records must be in the next one.
   await endSegment(log);
   const values = Array.from({ length: 8 }, (_, n) => pad(`value ${n}`));

@@ -191,8 +191,9 @@ export class Reclaim {
   }
 
   async #mergeCold(): Promise<number> {
-    if ((await this.#merger.coldPass(this.#downloading)) > 0)
+    if ((await this.#merger.coldPass(this.#downloading)) > 0) {
       this.#busyUntilMs = this.#deps.options.clock.monotonic() + 2 * baseLimits.retentionIntervalMs;
+    }
     return Infinity;
   }
 
@@ -233,8 +234,9 @@ export class Reclaim {
     const work = async (): Promise<void> => {
       for (const each of waiting) {
         if (loop.signal.aborted || keptBytesOf(each) >= this.#rewriter.availableBytes()) break;
-        if (await loop.attempt(() => this.#freeIn(each, rate)))
+        if (await loop.attempt(() => this.#freeIn(each, rate))) {
           this.#busyUntilMs = clock.monotonic() + 2 * baseLimits.retentionIntervalMs;
+        }
       }
     };
     const ended = await Promise.allSettled(Array.from({ length: this.#concurrencyOf(due) }, work));
@@ -402,8 +404,9 @@ export class Reclaim {
       await loop.attempt(async () => {
         const result = await this.#rewriter.rewrite(segment, job, true);
         if (result === "unavailable") unavailableCount++;
-        if (result === "no-room")
+        if (result === "no-room") {
           reason ??= `erasing records in ${segment.path("log")} needs ${job.bytes} free bytes: free some space`;
+        }
         return result === "rewritten";
       });
     }
@@ -414,8 +417,9 @@ export class Reclaim {
   /** Waits briefly for a segment to be committed, because a newly sealed segment's entries may still be replicating. */
   async #untilCommitted(segment: Segment): Promise<boolean> {
     const isCommitted = (): boolean => segment.end.index <= this.#deps.committed.index + 1;
-    for (let looks = 0; looks < limits.erasureCommitChecksMax && !isCommitted(); looks++)
+    for (let looks = 0; looks < limits.erasureCommitChecksMax && !isCommitted(); looks++) {
       await this.#erasing.pause(limits.erasureCommitCheckMs);
+    }
     return isCommitted();
   }
 }

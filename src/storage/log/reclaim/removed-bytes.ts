@@ -85,7 +85,9 @@ export async function sumBetween(
     if (row % limits.rowsPerSlice === limits.rowsPerSlice - 1) await nextTurn();
     const { nextOffset, appendedBytes, ...id } = after.at(row);
     // `before` and `after` are both sorted by partition.
-    while (beforeRow < before.count && comparePartitions(before.at(beforeRow), id) < 0) beforeRow += 1;
+    while (beforeRow < before.count && comparePartitions(before.at(beforeRow), id) < 0) {
+      beforeRow += 1;
+    }
     const partition = topics.partition(id);
     if (partition === undefined) continue;
     const found = beforeRow < before.count ? before.at(beforeRow) : undefined;

@@ -117,8 +117,9 @@ export class RemovedSegments {
         const before = known?.segment === segment ? known.rows : await segment.topicsBefore();
         const after = await next.topicsBefore();
         known = { segment: next, rows: after };
-        if (segment.isCold)
+        if (segment.isCold) {
           leftBytes -= Math.max(after?.encoded.length ?? 0, limits.retentionReadBytesMin);
+        }
         look = before && after && (await this.#look(segment, before, next, after));
         movedIndex = this.#firstMovedIndex();
       }
@@ -158,8 +159,7 @@ export class RemovedSegments {
     for (const [key, head] of this.#heads) {
       if (++looks % limits.looksPerTurn === 0) await nextTurn();
       const { ownLowestOffset, removedBytes } = table.partition(head) ?? {};
-      if (ownLowestOffset === head.ownLowestOffset && removedBytes === head.removedBytes)
-        continue;
+      if (ownLowestOffset === head.ownLowestOffset && removedBytes === head.removedBytes) continue;
       this.#heads.delete(key);
       if (!this.#moved.has(key)) this.#moved.set(key, head);
     }
@@ -195,10 +195,7 @@ export class RemovedSegments {
     return look;
   }
 
-  #noteHead(
-    { topicId, partition, ownLowestOffset, removedBytes }: Partition,
-    index: number,
-  ): void {
+  #noteHead({ topicId, partition, ownLowestOffset, removedBytes }: Partition, index: number): void {
     const key = `${topicId} ${partition}`;
     const head = this.#heads.get(key);
     if (head !== undefined) head.index = Math.min(head.index, index);
@@ -214,8 +211,9 @@ export class RemovedSegments {
       if (++looks % limits.looksPerTurn === 0) await nextTurn();
       if (head.index >= next.firstIndex) continue;
       const row = after.find(head);
-      if (row === undefined || row.nextOffset === table.partition(head)?.nextOffset)
+      if (row === undefined || row.nextOffset === table.partition(head)?.nextOffset) {
         this.#moved.delete(key);
+      }
     }
   }
 

@@ -43,8 +43,9 @@ export class Rewriter {
   async rewrite(segment: Segment, job: RewriteJob, isErasing: boolean): Promise<RewriteResult> {
     const { owners, hold } = this.#deps;
     // A merge of cold segments can wait for the archive, and must not delay an erasure.
-    if (isErasing && owners.ownerOf(segment)?.segments.some(({ isCold }) => isCold) === true)
+    if (isErasing && owners.ownerOf(segment)?.segments.some(({ isCold }) => isCold) === true) {
       owners.cancel((owner) => owner.task === "merge" && owner.segments.includes(segment));
+    }
     return this.run([segment], "rewrite", job, async (owner, pace, sortedChunkBytes) => {
       if (segment.isCold) return "skipped";
       const setup = { ...this.#setupOf(owner, pace), sortedChunkBytes };
@@ -150,8 +151,9 @@ export class Rewriter {
         const limitMs = (1_000 * readBytes * this.#runningCount) / options.reclaimBytesPerSecond;
         await loop.pause(limitMs > 0 ? limitMs : rate.pauseMs(writtenBytes), signal);
         signal.throwIfAborted();
-        if (isOptional === true && space.isShort)
+        if (isOptional === true && space.isShort) {
           throw new ProglogError("UNAVAILABLE", "the disk is nearly full");
+        }
       },
     };
   }

@@ -53,8 +53,9 @@ export class SortPolicy {
     if (!this.isAllowed) return undefined;
     const { sortedChunkBytes } = this.#deps.options;
     try {
-      for (const each of segments)
+      for (const each of segments) {
         if (each.isSorted || (await this.isWorth(each))) return sortedChunkBytes;
+      }
       return undefined;
     } catch (error) {
       // An erasure or an upload must not fail because of this check. A sort that has just replaced the file is the
@@ -95,10 +96,12 @@ export class SortPolicy {
     const chunks = Math.ceil(sizeBytes / this.#deps.options.sortedChunkBytes);
     let missingRows = sizeBytes / limits.sortedBytesPerGatheredBatchMax;
     for (const share of await this.#sharesOf(segment)) {
-      if (share.records < limits.sortedBatchesPerChunkMin || this.#expiresSoon(share, segment))
+      if (share.records < limits.sortedBatchesPerChunkMin || this.#expiresSoon(share, segment)) {
         continue;
+      }
       const rows = await segment.partRows(share, share.from, ROWS_MAX);
-      const [first, last] = [rows[0], rows.at(-1)];
+      const first = rows[0];
+      const last = rows.at(-1);
       if (first === undefined || last === undefined) continue;
       const steps = rows.length - 1;
       const spacing = steps === 0 ? sizeBytes : (last.position - first.position) / steps;
@@ -138,8 +141,9 @@ export class SortPolicy {
   #expiresSoon(share: Share, segment: Segment): boolean {
     const { committed, options } = this.#deps;
     const partition = committed.table.partition(share);
-    if (partition === undefined || partition.ownLowestOffset >= share.from + share.records)
+    if (partition === undefined || partition.ownLowestOffset >= share.from + share.records) {
       return true;
+    }
     const { retentionMs, retentionBytes } = retentionOf(partition.topic.settings);
     const ageMs = Math.max(0, options.clock.now() - segment.end.appendedAt);
     if (keepsUnfinished(partition.topic.settings)) {

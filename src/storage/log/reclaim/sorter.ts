@@ -73,8 +73,9 @@ export class Sorter {
 
   /** Schedules a pass if a segment may need one. This reads no file. */
   lookSoon(): void {
-    if (this.#isStarted && !this.needsLevel && this.#candidates().length > 0)
+    if (this.#isStarted && !this.needsLevel && this.#candidates().length > 0) {
       this.#loop.start(limits.sortPauseMs);
+    }
   }
 
   /** Sorts all that can be sorted now, without pauses. */

@@ -60,9 +60,11 @@ export class CommittedState {
     }
     const past = await topicsBefore(segments, commitIndex);
     // Without a readable `.side` file, only the appended topics are known. They can include uncommitted entries.
-    if (past === undefined)
+    if (past === undefined) {
       committed.restore(appended.topics.encode(), commitIndex, { fromIndex: 0 });
-    else committed.restorePast(past);
+    } else {
+      committed.restorePast(past);
+    }
     // The appended topics begin at the `.side` file of the active segment, so damage before that is
     // not missing from them. They are right for readers as soon as `lastIndex` is committed.
     if (past === undefined || past.lacked) {

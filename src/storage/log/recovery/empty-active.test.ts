@@ -58,8 +58,9 @@ test("a missing empty segment does not hide the loss of the one before it", asyn
   await rig.commit();
   await log.repairs.endSegment();
   await log.close();
-  for (const index of [activeIndex, log.lastIndex + 1])
+  for (const index of [activeIndex, log.lastIndex + 1]) {
     await removeSegmentFiles(disk, DIRECTORY, index);
+  }
   await assert.rejects(openOn(disk), MISSING);
 });
 

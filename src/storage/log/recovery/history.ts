@@ -77,8 +77,9 @@ export async function topicsBefore(
     all.findLastIndex(({ firstIndex }) => firstIndex <= upToIndex + 1),
   );
   let side = await (all[first] as Segment).readSide();
-  while (side === undefined && all[first - 1]?.isCold === false)
+  while (side === undefined && all[first - 1]?.isCold === false) {
     side = await (all[--first] as Segment).readSide();
+  }
   // The state before entry 1 is empty, so its `.side` file is not needed.
   if (side === undefined && all[first]?.firstIndex !== 1) return undefined;
   if (side !== undefined && isPlaceholder(side) && side.firstIndex <= upToIndex) return undefined;
@@ -87,10 +88,13 @@ export async function topicsBefore(
   const later: Entry[] = [];
   let lacked: DamagedRange | undefined;
   const onEntry = (entry: Entry): void => {
-    if (entry.index <= upToIndex) table.apply(entry);
+    if (entry.index <= upToIndex) {
+      table.apply(entry);
+    }
     // Copied, because the payload is a view of a larger buffer.
-    else if (changesTopicTable(entry))
+    else if (changesTopicTable(entry)) {
       later.push(withPayload(entry, new Uint8Array(entry.payload)));
+    }
   };
   const onDamage = (range: DamagedRange): void => {
     const { fence, fromIndex, toIndex } = range;
@@ -110,7 +114,9 @@ export async function topicsBefore(
         const { end, sizeBytes: endPosition } = segment;
         const from = { fromIndex: entry.index, fromOffset: entry.baseOffset, position };
         onDamage({ ...from, toIndex: end.index - 1, toOffset: end.offset, endPosition });
-      } else onEntry(entry);
+      } else {
+        onEntry(entry);
+      }
       return isSkip(entry);
     };
     await segment.scan({ onEntry: untilSkip, onDamage });

@@ -187,8 +187,9 @@ export class LogTruncation {
     const { position, before } = await segment.positionBefore(fromIndex);
     const indexes = await segment.loadIndexes(appender.control.featureLevel);
     const finding = segment.sortedFile();
-    if ((finding instanceof Promise ? await finding : finding) !== undefined)
+    if ((finding instanceof Promise ? await finding : finding) !== undefined) {
       await unsort(options, segment, { indexes, keptBytes: position }, swap);
+    }
     // Sync first, because the synced mark promises that all entries before it are durable.
     if (!options.fsync) await appender.syncWritten();
     const steps = async (): Promise<void> => {
@@ -220,7 +221,10 @@ export class LogTruncation {
     await swap({ inputs, outputs: [segment], steps, publish });
   }
 
-  async #replaceEnd(swap: RunSwap, { replaced, file, sideAfter }: CheckedSparseSnapshot): Promise<void> {
+  async #replaceEnd(
+    swap: RunSwap,
+    { replaced, file, sideAfter }: CheckedSparseSnapshot,
+  ): Promise<void> {
     const { options, stateFile, segments, appender, start } = this.#deps;
     const { committed, appendedTopics } = this.#deps;
     const { firstIndex } = replaced;
@@ -244,8 +248,12 @@ export class LogTruncation {
     await swap({ inputs: segments.from(replaced), outputs: [sparse, active], steps, publish });
     // If the server crashes before this write, recovery finds the configuration in the `.side` file.
     const { configuration, configurationIndex } = sideAfter;
-    if (configuration.voters.length > 0 && configurationIndex >= stateFile.hard.configurationIndex)
+    if (
+      configuration.voters.length > 0 &&
+      configurationIndex >= stateFile.hard.configurationIndex
+    ) {
       await durably(stateFile.saveHard({ ...stateFile.hard, configuration, configurationIndex }));
+    }
   }
 
   async #replaceAll(swap: RunSwap, marker: PrefixMarker, cold: ColdRow[] = []): Promise<void> {

@@ -61,8 +61,9 @@ export async function replaceActiveFile(
   if (
     isMissing &&
     (await readHead(disk, segmentPath(directory, mark.segment, "side"))) === undefined
-  )
+  ) {
     return false;
+  }
   if (hasPeers) await durably(state.saveHard({ ...hard, damaged: true }));
   const path = segmentPath(directory, mark.segment, "log");
   const file = await disk.open(path, isMissing ? "replace" : "write");

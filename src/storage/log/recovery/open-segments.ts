@@ -52,8 +52,9 @@ export async function sealedSegments(
       cursorOfMarker(next.head),
       link.cold,
     );
-    if (next.head.previousFirstIndex === link.firstIndex)
+    if (next.head.previousFirstIndex === link.firstIndex) {
       segment.defaultBytes ??= next.head.previousDefaultBytes;
+    }
     sealed.push(segment);
   }
   return sealed;
@@ -70,8 +71,9 @@ async function sealedBytes(
 ): Promise<number> {
   const { previousBytes } = next.head;
   // The original size of a sparse segment can be terabytes. If its file lacks the end, a scan reports that.
-  if (next.guessed || next.head.followsSparse === true || fileBytes === previousBytes)
+  if (next.guessed || next.head.followsSparse === true || fileBytes === previousBytes) {
     return fileBytes;
+  }
   const fence = await lastFence(disk, segmentPath(directory, firstIndex, "log"), {
     fileBytes,
     salt: head.salt,

@@ -55,8 +55,9 @@ test("a log opens after retention has waited for a merge that failed after its c
   disk.inject({ kind: "list" }, { error: "EIO" });
   hold.release();
   await Promise.all([merging, deleting]);
-  for (let n = log.entries.segmentCount; n > 0; n--)
+  for (let n = log.entries.segmentCount; n > 0; n--) {
     await log.retention.startAt(start).catch(ignore);
+  }
   await openOn(disk.kill("none"));
 });
 
@@ -125,8 +126,9 @@ test("a read that insists on a deleted segment fails instead of retrying forever
 test("the next cleanup deletes a temporary file whose deletion has failed", async () => {
   const { disk, log } = await logWithTraffic();
   const hasTemporary = () => disk.medium.names(DIRECTORY).some((name) => name.endsWith(".tmp"));
-  for (const kind of ["sync", "unlink"] as const)
+  for (const kind of ["sync", "unlink"] as const) {
     disk.inject({ kind, path: ".merge.tmp" }, { error: "EIO" });
+  }
   await assert.rejects(log.retention.reclaim.run());
   assert.equal(hasTemporary(), true);
   await log.retention.reclaim.run();

@@ -122,8 +122,9 @@ async function recoverFrom(
     loseTail: (hole) => loseTail(stateFile, hole),
   });
   const [first] = chain as [ChainLink];
-  if (isPredecessorMissing(first, active))
+  if (isPredecessorMissing(first, active)) {
     chain.unshift(...(await findLeadingCold(options, first.head, active.control.logStart.index)));
+  }
   if (isPredecessorMissing(chain[0] as ChainLink, active)) {
     await active.file.close();
     const { firstIndex, previousFirstIndex } = (chain[0] as ChainLink).head;
@@ -154,13 +155,17 @@ async function recoverFrom(
   const sealed = await sealedSegments(options, chain);
   // Other damage in sealed segments is found later, by a read or the scrub, but a lost file must be reported
   // immediately.
-  for (const [at, segment] of sealed.entries())
-    if (chain[at]?.fileBytes === 0 && !segment.isCold)
+  for (const [at, segment] of sealed.entries()) {
+    if (chain[at]?.fileBytes === 0 && !segment.isCold) {
       segment.noteDamage((await segment.scan({})).damage);
-  if (isActiveReplaced && active.clean)
+    }
+  }
+  if (isActiveReplaced && active.clean) {
     active.segment.noteDamage((await active.segment.scan({})).damage);
-  if (!isShared(configuration, options))
+  }
+  if (!isShared(configuration, options)) {
     await acceptMissingPredecessor(options, sealed[0] ?? active.segment, active);
+  }
   const known = Math.max(active.commitIndex, (afterCold?.firstIndex ?? 0) - 1);
   const maySkip =
     active.control.featureLevel >= SPARSE_LEVEL || sealed.some(({ head }) => head.followsSparse);

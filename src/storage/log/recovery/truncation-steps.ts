@@ -101,8 +101,9 @@ export async function unsort(
       await file.close();
     }
     // Verify the copy, because a read error, which may be transient, leaves zeros in it.
-    if (!(await isIntact(disk, path, segment, keptBytes)))
+    if (!(await isIntact(disk, path, segment, keptBytes))) {
       throw damagedFile(segment.path("log"), "cannot be read");
+    }
   };
   const rename = (name: string): Promise<void> => atomically(disk.rename(path, name));
   const steps = async (): Promise<void> => {
@@ -204,8 +205,9 @@ export async function commitMarker(
     marker.configuration.voters.length > 0 ? marker : stateFile.hard;
   const hard = { ...stateFile.hard, configuration, configurationIndex, installing: firstIndex };
   // A log that is initialized from packs has not learned the term from a leader.
-  if (cold.length > 0 && hard.term < marker.previousTerm)
+  if (cold.length > 0 && hard.term < marker.previousTerm) {
     Object.assign(hard, { term: marker.previousTerm, vote: 0 });
+  }
   await durably(stateFile.saveHard(hard));
   const before = cold.map((row, at) => {
     const end = cursorOfMarker(cold[at + 1]?.head ?? marker);

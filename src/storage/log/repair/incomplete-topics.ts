@@ -68,8 +68,9 @@ export class IncompleteTopics {
       if (!(await this.#isFreeOfOrphans(previous, after, signal))) return false;
     }
     const active = all.at(-1) as Segment;
-    if (marked.includes(active) && !(await this.#isFreeOfOrphans(active, undefined, signal)))
+    if (marked.includes(active) && !(await this.#isFreeOfOrphans(active, undefined, signal))) {
       return false;
+    }
     // Clear the oldest file first, so that after a crash recovery still finds the mark and the work is repeated.
     for (const segment of marked) {
       await editor.apply({ kind: "metadata", expects }, async () => {
@@ -150,8 +151,9 @@ async function findOrphans(
         part.origin === undefined &&
         isTransactionalBatch(part.batch) &&
         table.transactions.ofProducer(batchProducerId(part.batch)) === undefined;
-      if (lacksProducer || table.partition(part) === undefined)
+      if (lacksProducer || table.partition(part) === undefined) {
         add(part, offsetsOf(part.batch).to, table.withId(part.topicId) !== undefined);
+      }
     }
     table.apply(entry);
     return false;
@@ -166,14 +168,16 @@ async function findOrphans(
   // A sparse segment has no orphans, because only segments between complete states are merged.
   if (isSparse) return [];
   segment.noteDamage(damage);
-  if (suspectCopy !== undefined && suspectCopy === table.unfinishedCopy)
+  if (suspectCopy !== undefined && suspectCopy === table.unfinishedCopy) {
     add(suspectCopy, Infinity, true);
+  }
   if (after === undefined) return [...orphans];
   // The lost entries may have been repaired after the next state was stored without them.
   for (const { partitions } of table.all) {
     for (const each of partitions) {
-      if (each.nextOffset > (after.find(each)?.nextOffset ?? 0))
+      if (each.nextOffset > (after.find(each)?.nextOffset ?? 0)) {
         add(each, each.nextOffset, after.find(each) !== undefined);
+      }
     }
   }
   return [...orphans];

@@ -158,14 +158,17 @@ export class Rebuild {
     };
     while (cursor.index <= last) {
       const entries = await source(cursor.index, last);
-      if (entries.length === 0)
+      if (entries.length === 0) {
         throw lost(this.#segment, "no other server has the missing entries");
+      }
       for (const received of entries) {
-        if (isSkip(received) && !takesSkips)
+        if (isSkip(received) && !takesSkips) {
           throw lost(this.#segment, "the source has already merged entries that this server needs");
+        }
         const entry = clipped(received, cursor, end);
-        if (!continues(entry, cursor) || indexAfter(entry) > end.index)
+        if (!continues(entry, cursor) || indexAfter(entry) > end.index) {
           throw lost(this.#segment, "the received entries do not continue the log");
+        }
         this.#file.proof.source.add(entry);
         const isDropped = removed !== undefined && isAllRemoved(entry, isRemovedIn(removed));
         if (!isDropped || entry.term !== cursor.term) await endSkip();

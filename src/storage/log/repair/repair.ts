@@ -204,8 +204,9 @@ export class LogRepair {
     const verifyAt = async (index: number): Promise<number> => {
       const segment = segments.forIndex(index) ?? segments.first;
       await segment.readSide();
-      if (segment.sideFault === "damaged")
+      if (segment.sideFault === "damaged") {
         damaged.set(segment.path("side"), [await this.#wholeSideOf(segment)]);
+      }
       if (!segment.isCold) segment.noteDamage((await segment.scan({ signal })).damage);
       if (segment.damage.length > 0) damaged.set(segment.path("log"), segment.damage);
       return segment === segments.active ? Infinity : segment.end.index;
@@ -246,8 +247,9 @@ export class LogRepair {
     if (segment === undefined) return false;
     const repair = (owner: Owner): Promise<void> =>
       this.#repair(segment, first as DamagedRange, { source, keepIndex, owner }, exclusively);
-    if ((await owners.own([segment], "repair", repair, () => !segment.isCold)) === "unavailable")
+    if ((await owners.own([segment], "repair", repair, () => !segment.isCold)) === "unavailable") {
       throw new SegmentChanged();
+    }
     return true;
   }
 
@@ -297,8 +299,9 @@ export class LogRepair {
   async #markAsSparse(segment: Segment): Promise<void> {
     const { options, segments, tiering } = this.#deps;
     const next = segments.after(segment) as Segment;
-    if (!(await markAsFollowingSparse(options, next, tiering)))
+    if (!(await markAsFollowingSparse(options, next, tiering))) {
       throw damagedFile(next.path("side"), "is damaged");
+    }
   }
 
   async #installActive(owner: Owner, rebuild: Rebuild): Promise<void> {

@@ -149,9 +149,11 @@ export class Scrub {
     if (at === undefined) return true;
     const result = await at.segment.reading(() => this.#scan(at, bytes));
     for (const range of result.damage) this.#report(at, range);
-    if (at.segment.isSorted) await this.#checkChunks(at, result);
-    else if (result.damage.some(({ fence }) => fence !== undefined))
+    if (at.segment.isSorted) {
+      await this.#checkChunks(at, result);
+    } else if (result.damage.some(({ fence }) => fence !== undefined)) {
       await this.#mendFences(at, result.damage);
+    }
     at.position = result.endPosition;
     at.cursor = result.cursor;
     if (!result.isDone) return false;

@@ -53,8 +53,9 @@ async function assertWhole(rig: TransactionRig) {
   assert.deepEqual(source.repairs.damagedFiles, []);
   await rig.check();
   const { log: copy } = await newLog();
-  if (source.entries.firstIndex > 1)
+  if (source.entries.firstIndex > 1) {
     await copy.truncation.reset((await source.entries.prefixMarker()) ?? assert.fail());
+  }
   await catchUp(source, copy);
   rig.log = copy;
   await rig.check();
@@ -220,8 +221,9 @@ test("a flipped bit loses only its own entry, not the rest of that write", async
   const { disk, log } = await newLog();
   const rig = rigOf(log);
   await rig.commit();
-  for (const place of ["kept/0", "busy/0", "kept/0", "kept/0"] as const)
+  for (const place of ["kept/0", "busy/0", "kept/0", "kept/0"] as const) {
     rig.produce(undefined, place);
+  }
   await rig.commit();
   const index = log.lastIndex - 2;
   await crash(rig, disk);

@@ -65,11 +65,13 @@ export class SelfRepair implements LocalRepairs {
     };
     await attempt(() => this.#sealDamaged());
     // Oldest first, because each state is computed from the one before it.
-    for (const segment of segments.all.filter(hasDamagedSide))
+    for (const segment of segments.all.filter(hasDamagedSide)) {
       await attempt(() => this.#repairSide(segment, loop));
+    }
     if (this.#incomplete.isMarked) await attempt(() => this.#incomplete.clear(loop.signal));
-    for (const segment of segments.sealed.filter((each) => this.#hasFinalLoss(each)))
+    for (const segment of segments.sealed.filter((each) => this.#hasFinalLoss(each))) {
       await attempt(() => this.#merge([segment], loop));
+    }
     return hasChanged;
   }
 
@@ -109,8 +111,9 @@ export class SelfRepair implements LocalRepairs {
     if (!isRepaired) {
       const previous = segments.forIndex(segment.firstIndex - 1);
       // The replay succeeds once the other replicas have repaired that segment.
-      if (previous !== undefined && lossesIn(previous).length > 0 && this.#deps.appended.isShared)
+      if (previous !== undefined && lossesIn(previous).length > 0 && this.#deps.appended.isShared) {
         return false;
+      }
       // Both remaining methods rely on the state after the segment.
       this.needsSparse = true;
       if (!this.#merger.isAllowed) return false;

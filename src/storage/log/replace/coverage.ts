@@ -63,9 +63,11 @@ export class Coverage {
     const at = runs.findLastIndex(({ from }) => from <= run.from);
     const previous = runs[at];
     const continues = previous?.to === run.from && lossBetween(previous, run) === "nothing";
-    if (previous !== undefined && (continues || previous.to > run.from))
+    if (previous !== undefined && (continues || previous.to > run.from)) {
       previous.to = Math.max(previous.to, run.to);
-    else runs.splice(at + 1, 0, run);
+    } else {
+      runs.splice(at + 1, 0, run);
+    }
   }
 
   get runs(): readonly Run[] {

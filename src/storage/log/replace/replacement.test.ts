@@ -55,7 +55,8 @@ async function filesOf({ offsets, times, parts }: Indexes): Promise<unknown[]> {
 
 test("indexes that are built in chunks equal those that are built at once", async () => {
   for (let seed = 1; seed <= 30; seed++) {
-    const [whole, joined] = [new Indexes(1), new Indexes(1)];
+    const whole = new Indexes(1);
+    const joined = new Indexes(1);
     for (const chunk of randomChunks(seededRandom(seed))) {
       const position = chunk[0]?.[1] ?? assert.fail();
       const part = Indexes.after(joined.endAt(position));
@@ -70,7 +71,8 @@ test("a coverage that is joined from chunks proves the same ranges", async () =>
   const provenBy = (coverage: Coverage) =>
     IDS.flatMap((id) => coverage.gapsIn({ ...id, from: 0, to: ENTRIES }));
   for (let seed = 1; seed <= 30; seed++) {
-    const [whole, joined] = [new Coverage(), new Coverage()];
+    const whole = new Coverage();
+    const joined = new Coverage();
     for (const chunk of randomChunks(seededRandom(seed))) {
       const part = new Coverage();
       for (const [entry] of chunk) for (const each of [whole, part]) each.add(entry);

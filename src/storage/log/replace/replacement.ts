@@ -94,8 +94,9 @@ export class Replacement {
     const write = (bytes: Uint8Array): Promise<void> => this.#store(bytes);
     const onUnproven = (): void =>
       alertFailedProof(options.observer, "log", { file: segment.path("log"), writer: "sort" });
-    if (chunkBytes !== undefined)
+    if (chunkBytes !== undefined) {
       this.#sorting = new SortingWriter({ write, chunkBytes, jobs, onUnproven });
+    }
   }
 
   /** Creates an empty file. Always call `drop` when done. */
@@ -187,8 +188,9 @@ export class Replacement {
     } catch (error) {
       // A truncation can undo removals, so the failure of a cancelled task is not a bug.
       owner?.signal.throwIfAborted();
-      if (error instanceof ProofFailed && error.wasRead)
+      if (error instanceof ProofFailed && error.wasRead) {
         error.alert(options.observer, "log", { file: segment.path("log"), writer: purpose });
+      }
       throw error;
     }
   }

@@ -144,7 +144,8 @@ test("with LogAppendTime, a record has the time of its append", async (t) => {
 
 test("a pass reads a limited amount, and the next one continues with other partitions", async (t) => {
   const { log, pass } = await quietLog(t);
-  const [large, small] = [log.topic("large"), log.topic("small")];
+  const large = log.topic("large");
+  const small = log.topic("small");
   for (const name of ["large", "small"]) {
     await log.createTopic(name, { settings: { "retention.bytes": "1" } });
   }

@@ -69,8 +69,9 @@ export class DefaultSize {
       }
       countedBytes += segment.defaultBytes ?? 0;
     }
-    if (coldEndOffset > (this.#packs.at(-1)?.to ?? 0))
+    if (coldEndOffset > (this.#packs.at(-1)?.to ?? 0)) {
       await this.#listPacks(coldEndOffset).catch(leaveUncounted);
+    }
   }
 
   async #read(segment: Segment, mayContinue: () => boolean): Promise<void> {

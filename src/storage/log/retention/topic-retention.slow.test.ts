@@ -62,7 +62,8 @@ test("a pass removes nothing by a retention time that is raised during its reads
 test("a record that is appended after the start of an expiry is kept for the whole time", async () => {
   const disk = new FaultDisk({ random: seededRandom(1) });
   await prepare(disk);
-  const [atMs, keptMs] = [Date.UTC(2026, 5, 2), 60_000];
+  const atMs = Date.UTC(2026, 5, 2);
+  const keptMs = 60_000;
   const clock = new ManualClock();
   clock.advance(atMs - clock.now());
   await using log = await openOn(disk, { segmentBytesMax: 8_000, clock });

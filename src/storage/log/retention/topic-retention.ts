@@ -210,7 +210,8 @@ export class TopicRetention {
           continue;
         }
         const { topicId, partition: number } = partition;
-        const [offset, removedBytes] = [row.nextOffset, row.appendedBytes];
+        const offset = row.nextOffset;
+        const removedBytes = row.appendedBytes;
         removals.push({ topicId, partition: number, offset, removedBytes });
       }
     }
@@ -235,9 +236,11 @@ export class TopicRetention {
     while (left.length > 0) {
       const middle = left.length >>> 1;
       const row = await (left[middle] as Segment).rowBefore(stored, hint);
-      if (row === undefined) left.splice(middle, 1);
-      else if (row.nextOffset > offset) left.length = middle;
-      else {
+      if (row === undefined) {
+        left.splice(middle, 1);
+      } else if (row.nextOffset > offset) {
+        left.length = middle;
+      } else {
         removedBytes = Math.max(removedBytes, Math.min(row.appendedBytes, stored.appendedBytes));
         left.splice(0, middle + 1);
       }

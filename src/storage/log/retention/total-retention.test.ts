@@ -25,11 +25,12 @@ function fakeLog(count: number, { isCold = false, hasDamage = false, fillMs = 60
       recordCount: 0,
       payload,
     });
-  for (const name of ["kept", "debug"])
+  for (const name of ["kept", "debug"]) {
     apply(
       ENTRY_TYPE.topic,
       encodeTopicChange({ kind: "create", name, partitions: 1, settings: {} }),
     );
+  }
   const batch = encodeBatch([{ value: new Uint8Array(1_000) }], { nowMs: 1 });
   const batchBytes = encodeParts([{ topicId: 1, partition: 0, batch }]).length;
   const sizeBytes = ENTRY_HEADER_BYTES + batchBytes;

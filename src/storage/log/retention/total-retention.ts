@@ -71,8 +71,9 @@ export async function planTotalCut(
   if (segment === undefined) return undefined;
   const { firstIndex: index, nextOffset: offset, appendedAt } = segment.head;
   const before = await segment.topicsBefore();
-  if (before === undefined)
+  if (before === undefined) {
     return { index, offset, appendedAt, removals: undefined, internalTopics: [], compacted: [] };
+  }
   const removals = new Map<Partition, Removal>();
   const compacted = new Set<Partition>();
   const internalTopics: string[] = [];
@@ -88,12 +89,17 @@ export async function planTotalCut(
     const origin = committed.table.copyWithId(row.topicId)?.origin ?? found;
     const { topicId, partition } = origin;
     const { nextOffset, appendedBytes: removedBytes } = row;
-    if (keepsEveryKey(origin.topic.settings)) compacted.add(origin);
-    else if (isInternalTopic(origin.topic)) internalTopics.push(origin.topic.name);
-    else if (nextOffset > deletableEnd(origin, rule.finished ?? NOTHING_FINISHED)) held.add(origin);
+    if (keepsEveryKey(origin.topic.settings)) {
+      compacted.add(origin);
+    } else if (isInternalTopic(origin.topic)) {
+      internalTopics.push(origin.topic.name);
+    } else if (nextOffset > deletableEnd(origin, rule.finished ?? NOTHING_FINISHED)) {
+      held.add(origin);
+    }
     // The row of a copy is after that of its origin, whose removal includes the whole copy.
-    else if (!removals.has(origin) && !held.has(origin))
+    else if (!removals.has(origin) && !held.has(origin)) {
       removals.set(origin, { topicId, partition, offset: nextOffset, removedBytes });
+    }
   }
   const lists = { removals: [...removals.values()], internalTopics, compacted: [...compacted] };
   return { index, offset, appendedAt, ...lists, ...(held.size > 0 && { held: [...held] }) };

@@ -39,12 +39,15 @@ async function open(disk?: FaultDisk): Promise<Log & { readonly disk: FaultDisk 
 
 /** The smallest limit that causes no cut. */
 async function countedBytes(log: Log): Promise<number> {
-  let [low, high] = [0, log.entries.sizeBytes];
+  let low = 0;
+  let high = log.entries.sizeBytes;
   while (high - low > 100) {
     const bytesMax = (low + high) >>> 1;
-    if ((await log.retention.planTotalCut({ bytesMax, cutIndex: 0 })) === undefined)
+    if ((await log.retention.planTotalCut({ bytesMax, cutIndex: 0 })) === undefined) {
       high = bytesMax;
-    else low = bytesMax;
+    } else {
+      low = bytesMax;
+    }
   }
   return high;
 }
@@ -97,7 +100,8 @@ const REMOVALS: Record<string, (log: Log) => Promise<number>> = {
     const liveBytes = await mixed(log, "busy", 1_500);
     await deleteBusy(log);
     const { topicId, partition } = partitionOf(log, "rare");
-    const [id, options] = [{ topicId, partition }, { batchBytes: 3_000 }];
+    const id = { topicId, partition };
+    const options = { batchBytes: 3_000 };
     for (let round = 0; round < 2; round++) await compactByHand(log, putter(log), id, options);
     const copyId = await beginCopy(log, putter(log), id);
     await fillCopy(log, putter(log), options);
@@ -122,8 +126,9 @@ for (const [kind, remove] of Object.entries(REMOVALS)) {
     const source = await MemoryArchive.of(log);
     const packs = [];
     const end = log.lastIndex + 1;
-    for (let from = 1; from < end; from += 25)
+    for (let from = 1; from < end; from += 25) {
       packs.push(await source.pack(log, from, Math.min(end, from + 25)));
+    }
     await using joined = await open();
     await joined.truncation.resetCold(packs, await log.entries.committed.stateAt(end, noSideState));
     await check(joined, "after a join");
@@ -186,8 +191,9 @@ async function defaultAmongRemoved(level: number): Promise<Log> {
   await putter(log)(ENTRY_TYPE.featureLevel, Uint8Array.of(level, 0, 0, 0));
   produce(log, "rare", 0);
   for (let round = 0; round < 40; round++) {
-    for (const name of ["default", "busy", "busy", "default", "busy", "busy"])
+    for (const name of ["default", "busy", "busy", "default", "busy", "busy"]) {
       produce(log, name, name === "busy" ? 3_000 : 1_000);
+    }
     await commit(log);
   }
   await removeAll(log, "busy");
@@ -219,7 +225,8 @@ test("`default` expires by the times of its records, also inside a sparse segmen
   for (let offset = 1; offset < log.nextOffset; offset++) {
     const { appendedAt } = (await log.records.entryAt(offset)) ?? assert.fail();
     // The second time is that of a dropped entry.
-    for (const to of [appendedAt, appendedAt - 1])
+    for (const to of [appendedAt, appendedAt - 1]) {
       assert.equal(await expiredEnd(log.records, { from: 0, to }, bounds), offset);
+    }
   }
 });

@@ -84,10 +84,13 @@ export class TotalSize {
       const start = at === first.at ? first : await this.#innerBorder(at, end.at);
       if (start === undefined) continue;
       const bytes = await this.#countedBytes(start, end);
-      if (bytes <= this.#leftBytes) this.#leftBytes -= bytes;
+      if (bytes <= this.#leftBytes) {
+        this.#leftBytes -= bytes;
+      }
       // The span cannot be divided: it is a single segment, or the states inside it are damaged.
-      else if (end.at - start.at === 1 || (start === first && end === last)) return start.at + 1;
-      else {
+      else if (end.at - start.at === 1 || (start === first && end === last)) {
+        return start.at + 1;
+      } else {
         const found = await this.#search(start, end);
         if (found !== undefined) return found;
       }
@@ -131,7 +134,7 @@ export class TotalSize {
     // the removed batches.
     const liveBytes = Math.max(
       keptBytes + sums.keptDefaultBytes,
-      sums.formerBytes - removedBytes * FRAMED_RATIO_MAX,
+      sums.originalBytes - removedBytes * FRAMED_RATIO_MAX,
     );
     // This mirrors the threshold of `Reclaim`. Once `Reclaim` has no work left, no span is due, so the files themselves
     // fit the limit.
@@ -152,7 +155,7 @@ export class TotalSize {
     const { lowestOffset } = this.#log.start;
     const sums = {
       fileBytes: 0,
-      formerBytes: 0,
+      originalBytes: 0,
       savedBytes: 0,
       damagedBytes: 0,
       topicBytes: 0,
@@ -168,7 +171,7 @@ export class TotalSize {
       const sizes = sizesOf(segment, next ?? { topicBytes: this.#endTopicBytes });
       const { originalBytes, topicBytes: inTopics, defaultBytesLow, defaultBytesHigh } = sizes;
       sums.fileBytes += sizeBytes;
-      sums.formerBytes += originalBytes;
+      sums.originalBytes += originalBytes;
       sums.topicBytes += inTopics;
       sums.hasCold ||= isCold;
       if (damage.length > 0) sums.damagedBytes += sizeBytes;

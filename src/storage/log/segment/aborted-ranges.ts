@@ -161,9 +161,11 @@ export class AbortedRanges {
         from: getU64(bytes, at + 24),
         to: getU64(bytes, at + 32),
       };
-      if (comparePartitions(range, REQUIRED_COMMIT) === 0)
+      if (comparePartitions(range, REQUIRED_COMMIT) === 0) {
         this.#requiredCommitIndex = Math.max(this.#requiredCommitIndex, range.to);
-      else this.#add(range, getU32(bytes, at + 12));
+      } else {
+        this.#add(range, getU32(bytes, at + 12));
+      }
     }
   }
 }

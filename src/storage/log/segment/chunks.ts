@@ -40,8 +40,9 @@ export class Chunks {
     stepBytes: number,
   ): Promise<void> {
     const window = new FileWindow(file, sizeBytes, stepBytes, (bytes) => {
-      if (this.#memory.byteLength < bytes)
+      if (this.#memory.byteLength < bytes) {
         this.#memory = Buffer.allocUnsafeSlow(Math.ceil(1.25 * bytes)).buffer;
+      }
       return Buffer.from(this.#memory, 0, bytes);
     });
     if (await window.load(position, 4)) {
@@ -102,8 +103,9 @@ export async function scanChunk(
   const { endPosition, damage } = result;
   const isDone = endPosition === sizeBytes;
   const isTorn = result.isDone && result.tornBytes > 0;
-  if (damage.length > 0 || isTorn || (endPosition === position && !isDone))
+  if (damage.length > 0 || isTorn || (endPosition === position && !isDone)) {
     return { bytes, result: undefined };
+  }
   return {
     bytes: bytes.subarray(0, endPosition - position),
     result: { ...result, isDone, tornBytes: 0 },
@@ -125,9 +127,11 @@ export function wholeFramesBytes(bytes: Uint8Array): number {
 export function* entriesIn(frames: Uint8Array): Generator<Entry> {
   for (let at = 0, total; at < frames.length; at += total) {
     total = claimedFrameBytes(frames, at);
-    if (frameType(frames, at) === ENTRY_TYPE.emptied)
+    if (frameType(frames, at) === ENTRY_TYPE.emptied) {
       yield* unpackRun(readFrame(frames, at, total));
-    else if (!isFence(frames, at, total)) yield readEntry(frames, at, total);
+    } else if (!isFence(frames, at, total)) {
+      yield readEntry(frames, at, total);
+    }
   }
 }
 

@@ -42,7 +42,8 @@ test("an index is equal after decoding, and a damaged file or one of another seg
 
 test("a large index is written in pieces, which form one file", async () => {
   for (const rows of [8_192, 8_193]) {
-    const [index, file] = [filled(rows), new Uint8Array(24 * rows + 12)];
+    const index = filled(rows);
+    const file = new Uint8Array(24 * rows + 12);
     let writes = 0;
     const write = (bytes: Uint8Array, position: number): Promise<void> => {
       writes += 1;

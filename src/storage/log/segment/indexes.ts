@@ -138,8 +138,9 @@ export class Indexes {
    */
   termRuns(end: Cursor): TermRun[] {
     const runs = this.offsets.termRuns();
-    if (this.#gaps.at(-1)?.toIndex === end.index - 1 && end.term > (runs.at(-1)?.term ?? 0))
+    if (this.#gaps.at(-1)?.toIndex === end.index - 1 && end.term > (runs.at(-1)?.term ?? 0)) {
       runs.push({ fromIndex: end.index, term: end.term });
+    }
     const beforeGap = (index: number, gap: DamagedRange): number =>
       gap.toIndex === index - 1 ? gap.fromIndex : index;
     return runs.map(({ fromIndex, term }) => ({
@@ -173,7 +174,8 @@ export class Indexes {
   }
 
   rowsFrom(position: number): AddedRows {
-    const [offsets, times] = [this.offsets.columns(), this.times.columns()];
+    const offsets = this.offsets.columns();
+    const times = this.times.columns();
     return {
       offsets,
       times,
@@ -406,8 +408,10 @@ export class OffsetIndex {
   /** Loads the rows in bulk, which opens a large log much faster than adding them one by one. */
   #load(bytes: Uint8Array, rows: number): void {
     const length = Math.max(rows, ROWS_INITIAL);
-    const [index, offset] = [new Float64Array(length), new Float64Array(length)];
-    const [position, termDelta] = [new Uint32Array(length), new Uint32Array(length)];
+    const index = new Float64Array(length);
+    const offset = new Float64Array(length);
+    const position = new Uint32Array(length);
+    const termDelta = new Uint32Array(length);
     for (let row = 0, at = 0; row < rows; row++, at += OFFSET_ROW_BYTES) {
       index[row] = getU64(bytes, at);
       offset[row] = getU64(bytes, at + 8);
@@ -477,8 +481,9 @@ export class TimeIndex {
   }
 
   addColumns({ appendedAt, offset }: TimeColumns): void {
-    for (let row = 0; row < offset.length; row++)
+    for (let row = 0; row < offset.length; row++) {
       this.add(appendedAt[row] as number, offset[row] as number);
+    }
   }
 
   /** The offset from which a forward scan finds every entry appended at or after `timestampMs`. */
@@ -510,8 +515,9 @@ export class TimeIndex {
     const end = rowsEnd(bytes, TIME_ROW_BYTES, segmentBytes);
     if (end === undefined) return undefined;
     const index = new TimeIndex();
-    for (let at = 0; at < end; at += TIME_ROW_BYTES)
+    for (let at = 0; at < end; at += TIME_ROW_BYTES) {
       index.add(getU64(bytes, at), getU64(bytes, at + 8));
+    }
     return index;
   }
 }

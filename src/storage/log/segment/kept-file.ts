@@ -146,9 +146,11 @@ async function readContent(
     for (const { topicId, partition, batch } of partsIn(entry)) {
       const last = partitions.at(-1);
       const offsets = offsetsOf(batch);
-      if (last?.topicId === topicId && last.partition === partition)
+      if (last?.topicId === topicId && last.partition === partition) {
         last.offsets = { from: last.offsets.from, to: offsets.to };
-      else partitions.push({ topicId, partition, firstBatchEnd: offsets.to, offsets });
+      } else {
+        partitions.push({ topicId, partition, firstBatchEnd: offsets.to, offsets });
+      }
     }
     position += total;
   }

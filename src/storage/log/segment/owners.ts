@@ -104,8 +104,9 @@ export class SegmentOwners {
    * Cancels tasks without waiting for them. They can no longer edit the log, and write only their own temporary files.
    */
   cancel(isAffected: (owner: Owner) => boolean = () => true): void {
-    for (const [owner, { stop }] of this.#running)
+    for (const [owner, { stop }] of this.#running) {
       if (isAffected(owner)) stop.abort(new SegmentChanged());
+    }
   }
 
   delay(segment: Segment, kind: DelayKind, ms: number, more?: Omit<Delay, "dueAtMs">): void {

@@ -331,8 +331,9 @@ function rowsByPosition(rows: Uint8Array): Uint32Array {
     const digitOf = (row: number): number => (positionOf(row) >>> shift) & 0xffff;
     // The position of the next row with each digit.
     const positions = new Uint32Array(0x1_0001);
-    for (const row of order)
+    for (const row of order) {
       positions[digitOf(row) + 1] = (positions[digitOf(row) + 1] as number) + 1;
+    }
     for (let digit = 1; digit < positions.length; digit++) {
       positions[digit] = (positions[digit] as number) + (positions[digit - 1] as number);
     }

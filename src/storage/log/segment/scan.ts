@@ -348,8 +348,9 @@ class Scan {
       const frame = readFrame(window.bytes, at, total);
       next ??= { ...this.#cursor, index: frame.index, offset: frame.baseOffset, term: frame.term };
       if (!continues(frame, cursor ?? next)) return false;
-      for (const entry of frame.type === ENTRY_TYPE.emptied ? unpackRun(frame) : [frame])
+      for (const entry of frame.type === ENTRY_TYPE.emptied ? unpackRun(frame) : [frame]) {
         cursor = cursorAfter(entry);
+      }
       position += total;
     }
     const { index, offset, term, appendedAt } = this.#cursor;

@@ -166,8 +166,9 @@ export async function sweep(
       name === COLD_FILE
         ? keep.cold.size === 0
         : COLD_FILES.some((each) => each === match?.[2]) && !keep.cold.has(first);
-    if (orphan || isOld || wasCold || name.endsWith(".tmp"))
+    if (orphan || isOld || wasCold || name.endsWith(".tmp")) {
       await unlinkIfThere(disk, join(directory, name));
+    }
   }
 }
 

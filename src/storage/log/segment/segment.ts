@@ -223,8 +223,9 @@ export class Segment {
   async #unlessSwapped<T>(work: () => Promise<T>): Promise<T> {
     const swap = this.#swap;
     const check = (): void => {
-      if (this.#isRemoved || this.#swap !== swap || swap?.phase === "steps")
+      if (this.#isRemoved || this.#swap !== swap || swap?.phase === "steps") {
         throw this.#interruption();
+      }
     };
     check();
     return await work().finally(check);
@@ -251,8 +252,9 @@ export class Segment {
     this.#layout.cancel();
     await this.#cacheWrite;
     await this.#forgetParts();
-    for (const extension of ["log", "side", "kept"] as const)
+    for (const extension of ["log", "side", "kept"] as const) {
       await this.#files.forget(this.path(extension));
+    }
   }
 
   /** Called by `SegmentEditor` once a swap has finished changing the files. */
@@ -412,7 +414,9 @@ export class Segment {
         if (entry.index === index) {
           assert(at !== lastPosition, "emptied entries that are stored together stay together");
           position = at;
-        } else before = cursorAfter(entry);
+        } else {
+          before = cursorAfter(entry);
+        }
         lastPosition = at;
         return position !== undefined;
       },
@@ -462,9 +466,11 @@ export class Segment {
     const bytes = await this.#unlessRemoved(() => readReplaceable(this.#disk, this.path("side")));
     const side = bytes === undefined ? undefined : decodeSide(bytes);
     // Not damage for a cold segment without indexes: a server that joined while a pack was lost never had that state.
-    if (side === undefined) this.sideFault = this.cold?.indexBytes === 0 ? undefined : "damaged";
-    else
+    if (side === undefined) {
+      this.sideFault = this.cold?.indexBytes === 0 ? undefined : "damaged";
+    } else {
       this.sideFault = flagsOfTable(topicsIn(side.state)).isIncomplete ? "incomplete" : undefined;
+    }
     return side;
   }
 
@@ -596,8 +602,9 @@ export class Segment {
     const indexes = await this.indexes();
     const { offsets, times, parts } = indexes;
     // Do not store guessed terms of damaged entries: the file cannot mark them, so they would look exact when loaded.
-    if (!indexes.assumesTerms(this.#end))
+    if (!indexes.assumesTerms(this.#end)) {
       await this.writeCache("index", (file) => writeChunks(file, offsets.pieces(this.#sizeBytes)));
+    }
     await this.writeCache("time", (file) => writeChunks(file, times.pieces(this.#sizeBytes)));
     if (parts !== undefined && (await this.#writeParts(parts, featureLevel))) indexes.dropParts();
   }

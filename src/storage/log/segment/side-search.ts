@@ -65,10 +65,11 @@ async function findRow(
     );
     const count = Math.floor(block.length / rowBytes);
     if (count === 0) return undefined;
-    if (comparePartitions(readTopicRow(block, 0), id) > 0) high = from;
-    else if (comparePartitions(readTopicRow(block, (count - 1) * rowBytes), id) < 0)
+    if (comparePartitions(readTopicRow(block, 0), id) > 0) {
+      high = from;
+    } else if (comparePartitions(readTopicRow(block, (count - 1) * rowBytes), id) < 0) {
       low = from + count;
-    else {
+    } else {
       for (let row = 0; row < count; row++) {
         const found = readTopicRow(block, row * rowBytes);
         if (comparePartitions(found, id) !== 0) continue;

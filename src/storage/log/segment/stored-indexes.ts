@@ -31,8 +31,9 @@ export async function readStoredIndexes(
   const offsets = index && OffsetIndex.decode(index, head.previousTerm, sizeBytes);
   if (index === undefined || offsets === undefined) return { damagedFile: files.path("index") };
   const time = await readReplaceable(disk, files.path("time"));
-  if (time === undefined || TimeIndex.decode(time, sizeBytes) === undefined)
+  if (time === undefined || TimeIndex.decode(time, sizeBytes) === undefined) {
     return { damagedFile: files.path("time") };
+  }
   const parts = hasParts
     ? await unlessUnreadable(() => readParts(disk, files.path("parts"), sizeBytes))
     : { bytes: 0, lacksEntries: false };

@@ -24,8 +24,9 @@ export function visitBatches(
       id.partition = getU32(frames, at + 8);
       const start = at + PART_HEAD_BYTES;
       at = start + getU32(frames, at + 12);
-      if (at - start !== BATCH_OVERHEAD_BYTES || !isEmptiedBatch(frames.subarray(start, at)))
+      if (at - start !== BATCH_OVERHEAD_BYTES || !isEmptiedBatch(frames.subarray(start, at))) {
         onBatch(id, start, at, entry);
+      }
     }
   }
 }

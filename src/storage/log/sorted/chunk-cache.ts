@@ -117,8 +117,9 @@ export class ChunkCache {
     if (this.#slots.size === 0) return;
     this.#cancelSweep ??= this.#clock?.after(limits.sortedChunkIdleMs, () => {
       this.#cancelSweep = undefined;
-      for (const [chunk, slot] of this.#slots)
+      for (const [chunk, slot] of this.#slots) {
         if (slot.users === 0 && slot.usedInSweep < this.#sweep) this.#drop(chunk, slot);
+      }
       this.#sweep++;
       this.#planSweep();
     });

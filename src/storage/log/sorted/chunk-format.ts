@@ -101,8 +101,9 @@ export interface Run extends PartitionId {
 
 /** The runs of a chunk, sorted by partition and offset. Undefined if the directory is damaged. */
 export function decodeDirectory(head: ChunkHead, bytes: Uint8Array): Run[] | undefined {
-  if (bytes.length !== head.directoryBytes || checksumOf(bytes) !== head.directoryChecksum)
+  if (bytes.length !== head.directoryBytes || checksumOf(bytes) !== head.directoryChecksum) {
     return undefined;
+  }
   const reader = new VarintReader(bytes, 0, bytes.length);
   const base = { index: reader.read(), baseOffset: reader.read(), appendedAt: reader.read() };
   const runs: Run[] = [];

@@ -35,8 +35,9 @@ export class ChunkStream {
   /** The number of bytes at the beginning that belong to plain frames. */
   #passPlain(bytes: Uint8Array): number {
     let end = this.#plainBytes;
-    while (end + LENGTH_BYTES <= bytes.length && !startsSortedChunk(bytes, end))
+    while (end + LENGTH_BYTES <= bytes.length && !startsSortedChunk(bytes, end)) {
       end += frameBytesAt(bytes, end);
+    }
     this.#plainBytes = Math.max(0, end - bytes.length);
     return Math.min(end, bytes.length);
   }

@@ -73,8 +73,9 @@ export class RestoredFrames {
   ): Promise<Skeleton | undefined> {
     const bytes = await loadSlice(stored, chunk, { from: 0, to: literalsStart(chunk) });
     const skeleton = Skeleton.decode(chunk, bytes);
-    if (skeleton !== undefined && !this.#cache.reserve(cached, skeleton.memoryBytes))
+    if (skeleton !== undefined && !this.#cache.reserve(cached, skeleton.memoryBytes)) {
       cached.skeleton = undefined;
+    }
     return skeleton;
   }
 
@@ -93,11 +94,13 @@ export class RestoredFrames {
         : skeleton.slicesFor(from, to, stored.gapBytes);
     const sliceBytes = slices.reduce((sum, slice) => sum + slice.to - slice.from, 0);
     const isWholeCheaper = slices.length > stored.slicesMax || 2 * sliceBytes > chunk.sizeBytes;
-    if (cached.bytes === undefined && isWholeCheaper && this.#cache.reserve(cached, whole.to))
+    if (cached.bytes === undefined && isWholeCheaper && this.#cache.reserve(cached, whole.to)) {
       cached.bytes = loadSlice(stored, chunk, whole);
+    }
     if (cached.bytes !== undefined) return [{ from: 0, bytes: await cached.bytes }];
-    if (slices.length > limits.sortedSliceRoundsMax * stored.slicesMax)
+    if (slices.length > limits.sortedSliceRoundsMax * stored.slicesMax) {
       return [{ from: 0, bytes: await loadSlice(stored, chunk, whole) }];
+    }
     const loaded: LoadedSlice[] = [];
     for (let at = 0; at < slices.length; at += stored.slicesMax) {
       const loads = slices.slice(at, at + stored.slicesMax).map(async (slice) => {

@@ -125,8 +125,9 @@ export class Skeleton {
       ] as LoadedSlice;
     let end = 0;
     this.#visit(from, from + into.length, (source, length) => {
-      if (source < 0) this.#heads.copy(into, end, ~source, ~source + length);
-      else {
+      if (source < 0) {
+        this.#heads.copy(into, end, ~source, ~source + length);
+      } else {
         const slice = only ?? sliceWith(source);
         slice.bytes.copy(into, end, source - slice.from, source - slice.from + length);
       }

@@ -63,9 +63,11 @@ function sampleOf(random: Random, entryCount = 20 + below(random, 200)): Sample 
   };
   for (let n = 0; n < entryCount; n++) {
     const roll = below(random, 10);
-    if (roll === 0) add(ENTRY_TYPE.records, encodeBatch([{ value: noise(30) }], { nowMs: 1 }), 1);
-    else if (roll === 1) add(ENTRY_TYPE.noop, Buffer.concat([Buffer.from("PLSC"), noise(40)]));
-    else if (roll === 2) {
+    if (roll === 0) {
+      add(ENTRY_TYPE.records, encodeBatch([{ value: noise(30) }], { nowMs: 1 }), 1);
+    } else if (roll === 1) {
+      add(ENTRY_TYPE.noop, Buffer.concat([Buffer.from("PLSC"), noise(40)]));
+    } else if (roll === 2) {
       const fence = new Uint8Array(FENCE_BYTES);
       const fields = { ...header, nextOffset: header.baseOffset, unsynced: 0, commitIndex: 1 };
       writeFence(fence, 0, fields, noise(SALT_BYTES));
@@ -120,8 +122,9 @@ describe("a sorted chunk of random entries", () => {
         assert.equal(batchBaseOffset(bytes, 0), run.from);
         const key = `${run.topicId}/${run.partition}`;
         const own = found.get(key) ?? [];
-        for (const cursor = new RunCursor(run, bytes); cursor.next();)
+        for (const cursor = new RunCursor(run, bytes); cursor.next();) {
           own.push([cursor.index, bytes.subarray(cursor.start, cursor.end)]);
+        }
         found.set(key, own);
       }
       assert.deepEqual(found, batches);

@@ -90,8 +90,9 @@ class ChunkBuilder {
       (entry, position) => this.#addHeader(entry, position),
     );
     this.#addLiteralUpTo(frames.length);
-    if (this.#gatheredCount * limits.sortedBytesPerGatheredBatchMax <= frames.length)
+    if (this.#gatheredCount * limits.sortedBytesPerGatheredBatchMax <= frames.length) {
       return undefined;
+    }
     // The sort is stable, so the runs of a partition stay in the order of their offsets.
     const runs = this.#runs.sort(comparePartitions);
     for (const [number, run] of runs.entries()) run.number = number;
@@ -152,8 +153,9 @@ class ChunkBuilder {
     const frames = this.#frames;
     const length = end - start;
     const last = this.#lastRuns.get(id);
-    if (last !== undefined && last !== this.#previousRun && length <= limits.sortedBatchBytesMax)
+    if (last !== undefined && last !== this.#previousRun && length <= limits.sortedBatchBytesMax) {
       this.#gatheredCount++;
+    }
     const from = batchBaseOffset(frames, start);
     const continues = last?.to === from && last.batchBytes < limits.sortedRunBytes;
     const run = continues ? last : this.#openRun(id, from);
@@ -229,16 +231,18 @@ class ChunkBuilder {
       }
       at = putVarints(chunk, at, piece.varints);
       const { checksumAt } = piece;
-      if (checksumAt !== undefined)
+      if (checksumAt !== undefined) {
         at += this.#frames.copy(chunk, at, checksumAt, checksumAt + HEADER_CHECKSUM_BYTES);
+      }
     }
     return at;
   }
 
   #copyRanges(chunk: Buffer, start: number, ranges: readonly number[]): number {
     let at = start;
-    for (let n = 0; n < ranges.length; n += 2)
+    for (let n = 0; n < ranges.length; n += 2) {
       at += this.#frames.copy(chunk, at, ranges[n], ranges[n + 1]);
+    }
     return at;
   }
 }
@@ -255,8 +259,9 @@ function addPlace(into: number[], last: EntryPlace, entry: Entry, trailerBytes: 
 }
 
 function sizeOfPiece(piece: SkeletonPiece): number {
-  if (piece.run !== undefined)
+  if (piece.run !== undefined) {
     return varintSize(PIECE.firstRun + piece.run.number) + varintSize(piece.length);
+  }
   return (
     sizeOfVarints(piece.varints) + (piece.checksumAt === undefined ? 0 : HEADER_CHECKSUM_BYTES)
   );

@@ -134,7 +134,10 @@ export class SortedFile {
   async check(file: Readable, chunk: SortedChunk): Promise<boolean> {
     const stored = storedBytesOf(file);
     const start = { position: chunk.position - FENCE_BYTES };
-    const prefix = await loadSlice(stored, start, { from: 0, to: FENCE_BYTES + piecesStart(chunk) });
+    const prefix = await loadSlice(stored, start, {
+      from: 0,
+      to: FENCE_BYTES + piecesStart(chunk),
+    });
     const hasHead = isIntactFence(prefix, 0) && readChunkHead(prefix, FENCE_BYTES) !== undefined;
     const runs = decodeDirectory(chunk, prefix.subarray(FENCE_BYTES + CHUNK_HEAD_BYTES));
     if (!hasHead || runs === undefined) return false;

@@ -120,8 +120,9 @@ export function finishInstallation(
         if (isSegment) await remove(where, join(directory, name));
       }
     }
-    for (const extension of [...INDEX_FILES, ...COLD_FILES])
+    for (const extension of [...INDEX_FILES, ...COLD_FILES]) {
       await remove(where, pathOf(firstIndex, extension));
+    }
     if (kind === "piece") await disk.syncDirectory(directory);
     for (const name of staged) {
       const path = join(directory, name.slice(0, -suffix.length));

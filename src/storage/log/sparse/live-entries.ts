@@ -130,8 +130,9 @@ async function wantedIn(
     }
   }
   const { givenUp } = await segment.reading(() => segment.abortedRanges());
-  for (const { from, to, position } of givenUp)
+  for (const { from, to, position } of givenUp) {
     add({ from, to, likelyTo: to, position, bytes: 0, end: 0 }, undefined, 0);
+  }
   return wanted;
 }
 
@@ -166,6 +167,16 @@ function addTo(stretches: Stretch[], block: Wanted, gapBytesMax: number): void {
 }
 
 function emptyStretch(from: number, position: number): Stretch {
-  const [to, endPosition] = [from, position];
-  return { from, to, toAtMost: to, position, endPosition, bytes: 0, uncertainBlocks: [], next: undefined };
+  const to = from;
+  const endPosition = position;
+  return {
+    from,
+    to,
+    toAtMost: to,
+    position,
+    endPosition,
+    bytes: 0,
+    uncertainBlocks: [],
+    next: undefined,
+  };
 }

@@ -55,7 +55,8 @@ test("files and bytes follow the live records, not the traffic", async () => {
 
 test("a merge keeps all terms and the state, also after a restart", async () => {
   const { disk, log, rig } = await filled(30);
-  const [terms, topics] = [await termsOf(log), log.topics.encode()];
+  const terms = await termsOf(log);
+  const topics = log.topics.encode();
   const runs = await log.entries.termRuns();
   await log.retention.reclaim.run();
   for (const each of [log, await reopen(rig, disk.clone().crash({ keep: "none" }))]) {
@@ -204,8 +205,9 @@ test("a replica that has not committed the removals shows no aborted record, and
   await log.retention.reclaim.run();
   await reopen(rig, disk.crash({ keep: "none" }));
   assert.equal(rig.reads("busy/0").lowestOffset, 0);
-  for (const from of [0, 10])
+  for (const from of [0, 10]) {
     await assert.rejects(rig.read("busy/0", undefined, { from }), awaitsCopy);
+  }
   await rig.log.retention.reclaim.run();
   await checkWhole(rig);
 });
@@ -342,8 +344,9 @@ test("a failure of any disk call of a merge loses nothing", async () => {
       isHit = injection.hits > 0;
       injection.remove();
       await labelled(`call ${nth}, ${error}`, async () => {
-        if ((failure as { code?: string } | undefined)?.code !== "STORAGE_FAILED")
+        if ((failure as { code?: string } | undefined)?.code !== "STORAGE_FAILED") {
           await rig.check();
+        }
         await reopen(rig, disk.crash());
         await checkWhole(rig);
       });

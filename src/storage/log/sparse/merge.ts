@@ -218,8 +218,12 @@ export class Merge {
   /** Throws `DATA_LOSS` if the segment is damaged. */
   async #rebuildIndexes(segment: Segment): Promise<void> {
     if (!segment.isCold) await segment.rebuildIndexes();
-    if (segment.isCold || lossesIn(segment).length > 0)
-      throw damagedFile(segment.path("log"), "is damaged, and must be repaired before it can be merged");
+    if (segment.isCold || lossesIn(segment).length > 0) {
+      throw damagedFile(
+        segment.path("log"),
+        "is damaged, and must be repaired before it can be merged",
+      );
+    }
   }
 
   /** Proves the file, and replaces the inputs with it. The files in `more` change in the same step. */
@@ -228,7 +232,9 @@ export class Merge {
     const { result } = this;
     const inputs = this.#inputs;
     const proven = await file.prove(result.end, expected);
-    if (proven === undefined) throw damagedFile(file.path, "failed verification after it was written");
+    if (proven === undefined) {
+      throw damagedFile(file.path, "failed verification after it was written");
+    }
     const { sizeBytes } = proven;
     // Sync the log first, because the removals that justify the merge are final only once they are durable.
     if (!options.fsync) await appender.syncWritten();
@@ -254,8 +260,9 @@ export class Merge {
       const steps = (): Promise<void> => finishInstallation(options, installation, undefined);
       const publish = (): Promise<void> => {
         result.useFile(proven);
-        if (inputs.every(({ defaultBytes }) => defaultBytes !== undefined))
+        if (inputs.every(({ defaultBytes }) => defaultBytes !== undefined)) {
           result.defaultBytes = inputs.reduce((sum, { defaultBytes = 0 }) => sum + defaultBytes, 0);
+        }
         next.relink(head);
         return result.writeIndexes(appender.control.featureLevel);
       };

@@ -37,7 +37,8 @@ test("a small segment takes its neighbours, unless that needs a download", () =>
 });
 
 test("a small cold segment between two empty ones takes both", () => {
-  const [empty, small] = [{ liveBytes: 0 }, { liveBytes: 40_000, isCold: true }];
+  const empty = { liveBytes: 0 };
+  const small = { liveBytes: 40_000, isCold: true };
   const rule = { ...RULE, segmentBytesMax: 65_536 };
   assert.deepEqual(plan([small, empty, small, empty, small], rule), [[1, 2, 3]]);
   assert.deepEqual(plan([small, empty, small, small], rule), []);
@@ -94,7 +95,8 @@ test("with tiering, records are not merged with much younger ones", () => {
 
 for (const isCold of [false, true]) {
   test(`a ${isCold ? "cold" : "local"} byte is copied only a few times, and few segments remain`, () => {
-    const [count, bytes] = [2_000, 100_000];
+    const count = 2_000;
+    const bytes = 100_000;
     let segments: Given[] = [];
     let copiedBytes = 0;
     for (let n = 0; n < count; n++) {

@@ -45,8 +45,9 @@ export interface MergeEstimate {
  */
 export function resultBytesOf(estimate: MergeEstimate): number {
   const { sizeBytes, removedBytes, keptBytes, mergedBytes } = estimate;
-  if (mergedBytes !== undefined)
+  if (mergedBytes !== undefined) {
     return keptBytes < mergedBytes ? (sizeBytes * keptBytes) / mergedBytes : sizeBytes;
+  }
   const framedBytes = EMPTY_BYTES + keptBytes * limits.mergeFramedRatioMax;
   return Math.min(sizeBytes, Math.max(keptBytes, sizeBytes - removedBytes), framedBytes);
 }
@@ -94,7 +95,12 @@ function longestFrom<T extends MergeCandidate>(candidates: readonly T[], rule: M
     totalBytes += liveBytes;
     if (liveBytes > 0) fromMs ??= each.fromMs;
     if (at > 0 && totalBytes > rule.segmentBytesMax) return candidates.slice(0, countIfFull);
-    if (at > 0 && totalBytes > (rule.availableBytes ?? Infinity) * limits.mergeFreeSpaceFractionMax) break;
+    if (
+      at > 0 &&
+      totalBytes > (rule.availableBytes ?? Infinity) * limits.mergeFreeSpaceFractionMax
+    ) {
+      break;
+    }
     if (at > 0 && spansTooLong(fromMs, each, rule)) break;
     // Retention treats a longer time between the ends of two segments as a clock error, and does not count it.
     if (at > 0 && each.toMs - (candidates[0] as T).fromMs > limits.clockErrorMsMin) break;

@@ -181,8 +181,9 @@ export const mergeChunk: Job<ChunkToCopy<MergeTask>, MergedChunk> = {
     const writer = new SparseWriter(frames, state.cursor, { index }, removed);
     writer.restore(state);
     for await (const entries of groupsIn(chunk)) {
-      if (entries.some((entry) => showsBehind(entry, removed, index)))
+      if (entries.some((entry) => showsBehind(entry, removed, index))) {
         return { bytes: chunk.bytes.subarray(0, 0), writer: undefined };
+      }
       await writer.take(entries);
     }
     return { writer: writer.save(), bytes: frames.over(chunk.bytes) };

@@ -19,8 +19,9 @@ async function pair(count: number) {
   const rig = rigOf(source);
   await addTraffic(rig, 12);
   const follower = await newLog();
-  for (const entry of await source.entries.read(1, { maxBytes: 1e6, toIndex: count }))
+  for (const entry of await source.entries.read(1, { maxBytes: 1e6, toIndex: count })) {
     follower.log.append(entry);
+  }
   await follower.log.sync();
   await source.retention.reclaim.run();
   return { source, rig, ...follower };
@@ -30,8 +31,9 @@ async function pair(count: number) {
 async function addUncommitted(log: Log): Promise<void> {
   const fields = { term: 1, type: ENTRY_TYPE.noop, baseOffset: 0, recordCount: 0 };
   const { lastAppendedAt: appendedAt } = log;
-  for (let n = 0; n < 70; n++)
+  for (let n = 0; n < 70; n++) {
     log.append({ ...fields, index: log.lastIndex + 1, appendedAt, payload: new Uint8Array(200) });
+  }
   await log.sync();
 }
 

@@ -40,7 +40,12 @@ export class SparseSnapshot {
   #defaultBytes = 0;
   #checked: CheckedSparseSnapshot | undefined;
 
-  private constructor(deps: SparseSnapshotDeps, fromIndex: number, replaced: Segment, file: Replacement) {
+  private constructor(
+    deps: SparseSnapshotDeps,
+    fromIndex: number,
+    replaced: Segment,
+    file: Replacement,
+  ) {
     this.#deps = deps;
     this.#fromIndex = fromIndex;
     this.#replaced = replaced;
@@ -54,8 +59,9 @@ export class SparseSnapshot {
   static async begin(deps: SparseSnapshotDeps, fromIndex: number): Promise<SparseSnapshot> {
     const { options, segments, reader } = deps;
     const replaced = segments.forIndex(fromIndex);
-    if (replaced === undefined || fromIndex > replaced.end.index)
+    if (replaced === undefined || fromIndex > replaced.end.index) {
       throw unusableSnapshot("it does not continue the log");
+    }
     const file = await Replacement.open(replaced, { options, purpose: "piece" });
     const snapshot = new SparseSnapshot(deps, fromIndex, replaced, file);
     try {
@@ -63,7 +69,9 @@ export class SparseSnapshot {
       while (snapshot.cursor.index < fromIndex) {
         const wanted = { maxBytes: limits.copyStepBytes, toIndex: fromIndex - 1 };
         const entries = await reader.entries(snapshot.cursor.index, wanted);
-        if (entries.length === 0) throw unusableSnapshot("the log was replaced while it was copied");
+        if (entries.length === 0) {
+          throw unusableSnapshot("the log was replaced while it was copied");
+        }
         await snapshot.write(entries);
       }
       return snapshot;
@@ -97,8 +105,9 @@ export class SparseSnapshot {
   async write(entries: readonly Entry[], end?: Cursor): Promise<void> {
     for (const given of entries) {
       const entry = clipped(given, this.cursor, end);
-      if (!continues(entry, this.cursor) || indexAfter(entry) > (end?.index ?? Infinity))
+      if (!continues(entry, this.cursor) || indexAfter(entry) > (end?.index ?? Infinity)) {
         throw unusableSnapshot(`entry ${given.index} is out of sequence`);
+      }
       this.#file.copy(entry);
       if (entry.type !== ENTRY_TYPE.records) continue;
       this.#defaultRecords += entry.recordCount;
@@ -113,7 +122,9 @@ export class SparseSnapshot {
     assert(marker.firstIndex > this.#fromIndex, "a piece has a new entry");
     await this.#file.writer.end();
     const file = await this.#file.prove(cursorOfMarker(marker));
-    if (file === undefined) throw unusableSnapshot("its entries do not end at the position of its state");
+    if (file === undefined) {
+      throw unusableSnapshot("its entries do not end at the position of its state");
+    }
     const sideAfter = followingSparse({
       ...marker,
       salt: newSalt(this.#deps.options.random),

@@ -51,19 +51,22 @@ export function produce(log: Log, name: string, bytes: number): void {
   const value = Buffer.from(`<${name} ${nextOffset}>`.padEnd(bytes));
   const batch = encodeBatch([{ value }], { nowMs: 1 });
   stampBatch(batch, nextOffset, 1);
-  if (to === undefined) put(log, ENTRY_TYPE.records, batch);
-  else
+  if (to === undefined) {
+    put(log, ENTRY_TYPE.records, batch);
+  } else {
     put(log, ENTRY_TYPE.topicRecords, encodeParts([{ topicId: to.topicId, partition: 0, batch }]));
+  }
 }
 
 export async function fill(log: Log, rounds: number, busyBytes = 1_500): Promise<void> {
   put(log, ENTRY_TYPE.featureLevel, new Uint8Array([1, 0, 0, 0]));
-  for (const name of TOPICS.slice(1))
+  for (const name of TOPICS.slice(1)) {
     put(
       log,
       ENTRY_TYPE.topic,
       encodeTopicChange({ kind: "create", name, partitions: 1, settings: {} }),
     );
+  }
   for (let round = 0; round < rounds; round++) {
     produce(log, "busy", busyBytes);
     produce(log, "default", 300);
@@ -115,8 +118,9 @@ export async function entriesOf(log: Log): Promise<Entry[]> {
     let next = log.entries.firstIndex;
     next <= log.lastIndex;
     next = indexAfter(entries.at(-1) as Entry)
-  )
+  ) {
     entries.push(...(await log.entries.read(next, { maxBytes: 5_000 })));
+  }
   return entries;
 }
 
@@ -185,10 +189,11 @@ export class MemoryArchive implements ColdSource {
     if (this.isDown) throw new ProglogError("UNAVAILABLE", "the store is down");
     if (this.hangs) await new Promise(() => undefined);
     for (const entry of this.#between(Math.max(fromIndex, this.first.firstIndex), toIndex + 1)) {
-      if (entry.index >= this.lost.from && entry.index <= this.lost.to)
+      if (entry.index >= this.lost.from && entry.index <= this.lost.to) {
         throw new ProglogError("DATA_LOSS", "missing", {
           details: { from_index: String(entry.index), to_index: String(this.lost.to) },
         });
+      }
       await take([entry], this.requiredCommitIndex);
     }
   };
@@ -209,7 +214,8 @@ export class MemoryArchive implements ColdSource {
       { write: (chunk) => Promise.resolve(void chunks.push(chunk)) },
       sizeBytes,
     );
-    const [index, time] = [indexes.offsets.encode(sizeBytes), indexes.times.encode(sizeBytes)];
+    const index = indexes.offsets.encode(sizeBytes);
+    const time = indexes.times.encode(sizeBytes);
     return { side, sizeBytes, index, time, parts: concatBytes(chunks) };
   }
 }

@@ -120,8 +120,9 @@ export class Moves {
     }
     // Indexes that were built from a damaged file lack rows, and a cold segment cannot rebuild
     // them.
-    if (indexes === undefined || lossesIn(segment).length > 0)
+    if (indexes === undefined || lossesIn(segment).length > 0) {
       throw damagedFile(segment.path("log"), "is damaged, or its indexes cannot be written");
+    }
     try {
       await writeNewest(this.#deps.reader, segment, inflates);
       await this.#makeCold(owner, { ...indexes, head, sizeBytes: segment.sizeBytes }, keepsDelayed);
@@ -168,8 +169,9 @@ export class Moves {
     if (
       isShorter &&
       start.firstIndex > Math.min(appender.control.logStart.index, cold.end.index - 1)
-    )
+    ) {
       throw behindArchive();
+    }
     const side = isShorter ? { ...start, ...linkTo(), salt: cold.head.salt } : undefined;
     const segment = side === undefined ? cold : new Segment(options, side, 0, cold.end, cold.cold);
     const rules = { removed: droppableIn(this.#deps), erasures: committed.table.erasures };
@@ -181,11 +183,13 @@ export class Moves {
       await editor.apply({ kind: "move", expects: owner }, async (swap) => {
         const next = segments.after(cold) as Segment;
         const hasSkips = (proven.indexes.parts?.aborted.requiredCommitIndex ?? 0) > 0;
-        if (hasSkips && !(await markAsFollowingSparse(options, next, this)))
+        if (hasSkips && !(await markAsFollowingSparse(options, next, this))) {
           throw damagedFile(next.path("side"), "is damaged");
+        }
         const publish = (): Promise<void> => segment.writeIndexes(appender.control.featureLevel);
-        if (side === undefined) await proven.install(swap, publish);
-        else {
+        if (side === undefined) {
+          await proven.install(swap, publish);
+        } else {
           await segment.overwriteSide(side);
           // The list does not have this segment yet, so its file needs no swap.
           await segment.replaceFile(proven, proven.renameTo);
@@ -222,13 +226,15 @@ export class Moves {
       await writer.flush();
     };
     const downloadTo = async (to: number): Promise<void> => {
-      if (writer.cursor.index < to)
+      if (writer.cursor.index < to) {
         await fetcher.download({ from: writer.cursor.index, to, bytes: 0 }, "", write, 1);
+      }
     };
     for (const skip of skips) {
       await downloadTo(skip.index);
-      if (writer.cursor.index < indexAfter(skip))
+      if (writer.cursor.index < indexAfter(skip)) {
         await write([skip], decodeSkip(skip).requiredCommitIndex);
+      }
     }
     await downloadTo(end.index);
     await writer.end();
@@ -344,8 +350,9 @@ async function skipsWithout(source: ColdSource, segment: Segment): Promise<Entry
       const blocks = await blocksOf(segment, undefined, next, Infinity);
       for (const block of blocks.filter(({ isSkip }) => isSkip)) {
         const skip = await skipAt(segment, block);
-        if (decodeSkip(skip).isLost || source.bytesIn(block) > limits.fetchGapBytesMax)
+        if (decodeSkip(skip).isLost || source.bytesIn(block) > limits.fetchGapBytesMax) {
           skips.push(skip);
+        }
       }
       next = (blocks.at(-1) as Block).end;
     }

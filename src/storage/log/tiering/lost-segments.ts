@@ -85,12 +85,14 @@ export class LostSegments {
           // Record the attempt here. The fetcher remembers only lost entries, not frozen ones, so a new replica would
           // otherwise try to copy this segment forever.
           const segment = frozen && this.#deps.segments.forIndex(frozen.from);
-          if (segment !== undefined)
+          if (segment !== undefined) {
             this.#deps.owners.delay(segment, "peer-copy", limits.lostPollMs);
+          }
           throw endingAt(error as ProglogError, Math.min(lost.to, lackedEnd));
         }
-        if (!this.#missing?.some(({ from, to }) => from <= lost.from && lost.to <= to))
+        if (!this.#missing?.some(({ from, to }) => from <= lost.from && lost.to <= to)) {
           this.#missing?.push(lost);
+        }
         const to = Math.min(lost.to, toIndex + 1);
         for (next = lost.from; next < to;) {
           let found = await this.#ask({ from: next, to });
@@ -150,8 +152,9 @@ export class LostSegments {
   async poll(source: ColdSource): Promise<void> {
     const { segments } = this.#deps;
     const { clock } = this.#deps.options;
-    if (this.others === undefined || clock.monotonic() < this.#nextPollAtMs || !segments.hasCold)
+    if (this.others === undefined || clock.monotonic() < this.#nextPollAtMs || !segments.hasCold) {
       return;
+    }
     this.#nextPollAtMs = Infinity;
     let waitMs = limits.tieringRetryMs;
     try {
@@ -196,8 +199,9 @@ export class LostSegments {
         if (segment === segments.active) break;
         const end = Math.min(to, segment.end.index);
         const known = found.get(segment) ?? { from: next, to: end };
-        if (segment.isCold)
+        if (segment.isCold) {
           found.set(segment, { from: Math.min(known.from, next), to: Math.max(known.to, end) });
+        }
         next = end;
       }
     }

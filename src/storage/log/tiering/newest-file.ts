@@ -91,8 +91,9 @@ function newestIn(batch: Uint8Array, records: Uint8Array | undefined): number {
   if (isMarkerBatch(batch)) return 0;
   if (isCompressed(batch) && records === undefined) return UNKNOWN;
   let newestMs = 0;
-  for (const cursor = cursorIn(batch, records); cursor.next();)
+  for (const cursor = cursorIn(batch, records); cursor.next();) {
     newestMs = Math.max(newestMs, cursor.timestampMs);
+  }
   return Math.min(newestMs, UNKNOWN);
 }
 
@@ -118,7 +119,9 @@ export async function readNewest(
   const spans: ColdSpan[] = [];
   for (let at = 0; at < bytes.length - 4; at += ROW_BYTES) {
     if (getU64(bytes, at) !== id?.topicId || getU32(bytes, at + 8) !== id.partition) continue;
-    const [from, to, ms] = [getU64(bytes, at + 12), getU64(bytes, at + 20), getU64(bytes, at + 28)];
+    const from = getU64(bytes, at + 12);
+    const to = getU64(bytes, at + 20);
+    const ms = getU64(bytes, at + 28);
     spans.push({ from, to, newestMs: ms < UNKNOWN ? ms : Infinity });
   }
   return spans;

@@ -166,8 +166,9 @@ function contentOf(
   const markers = parts.filter(
     ({ batch }) => isMarkerBatch(batch) && markerResult(batch) === "abort",
   );
-  if (markers[0] === undefined)
+  if (markers[0] === undefined) {
     return { type: ENTRY_TYPE.topicRecords, payload: encodeParts(parts) };
+  }
   const producer = { id: batchProducerId(markers[0].batch), epoch: 0 };
   const aborted = markers.flatMap((marker) => {
     const { from: end } = offsetsOf(marker.batch);

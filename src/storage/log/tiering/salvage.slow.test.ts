@@ -80,15 +80,17 @@ async function removeOthers(rig: TransactionRig): Promise<void> {
 
 async function entriesIn(log: Log): Promise<Entry[]> {
   const entries: Entry[] = [];
-  for (let next = 1; next <= log.lastIndex; next = indexAfter(entries.at(-1) as Entry))
+  for (let next = 1; next <= log.lastIndex; next = indexAfter(entries.at(-1) as Entry)) {
     entries.push(...(await log.entries.read(next, { maxBytes: 10_000 })));
+  }
   return entries;
 }
 
 /** Each entry and each skip begins at the true term and offset. */
 async function assertPlaces(log: Log, { entries: original }: MemoryArchive): Promise<void> {
   for (const entry of await entriesIn(log)) {
-    const [first, last] = [original[entry.index - 1], original[indexAfter(entry) - 2]];
+    const first = original[entry.index - 1];
+    const last = original[indexAfter(entry) - 2];
     if (first === undefined || last === undefined) return;
     assert.deepEqual([entry.term, entry.term], [first.term, last.term], `entry ${entry.index}`);
     assert.equal(entry.baseOffset, first.baseOffset, `entry ${entry.index}`);
@@ -272,7 +274,8 @@ test("stand-ins of a join are given up, also without the state before them", asy
   const { disk, rig, archive } = await coldLog();
   const source = await reopen(rig, disk);
   connect(source, archive);
-  const [middle, last] = [await archive.pack(source, 40, 70), await archive.pack(source, 70, 71)];
+  const middle = await archive.pack(source, 40, 70);
+  const last = await archive.pack(source, 70, 71);
   const { log } = await newLog();
   const start = { index: 1, offset: 0, term: 0, appendedAt: 0 };
   const lost = { start, side: undefined, next: middle.side, sizeBytes: 1 };
@@ -287,8 +290,9 @@ test("stand-ins of a join are given up, also without the state before them", asy
     ranges.map(({ topic }) => topic),
     [GROUPS_TOPIC, "busy", "default"],
   );
-  for (const range of ranges.slice(1))
+  for (const range of ranges.slice(1)) {
     assert.deepEqual(await lostIn(log, range.topic), offsetsIn(range));
+  }
   assert.equal(log.tiering.status.coldSegments, 1);
   assert.equal((await log.entries.prefixMarker())?.firstIndex, 1);
 });

@@ -76,9 +76,11 @@ export class Salvage {
   static async survey(deps: SalvageDeps, segment: Segment): Promise<Salvage> {
     const { segments, committed } = deps;
     const inputs = [segment];
-    let [first, next] = [segment, segments.after(segment) as Segment];
-    while (first !== segments.first && (await lacksState(deps, first)))
+    let first = segment;
+    let next = segments.after(segment) as Segment;
+    while (first !== segments.first && (await lacksState(deps, first))) {
       inputs.unshift((first = segments.forIndex(first.firstIndex - 1) as Segment));
+    }
     for (; await lacksState(deps, next); next = segments.after(next) as Segment) inputs.push(next);
     // The committed table must be complete, because a topic that is missing from it would count as deleted.
     const isKnown = !committed.table.isIncomplete && !committed.awaitsEntries;
@@ -193,8 +195,9 @@ export class Salvage {
       if (all > committed.index) throw behindArchive(all);
       return take(entries);
     };
-    if (segment.isCold && from < to)
+    if (segment.isCold && from < to) {
       return fetcher.download({ from, to, bytes: 0 }, "", checked, 1);
+    }
     for (let next = from; next < to;) {
       const wanted = { maxBytes: limits.copyStepBytes, toIndex: to - 1 };
       const entries = await tiering().reader.entries(next, wanted);
@@ -228,7 +231,8 @@ export class Salvage {
     const own = isArchiveAbsent ? { to } : await probe(from);
     if (own === undefined) throw new SegmentChanged();
     if (own.to > from + 1) return own.to;
-    let [lost, readable] = [from, to];
+    let lost = from;
+    let readable = to;
     for (let step = 1; readable - lost > 1; step *= 2) {
       const index = Math.min(lost + step, Math.floor((lost + readable) / 2));
       if ((await probe(index)) === undefined) readable = index;

@@ -143,8 +143,9 @@ export class Salvager {
   #named(ranges: readonly PartitionRange[]): LostOffsets[] {
     const { table } = this.#deps.committed;
     const named = ranges.flatMap(({ from, to, ...id }): LostOffsets[] => {
-      if (id.topicId === DEFAULT_TOPIC_ID)
+      if (id.topicId === DEFAULT_TOPIC_ID) {
         return [{ topic: DEFAULT_TOPIC, partition: 0, from, to }];
+      }
       const stored = table.partition(id);
       if (stored === undefined) return [];
       const { topic, partition } = originOf(stored);
@@ -163,9 +164,11 @@ export class Salvager {
         last?.topic === range.topic &&
         last.partition === range.partition &&
         range.from <= last.to
-      )
+      ) {
         joined[joined.length - 1] = { ...last, to: Math.max(last.to, range.to) };
-      else joined.push(range);
+      } else {
+        joined.push(range);
+      }
     }
     return joined;
   }

@@ -43,11 +43,12 @@ async function tiered(localBytes = 1) {
   };
   const upload = async (): Promise<void> => {
     await rig.commit();
-    for (let next = source.endIndex; next <= rig.log.lastIndex; next = source.endIndex)
+    for (let next = source.endIndex; next <= rig.log.lastIndex; next = source.endIndex) {
       source.entries = [
         ...source.entries,
         ...(await rig.log.entries.read(next, { maxBytes: 1e6 })),
       ];
+    }
   };
   const restart = async (on: FaultDisk = disk): Promise<void> => {
     await reopen(rig, on, options);
@@ -173,11 +174,12 @@ test("a replica that lacks the removals of a merged pack gets none of its record
     ...(await rig.log.entries.read(behind + 1, { maxBytes: 1 })),
   ];
   await mergeArchive(made);
-  for (const from of [0, 1, 3])
+  for (const from of [0, 1, 3]) {
     await assert.rejects(
       withFetches(() => rig.read("kept/0", undefined, { from })),
       { code: "UNAVAILABLE" },
     );
+  }
   await rig.log.retention.reclaim.run();
   await rig.commit();
   await check(rig);
@@ -310,11 +312,12 @@ test("segments that come back with skips are never replayed, after a crash at an
     await made.restart(crashed);
     const { log } = rig;
     assert.deepEqual(log.topics.encode(), topics);
-    for (const { index } of made.source.entries.filter(isSkip))
+    for (const { index } of made.source.entries.filter(isSkip)) {
       assert.ok(
         log.tiering.isCold(index, index) || log.entries.isSparseAt(index),
         `${index} can be replayed`,
       );
+    }
     made.start(0);
     await settle(log);
     await rig.check();
@@ -367,7 +370,8 @@ test("a merge of cold segments loses nothing at a crash at any disk call", async
 test("live cold records are downloaded only a few times, whatever the traffic and the restarts", async () => {
   const made = await tiered();
   const { rig } = made;
-  const [rounds, liveBytes] = [24, 6_000];
+  const rounds = 24;
+  const liveBytes = 6_000;
   let bytes = 0;
   for (let round = 0; round < rounds; round++) {
     for (let n = 0; n < liveBytes / 150; n++) rig.produce(undefined, "kept/0");
@@ -405,8 +409,9 @@ test("small sparse segments stay local, and full cold ones are never copied", as
 async function joined(made: Tiered, starts: readonly number[]): Promise<void> {
   const { rig, source, options } = made;
   const packs = [];
-  for (const [at, from] of starts.slice(0, -1).entries())
+  for (const [at, from] of starts.slice(0, -1).entries()) {
     packs.push(await source.pack(rig.log, from, starts[at + 1] as number));
+  }
   const index = starts.at(-1) as number;
   const marker = await rig.log.entries.committed.stateAt(index, noSideState);
   const { log } = await newLog(options);

@@ -61,7 +61,8 @@ async function open(
 }
 
 async function archived(rounds = 40, busyBytes = 1_500, segmentBytesMax = SEGMENT_BYTES) {
-  const [disk, clock] = [await newDisk(), new ManualClock()];
+  const disk = await newDisk();
+  const clock = new ManualClock();
   const reasons: unknown[] = [];
   const observer: Observer = {
     ...silentObserver,
@@ -69,7 +70,8 @@ async function archived(rounds = 40, busyBytes = 1_500, segmentBytesMax = SEGMEN
   };
   const log = await open(disk, undefined, 0, { clock, segmentBytesMax, observer });
   await fill(log, rounds, busyBytes);
-  const [source, content] = [await MemoryArchive.of(log), await contentOf(log)];
+  const source = await MemoryArchive.of(log);
+  const content = await contentOf(log);
   log.tiering.start({ source, localBytes: 1 });
   const segments = segmentsOf(disk, log);
   return { disk, clock, log, source, content, reasons, segments };
@@ -193,8 +195,9 @@ test("cold segments give the same records, entries, terms and offsets by time", 
       each.entries.firstIndex,
     ];
     for (const topic of TOPICS) {
-      for (let timeMs = 0; timeMs <= each.lastIndex + 1; timeMs += 9)
+      for (let timeMs = 0; timeMs <= each.lastIndex + 1; timeMs += 9) {
         answers.push(await withFetches(() => recordsOf(each, topic).offsetAtTime(timeMs)));
+      }
     }
     return answers;
   };
@@ -216,11 +219,13 @@ test("what a reader has got stays intact when the fetched entries are freed", as
   const { log, clock, source } = await evicted();
   const read = (topic: string) =>
     withFetches(() => recordsOf(log, topic).readBatches(0, { maxBytes: 1, limitOffset: 1 }));
-  const [entries, batches] = [await entriesOf(log), await Promise.all(TOPICS.map(read))];
+  const entries = await entriesOf(log);
+  const batches = await Promise.all(TOPICS.map(read));
   clock.advance(limits.fetchedIdleMs);
   assert.deepEqual(entries, source.entries);
-  for (const [at, topic] of TOPICS.entries())
+  for (const [at, topic] of TOPICS.entries()) {
     assert.ok(Buffer.concat(batches[at] ?? []).includes(`<${topic} 0>`), topic);
+  }
 });
 
 test("other work runs between reads of fetched entries", async () => {
@@ -281,8 +286,9 @@ test("with the store down, internal topics and recent times are answered, and co
   source.isDown = true;
   assert.deepEqual(await valuesOf(log, GROUPS_TOPIC), content[3]);
   assert.equal(await recordsOf(log, "busy").offsetAtTime(log.lastIndex - 2), 39);
-  for (const topic of ["default", "busy"])
+  for (const topic of ["default", "busy"]) {
     await assert.rejects(valuesOf(log, topic), { code: "UNAVAILABLE" });
+  }
   source.isDown = false;
   assert.deepEqual(await contentOf(log), content);
 });
@@ -292,8 +298,9 @@ test("a replica that is behind the archive answers UNAVAILABLE", async () => {
     const { log, source } = await evicted();
     if (isPackDeleted) source.first = { ...source.first, firstIndex: 12 };
     else source.requiredCommitIndex = log.lastIndex + 1;
-    for (const topic of ["default", "busy"])
+    for (const topic of ["default", "busy"]) {
       await assert.rejects(valuesOf(log, topic), { code: "UNAVAILABLE" });
+    }
   }
 });
 
@@ -335,8 +342,9 @@ function peersOf(log: Log, { entries }: MemoryArchive) {
   const peers = { first: 0, isOneDown: false, asked: new Set<number>(), onAsked: (): unknown => 0 };
   const read: OtherReplicas["read"] = ({ from, to }) => {
     const index = Math.max(from, peers.first);
-    if (peers.isOneDown && index > from)
+    if (peers.isOneDown && index > from) {
       return Promise.reject(new ProglogError("UNAVAILABLE", "no answer"));
+    }
     peers.asked.add(from);
     peers.onAsked();
     return Promise.resolve(
@@ -398,7 +406,8 @@ test("a replica with a part of the lost entries serves them and is named, until 
   const { log, clock, source, content, reasons, segments } = await evicted();
   // Four entries of one segment are lost, and the replica has the last two.
   const { from } = segments[1];
-  const [firstHeld, to] = [from + 2, from + 3];
+  const firstHeld = from + 2;
+  const to = from + 3;
   Object.assign(source, { lost: { from, to }, knowsLoss: true, coveredEnd: 0 });
   peersOf(log, source).first = firstHeld;
   await settle(log);
@@ -643,8 +652,9 @@ test("retention deletes cold segments safely, and a follower then gets entries f
     while ((await log.retention.startAt(log.control.logStart)) > 0);
   });
   const content = await contentOf(log);
-  for (const crashed of crashes)
+  for (const crashed of crashes) {
     assert.deepEqual(await contentOf(await open(crashed, source)), content);
+  }
   assert.equal(log.entries.firstIndex, from);
   clock.advance(limits.fetchedIdleMs);
   assert.equal((await entriesOf(log))[0]?.index, inside);
@@ -769,7 +779,8 @@ test("a transaction whose marker is in a lost pack counts as lost in the archive
   await rig.commit();
   const source = await MemoryArchive.of(log);
   const stateAt = (index: number) => log.entries.committed.stateAt(index, noSideState);
-  const [side, next] = [await stateAt(from), await stateAt(log.lastIndex + 1)];
+  const side = await stateAt(from);
+  const next = await stateAt(log.lastIndex + 1);
   const lost = { start: cursorOfMarker(side), side, next, sizeBytes: 1 };
   source.lost = { from, to: log.lastIndex };
   const disk = await newDisk();

@@ -399,8 +399,9 @@ export class Tiering {
     const source = this.#source;
     // A move leaves removed records out permanently, in `.kept` or in a fetched file. Until `reclaim` has started,
     // `committed` also has removals that are not committed and may be truncated.
-    if (source === undefined || this.#localBytes === Infinity || !this.#deps.reclaim.isStarted)
+    if (source === undefined || this.#localBytes === Infinity || !this.#deps.reclaim.isStarted) {
       return false;
+    }
     return job === "evict" ? this.#evictOne(source) : this.#fetchOne(source);
   }
 
@@ -417,8 +418,9 @@ export class Tiering {
 
   async #pollLosses(): Promise<void> {
     const source = this.#source;
-    if (source !== undefined)
+    if (source !== undefined) {
       await this.#lost.poll(source).catch((error: unknown) => this.#report(error));
+    }
   }
 
   async #evictOne(source: ColdSource): Promise<boolean> {
@@ -435,8 +437,9 @@ export class Tiering {
       each.sideFault !== "damaged" &&
       this.#mayMove(each);
     for (const segment of segments.all.slice(0, -limits.unevictedSegmentsMin).filter(isEvictable)) {
-      if (!(await unlessAborted(source.covers(segment.start, segment.end), this.#stop.signal)))
+      if (!(await unlessAborted(source.covers(segment.start, segment.end), this.#stop.signal))) {
         continue;
+      }
       // A merge may have taken the segment during that request.
       if (!isEvictable(segment)) continue;
       return this.#move([segment], async (owner) => {
@@ -531,8 +534,9 @@ export class Tiering {
       if (this.#localBytes === Infinity || this.#stop.signal.aborted) return;
       if (!this.#mayMove(segment)) continue;
       try {
-        if (!(await unlessAborted(this.#lost.mayComplete(segment, lost), this.#stop.signal)))
+        if (!(await unlessAborted(this.#lost.mayComplete(segment, lost), this.#stop.signal))) {
           continue;
+        }
         this.#deps.owners.clearDelay(segment, "salvage");
         if (!segment.isCold || !this.#mayFetch(segment)) continue;
         await this.#move([segment], async (owner) => {
@@ -591,13 +595,17 @@ export class Tiering {
    * too large is therefore still fetched while the free space exceeds its local bytes.
    */
   async #checkSpaceForAll(segment: Segment): Promise<void> {
-    const availableBytes = await this.#checkSpace(segment, segment.needsFile ? segment.sizeBytes : 0);
+    const availableBytes = await this.#checkSpace(
+      segment,
+      segment.needsFile ? segment.sizeBytes : 0,
+    );
     const { coldBytes, localBytes } = this.status;
     if (
       segment.needsFile ||
       availableBytes >= Math.max(segment.sizeBytes, Math.min(coldBytes, localBytes))
-    )
+    ) {
       return;
+    }
     const message = `the disk does not have enough space for the ${coldBytes} bytes that are only in the archive: set --local-bytes, or use a larger disk`;
     throw new ProglogError("RESOURCE_EXHAUSTED", message);
   }
@@ -641,8 +649,9 @@ export class Tiering {
   #mayMove(segment: Segment): boolean {
     const { options, owners } = this.#deps;
     const { task, sinceMs = 0 } = owners.ownerOf(segment) ?? {};
-    if (task === "merge" && options.clock.monotonic() - sinceMs < limits.mergeHoldMsMax)
+    if (task === "merge" && options.clock.monotonic() - sinceMs < limits.mergeHoldMsMax) {
       return false;
+    }
     return !hasPriority(task) && owners.isDue(segment, "move");
   }
 
@@ -694,8 +703,9 @@ export class Tiering {
       }
       hasMoved = (await this.#moveOne(job).catch((error: unknown) => this.#report(error))) ?? false;
       if (hasMoved) return 0;
-      if (this.#localBytes > 0 || this.#isListStale || segments.hasCold)
+      if (this.#localBytes > 0 || this.#isListStale || segments.hasCold) {
         return limits.tieringStepMs;
+      }
       this.#fetcher.clear();
       this.#runs.clear();
       return Infinity;

@@ -179,8 +179,9 @@ export class CommittedTopics {
       if (mayHaveGaps) this.#applyWithGaps(next);
       else this.table.apply(next);
       if (!hasParts(next.type)) this.#removals += 1;
-      if (next.type === ENTRY_TYPE.transaction)
+      if (next.type === ENTRY_TYPE.transaction) {
         for (const range of abortedIn(next)) this.#cache?.abort(range);
+      }
       if (next.type === ENTRY_TYPE.removal) this.#noteErasures(next);
       if (next.type === ENTRY_TYPE.compaction) this.#noteSwitch(next);
     }
@@ -232,8 +233,9 @@ export class CommittedTopics {
     watchers.add(listener);
     return () => {
       watchers.delete(listener);
-      if (watchers.size === 0 && partitions.get(partition) === watchers)
+      if (watchers.size === 0 && partitions.get(partition) === watchers) {
         partitions.delete(partition);
+      }
       if (partitions.size === 0 && this.#watchers.get(topicId) === partitions) {
         this.#watchers.delete(topicId);
       }
@@ -274,17 +276,20 @@ export class CommittedTopics {
     this.records.after(parts);
     for (const part of parts) {
       const isRemoved = isEmptiedBatch(part.batch) && !isCompactedAway(part.batch);
-      if (isRemoved && this.table.copyWithId(part.topicId) === undefined)
+      if (isRemoved && this.table.copyWithId(part.topicId) === undefined) {
         this.#emptied.set(part, offsetsOf(part.batch).to);
+      }
     }
   }
 
   #noteChange(entry: Entry): void {
     const { type, payload } = entry;
     // A stable offset rises only with a batch or a marker in its partition, or with a removal.
-    if (hasParts(type)) this.#noteAll(partsIn(entry));
-    else if (type === ENTRY_TYPE.removal) this.#noteAll(decodeRemovals(payload).removals);
-    else if (type === ENTRY_TYPE.topic) {
+    if (hasParts(type)) {
+      this.#noteAll(partsIn(entry));
+    } else if (type === ENTRY_TYPE.removal) {
+      this.#noteAll(decodeRemovals(payload).removals);
+    } else if (type === ENTRY_TYPE.topic) {
       const change = decodeTopicChange(payload);
       if (change.kind === "create") return;
       for (const watchers of this.#watchers.get(change.topicId)?.values() ?? []) {

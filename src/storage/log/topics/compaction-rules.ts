@@ -18,7 +18,9 @@ export function checkCompaction(step: CompactionStep, topics: TopicTable): void 
   if (partition === undefined) throw invalidStep(step, "the partition does not exist");
   if (step.kind === "begin") {
     const { lowestOffset } = partition;
-    if (step.offset !== lowestOffset) throw invalidStep(step, `the lowest offset is ${lowestOffset}`);
+    if (step.offset !== lowestOffset) {
+      throw invalidStep(step, `the lowest offset is ${lowestOffset}`);
+    }
     checkCapacity(partition, topics);
     return;
   }
@@ -31,7 +33,9 @@ export function checkCompaction(step: CompactionStep, topics: TopicTable): void 
 
 function checkEnd(step: CompactionSwitch, { origin, lowestOffset, nextOffset }: Copy): void {
   const { offset } = step;
-  if (offset !== nextOffset) throw invalidStep(step, `the copy ends at ${nextOffset}, not ${offset}`);
+  if (offset !== nextOffset) {
+    throw invalidStep(step, `the copy ends at ${nextOffset}, not ${offset}`);
+  }
   if (offset === lowestOffset) throw invalidStep(step, "the copy has no offsets");
   if (offset < origin.ownLowestOffset) {
     throw invalidStep(step, `the current copy ends at ${origin.ownLowestOffset}, after ${offset}`);

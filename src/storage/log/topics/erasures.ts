@@ -138,8 +138,9 @@ export class Erasures {
    */
   removeBefore(index: number): void {
     this.#forgotten?.removeBefore(index);
-    if (this.#all.some((each) => each.index < index))
+    if (this.#all.some((each) => each.index < index)) {
       this.#all = this.#all.filter((each) => each.index >= index);
+    }
   }
 
   /** The ranges of a partition that overlap or adjoin the given offsets, unclipped. */
@@ -348,7 +349,8 @@ export async function withoutErased(
 ): Promise<Uint8Array[]> {
   // The batches may have been removed during the read, and their ranges forgotten.
   if (erasures.forgotten.count > 0 && batches[0] !== undefined) {
-    const [{ from, to }, { lowestOffset }] = [offsetsOf(batches[0]), id];
+    const { from, to } = offsetsOf(batches[0]);
+    const { lowestOffset } = id;
     if (to <= lowestOffset) throw offsetOutOfRange(from, { lowestOffset });
   }
   if (erasures.count === 0) return batches;

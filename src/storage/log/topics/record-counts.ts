@@ -110,8 +110,10 @@ class HiddenCurve {
     const offsets = this.#offsets;
     const next = offsets.findLastIndex((each) => each <= offset) + 1;
     if (next === offsets.length) return this.total;
-    const [from, to] = [offsets[next - 1] as number, offsets[next] as number];
-    const [low, high] = [this.#counts[next - 1] as number, this.#counts[next] as number];
+    const from = offsets[next - 1] as number;
+    const to = offsets[next] as number;
+    const low = this.#counts[next - 1] as number;
+    const high = this.#counts[next] as number;
     return low + Math.floor(((offset - from) * (high - low)) / (to - from));
   }
 

@@ -462,7 +462,9 @@ export class TopicTable implements SideState {
           putU64(bytes, row + ROW.nextOffset, next);
         }
       }
-    } else this.skipTo(ends);
+    } else {
+      this.skipTo(ends);
+    }
   }
 
   /** Undoes the mark of `lost`. `repair/incomplete-topics.ts` decides when that is safe. */

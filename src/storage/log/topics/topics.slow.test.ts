@@ -49,7 +49,8 @@ function put(
   payload: Uint8Array,
   appendedAt = log.lastAppendedAt,
 ): void {
-  const [index, baseOffset] = [log.lastIndex + 1, log.nextOffset];
+  const index = log.lastIndex + 1;
+  const baseOffset = log.nextOffset;
   log.append({ index, term: 1, type, baseOffset, appendedAt, recordCount: 0, payload });
 }
 
@@ -312,7 +313,8 @@ test("watchers hear of their partition only, and of its deletion", () =>
   withDirectory(async (directory) => {
     const log = await open(directory);
     raiseLevel(log);
-    const [a, b] = [create(log, "a"), create(log, "b", 2)];
+    const a = create(log, "a");
+    const b = create(log, "b", 2);
     await commit(log);
     const heard: string[] = [];
     const watch = (name: string, partition: Partition): (() => void) =>
@@ -422,7 +424,8 @@ test("segments are deleted only when no topic needs them, also if default has no
   withDirectory(async (directory) => {
     const log = await open(directory);
     raiseLevel(log);
-    const [keeper, mover] = [create(log, "keeper"), create(log, "mover")];
+    const keeper = create(log, "keeper");
+    const mover = create(log, "mover");
     produce(log, [[keeper.partitions[0] as Partition, ["kept"]]]);
     for (let round = 0; round < 500; round++) {
       produce(log, [[mover.partitions[0] as Partition, ["x".repeat(200)]]]);

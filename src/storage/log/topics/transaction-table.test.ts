@@ -116,7 +116,8 @@ test("a marker is Kafka's control batch, and stays one without its record", () =
 test("the oldest transaction with records in a partition holds its stable offset", () => {
   const { table, transactions, change, init, produce, end } = newTable();
   const stable = (): number | undefined => table.partition(FIRST)?.stableOffset;
-  const [x, y] = [init("x"), init("y")] as const;
+  const x = init("x");
+  const y = init("y");
   change({ kind: "add", producer: x.producer, partitions: [FIRST] });
   produce(y);
   produce(x);
@@ -134,7 +135,8 @@ test("the oldest transaction with records in a partition holds its stable offset
 test("owners get their shares back, also of a deleted topic, and rows are in the order of use", () => {
   const { table, transactions, put, change, init, produce, end } = newTable();
   const { encodedBytes } = table;
-  const [x, y] = [init("x", "ann"), init("y", "bob")] as const;
+  const x = init("x", "ann");
+  const y = init("y", "bob");
   produce(x, 1);
   change({ kind: "offsets", producer: x.producer, offsets: new Uint8Array(100) });
   assert.deepEqual([transactions.openBytes.of("ann"), transactions.openBytes.of("bob")], [164, 0]);

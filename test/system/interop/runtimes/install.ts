@@ -18,8 +18,9 @@ const RUNTIMES: Toolchain = {
     await runIn(folder, "npm", ["install", ...quiet]);
     // npm succeeds also if it could not download an optional package.
     for (const program of Object.values(PROGRAMS)) {
-      if (!existsSync(join(folder, "node_modules", program)))
+      if (!existsSync(join(folder, "node_modules", program))) {
         throw new Error(`npm has not installed ${program}`);
+      }
     }
   },
 };

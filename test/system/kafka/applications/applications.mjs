@@ -10,8 +10,9 @@ async function withKafkajsApi(producer, consumer, topic, handle) {
   const pause = () => consumer.pause([{ topic }]);
   await consumer.run({
     async eachMessage({ message }) {
-      for (const value of await handle(String(message.value), pause))
+      for (const value of await handle(String(message.value), pause)) {
         await producer.send({ topic: "invoices", messages: [{ value }] });
+      }
     },
   });
   return () => Promise.all([consumer.disconnect(), producer.disconnect()]);
@@ -46,8 +47,9 @@ export async function platformatic({ load, brokers, settings, topic, handle }) {
   const pause = () => void (paused = new Promise(() => {}));
   const ended = (async () => {
     for await (const message of stream) {
-      for (const value of await handle(String(message.value), pause))
+      for (const value of await handle(String(message.value), pause)) {
         await producer.send({ messages: [{ topic: "invoices", value: Buffer.from(value) }] });
+      }
       await message.commit();
       await paused;
     }
@@ -68,8 +70,9 @@ export async function nest({ load, brokers, settings, topic, handle }) {
   const pause = () => service.unwrap()[1].pause([{ topic }]);
   class Billing {
     async bill(order) {
-      for (const value of await handle(order, pause))
+      for (const value of await handle(order, pause)) {
         await firstValueFrom(client.emit("invoices", value));
+      }
     }
   }
   // Without a compiler, decorators are functions that are called.

@@ -234,8 +234,9 @@ export type ServiceName = "java" | "confluent" | "kafkajs" | "proglog";
 /** The same for an application with a producer, a group and an admin client, see `runbooks.ts`. */
 export async function installService(client: ServiceName): Promise<CommandLine> {
   if (client === "java") return java(await installed(JAVA), "Service");
-  if (client === "confluent")
+  if (client === "confluent") {
     return python(await installed(PYTHON), "services/confluent_service.py");
+  }
   return [process.execPath, join(HERE, "services", "node-service.mjs"), client];
 }
 
@@ -251,8 +252,9 @@ export function installed(toolchain: Toolchain): Promise<string> {
 /** The folder of an installation. It appears when it is complete, so several processes can install. */
 async function install(toolchain: Toolchain): Promise<string> {
   const digest = createHash("sha256").update(toolchain.variant ?? "");
-  for (const file of toolchain.files)
+  for (const file of toolchain.files) {
     digest.update(readFileSync(join(toolchain.source, file))).update("\0");
+  }
   const name = `kafka-${toolchain.programs[0] ?? ""}-${digest.digest("hex").slice(0, 16)}`;
   const folder = join(root, "node_modules", ".cache", "proglog", name);
   if (existsSync(folder)) return folder;

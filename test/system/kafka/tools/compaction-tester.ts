@@ -72,7 +72,8 @@ export async function runCompactionTester(
     const counts = await tester.prints(/(\d+) rows of data produced, (\d+) rows of data consumed/);
     const [, keys] = await tester.prints(/Validated (\d+) values, 0 mismatches/);
     await tester.prints(/Data verification is completed/);
-    const [produced, consumed] = [Number(counts[1]), Number(counts[2])];
+    const produced = Number(counts[1]);
+    const consumed = Number(counts[2]);
     assert.equal(produced, TOPICS * records);
     assert.equal(consumed, canCompact(codec) ? Number(keys) + tombstones : produced);
     assert.ok(Number(keys) > 0 && Number(keys) < produced);

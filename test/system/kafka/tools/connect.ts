@@ -17,7 +17,9 @@ import { until } from "./until.ts";
 
 const HOST = "127.0.0.1";
 const LINES_PER_STEP = 500;
-const [CONFIGS, OFFSETS, STATUS] = ["connect-configs", "connect-offsets", "connect-status"];
+const CONFIGS = "connect-configs";
+const OFFSETS = "connect-offsets";
+const STATUS = "connect-status";
 const CONNECTORS = ["reader", "writer"] as const;
 type ConnectorName = (typeof CONNECTORS)[number];
 
@@ -59,7 +61,8 @@ export async function copyLines(folder: string, rounds: number): Promise<CopiedL
     hasKafka: true,
   });
   await using client = connect(cluster.addresses.join(","));
-  const [source, sink] = [join(folder, "source.txt"), join(folder, "sink.txt")];
+  const source = join(folder, "source.txt");
+  const sink = join(folder, "sink.txt");
   writeFileSync(source, "");
   const worker = async (name: string): Promise<Worker> => {
     const own = join(folder, name);
@@ -113,8 +116,9 @@ export async function copyLines(folder: string, rounds: number): Promise<CopiedL
     await copy();
     await copy();
     const removed = await compactNow(client, OFFSETS);
-    for (const name of [CONFIGS, STATUS])
+    for (const name of [CONFIGS, STATUS]) {
       await client.changeTopic(name, { settings: FREQUENT_ROUNDS });
+    }
     for (let round = 0; round < rounds; round++) {
       const writing = await workerOf(workers, "writer");
       await writing.process.end("SIGKILL");

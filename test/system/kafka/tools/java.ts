@@ -66,8 +66,9 @@ export class JavaProcess implements AsyncDisposable {
       const match = what.exec(this.#printed.slice(from));
       if (match !== null) return match;
       const child = this.#child;
-      if (late.aborted || child === undefined)
+      if (late.aborted || child === undefined) {
         throw new Error(`no ${String(what)} in ${this.said}`);
+      }
       await Promise.race([once(child.stdout, "data"), once(late, "abort"), this.#ended]);
     }
   }

@@ -84,11 +84,9 @@ export async function transfer(
     const acks: Promise<unknown>[] = [];
     for (let at = 0; at < TRANSFERS_PER_PARTITION * PARTITIONS.length; at++) {
       const number = expected.length / 2;
-      const [from, to, amount] = [
-        number % ACCOUNTS,
-        (number * 7 + 3) % ACCOUNTS,
-        1 + (number % 97),
-      ];
+      const from = number % ACCOUNTS;
+      const to = (number * 7 + 3) % ACCOUNTS;
+      const amount = 1 + (number % 97);
       expected.push(`${from} ${number} -${amount}`, `${to} ${number} ${amount}`);
       const place = { topic: "transfers", partition: at % PARTITIONS.length };
       acks.push((await producer.send({ value: `${number} ${from} ${to} ${amount}` }, place)).ack);

@@ -73,8 +73,9 @@ export class Positions {
     const row = this.size++;
     this.#doubles[row * DOUBLES] = atMs;
     this.#doubles[row * DOUBLES + 1] = offset;
-    for (let word = 0; word < 4; word++)
+    for (let word = 0; word < 4; word++) {
       this.#words[row * WORDS + KEY + word] = getU32(key, 4 * word);
+    }
     this.#words[row * WORDS + SIZE] = sizeBytes;
     this.#enter(row);
     this.#raise(row);

@@ -109,8 +109,9 @@ export class Timetable {
 
   /** A scan calls this for every record in the order of offsets, including the uncommitted ones. */
   scan(position: Position, isWanted = true): void {
-    if (this.#supersedes(position) && isWanted && !isBefore(position, this.#horizon))
+    if (this.#supersedes(position) && isWanted && !isBefore(position, this.#horizon)) {
       this.#add(position);
+    }
   }
 
   endScan(): void {
@@ -168,8 +169,9 @@ export class Timetable {
   /** Counts by adaptive sampling. Unlike a counter, the sample stays correct even if a cancelled id was not pending. */
   #count({ key }: Position): void {
     const hash = fractionOf(key);
-    if (hash >= this.#sampledFraction || this.#sample.add(hash).size <= limits.delaySampleMax)
+    if (hash >= this.#sampledFraction || this.#sample.add(hash).size <= limits.delaySampleMax) {
       return;
+    }
     this.#sampledFraction /= 2;
     for (const each of this.#sample) if (each >= this.#sampledFraction) this.#sample.delete(each);
   }

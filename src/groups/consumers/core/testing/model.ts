@@ -85,13 +85,21 @@ export class Model {
         if (this.#hasGaps && chance(random, 0.4)) records.addGap(1 + below(random, 5));
         records.keys.push(chance(random, 0.1) ? NO_KEY : below(random, 4));
       }
-    } else if (kind < 40) this.#lease();
-    else if (kind < 82) this.#reportAny();
-    else if (kind < 91) fixture.pass(below(random, 700));
-    else if (kind < 96) this.#failOver();
-    else if (kind < 98) this.#rewrite();
-    else if (kind < 99) records.lowest += below(random, (records.end - records.lowest) >> 1);
-    else if (records.end > 0) records.keys[below(random, records.end)] = undefined;
+    } else if (kind < 40) {
+      this.#lease();
+    } else if (kind < 82) {
+      this.#reportAny();
+    } else if (kind < 91) {
+      fixture.pass(below(random, 700));
+    } else if (kind < 96) {
+      this.#failOver();
+    } else if (kind < 98) {
+      this.#rewrite();
+    } else if (kind < 99) {
+      records.lowest += below(random, (records.end - records.lowest) >> 1);
+    } else if (records.end > 0) {
+      records.keys[below(random, records.end)] = undefined;
+    }
     if (this.#hasGaps && kind < 3) this.#compact(records);
   }
 
@@ -155,11 +163,13 @@ export class Model {
       this.#firstDone.add(`${partition} ${offset}`);
     }
     const to = outcome === "done" ? offset + 1 : offset;
-    for (const each of lease.records)
+    for (const each of lease.records) {
       if (each.offset < to) this.#handled[partition]?.add(each.offset);
+    }
     held.next = offset;
     const continues = outcome === "extend" || (outcome === "done" && to < lease.to);
-    held.validUntilMs = continues && rejection === undefined ? this.#fixture.nowMs + POLL.leaseMs : 0;
+    held.validUntilMs =
+      continues && rejection === undefined ? this.#fixture.nowMs + POLL.leaseMs : 0;
   }
 
   #commit(): void {

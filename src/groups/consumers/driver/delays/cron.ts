@@ -19,8 +19,9 @@ export function occurrenceAfter(nowMs: number, cron: string, timeZone = "UTC"): 
   const rejection = (reason: string): ProglogError =>
     rejected(`cron ${JSON.stringify(cron)} is invalid: ${reason}`);
   const [forbidden] = FORBIDDEN.exec(cron) ?? [];
-  if (forbidden !== undefined)
+  if (forbidden !== undefined) {
     throw rejection(`its five fields cannot contain ${JSON.stringify(forbidden)}`);
+  }
   try {
     // Named zones need `Intl`, which is slow.
     const zone = timeZone === "UTC" ? { utcOffset: 0 } : { timezone: timeZone };

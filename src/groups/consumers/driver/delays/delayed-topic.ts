@@ -97,10 +97,13 @@ export class DelayedTopic {
     const { first } = this.records.table;
     if (isFetching || first === undefined || !this.#isCommitted(first.offset)) return;
     const waitMs = Math.ceil(first.atMs - deps.clock.now());
-    if (waitMs <= 0) this.#start("fetch", () => this.#fetch());
+    if (waitMs <= 0) {
+      this.#start("fetch", () => this.#fetch());
+    }
     // Longer waits need no timer, because each sweep calls this method again. That also corrects for clock jumps.
-    else if (waitMs <= 2 * limits.consumerSweepMs)
+    else if (waitMs <= 2 * limits.consumerSweepMs) {
       this.#cancelTimer = deps.clock.after(waitMs, () => this.advance());
+    }
   }
 
   close(error: ProglogError): void {
@@ -161,11 +164,13 @@ export class DelayedTopic {
     const found = await this.records.read(due, decodePending);
     const schedules = [...found.values()].filter(({ terms }) => terms.cron !== undefined);
     if (schedules.length > 0) await loadCron();
-    if (schedules.some(({ terms }) => terms.previous !== undefined))
+    if (schedules.some(({ terms }) => terms.previous !== undefined)) {
       await deps.kafkaGroups.loaded();
+    }
     if (!this.exists) return;
-    for (const position of due)
+    for (const position of due) {
       this.fetched.push({ position, pending: found.get(position.offset) });
+    }
     this.host.wake(this);
   }
 

@@ -56,8 +56,9 @@ export class DelayedTopics implements DelayHost {
 
   get largestByMarkers(): DelayedTopic | undefined {
     let largest: DelayedTopic | undefined;
-    for (const topic of this.#bySourceId.values())
+    for (const topic of this.#bySourceId.values()) {
       if (topic.markers.table.size > (largest?.markers.table.size ?? 0)) largest = topic;
+    }
     return largest;
   }
 
@@ -66,8 +67,9 @@ export class DelayedTopics implements DelayHost {
     let atMs = Infinity;
     for (const id of this.#sourceIds) {
       const records = this.#follow(id)?.records;
-      if (records !== undefined)
+      if (records !== undefined) {
         atMs = Math.min(atMs, records.isOpen ? records.table.floor.atMs : 0);
+      }
     }
     return atMs;
   }
@@ -90,8 +92,9 @@ export class DelayedTopics implements DelayHost {
     const source = topics.named(name);
     if (source === undefined) throw unknownTopic(name, topics.listed.names);
     let topic = this.#follow(source.id);
-    if (changes.some(({ cancel }) => cancel !== true))
+    if (changes.some(({ cancel }) => cancel !== true)) {
       topic ??= await this.#createFor(source, creator);
+    }
     if (topic?.records.isOpen === false) await topic.records.until(() => true, signal);
     return topic;
   }
@@ -123,14 +126,17 @@ export class DelayedTopics implements DelayHost {
   sweep(): void {
     const { changeTopic, clock, observer } = this.deps;
     const nowMs = clock.now();
-    let [count, overdueMs] = [0, 0];
+    let count = 0;
+    let overdueMs = 0;
     for (const id of this.#sourceIds) {
       const topic = this.#follow(id);
       if (topic === undefined) {
         const stored = this.#storedFor(id);
-        if (stored === undefined) this.#sourceIds.delete(id);
-        else
+        if (stored === undefined) {
+          this.#sourceIds.delete(id);
+        } else {
           changeTopic({ kind: "delete", name: stored.name, topicId: stored.id }).catch(failureOf);
+        }
         continue;
       }
       topic.advance();
@@ -165,7 +171,8 @@ export class DelayedTopics implements DelayHost {
       this.#quota.add(known.owner, -1);
       known.close(topicDeleted(known.source.name));
     }
-    const [source, stored] = [this.deps.topics.withId(sourceId), this.#storedFor(sourceId)];
+    const source = this.deps.topics.withId(sourceId);
+    const stored = this.#storedFor(sourceId);
     if (stored !== undefined) this.#sourceIds.add(sourceId);
     if (source === undefined || stored === undefined) return undefined;
     const topic = new DelayedTopic(this, source, stored);

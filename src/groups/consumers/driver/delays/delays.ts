@@ -123,8 +123,9 @@ export class Delays implements PlanContext {
     return this.#counted(subject, async () => {
       const topic = await this.#before(subject, () => this.#prepare(request, caller));
       const atMs = Math.ceil(this.deps.clock.now());
-      if (topic === undefined)
+      if (topic === undefined) {
         return changes.map(({ id = "" }) => ({ id, atMs, duplicate: false }));
+      }
       const { lookups } = topic.records;
       const previousSchedules = new Map<ScheduleChange, Watch>();
       try {
@@ -243,10 +244,12 @@ export class Delays implements PlanContext {
 
   /** `offsetOf` tells where an attachment of the entry was appended. */
   committed(offsetOf: (attachment: Attachment) => number | undefined): void {
-    for (const occurrence of this.#occurrences.splice(0))
+    for (const occurrence of this.#occurrences.splice(0)) {
       this.#storeOffset(occurrence, offsetOf(occurrence.attachment));
-    if (this.hasResponses)
+    }
+    if (this.hasResponses) {
       for (const [call, results] of this.#decided.splice(0)) call.resolve(results);
+    }
   }
 
   /** The entry with the decided calls has failed with `cause`. Call it after `close`. */
@@ -299,7 +302,10 @@ export class Delays implements PlanContext {
     this.#callQuota.add(subject, 1);
     try {
       if (this.#callQuota.admits(subject, 0)) return await call();
-      const full = limitError("consumer_calls", "too many calls for delayed records are queued: try again");
+      const full = limitError(
+        "consumer_calls",
+        "too many calls for delayed records are queued: try again",
+      );
       throw this.#rejection(full, subject);
     } finally {
       this.#callQuota.add(subject, -1);

@@ -115,7 +115,8 @@ export class Listing {
 
 function shown(atMs: number, { terms, record }: Pending): DelayedRecord {
   const { id, cron = "", timeZone = "", problem = "", overlap } = terms;
-  const [key, value] = [previewOf(record.key), previewOf(record.value)];
+  const key = previewOf(record.key);
+  const value = previewOf(record.value);
   const sizeBytes = recordBytes(record);
   return { id, atMs, key, value, sizeBytes, cron, timeZone, problem, ...(overlap && { overlap }) };
 }

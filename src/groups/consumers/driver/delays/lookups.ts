@@ -103,9 +103,11 @@ export class Lookups {
       log.uncommitted.findLast((each) => isSameKey(each.key, key)) ??
       table.get(key) ??
       schedules.get(key);
-    if (last !== undefined || table.isComplete || (sought === "schedule" && schedules.isComplete))
+    if (last !== undefined || table.isComplete || (sought === "schedule" && schedules.isComplete)) {
       watch.last = last;
-    else await unlessAborted(this.#scan(), signal);
+    } else {
+      await unlessAborted(this.#scan(), signal);
+    }
     watch.isKnown = true;
   }
 
@@ -140,8 +142,9 @@ export class Lookups {
     if (watches === undefined) return;
     for (const watch of watches) {
       const { key, isKnown, last } = watch;
-      if (!isKnown && position.offset > (last?.offset ?? -1) && isSameKey(key, position.key))
+      if (!isKnown && position.offset > (last?.offset ?? -1) && isSameKey(key, position.key)) {
         watch.last = { ...position, key };
+      }
     }
   }
 }

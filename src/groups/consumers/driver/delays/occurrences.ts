@@ -42,8 +42,9 @@ export function groupBehind(
   const { partition, to, keyHash } = previous;
   if (to <= readerOf(topic, partition).lowestOffset) return undefined;
   for (const group of groups.reading(name)) {
-    if (group.topicId === topicId && !hasFinished(group.partitions[partition], previous, keyHash))
+    if (group.topicId === topicId && !hasFinished(group.partitions[partition], previous, keyHash)) {
       return group.name;
+    }
   }
   return deps.kafkaGroups.behind({ topicId, partition }, to);
 }

@@ -55,8 +55,9 @@ export function planChanges(
   const results = changes.map((change): PlannedResult => {
     const { id, dedupeId, dedupeMs = baseLimits.dedupeMsDefault } = change;
     const watch = call?.previousSchedules.get(change);
-    if (dedupeId === undefined)
+    if (dedupeId === undefined) {
       return planChange(context, topic, change, nowMs, attachments, watch);
+    }
     const first = firsts.get(dedupeId);
     if (first !== undefined) return { id: id ?? first.id, atMs: first.atMs, duplicate: true };
     const key = keyOf(dedupeId);
@@ -100,7 +101,9 @@ function timeOf(change: ScheduleChange, nowMs: number): number {
   if (cron !== undefined) return occurrenceAfter(nowMs, cron, timeZone);
   // A current time given in seconds reads as a day in 1970, and so would be due immediately.
   if (change.atMs !== undefined && atMs > nowMs / 2_000 && atMs < nowMs / 500) {
-    throw rejected(`at is ${atMs}, which looks like a time in seconds: use milliseconds since 1970`);
+    throw rejected(
+      `at is ${atMs}, which looks like a time in seconds: use milliseconds since 1970`,
+    );
   }
   if (atMs <= nowMs + baseLimits.recordDelayMsMax) return atMs;
   throw rejected(`at is ${new Date(atMs).toISOString()}, which is more than 366 days from now`);

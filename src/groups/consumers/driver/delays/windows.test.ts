@@ -27,15 +27,18 @@ test("interleaved listings scan once each, and see later changes", (t) =>
     await fill(rig);
     const scans = t.mock.method(Windows.prototype, "open");
     const starts = [300, 600, 900];
-    for (const done of [0, 2, 4])
-      for (const first of starts.map((start) => start + done))
+    for (const done of [0, 2, 4]) {
+      for (const first of starts.map((start) => start + done)) {
         assert.deepEqual(await idsFrom(rig, first), [first, first + 1]);
+      }
+    }
     await send(
       rig,
       starts.map((start) => ({ id: `${start + 6}`, cancel: true })),
     );
-    for (const start of starts)
+    for (const start of starts) {
       assert.deepEqual(await idsFrom(rig, start + 6), [start + 7, start + 8]);
+    }
     assert.equal(scans.mock.callCount(), starts.length);
   }));
 

@@ -83,8 +83,9 @@ export class Jobs {
     use: (jobs: readonly Job[]) => Promise<T>,
   ): Promise<T> {
     const { topics, observer, isKafkaGroup } = this.#groups.deps;
-    if (!this.#watched.admits(subject, positions.length))
+    if (!this.#watched.admits(subject, positions.length)) {
       throw reported(observer, tooManyJobs(), subject);
+    }
     this.#watched.add(subject, positions.length);
     try {
       await topics.readBarrier(signal);
@@ -106,7 +107,9 @@ export class Jobs {
   #jobAt(topic: string, { partition, offset }: JobPosition): Job {
     const { topics } = this.#groups.deps;
     if (partition === undefined && (topics.named(topic)?.partitionCount ?? 1) > 1) {
-      throw rejected(`the topic "${topic}" has several partitions: specify the partition of the job`);
+      throw rejected(
+        `the topic "${topic}" has several partitions: specify the partition of the job`,
+      );
     }
     return { log: findPartition(topics, { topic, partition: partition ?? 0 }), offset };
   }

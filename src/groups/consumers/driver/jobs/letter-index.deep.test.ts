@@ -38,8 +38,9 @@ test("with 100,000 dead letters, a leader reads the queue once, and then at most
     const indexBytes = await bytesReadFor(0);
     assert.equal(await bytesReadFor(100), 0);
     let bytesMax = 0;
-    for (let offset = 1; offset < end; offset += 4_999)
+    for (let offset = 1; offset < end; offset += 4_999) {
       bytesMax = Math.max(bytesMax, await bytesReadFor(offset));
+    }
     t.diagnostic(`the index read ${indexBytes} bytes, and a lookup at most ${bytesMax}`);
     assert.ok(bytesMax > 0 && bytesMax <= limits.chunkBytesMax);
   }));

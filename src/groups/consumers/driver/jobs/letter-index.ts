@@ -141,7 +141,11 @@ export class LetterIndexes {
       if (group.isDeleted || size > limits.allIndexedLettersMax) this.#byGroup.delete(group);
       else isKept ||= index === grown;
     }
-    if (!isKept)
-      throw new ProglogError("UNAVAILABLE", "the dead-letter index was evicted from memory: try again");
+    if (!isKept) {
+      throw new ProglogError(
+        "UNAVAILABLE",
+        "the dead-letter index was evicted from memory: try again",
+      );
+    }
   }
 }

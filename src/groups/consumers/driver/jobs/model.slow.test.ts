@@ -88,9 +88,11 @@ class History {
     const job = this.#jobOf(lease);
     job.state =
       (["finished", "finished", "dead", "dead", "retrying"] as const)[this.#below(5)] ?? "dead";
-    if (job.state === "finished") await rig.report(resultOf(lease));
-    else if (job.state === "retrying") await rig.report(resultOf(lease, "fail", { delayMs: 0 }));
-    else {
+    if (job.state === "finished") {
+      await rig.report(resultOf(lease));
+    } else if (job.state === "retrying") {
+      await rig.report(resultOf(lease, "fail", { delayMs: 0 }));
+    } else {
       await rig.report(resultOf(lease, "reject"));
       const end = this.#letters.push(job);
       await rig.until(() => rig.topics.partition(LETTERS)?.highWatermark === end);
@@ -111,8 +113,9 @@ class History {
       assert.match(String(error), /is handling dead letters/);
       return;
     }
-    for (const job of this.#letters.slice(from, to))
+    for (const job of this.#letters.slice(from, to)) {
       if (job && kind !== "discard") job.state = "waiting";
+    }
     this.#letters.fill(undefined, from, to);
   }
 
@@ -139,12 +142,16 @@ class History {
     const { lowestOffset, highWatermark } = rig.topics.partition(of) ?? assert.fail();
     if (lowestOffset === highWatermark) return;
     const from = lowestOffset + this.#below(highWatermark - lowestOffset);
-    if (kind % 3 === 0) await rig.replica.retention.removeBefore(of, from + 1);
-    else if (kind % 3 === 1) await rig.replica.eraser.eraseRecords(of, { from, to: from + 1 });
-    else if (of === LETTERS) {
+    if (kind % 3 === 0) {
+      await rig.replica.retention.removeBefore(of, from + 1);
+    } else if (kind % 3 === 1) {
+      await rig.replica.eraser.eraseRecords(of, { from, to: from + 1 });
+    } else if (of === LETTERS) {
       await rig.deleteTopic(DEAD_TOPIC);
       this.#letters = [];
-    } else await this.#reset(of.partition, from);
+    } else {
+      await this.#reset(of.partition, from);
+    }
   }
 
   /** A redrive of earlier letters would run a job twice at the same time, which the model does not have. */

@@ -19,5 +19,8 @@ export async function readChunk(
       if (offset >= log.lowestOffset) throw error;
     });
   }
-  throw new ProglogError("UNAVAILABLE", "the server does not have enough memory to read the records: try again");
+  throw new ProglogError(
+    "UNAVAILABLE",
+    "the server does not have enough memory to read the records: try again",
+  );
 }

@@ -41,7 +41,10 @@ export function mayBeDelayed({ connections }: ModernMember, connection = 0): boo
  * A commit can race with the heartbeat that raises the epoch. Rejecting it would abort a transaction, so an older epoch
  * is enough for partitions that the member has held since then.
  */
-export function rejectionOfMemberCommit(modern: ModernGroup, event: CommitEvent): number | undefined {
+export function rejectionOfMemberCommit(
+  modern: ModernGroup,
+  event: CommitEvent,
+): number | undefined {
   const { generationId: epoch, version, isTransactional = false } = event;
   const member = modern.members.get(event.memberId);
   if (member === undefined) return GROUP_ERROR.unknownMember;

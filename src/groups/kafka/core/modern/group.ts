@@ -102,8 +102,9 @@ export class ModernGroup {
     const topics = subscribedBy(settings);
     this.subscribers.count(topics, sign);
     let bytes = MEMBER_BYTES;
-    for (const text of [id, instanceId, rackId, clientId, pattern])
+    for (const text of [id, instanceId, rackId, clientId, pattern]) {
       bytes += 2 * (text?.length ?? 0);
+    }
     for (const topic of topics) bytes += NAME_BYTES + topic.length;
     this.#membersBytes += sign * bytes;
   }

@@ -163,7 +163,8 @@ test("an answer waits for the log, and a refused change is appended again", () =
 test("only an empty group changes its protocol, and it keeps its offsets", () => {
   const lab = new ModernLab();
   const assertStored = (): void => {
-    const [encoded, copy] = [lab.table.encode(), new GroupTable()];
+    const encoded = lab.table.encode();
+    const copy = new GroupTable();
     copy.restore(encoded);
     assert.deepEqual(
       [copy.group("g"), copy.bytes, lab.table.bytes],

@@ -40,7 +40,9 @@ function problemOf(event: Heartbeat): string | undefined {
     if (id === null || (id !== "" && id.length <= groupNameCharsMax)) continue;
     return `the member id, instance id and rack id must each have 1 to ${groupNameCharsMax} characters`;
   }
-  if ((names?.length ?? 0) > partitionsMax) return `a member can subscribe to at most ${partitionsMax} topics`;
+  if ((names?.length ?? 0) > partitionsMax) {
+    return `a member can subscribe to at most ${partitionsMax} topics`;
+  }
   if (memberEpoch < EPOCH.away) return `${memberEpoch} is not a valid member epoch`;
   if (memberEpoch === EPOCH.away && instanceId === null) return "epoch -2 needs an instance id";
   if (memberEpoch !== EPOCH.join) return undefined;

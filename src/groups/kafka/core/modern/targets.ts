@@ -26,7 +26,11 @@ export function updateTargets(group: GroupContext, modern: ModernGroup): void {
   const isDue = modern.isOutdated || group.nowMs - modern.lookedUpAtMs >= limits.groupLookUpEveryMs;
   // A running computation is completed first. Otherwise, frequent changes would prevent any result.
   if (isDue) modern.computation ??= compute(group, modern);
-  for (let left = limits.groupWorkUnitsPerStep; left > 0 && modern.computation !== undefined; left--) {
+  for (
+    let left = limits.groupWorkUnitsPerStep;
+    left > 0 && modern.computation !== undefined;
+    left--
+  ) {
     if (modern.computation.next().done === true) modern.computation = undefined;
   }
   if (isAssigning(modern)) group.deadlines.set(RESUME, group.nowMs + 1);

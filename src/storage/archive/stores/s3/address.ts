@@ -39,7 +39,9 @@ export function parseAddress(
   const region =
     firstSet(given.region, env["AWS_REGION"], env["AWS_DEFAULT_REGION"]) ?? DEFAULT_REGION;
   if (!REGION.test(region)) {
-    throw misconfigured(`"${printable(region)}" is not a valid region. Use a name such as eu-central-1`);
+    throw misconfigured(
+      `"${printable(region)}" is not a valid region. Use a name such as eu-central-1`,
+    );
   }
   const endpoint = firstSet(given.endpoint, env["AWS_ENDPOINT_URL_S3"], env["AWS_ENDPOINT_URL"]);
   if (endpoint !== undefined && !isEndpoint(endpoint.replace(BUCKET_MARK, bucket))) {

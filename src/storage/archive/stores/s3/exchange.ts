@@ -104,8 +104,9 @@ class S3Exchange {
       this.#request.on("response", (response) => {
         this.#response = response;
         // MinIO closes the connection after it has rejected a body, without announcing that in its response.
-        if (this.#outgoing.body !== undefined && (response.statusCode ?? 0) >= 300)
+        if (this.#outgoing.body !== undefined && (response.statusCode ?? 0) >= 300) {
           this.#request.shouldKeepAlive = false;
+        }
         response.on("error", () => undefined);
         this.#wake();
         this.#expectProgress();

@@ -123,8 +123,13 @@ export class S3Client {
    * Checks that the response confirms the encryption, because a store may ignore unknown headers. The first upload is a
    * probe, so this fails before any records are stored.
    */
-  async #confirmed(response: S3Response, encryption: string | undefined): Promise<S3Response | Rejection> {
-    if (encryption === undefined || response.headers[ENCRYPTION_HEADER] === encryption) return response;
+  async #confirmed(
+    response: S3Response,
+    encryption: string | undefined,
+  ): Promise<S3Response | Rejection> {
+    if (encryption === undefined || response.headers[ENCRYPTION_HEADER] === encryption) {
+      return response;
+    }
     const error = await readXml(response);
     if (error?.name === "Error") return this.rejectionOf(response.status, error);
     throw notEncrypted(encryption);

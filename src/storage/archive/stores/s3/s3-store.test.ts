@@ -237,8 +237,9 @@ describe("the S3 client", () => {
       ...[429, 503, 509].map((status) => reply(status)),
     ]) {
       s3.replyWith(answer);
-      for (const call of [...writes, () => store.get("packs/a")])
+      for (const call of [...writes, () => store.get("packs/a")]) {
         await assert.rejects(call, UNAVAILABLE);
+      }
     }
     s3.replyWith(errorReply(200, "Throttling"));
     for (const call of writes) await assert.rejects(call, UNAVAILABLE);
@@ -292,7 +293,11 @@ describe("the S3 client", () => {
   test("takes the bucket's region from a redirect, and does not follow its Location", async (t) => {
     const { s3, store } = await setUp(t);
     const headers = { "x-amz-bucket-region": "eu-west-1", location: "http://127.0.0.1:1/" };
-    const malformed = errorReply(400, "AuthorizationHeaderMalformed", "<Region>eu-north-1</Region>");
+    const malformed = errorReply(
+      400,
+      "AuthorizationHeaderMalformed",
+      "<Region>eu-north-1</Region>",
+    );
     s3.replyWith(errorReply(301, "PermanentRedirect", "", headers), STORED, malformed, STORED);
     for (let count = 0; count < 3; count++) await store.put("packs/a", text("a"));
     const regions = s3.requests.map((request) => request.headers.authorization?.split("/")[2]);
@@ -428,7 +433,8 @@ describe("the S3 client", () => {
 
   test("a store that ignores a condition is rejected, and the probe is deleted", async (t) => {
     const { s3, store } = await setUp(t);
-    const [failed, deleted] = [errorReply(412, "PreconditionFailed"), reply(200, "<DeleteResult/>")];
+    const failed = errorReply(412, "PreconditionFailed");
+    const deleted = reply(200, "<DeleteResult/>");
     s3.replyWith(page([], LAST), STORED, STORED, deleted);
     await assert.rejects(checkConditions(store), {
       code: "CONFIGURATION",

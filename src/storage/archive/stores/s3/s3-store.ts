@@ -19,7 +19,13 @@ import { NO_RETRY } from "../object-store.ts";
 import type { S3Address } from "./address.ts";
 import type { S3Response } from "./exchange.ts";
 import { rejectionError } from "./rejection.ts";
-import { isRejection, readXml, S3Client, type S3ClientOptions, type S3Request } from "./s3-client.ts";
+import {
+  isRejection,
+  readXml,
+  S3Client,
+  type S3ClientOptions,
+  type S3Request,
+} from "./s3-client.ts";
 import { escapeXml, textOf, type XmlElement } from "./xml.ts";
 
 /** Objects below a prefix of a bucket. The version of an object is its ETag. */
@@ -57,8 +63,11 @@ export class S3Store implements ObjectStore {
       if (response.code === "NoSuchKey") return undefined;
       throw rejectionError(action, response, key);
     }
-    const [, first = "0", total = response.status === 200 ? response.headers["content-length"] : ""] =
-      /^bytes (\d+)-\d+\/(\d+)$/.exec(response.headers["content-range"] ?? "") ?? [];
+    const [
+      ,
+      first = "0",
+      total = response.status === 200 ? response.headers["content-length"] : "",
+    ] = /^bytes (\d+)-\d+\/(\d+)$/.exec(response.headers["content-range"] ?? "") ?? [];
     const sizeBytes = sizeOf(total);
     const version = response.headers.etag;
     const wanted = rangeIn(sizeBytes ?? 0, options);
@@ -144,7 +153,9 @@ export class S3Store implements ObjectStore {
       const failure = children.find(
         (child) => child.name === "Error" && textOf(child, "Code") !== "NoSuchKey",
       );
-      if (failure !== undefined) throw rejectionError(action, this.#client.rejectionOf(200, failure));
+      if (failure !== undefined) {
+        throw rejectionError(action, this.#client.rejectionOf(200, failure));
+      }
     }
   }
 
@@ -196,7 +207,9 @@ export class S3Store implements ObjectStore {
     if (isRejection(response)) throw rejectionError(action, response);
     const root = await readXml(response);
     this.#throwIfError(action, root);
-    if (root?.name !== rootName) throw unexpected(action, `the response is not a complete ${rootName}`);
+    if (root?.name !== rootName) {
+      throw unexpected(action, `the response is not a complete ${rootName}`);
+    }
     return root;
   }
 

@@ -99,8 +99,10 @@ function testServer(start: () => Promise<S3Server>): void {
   test("a backup is copied from a directory to a bucket and back, and continued in each", async (t) => {
     await using server = await startTestServer();
     const folder = makeFolder(t);
-    const [directory, path] = [join(folder, "backup"), `${s3.bucket}/copied`];
-    const [bucket, location] = [storeAt(path), `s3://${path}`];
+    const directory = join(folder, "backup");
+    const path = `${s3.bucket}/copied`;
+    const bucket = storeAt(path);
+    const location = `s3://${path}`;
     const env = { ...s3.env, PROGLOG_ADDRESS: server.address };
     let records = 0;
     const backUp = async (location: string): Promise<void> => {

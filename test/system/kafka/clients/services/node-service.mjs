@@ -10,7 +10,8 @@ const say = (line) => process.stdout.write(`${line.replaceAll("\n", " ")}\n`);
 async function withKafkajs() {
   const { Kafka, logLevel } = (await import("kafkajs")).default;
   const kafka = new Kafka({ brokers: servers.split(","), logLevel: logLevel.NOTHING });
-  const [producer, admin] = [kafka.producer(), kafka.admin()];
+  const producer = kafka.producer();
+  const admin = kafka.admin();
   const consumer = kafka.consumer({ groupId: topic });
   await Promise.all([producer, admin, consumer].map((each) => each.connect()));
   consumer.on(consumer.events.CRASH, ({ payload }) => {
