@@ -203,7 +203,7 @@ export class Operator {
         stage.count("harmedRestores");
       } else if (code !== "UNAVAILABLE") {
         stage.report("A1", `a restore failed: ${message}`);
-      } else if (copy === undefined && /while they were read|too fast/.test(message)) {
+      } else if (copy === undefined && /while they were being read|too fast/.test(message)) {
         stage.count("overtakenRestores");
       }
       // Less the rounding of the times.

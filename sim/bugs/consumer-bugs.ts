@@ -87,8 +87,8 @@ export const CONSUMER_BUGS: readonly Mistake[] = [
   {
     name: "extension-without-barrier",
     file: "src/groups/consumers/driver/leadership.ts",
-    find: "round.responses.some(statesLeases)) this.#confirm(settle);",
-    replace: "round.responses.some(statesLeases)) settle();",
+    find: "round.responses.some(statesLeases)) {\n      this.#confirm(settle);",
+    replace: "round.responses.some(statesLeases)) {\n      settle();",
     why: "a former leader extends a lease that the next one lets expire",
   },
   {

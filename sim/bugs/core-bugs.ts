@@ -292,9 +292,9 @@ const READS_AND_DAMAGE: readonly Mistake[] = [
   {
     name: "vote-before-persist",
     file: "src/cluster/raft/election.ts",
-    find: 'core.sendAfterAppend(voteResponse("requestVoteResponse", core.id, message.from, message.term, false));',
+    find: 'core.sendAfterAppend(\n      voteResponse("requestVoteResponse", core.id, message.from, message.term, false)',
     replace:
-      'core.send(voteResponse("requestVoteResponse", core.id, message.from, message.term, false));',
+      'core.send(voteResponse("requestVoteResponse", core.id, message.from, message.term, false)',
     why: "a vote is sent before it is durable, and given again after a crash",
   },
   {

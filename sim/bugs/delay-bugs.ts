@@ -69,7 +69,7 @@ export const DELAY_BUGS: readonly Mistake[] = [
   {
     name: "lookup-only-in-memory",
     file: "src/groups/consumers/driver/delays/lookups.ts",
-    find: "else await unlessAborted(this.#scan(), signal);",
+    find: "await unlessAborted(this.#scan(), signal);",
     replace: "",
     why: "`tryCancel` misses a record beyond the horizon",
   },

@@ -13,9 +13,9 @@ export const GROUP_BUGS: readonly Mistake[] = [
   {
     name: "assignment-answered-before-log",
     file: "src/groups/kafka/core/sync.ts",
-    find: "  if (group.assigning !== undefined) return;\n  // Smaller",
+    find: "  if (group.assigning !== undefined) return;\n  // The assignments",
     replace:
-      "  if (group.assigning !== undefined) return endAssignment(group, group.assigning, assignments, true);\n  // Smaller",
+      "  if (group.assigning !== undefined) return endAssignment(group, group.assigning, assignments, true);\n  // The assignments",
     why: "the next leader gives the same generation other assignments",
   },
   {

@@ -63,8 +63,8 @@ export const YEARS_BUGS: readonly Mistake[] = [
   {
     name: "truncates-before-piece",
     file: "src/storage/log/recovery/log-truncation.ts",
-    find: "// The piece then need not copy the active segment.",
-    replace: "await this.removeFrom(fromIndex);",
+    find: "if (fromIndex === appender.lastIndex + 1 &&",
+    replace: "await this.removeFrom(fromIndex);\n    if (fromIndex === appender.lastIndex + 1 &&",
     why: "a follower that crashes while it fetches a piece has lost entries that it had acknowledged",
   },
   {
