@@ -31,7 +31,7 @@ import { Hold } from "./segment/hold.ts";
 import { SegmentOwners } from "./segment/owners.ts";
 import { SegmentEditor } from "./segment/segment-editor.ts";
 import { SegmentList } from "./segment/segment-list.ts";
-import { writeClosingSide } from "./segment/segment.ts";
+import { writeClosingSide } from "./segment/closing-side.ts";
 import { ChunkCache } from "./sorted/chunk-cache.ts";
 import { Tiering } from "./tiering/tiering.ts";
 import { CommittedTopics } from "./topics/committed-topics.ts";

@@ -104,23 +104,23 @@ import { markOnlyCopy } from "../catalog/only-copy.ts";
 import type { Reliance } from "../catalog/only-copy.ts";
 import { respondToProbe } from "../catalog/presence.ts";
 import { sweepTail } from "../catalog/sweep.ts";
-import { erasureTable, undefinedIfDamaged } from "../packs/cleanup.ts";
+import { erasureTable } from "../packs/cleanup.ts";
 import { inThreadFor } from "../packs/pack.ts";
-import type { NamedPack, Pack } from "../packs/pack.ts";
+import type { NamedPack } from "../packs/pack.ts";
 import { keyOf, objectBytes, TAIL_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
 import { putObject } from "../packs/upload-jobs.ts";
-import { Reading } from "../restore/reading.ts";
 import { isFrozen } from "../stores/object-store.ts";
 import { Cleaner, isLasting } from "./cleaner.ts";
 import { mergePassesPerRetentionMin } from "./limits.ts";
 import type { WriterLimits } from "./limits.ts";
 import type { PackAges } from "./pack-ages.ts";
-import { gapsAfter, packOfTail, PackRun, tailErasures } from "./pack-run.ts";
+import { gapsAfter, PackRun, tailErasures } from "./pack-run.ts";
 import type { Gap } from "./pack-run.ts";
 import { repair, repairsOf } from "./repair.ts";
 import type { Repair } from "./repair.ts";
+import { salvageTail } from "./salvage-tail.ts";
 import { damageOf, neededFor, Scrubber } from "./scrubber.ts";
 import type { Loss, Needed } from "./scrubber.ts";
 import { startTask } from "./task.ts";
@@ -478,7 +478,7 @@ export class Session {
         clock,
         uploadsMax: limits.packUploadsMax,
         listAfterMs: limits.packIntervalMs,
-        packOfTail: () => this.#packOfTail(),
+        packOfTail: () => salvageTail(catalog, this.#options),
         onUploaded: (row: Row) => this.#countUpload(row),
         onListed: () => this.#handleListedPacks(),
         onMissedErasures: (index: number) =>
@@ -500,31 +500,6 @@ export class Session {
       this.#isTailSweepDue = false;
     }
     return limits.packIntervalMs;
-  }
-
-  /**
-   * Makes a pack from the stored tail, for entries that the log has deleted after its hold ended.
-   * Without it, the next pack would replace their only copy.
-   *
-   * Undefined if the tail is empty or damaged. The archive then gets a gap, because an error would
-   * keep all later entries from it too.
-   */
-  async #packOfTail(): Promise<Pack | undefined> {
-    const { source, clock, random } = this.#options;
-    const { store, signal, spoolDirectories } = this.#catalog.ports;
-    try {
-      // The maintenance may replace the last pack meanwhile. A `Reading` then begins again.
-      const reading = await Reading.open({ store, clock, random, signal, giveUpAfterMs: 0 });
-      return await reading.run(async () => {
-        const { packs, tail } = reading.view;
-        const last = packs.at(-1);
-        if (last?.after.index !== this.#packsEnd || tail.length === 0) return undefined;
-        return packOfTail(reading, last, tail, source.newState(), { spoolDirectories });
-      });
-    } catch (error) {
-      undefinedIfDamaged(error);
-      return undefined;
-    }
   }
 
   /** The last index that should be packed now; less than `packsEnd` if no pack is due. */

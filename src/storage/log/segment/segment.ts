@@ -5,9 +5,8 @@ import { atomically, durably, isDiskFull, isIoError, isMissingFile } from "../di
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { FilePool } from "../disk/file-pool.ts";
 import type { ColdRow } from "../format/cold-list.ts";
-import type { Control } from "../format/control-entries.ts";
 import { type DamagedRange, SALT_BYTES } from "../format/entry.ts";
-import { cursorOfMarker, decodeSide, markerAt } from "../format/side-file.ts";
+import { cursorOfMarker, decodeSide } from "../format/side-file.ts";
 import type { Side, SideHead } from "../format/side-file.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import type { ResolvedLogOptions } from "../options.ts";
@@ -772,36 +771,4 @@ export async function createSegment(
     await durably(disk.syncDirectory(directory));
     throw error;
   }
-}
-
-/** The state after the last entry of the active segment, as if another segment started there. */
-export function closingSide(
-  { state }: ResolvedLogOptions,
-  active: Segment,
-  { control, commitIndex }: { readonly control: Control; readonly commitIndex: number },
-): Side {
-  return {
-    ...markerAt(active.end, control, commitIndex, state.encode()),
-    salt: active.head.salt,
-    previousFirstIndex: active.firstIndex,
-    previousBytes: active.sizeBytes,
-    previousDefaultBytes: active.defaultBytes,
-  };
-}
-
-/**
- * Writes the result of `closingSide`, so that the next start needs no scan. An empty segment already has it in its own
- * `.side` file.
- */
-export async function writeClosingSide(
-  options: ResolvedLogOptions,
-  active: Segment,
-  at: { readonly control: Control; readonly commitIndex: number },
-): Promise<void> {
-  const { disk, directory } = options;
-  const { end } = active;
-  if (end.index === active.firstIndex) return;
-  const path = segmentPath(directory, end.index, "side");
-  await writeSide(disk, path, closingSide(options, active, at));
-  await durably(disk.syncDirectory(directory));
 }
