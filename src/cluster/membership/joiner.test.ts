@@ -70,6 +70,7 @@ describe("joining", () => {
       code: "UNAVAILABLE",
       message: /h4:1: refused.*unknown: ENOTFOUND.*this server|ENOTFOUND.*h4/,
     });
+    await assert.rejects(joiner.once(["unknown:1"], false), { message: "unknown: ENOTFOUND" });
     assert.ok(!hosts.includes(1));
     await assert.rejects(joiner.once(["h2:1", "no address"], false), { code: "INVALID_ARGUMENT" });
   });

@@ -101,8 +101,8 @@ export class Joiner {
   async #resolve({ host, port }: Seed, failures: string[]): Promise<Address[]> {
     const found = await this.#deps.addresses.resolve(host).catch((error: unknown) => {
       failures.push(`${host}: ${sentenceOf(error)}`);
-      return [];
     });
+    if (found === undefined) return [];
     if (found.length === 0) failures.push(`${host}: the name does not resolve to an address`);
     const own = this.#keyOf(this.#deps.own);
     const others = found.map((ip) => ({ ip, port })).filter((to) => this.#keyOf(to) !== own);

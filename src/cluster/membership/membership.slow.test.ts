@@ -123,7 +123,7 @@ describe("membership", () => {
       assert.equal(other.membership.members().length, 1);
     }
     assert.equal(one.membership.members().length, 1);
-    const key = { code: "CONFIGURATION", message: /beyond loopback a key/ };
+    const key = { code: "CONFIGURATION", message: /a key is required on non-loopback addresses/ };
     await assert.rejects(startMember(t, "open", { host: "0.0.0.0" }), key);
   });
 

@@ -62,7 +62,7 @@ test("below the level, nothing is forgotten, and the error says why", () =>
       const more = await fill(replica);
       await deleteClicks(replica);
       const message =
-        /50000 ranges are removed, but these count until the log has feature level 6 .*old-one/;
+        /50000 ranges have been removed, but those ranges count toward the limit until the log has feature level 6 .*old-one/;
       await assert.rejects(replica.eraser.eraseAll(more), { code: "RESOURCE_EXHAUSTED", message });
     },
     {

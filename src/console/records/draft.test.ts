@@ -13,7 +13,7 @@ test("a draft keeps all bytes, and has no line end that its field would change",
     assert.doesNotMatch(area.text ?? "", /\r/);
   }
   for (const text of ["0", "0g", "0x00"]) {
-    assert.throws(() => bytesOf({ text, isHex: true }, "the key"), /the key is not hex/);
+    assert.throws(() => bytesOf({ text, isHex: true }, "the key"), /the key is not valid hex/);
   }
 });
 

@@ -42,7 +42,7 @@ test("the form of a topic takes unlimited, and recognises every way to a retenti
   });
   assert.deepEqual(changedSettings(form, withAge("Unlimited ")), { "retention.ms": "" });
   for (const number of ["-1", "0x0", "1,5", "7d"]) {
-    assert.throws(() => changedSettings(form, withAge(number)), /is not a limit/);
+    assert.throws(() => changedSettings(form, withAge(number)), /is not a valid limit/);
   }
   for (const zero of [withAge("0"), withAge("0.0001"), withAge("", "retention.ms = 0")]) {
     assert.ok(deletesAllRecords(form, zero));

@@ -98,7 +98,7 @@ describe("the Backup call", () => {
     backups.state = { ...STATE, featureLevel: FEATURE_LEVEL_MAX + 1 };
     await assert.rejects(client.backupReader().barrier(), {
       code: "UNSUPPORTED_FORMAT",
-      message: /use the version of the server/,
+      message: /use the server's version/,
     });
   });
 
@@ -140,7 +140,7 @@ describe("the Backup call", () => {
     };
     const first = await readerOf("a");
     await readerOf("a");
-    await assert.rejects(readerOf("a"), { code: "RESOURCE_EXHAUSTED", message: /of one client/ });
+    await assert.rejects(readerOf("a"), { code: "RESOURCE_EXHAUSTED", message: /per client/ });
     await readerOf("b");
     await readerOf("b");
     await assert.rejects(readerOf("c"), { code: "RESOURCE_EXHAUSTED", message: /at most 4/ });
@@ -180,7 +180,7 @@ describe("the Backup call", () => {
     await using hasty = clientOf(server, 1);
     await assert.rejects(hasty.backupReader().barrier(), {
       code: "UNAVAILABLE",
-      message: /not answered/,
+      message: /did not respond within/,
     });
   });
 

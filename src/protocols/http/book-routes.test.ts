@@ -155,7 +155,7 @@ describe("the requests of the book", () => {
     assert.deepEqual((await server.get("/?offset=0")).json, { record: { ...record, offset: 0 } });
     for (const [fields, sentence] of [
       [{ key: "no base64" }, /"key" is not base64/],
-      [{ key: 7 }, /"key" must be bytes as base64, not 7/],
+      [{ key: 7 }, /"key" must be a base64 string, not 7/],
       [{ headers: {} }, /"headers" must be a list, not an object/],
       [{ headers: [{ value: "" }] }, /headers\[0\]: "key" must be a string, not absent/],
       [{ headers: [{ key: "\ud83d" }] }, /an unpaired surrogate/],

@@ -70,7 +70,7 @@ export class HttpConnections {
 
   /**
    * Starts a request after the earlier responses are sent, unless the connection closes first. If there is no memory
-   * for the request, `open.isRefused` is set. If such a request is pipelined, the connection is closed, because the
+   * for the request, `open.isRejected` is set. If such a request is pipelined, the connection is closed, because the
    * rejection would have to wait for the earlier responses.
    */
   take(

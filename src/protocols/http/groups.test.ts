@@ -163,7 +163,7 @@ describe("the routes about consumer groups", () => {
       ["POST", "/v1/groups/reset", { ...reset, to: undefined }, /a time such as .*, not absent/],
       ["POST", "/v1/groups/reset", { ...reset, partition: -1 }, /"partition" must be a whole/],
       ["POST", "/v1/groups/reset", { ...reset, partitions: 1 }, /unknown field "partitions"/],
-      ["POST", "/v1/groups/change", { group: "g", retry_all: false }, /has no change/],
+      ["POST", "/v1/groups/change", { group: "g", retry_all: false }, /has no changes/],
       ["POST", "/v1/groups/change", { group: "g", retry: "all" }, /"retry" must be an object/],
       ["POST", "/v1/groups/change", { group: "g", retry: {} }, /"offset" must be a whole/],
       ["POST", "/v1/groups/change", { group: "g", discard: [{ to: 5 }] }, /"from" must be a whole/],

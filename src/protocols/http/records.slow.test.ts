@@ -149,7 +149,7 @@ describe("POST /v1/records", () => {
     assert.equal(mismatch.headers["proglog-not-appended"], "1");
     const wrong = await server.post("/v1/records", json({ records: [...records, { value: 7 }] }));
     assert.equal(wrong.status, 400);
-    assert.equal(messageOf(wrong), 'records[2]: "value" is a string or null, not 7');
+    assert.equal(messageOf(wrong), 'records[2]: "value" must be a string or null, not 7');
     assert.equal(wrong.headers["proglog-not-appended"], "1");
     const line = await server.post("/v1/records", '{"value":"a"}\n{"value":}\n', NDJSON);
     assert.match(messageOf(line), /^record 1 is not JSON/);
@@ -165,12 +165,15 @@ describe("POST /v1/records", () => {
     ['{"value":"a","value_base64":"AA"}', /both "value" and "value_base64"/],
     ['{"value_base64":"!"}', /not base64/],
     ['{"value_base64":null}', /must be a string/],
-    ['{"value":7}', /is a string or null/],
-    ['{"value":12.5}', /"value" is a string or null, not 12\.5$/],
-    ['{"value":{"price":1.5}}', /"value" is a string or null, not an object; write JSON/],
-    ['{"records":[{"value":[1.5]}]}', /^records\[0\]: "value" is a string or null, not a list/],
+    ['{"value":7}', /must be a string or null/],
+    ['{"value":12.5}', /"value" must be a string or null, not 12\.5$/],
+    ['{"value":{"price":1.5}}', /"value" must be a string or null, not an object; write JSON/],
+    [
+      '{"records":[{"value":[1.5]}]}',
+      /^records\[0\]: "value" must be a string or null, not a list/,
+    ],
     ['{"value":"\\ud800"}', /an unpaired surrogate/],
-    ['{"value":"a","key":7}', /is a string or null/],
+    ['{"value":"a","key":7}', /must be a string or null/],
     ['{"value":"a","headers":"a"}', /must be an object, or a list/],
     ['{"value":"a","headers":["b"]}', /headers\[0\] must be an object/],
     ['{"value":"a","headers":[{"value":"b"}]}', /"key" must be a string, not absent/],

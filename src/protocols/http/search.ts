@@ -52,7 +52,7 @@ export async function search(context: GatewayContext, exchange: HttpExchange): P
 
 function readSearch(bytes: Buffer): SearchQuery {
   if (bytes.length > baseLimits.searchRequestBytesMax) {
-    throw invalid(`a search request has at most ${baseLimits.searchRequestBytesMax} bytes`);
+    throw invalid(`a search request must not exceed ${baseLimits.searchRequestBytesMax} bytes`);
   }
   const body = asObject(
     bytes.length === 0 ? {} : parseJson(bytes, apiLimits.jsonDepthMax),

@@ -348,7 +348,11 @@ describe("whole topics over HTTP", () => {
         ["?topic=bad", { partition: 2 }, /did you mean ..partitions/],
         ["?topic=bad", { retention: { days: 1 } }, /unknown field/],
         ["?topic=bad", { retention: { ms: null } }, /whole number/],
-        ["?topic=bad", { retention: { ms: 1 }, settings: { "retention.ms": "2" } }, /give it once/],
+        [
+          "?topic=bad",
+          { retention: { ms: 1 }, settings: { "retention.ms": "2" } },
+          /both the query and the body: remove one/,
+        ],
         ["?topic=bad", { settings: { "retention.ms": 2 } }, /must be a string/],
       ] as const) {
         await refused(post(`/v1/topics${query}`, body), 400, text);

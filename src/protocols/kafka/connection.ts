@@ -465,7 +465,7 @@ export class KafkaConnection {
       await exchange.memory.waitToWork(begun.workBytes);
       if (isLarge) await ownTurn(subject);
       begun = this.#tryToBegin(exchange, header);
-      assert(begun.hasCapacity, "a request keeps the room that it has waited for");
+      assert(begun.hasCapacity, "a request keeps the capacity that it has waited for");
     }
     // The next request may begin only now, so that batches and offsets keep their order.
     if (hasWaited) this.#proceed();

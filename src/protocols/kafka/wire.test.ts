@@ -185,6 +185,6 @@ test("only bytes may be longer than the limit for texts and numbers", () => {
   writer.varint(length + 1);
   const compact = [...Buffer.concat(writer.finish())];
   assert.equal(readerOf(compact).bytes(true).length, length);
-  assert.throws(() => readerOf(compact).string(true), /texts and numbers/);
-  assert.throws(() => readerOf(compact).arrayLength(true, 1), /texts and numbers/);
+  assert.throws(() => readerOf(compact).string(true), /strings and numbers/);
+  assert.throws(() => readerOf(compact).arrayLength(true, 1), /strings and numbers/);
 });

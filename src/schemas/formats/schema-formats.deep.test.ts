@@ -79,7 +79,7 @@ describe("SchemaFormats", () => {
     const lines = found.map(({ position, message }) => `${position} ${message}`).join("\n");
     assert.match(
       lines,
-      /^2 .*"n": is required\n3 the key.*no 7\n4 .*names no schema.*\n5 .*no id or GUID$/,
+      /^2 .*"n": is required\n3 the key.*no 7\n4 .*has no schema id.*\n5 .*no id or GUID$/,
     );
   });
 

@@ -169,7 +169,7 @@ describe("authorizer", () => {
 
   test("a client that the policy cannot decide about is denied, without an exception", () => {
     const allows = (): never => {
-      throw new ProglogError("CONFIGURATION", "the model cannot decide: /(secret/");
+      throw new ProglogError("CONFIGURATION", "the model cannot be evaluated: /(secret/");
     };
     const value = {
       isAllowOnly: true,
@@ -189,7 +189,10 @@ describe("authorizer", () => {
     assert.notEqual(one.rejectionEverywhere(USE, "default"), undefined);
     const refusal = one.rejection(USE, "default");
     assert.equal(refusal?.code, "PERMISSION_DENIED");
-    assert.equal(refusal.message, "the access list cannot decide about one");
+    assert.equal(
+      refusal.message,
+      "the ACL could not be evaluated for one: check the server's model and policy files",
+    );
   });
 
   test("a server of the cluster is not a client, even if the policy has a line with its name", async () => {

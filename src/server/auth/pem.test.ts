@@ -49,9 +49,13 @@ test("common variants of PEM files", async (t) => {
     ["UTF-16, big-endian", utf16(authority.cert, true), /^a\.pem is UTF-16 text/],
     ["UTF-16 without a mark", utf16(authority.cert).subarray(2), /^a\.pem is UTF-16 text/],
     ["a picture", Buffer.from("89504e470d0a1a0a0000", "hex"), /^a\.pem is a binary file/],
-    ["other text", "<html>", /^a\.pem has no PEM block, no certificate/],
-    ["a key", root.key, /^a\.pem has "PRIVATE KEY" in PEM, no certificate/],
-    ["half a certificate", authority.cert.slice(0, 200), /^a\.pem is cut off/],
+    ["other text", "<html>", /^a\.pem has no certificate: it contains no PEM block/],
+    [
+      "a key",
+      root.key,
+      /^a\.pem has no certificate: it contains a PEM block of type "PRIVATE KEY"/,
+    ],
+    ["half a certificate", authority.cert.slice(0, 200), /^a\.pem is truncated/],
     ["a damaged one", authority.cert.replace(/\n.{9}/, "\nAAAAAAAAA"), /^a\.pem .* damaged/],
   ];
   for (const [name, bytes, says] of wrong) {
@@ -77,7 +81,11 @@ test("common variants of PEM files", async (t) => {
       key.export({ ...passphrase, type: "sec1" } as never),
       /^k\.pem .* passphrase/,
     ],
-    ["a certificate", root.cert, /^k\.pem has "CERTIFICATE" in PEM, no private key/],
+    [
+      "a certificate",
+      root.cert,
+      /^k\.pem has no private key: it contains a PEM block of type "CERTIFICATE"/,
+    ],
     ["that of another certificate", server.key, /^k\.pem is not the key of .* c\.pem/],
   ];
   for (const [name, bytes, says] of wrongKeys) {
@@ -91,7 +99,7 @@ test("common variants of PEM files", async (t) => {
   await t.test("a chain in the wrong order is rejected, with the remedy", () => {
     const cert = { name: "c.pem", bytes: Buffer.from(authority.cert + root.cert) };
     const pair = () => readPair(cert, { name: "k.pem", bytes: Buffer.from(root.key) });
-    assert.throws(pair, /first certificate in c\.pem .* move it to the front/);
+    assert.throws(pair, /first certificate in c\.pem .* move the matching certificate to the top/);
   });
 
   await t.test(
@@ -100,7 +108,7 @@ test("common variants of PEM files", async (t) => {
       const ca = { name: "ca.pem", bytes: Buffer.from(server.cert) };
       assert.throws(
         () => readAuthorities(ca),
-        /ca\.pem has a certificate that is not an authority's/,
+        /ca\.pem has a certificate that is not a CA certificate/,
       );
       assert.throws(() => readAuthorities(ca, { allowsSelfSigned: true }), /CN=localhost/);
       const mixed = { name: "ca.pem", bytes: Buffer.from(server.cert + authority.cert) };

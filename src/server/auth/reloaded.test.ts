@@ -172,17 +172,22 @@ describe("TLS files", () => {
     const { server, authority, root, otherAuthority } = made;
     const half = server.cert.slice(0, server.cert.length / 2);
     const mistakes: readonly [string, string, string, RegExp][] = [
-      [half, server.key, authority.cert, /cert\.pem is cut off/],
+      [half, server.key, authority.cert, /cert\.pem is truncated/],
       ["", server.key, authority.cert, /cert\.pem is empty/],
       [server.cert, root.key, authority.cert, /key\.pem is not the key of .*cert\.pem/],
       [server.cert, server.key.slice(0, 60), authority.cert, /key\.pem has a private key that/],
-      [server.cert, server.cert, authority.cert, /key\.pem has "CERTIFICATE" in PEM/],
+      [
+        server.cert,
+        server.cert,
+        authority.cert,
+        /key\.pem has no private key: it contains a PEM block of type "CERTIFICATE"/,
+      ],
       [server.cert, server.key, "", /ca\.pem is empty/],
       [
         server.cert,
         server.key,
         server.cert,
-        /ca\.pem has a certificate that is not an authority's/,
+        /ca\.pem has a certificate that is not a CA certificate/,
       ],
       [
         root.cert,

@@ -80,12 +80,15 @@ describe("users with passwords", async () => {
   test("a line that cannot be used is named, and its keys are not shown", () => {
     const weak = alice.replaceAll(`$${limits.scramIterations}:`, "$4095:");
     const cases: readonly [string, RegExp][] = [
-      [`${text}${alice}`, /^users\.txt: line 5 has the user alice again/],
+      [`${text}${alice}`, /^users\.txt: line 5 defines the user alice again/],
       [`${text}${alice.slice(0, -9)}`, /^users\.txt: line 5 /],
       [`${bob}\n${alice.slice(0, -9)}`, /^users\.txt: line 2 is incomplete .* proglog kafka-user$/],
       [`${bob}${alice}`, /^users\.txt: line 1 is incomplete/],
       [alice.replace(/, SCRAM-SHA-512.*/, ""), /^users\.txt: line 1 is incomplete/],
-      [alice.replace("alice", "node:a"), /^users\.txt: line 1 begins with "node:a", which cannot/],
+      [
+        alice.replace("alice", "node:a"),
+        /^users\.txt: line 1 begins with "node:a", which is not a valid user name/,
+      ],
       ["alice:secret", /^users\.txt: line 1 is incomplete/],
       [weak, /^users\.txt: line 1 has 4095 iterations; 4096 to /],
     ];

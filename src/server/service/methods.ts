@@ -56,7 +56,7 @@ function handlersOf({ topics, status, registry }: MethodHost): Handlers<ServerMe
   };
 }
 
-/** Checks the topic of the request, and calls the handler. The port has checked `access.refusalAtStart`. */
+/** Checks the topic of the request, and calls the handler. The port has checked `access.rejectionAtStart`. */
 export async function callMethod<Name extends ControlMethodName>(
   host: MethodHost,
   name: Name,

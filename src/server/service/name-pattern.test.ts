@@ -24,7 +24,7 @@ test("other work runs while many names are matched", async () => {
 
 test("malformed and large patterns are refused", async () => {
   for (const text of ["(", "(?=a)", "(a)\\1"]) {
-    await assert.rejects(matching(text), { code: "INVALID_ARGUMENT", message: /of RE2/ });
+    await assert.rejects(matching(text), { code: "INVALID_ARGUMENT", message: /not a valid RE2/ });
   }
   const large = ["a".repeat(5_000), "a{999}b{999}".repeat(3), `(${"ab".repeat(99)}){999}`];
   for (const text of [...large, "\\pL".repeat(9)]) {

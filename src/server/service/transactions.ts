@@ -18,7 +18,7 @@ export type TransactionCall = Pick<AppendOptions, "origin" | "signal">;
  * The transactions of Kafka's producers. `ClusterLog.transactions` implements this.
  *
  * Changes are decided in the order of the calls, together with appends, and only by the leader: other servers reject
- * them with `NOT_LEADER`. Each resolves when it is committed, and can be retried. `transactionRefusalOf` names the
+ * them with `NOT_LEADER`. Each resolves when it is committed, and can be retried. `transactionRejectionOf` names the
  * reason for a rejection under the transaction protocol's rules. Other errors are those of an append: `UNAVAILABLE`,
  * `RESOURCE_EXHAUSTED`, `STORAGE_FAILED`, and those of the signal.
  *

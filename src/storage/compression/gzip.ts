@@ -31,7 +31,7 @@ export function gunzipNow(block: Uint8Array, bytesMax: number): Uint8Array {
   return inflated;
 }
 
-/** Decompresses a block in the thread pool, in chunks of `limits.inflatedPieceBytes`. */
+/** Decompresses a block in the thread pool, in chunks of `limits.inflatedChunkBytes`. */
 export function gunzipInPool(
   block: Uint8Array,
   bytesMax: number,

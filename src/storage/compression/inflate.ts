@@ -46,7 +46,7 @@ export function inflateBounded(
 }
 
 /**
- * Decompresses the records of a batch in chunks of `limits.inflatedPieceBytes`, without blocking the event loop: in
+ * Decompresses the records of a batch in chunks of `limits.inflatedChunkBytes`, without blocking the event loop: in
  * another thread, or chunk by chunk. At most `limits.inflationsMax` blocks are decompressed concurrently in this
  * process; the others wait for a slot. Rejects with the errors of `inflateBounded`, or with the error that `take`
  * throws.

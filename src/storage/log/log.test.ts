@@ -320,7 +320,7 @@ test("a log with the feature level of a newer version does not open, and its seg
       const before = await readFile(segment);
       await assert.rejects(open(copy), {
         code: "UNSUPPORTED_FORMAT",
-        message: /feature level 8, .* supports level 7/,
+        message: /feature level 8, .* supports levels up to 7/,
       });
       assert.deepEqual(await readFile(segment), before);
       if (!isClosed) await log.close();

@@ -132,7 +132,7 @@ describe("push/pull", () => {
       [
         "stream-reply",
         { kind: "nack", text: "" },
-        'the peer answered with "ack" instead of its state',
+        'the peer responded with "ack" instead of its state',
       ],
     ] as const;
     for (const [kind, reply, text] of cases) {
@@ -246,7 +246,10 @@ describe("queries", () => {
       ack: false,
       payload,
     });
-    assert.throws(() => a.gossip.respond(first, payload), /already answered/);
+    assert.throws(
+      () => a.gossip.respond(first, payload),
+      /response to this query was already sent/,
+    );
     a.hearSerf(query({ time: 6 }));
     const [, late] = asked(a);
     a.run(1_010);

@@ -231,7 +231,7 @@ export class Appends {
       content.answers = [];
     }
     const { answers: responses, refusals: rejections } = content;
-    assert(responses !== undefined, "appended records have answers");
+    assert(responses !== undefined, "appended records have responses");
     if (rejections === undefined) return responses;
     let next = 0;
     return records.map(

@@ -377,7 +377,7 @@ export class Decider {
 
   #append(proposal: Proposal, round: DecisionRound, partition: TargetPartition): void {
     const { content } = proposal;
-    assert(content.kind !== "records", "records without conditions are packed or refused");
+    assert(content.kind !== "records", "records without conditions are packed or rejected");
     assert(content.kind !== "transaction", "transactions have rules of their own");
     switch (content.kind) {
       case "record":

@@ -454,7 +454,7 @@ export class ProducerTable implements SideState {
     return this.#transient.create(ownerOf(subject), index, appendedAt, this.idOffset, filledRatio);
   }
 
-  /** See `TransientProducers.makeRoom`. */
+  /** See `TransientProducers.freeCapacity`. */
   makeRoom(): ProducerCreated | undefined {
     return this.#transient.freeCapacity();
   }

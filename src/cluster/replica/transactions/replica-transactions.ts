@@ -68,7 +68,7 @@ export class ReplicaTransactions {
 
   async #identityAfter(asked: TransactionRequest, call: Call): Promise<ProducerIdentity> {
     const producer = await this.#deps.propose(asked, call);
-    assert(producer !== undefined, "the request of a producer is answered with its identity");
+    assert(producer !== undefined, "the response to a producer has its identity");
     return producer;
   }
 

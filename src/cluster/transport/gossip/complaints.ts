@@ -24,7 +24,7 @@ export class Complaints {
   /**
    * `what` becomes a label, so it must come from a fixed list. `detail` appears only in the log.
    */
-  add(event: string, what: string, from: string, detail?: string): void {
+  add(event: string, what: string, from: string | undefined, detail?: string): void {
     this.#observer.count("gossip_dropped_total", 1, REASON(what));
     const now = this.#clock.monotonic();
     if (now - this.#loggedAt < gossipLimits.gossipComplaintIntervalMs) {
@@ -32,8 +32,9 @@ export class Complaints {
       return;
     }
     const why = detail === undefined ? {} : { detail };
+    const sender = from === undefined ? {} : { from };
     const more = this.#unlogged === 0 ? {} : { more_since_last: this.#unlogged };
-    this.#observer.log("warn", event, { reason: what, ...why, from, ...more });
+    this.#observer.log("warn", event, { reason: what, ...why, ...sender, ...more });
     this.#loggedAt = now;
     this.#unlogged = 0;
   }

@@ -92,7 +92,7 @@ describe("invalid streams", () => {
     assert.match(String(refused(head({ Nodes: 1, UserStateLen: 1e9 }))), /head/);
     assert.match(
       String(refused(typed(9, encodeValue({ Algo: 0, Buf: deflateLzw(Buffer.alloc(3e7)) })))),
-      /compression/,
+      /oversized compressed message/,
     );
     const longRow = Buffer.concat([
       head({ Nodes: 1 }),

@@ -90,7 +90,7 @@ export class GossipSocket implements AsyncDisposable {
     udp.on("message", (packet, from) => this.#receive(packet, from));
     tcp.on("connection", (socket) => this.#server.accept(socket));
     const failed = ({ message }: Error): void =>
-      this.#complaints.add("gossip.socket-failed", "socket", message);
+      this.#complaints.add("gossip.socket-failed", "socket", undefined, message);
     udp.on("error", failed);
     tcp.on("error", failed);
   }

@@ -70,7 +70,7 @@ async function answerTo(socket: Socket): Promise<HelloResponse> {
   for await (const chunk of socket.iterator({ destroyOnReturn: false })) {
     for (const body of reader.read(chunk as Buffer)) return decodeHelloResponse(body);
   }
-  return assert.fail("closed without an answer");
+  return assert.fail("the connection closed without a response");
 }
 
 async function greeted(server: PeerServer, value: Hello): Promise<Socket> {

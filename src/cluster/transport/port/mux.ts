@@ -377,7 +377,7 @@ function endOf({ remoteAddress, remotePort, localAddress }: Socket): string {
 
 /**
  * Counts and logs rejected connections. Rejections with a client's address are warnings: at most one per
- * address and reason within `limits.refusalsLogIntervalMs`, and at most `limits.refusalsLoggedMax`
+ * address and reason within `limits.rejectionsLogIntervalMs`, and at most `limits.rejectionsLoggedMax`
  * in total. The others are logged at debug level.
  */
 export class RejectionLog {

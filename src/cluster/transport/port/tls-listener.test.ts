@@ -101,7 +101,7 @@ describe("a port with TLS", () => {
     const [oldest] = silent;
     assert.ok(oldest !== undefined);
     if (!oldest.closed) await once(oldest.resume(), "close");
-    assert.equal(refused[0], "too many connections that say nothing");
+    assert.equal(refused[0], "too many connections have not completed a handshake");
     spoken.write("y");
     await once(spoken, "data");
     for (const socket of [spoken, ...silent]) socket.destroy();
@@ -142,7 +142,7 @@ describe("a port with TLS", () => {
       return socket;
     };
     const cases: readonly [() => Socket, RegExp][] = [
-      [tls(made.otherCa), /certificate is signed by an authority that this server does not trust/],
+      [tls(made.otherCa), /certificate is signed by a CA that this server does not trust/],
       [tls({ cert: undefined, key: undefined }), /has no certificate, and this port requires one/],
       [tls(made.expired), /certificate has expired/],
       [tls(made.notYetValid), /certificate is not valid yet/],

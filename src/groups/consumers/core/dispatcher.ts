@@ -54,7 +54,7 @@ export interface StateEntry extends StateRecord {
 }
 
 /**
- * The table of all groups. The driver calls `begin`, makes changes while `changes.hasRoom`, and commits
+ * The table of all groups. The driver calls `begin`, makes changes while `changes.hasCapacity`, and commits
  * the result of `takeEntry`. If that fails, it discards this object and reads the stored groups again.
  */
 export class Dispatcher {

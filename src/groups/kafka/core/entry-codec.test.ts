@@ -50,8 +50,8 @@ test("the error for a malformed entry names the fault", () => {
   const faults = {
     "is truncated": "01 03 0200000067",
     "has extra bytes": "01 03 0100000067 00",
-    "lacks a text": "01 03 ffffffff",
-    "has a text that is not UTF-8": "01 03 01000000c3",
+    "has a null where a string is required": "01 03 ffffffff",
+    "has a string that is not UTF-8": "01 03 01000000c3",
     "has a number above 2^53": "01 02 00000000 01000000 0000000000002000",
   };
   for (const [why, hex] of Object.entries(faults)) {

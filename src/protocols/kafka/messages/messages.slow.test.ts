@@ -74,7 +74,7 @@ describe("exact bytes", () => {
     const { apiVersion, clientId } = decodeRequestHeader(reader);
     assert.deepEqual([apiVersion, clientId], [99, null]);
     assert.ok(!API_VERSIONS.supports(apiVersion));
-    assert.throws(() => API_VERSIONS.decodeRequest(reader, apiVersion), /supported are 0 to 5/);
+    assert.throws(() => API_VERSIONS.decodeRequest(reader, apiVersion), /use versions 0 to 5/);
   });
 
   test("a request of Metadata for all topics", () => {

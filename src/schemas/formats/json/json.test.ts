@@ -122,7 +122,7 @@ test("patterns of other languages are read as these read them", () => {
   }
 });
 
-test("a pattern without a translation has a doubt, and can still be used", () => {
+test("a pattern without a translation is reported as ambiguous, and can still be used", () => {
   for (const pattern of [
     raw`\h`,
     raw`\Ga\R`,
@@ -132,11 +132,11 @@ test("a pattern without a translation has a doubt, and can still be used", () =>
     raw`\2`,
   ]) {
     for (const source of [{ items: { pattern } }, { patternProperties: { [pattern]: {} } }]) {
-      assert.match(jobs.parse(json(source)).ambiguity ?? "", /no certain meaning/, pattern);
+      assert.match(jobs.parse(json(source)).ambiguity ?? "", /is ambiguous/, pattern);
     }
   }
   assert.ok(fits({ pattern: raw`\h` }, "h"));
-  assert.match(readerOf(json({ pattern: raw`\h` })).problem('" "'), /no certain meaning \(\\h\)/);
+  assert.match(readerOf(json({ pattern: raw`\h` })).problem('" "'), /is ambiguous \(\\h\)/);
 });
 
 test("a schema with several patterns keeps those that its reader has", () => {

@@ -38,7 +38,7 @@ export interface JsonSchema {
   readonly text: string;
   readonly root: Rules;
   readonly withDefault: ReadonlySet<Rules>;
-  /** The first `Pattern.doubt` in the schema. */
+  /** The first `Pattern.ambiguity` in the schema. */
   readonly ambiguity: string | undefined;
 }
 

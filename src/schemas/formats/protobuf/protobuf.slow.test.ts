@@ -54,11 +54,11 @@ test("invalid .proto files are refused", () => {
   for (const [body, reason] of [
     ["int32 a = 1; int32 b = 1;", /twice/],
     ["int32 a = 1; int32 a = 2;", /twice/],
-    ["int32 a = 19000;", /valid number/],
+    ["int32 a = 19000;", /valid field number/],
     ["reserved 1; int32 a = 1;", /reserved/],
     ["N a = 1;", /"N" is not defined/],
     ["\nint32 a = 1", /line 2: expected ";"/],
-    ["enum E { A = 1; }", /begin with 0/],
+    ["enum E { A = 1; }", /first value .* must be 0/],
     ["message M {".repeat(70), /64 levels/],
   ] as const) {
     assert.throws(() => jobs.parse(message(body)), reason);

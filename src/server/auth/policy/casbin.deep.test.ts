@@ -232,12 +232,12 @@ describe("policies and Casbin", () => {
     "without users": [
       { request: "obj, act", fields: "obj, act", matcher: "r.obj == p.obj" },
       "p, default, produce",
-      /request has 2 parts, not 3/,
+      /request has 2 parts, but must have 3/,
     ],
     "roles with domains in the request": [
       { request: "sub, dom, obj, act", fields: "sub, dom, obj, act" },
       "p, alice, x, default, produce",
-      /request has 4 parts, not 3/,
+      /request has 4 parts, but must have 3/,
     ],
     addresses: [
       { matcher: "ipMatch(r.sub, p.sub) && r.obj == p.obj" },
@@ -297,9 +297,13 @@ describe("policies and Casbin", () => {
     "a misspelt deny": [
       withEffect,
       `${line}, Deny`,
-      /unknown effect "Deny"; there are allow, deny/,
+      /unknown effect "Deny"; expected one of allow, deny/,
     ],
-    "a line without its effect": [withEffect, line, /has 3 fields after the first, not 4/],
+    "a line without its effect": [
+      withEffect,
+      line,
+      /has 3 fields after the first, but the model requires 4/,
+    ],
     "a deny for a star that is a name": [
       withEffect,
       `${line}, allow\np, alice, *, produce, deny`,
@@ -313,7 +317,7 @@ describe("policies and Casbin", () => {
     "a deny that is never evaluated": [
       { ...withEffect, more: `p2 = sub, eft\n${G}` },
       `${line}, allow\np2, alice, deny`,
-      /line 2 .* only lines of p/,
+      /line 2 .* only p lines/,
     ],
     "a placeholder that Casbin never finishes": [
       { matcher: "r.sub == p.sub && keyMatch2(r.obj, p.obj)" },

@@ -37,7 +37,10 @@ describe("policy", () => {
     );
     assert.equal(policy.allows("alice", "*", "produce"), true);
     assert.equal(policy.allows("bob", "*", "produce"), false);
-    await assert.rejects(parsePolicy(model, "g, alice\n"), /has 1 fields after the first, not 2/);
+    await assert.rejects(
+      parsePolicy(model, "g, alice\n"),
+      /has 1 fields after the first, but the model requires 2/,
+    );
   });
 
   test("lines are read as spreadsheets save them", async () => {
@@ -52,7 +55,7 @@ describe("policy", () => {
     ]) {
       assert.deepEqual(await fieldsOf(text), expected, text);
     }
-    await assert.rejects(fieldsOf('p,"Ann" Smith,*,produce'), /without quotes/);
+    await assert.rejects(fieldsOf('p,"Ann" Smith,*,produce'), /without double quotes/);
     await assert.rejects(fieldsOf("p;Ann Smith;*;produce"), /save the file with commas/);
     await assert.rejects(fieldsOf("p,Ann Smith,*,produce,deny"), /has 4 fields/);
   });
@@ -60,19 +63,22 @@ describe("policy", () => {
   const bad: Readonly<Record<string, readonly [policy: string, says: RegExp]>> = {
     "an empty file": ["", /no line/],
     "only comments": ["# p, root, *, produce\n", /no line/],
-    garbage: ["\u0000\u0001\u0002garbage", /line 1 .* begins with none of p/],
+    garbage: ["\u0000\u0001\u0002garbage", /line 1 .* must begin with one of: p/],
     "not UTF-8": [Buffer.from([0x70, 0xff, 0xfe]).toString(), /not UTF-8/],
     "a line cut short": [
       "p, root, *, produce\np, root",
-      /line 2 .* has 1 fields after the first, not 3/,
+      /line 2 .* has 1 fields after the first, but the model requires 3/,
     ],
     "half an action": ["p, root, *, produce\np, root, *, cons", /unknown action "cons"/],
-    "an unknown action": ["p, root, *, delete\n", /unknown action "delete"; there are produce/],
+    "an unknown action": [
+      "p, root, *, delete\n",
+      /unknown action "delete"; expected one of produce/,
+    ],
     "a star for an action": ["p, root, *, *\n", /unknown action/],
     "a field too many": ["p, root, *, produce, allow\n", /has 4 fields/],
     "an empty subject": ["p, , *, produce\n", /empty/],
-    "a role that the model does not know": ["g, alice, root\n", /begins with none of/],
-    "a look-alike": ["p, r\u043eot, *, produce\n", /plain ASCII/],
+    "a role that the model does not know": ["g, alice, root\n", /must begin with one of:/],
+    "a look-alike": ["p, r\u043eot, *, produce\n", /printable ASCII/],
     "quotes around commas": ['p, "root, x", produce\n', /has 2 fields/],
   };
   for (const [name, [policy, says]] of Object.entries(bad)) {
@@ -105,7 +111,7 @@ describe("policy", () => {
     const model = DEFAULT_MODEL.replace("r.sub == p.sub", "regexMatch(r.sub, p.sub)");
     const lines = Array.from({ length: 100 }, (_, at) => `p, user${at}, *, produce\n`).join("");
     await assert.doesNotReject(parsePolicy(model, lines));
-    const error = { code: "CONFIGURATION", message: /cannot decide.*team/ };
+    const error = { code: "CONFIGURATION", message: /cannot be evaluated.*team/ };
     await assert.rejects(parsePolicy(model, `${lines}p, (team, *, produce`), error);
   });
 

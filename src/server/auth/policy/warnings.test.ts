@@ -22,7 +22,7 @@ const cases: readonly (readonly [string, string, string, readonly [number, RegEx
     "# ours\np, root, *, produce\np, root, default, consume\n\np, root, orders, produce\np, root, my orders, produce\np, *, *, consume\np, CN=a, *, consume",
     [
       [6, /no topic can have the name "my orders"/],
-      [7, /no client can have the name "\*": write a name, or use keyMatch/],
+      [7, /no client can have the name "\*": specify a name, or use keyMatch/],
       [8, /no client can have the name "CN=a"/],
     ],
   ],
@@ -30,13 +30,13 @@ const cases: readonly (readonly [string, string, string, readonly [number, RegEx
     "a star where lines can deny and names are compared",
     withDeny(byName),
     "p, root, *, produce, allow\np, root, default, produce, allow",
-    [[1, /the name "\*".*is only a name in this matcher: write default/]],
+    [[1, /the name "\*".*is not a wildcard in this matcher: specify a topic, such as default/]],
   ],
   [
     "patterns",
     withDeny("keyMatch(r.sub, p.sub) && keyMatch(r.obj, p.obj) && regexMatch(r.act, p.act)"),
     "p, *, *, (produce)|(consume), allow\np, a*, def*, write, deny\np, a, log/*, produce, allow",
-    [[2, /there is no action "write"; there are produce, consume/]],
+    [[2, /there is no action "write"; expected one of produce, consume/]],
   ],
   [
     "roles of clients and logs",

@@ -229,7 +229,7 @@ export class Account {
 
   /**
    * Calls back when responses were sent, which may have freed memory for others. The only listener is the connection's
-   * `AnswerSlots`, which itself needs this account.
+   * `ResponseSlots`, which itself needs this account.
    */
   onSent(listener: () => void): void {
     this.#onSent = listener;

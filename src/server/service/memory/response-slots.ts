@@ -13,7 +13,7 @@ import type { Account } from "./meter.ts";
  * has capacity.
  *
  * Half of the memory can be hundreds of megabytes, which take seconds to copy. So a connection gets only
- * `limits.answersBytesPerTurn` in one turn of the event loop.
+ * `limits.responseBytesPerTurn` in one turn of the event loop.
  */
 export class ResponseSlots {
   readonly #account: Account;

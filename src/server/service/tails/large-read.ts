@@ -168,7 +168,7 @@ export class LargeRead<T> implements LargeReader {
   }
 
   readonly #bytes = (): Uint8Array => {
-    assert(this.#cursor !== undefined, "pieces are made while their batch is in memory");
+    assert(this.#cursor !== undefined, "chunks are made while their batch is in memory");
     return this.#cursor.bytes;
   };
 }

@@ -59,7 +59,7 @@ export interface TailSink {
   /**
    * Writes a chunk. Other streams share the buffer, so it must not be modified. If it returns
    * false, the sink is full, and gets nothing more before it calls `TailStream.resume()`.
-   * `isPartial`: the next chunk continues the same record; only for formats with `encodeInPieces`.
+   * `isPartial`: the next chunk continues the same record; only for formats with `encodeInChunks`.
    */
   write(chunk: Buffer, isPartial?: boolean): boolean;
   /**

@@ -85,7 +85,7 @@ test("a running stream continues when all slots are taken", async () => {
 test("streams of whole topics take only their share of the slots", async () => {
   const { tails, stream, sink, options } = await slowStream();
   tails.takeShare(limits.wholeTopicWaitersMax - 2 * COUNT - 1);
-  assert.throws(() => new WholeTopicStream(tails, sink, options), /read whole topics/);
+  assert.throws(() => new WholeTopicStream(tails, sink, options), /are reading whole topics/);
   assert.equal(tails.count, COUNT + 1);
   stream.close();
   stream.close();

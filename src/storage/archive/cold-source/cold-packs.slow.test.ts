@@ -364,7 +364,7 @@ describe("an archive that is the only copy", () => {
       head().erasures.map(({ from }) => from),
       [0],
     );
-    assert.match(writer.status.problem ?? "", /may have erased content/);
+    assert.match(writer.status.problem ?? "", /may contain both erased content/);
     store.objects.delete(key);
     await settle();
     assert.deepEqual([head().erasures, writer.status.problem], [[], null]);
@@ -414,7 +414,9 @@ describe("an archive that is the only copy", () => {
     store.objects.delete("head");
     await rebuildHead({ store });
     const source = (await serverOf(program)).source();
-    await assert.rejects(runBackup({ store, source }), { message: /cannot take a backup/ });
+    await assert.rejects(runBackup({ store, source }), {
+      message: /a backup cannot be written to it/,
+    });
   });
 
   test("keeps a frozen pack while the log needs it, and sweeps beside it", async (t) => {

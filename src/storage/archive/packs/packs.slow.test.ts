@@ -218,7 +218,10 @@ describe("a stored object", () => {
     const row = await put(store, await (await serverWith(filled(5))).source().tail(2, 7));
     const key = keyOf({ ...row, epoch: 2 });
     store.objects.set(key, store.objects.get(keyOf(row)) ?? assert.fail());
-    await assert.rejects(readRow({ store }, { key, sizeBytes: objectBytes(row) }), /another name/);
+    await assert.rejects(
+      readRow({ store }, { key, sizeBytes: objectBytes(row) }),
+      /name or size does not match/,
+    );
     const newer = encodeRow(row);
     putU32(newer, 4, 2);
     putU32(newer, ROW_BYTES - 4, crc32(newer.subarray(0, -4)));

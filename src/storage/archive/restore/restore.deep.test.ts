@@ -153,7 +153,7 @@ describe("the target of a restore", () => {
     for (const [target, why] of [
       [{ kind: "time", timeMs: program.timeOf(102) + 1 }, "it has a gap there"],
       [{ kind: "index", index: 150 }, "it has a gap there"],
-      [{ kind: "index", index: 204 }, "the log had older records then"],
+      [{ kind: "index", index: 204 }, "at that point, the log contained older records"],
     ] as const) {
       const message = await rejection(store, target);
       assert.ok(message.includes(why) && message.endsWith(nearest), message);
@@ -173,7 +173,10 @@ describe("the target of a restore", () => {
     store.intercept = undefined;
     assert.match(await rejection(store, END), /ended before index 152.*\(index 102\)$/);
     assert.equal((await describeArchive({ store })).isUnfinished, true);
-    await assert.rejects(verifyArchive({ store }), /intact, but it is not complete.*index 152/);
+    await assert.rejects(
+      verifyArchive({ store }),
+      /intact, but the archive is not complete.*index 152/,
+    );
     await assertRestores(store, program, 102);
   });
 
@@ -260,7 +263,10 @@ describe("a restore", () => {
     const other = new Program();
     other.create("others");
     await backUp(store, await (await Server.open()).follow(appendTo(appendTo(other, 10), 5)));
-    const error = { code: "DATA_LOSS", message: /lead to another state/ };
+    const error = {
+      code: "DATA_LOSS",
+      message: /stored state does not match the entries before it/,
+    };
     await assert.rejects(restored(store, END), error);
     await assert.rejects(verifyArchive({ store }), error);
   });
@@ -505,7 +511,10 @@ describe("a damaged archive", () => {
 
   function naming(program: Program, index: number, ending: string) {
     return ({ code, message }: Error & { code: string }): boolean => {
-      assert.ok(message.includes(`can be restored is ${point(program, index)}`), message);
+      assert.ok(
+        message.includes(`last restorable point before the damage is ${point(program, index)}`),
+        message,
+      );
       assert.ok(message.replace(/\. The restored server then .*/, "").endsWith(ending), message);
       return code === "DATA_LOSS";
     };
@@ -578,7 +587,10 @@ describe("a damaged archive", () => {
     program.moveLogStart();
     await backUp(store, await server.follow(appendTo(program, 5)));
     const broken = damaged(store, (await readArchive(store))?.packs[1] ?? assert.fail());
-    await assert.rejects(verifyArchive({ store: broken }), /the end does not need this object/);
+    await assert.rejects(
+      verifyArchive({ store: broken }),
+      /the latest state does not need this object/,
+    );
     await assertRestores(broken, program, program.lastIndex);
   });
 

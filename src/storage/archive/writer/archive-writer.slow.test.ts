@@ -476,12 +476,15 @@ describe("the continuous writer", () => {
   test("and a backup never share a location", async (t) => {
     const rig = await leader(t);
     const source = rig.server.source();
-    await assert.rejects(runBackup({ store: rig.store, source }), /cannot take a backup/);
+    await assert.rejects(
+      runBackup({ store: rig.store, source }),
+      /a backup cannot be written to it/,
+    );
     const store = new MemoryStore();
     await runBackup({ store, source });
     const { writer, time } = await standby(t, { store });
     writer.setLeading(true);
-    await assert.rejects(time.answer(writer.flush()), /has backups/);
+    await assert.rejects(time.answer(writer.flush()), /contains backups/);
   });
 });
 

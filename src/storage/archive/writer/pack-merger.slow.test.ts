@@ -298,7 +298,7 @@ test("a merge whose result lacks a live record keeps its inputs, and raises the 
   const backup = await backedUp(traffic(10));
   await assert.rejects(
     backUp(backup.store, backup.program, backup.server, 1),
-    /lacked the offsets 0/,
+    /was missing offsets 0/,
   );
   withoutRows.mock.restore();
   assert.ok(events.includes("archive.merge-proof-failed"));
@@ -566,6 +566,6 @@ test("a restore whose target a merge has taken since its plan says so", async ()
   const { log } = await Server.open();
   await assert.rejects(restoreLog({ store: store.copy(), plan, log }), {
     code: "UNAVAILABLE",
-    message: /replaced or deleted entries while they were read/,
+    message: /entries .* were replaced or deleted while they were being read/,
   });
 });

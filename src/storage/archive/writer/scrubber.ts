@@ -232,7 +232,11 @@ export function damageOf(
   ) as [Loss, ...Loss[]];
   const frozenCount = more.filter((loss) => isFrozen(loss.error)).length;
   const others = Object.entries({ lost: more.length - frozenCount, frozen: frozenCount })
-    .map(([state, count]) => (count > 0 ? `, and ${count} more objects are ${state}` : ""))
+    .filter(([, count]) => count > 0)
+    .map(
+      ([state, count]) =>
+        `, and ${count} more ${count === 1 ? "object is" : "objects are"} ${state}`,
+    )
     .join("");
   const state = isMissingObject(error) ? "missing" : "damaged";
   const what = `${key} in the archive ${location} is ${isFrozen(error) ? "frozen" : state}${others}`;

@@ -160,6 +160,9 @@ describe("frames", () => {
       return [[...reader.take(bytes)], reader.end()];
     };
     assert.throws(() => read(encodeFrames(entries).bytes.subarray(0, -1)), /is incomplete/);
-    assert.throws(() => read(encodeFrames(entries.toSpliced(9, 1)).bytes), /entry 10 does not/);
+    assert.throws(
+      () => read(encodeFrames(entries.toSpliced(9, 1)).bytes),
+      /entry 10 is out of sequence/,
+    );
   });
 });

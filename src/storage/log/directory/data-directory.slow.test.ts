@@ -149,7 +149,7 @@ test("a directory with another name or cluster is refused with `CONFIGURATION`",
       [{ clusterName: "red", name: "a" }, 'the configured cluster name is "red"'],
     ];
     for (const [options, sentence] of cases) {
-      const whose = '"a" of the cluster "blue"';
+      const whose = '"a" in the cluster "blue"';
       const expected = refusal("CONFIGURATION", path, whose, sentence);
       await assert.rejects(openDataDirectory(path, options), expected);
     }
@@ -438,7 +438,7 @@ test("after a power failure at any call of a restore, its log is complete or no 
       if (state === "none") assert.equal(after.medium.has(SEGMENT), false);
       if (state === "incomplete") {
         const start = openDataDirectory("/data", { disk: after });
-        await assert.rejects(start, refusal("CONFIGURATION", "has not ended"));
+        await assert.rejects(start, refusal("CONFIGURATION", "did not finish"));
       }
       if (state !== "unnamed") await restore(after);
       assert.equal(await (await after.open(SEGMENT, "read")).size(), 10);
@@ -460,7 +460,7 @@ test("a restore changes nothing in a directory that is not empty", () =>
     assert.deepEqual(await readdir(path), ["lost+found", "notes.txt"]);
     await rm(join(path, "notes.txt"));
     await (await openFinished(path, { restores: true })).close();
-    await assert.rejects(restore(), refusal("CONFIGURATION", "the log of a server"));
+    await assert.rejects(restore(), refusal("CONFIGURATION", "a server's log"));
   }));
 
 test("a start moves back the files that a rename on Windows had moved aside", () =>

@@ -362,7 +362,7 @@ test("on macOS, a claim that refuses connections counts while its process exists
     };
     const ofLiving = await refusingClaim(process.ppid);
     const details = { directory, pid: String(process.ppid) };
-    const message = /if that is no proglog, delete LOCK\.\d+\.0+\.sock/;
+    const message = /if that process is not proglog, delete LOCK\.\d+\.0+\.sock/;
     await assert.rejects(lockDirectory(directory), { code: "LOCKED", details, message });
     {
       using _failing = failCalls(promises, "stat", `LOCK.${process.ppid}.`);

@@ -48,7 +48,7 @@ export function isDiskError(error: unknown): boolean {
  * remains usable.
  */
 export function diskFull(nothingWas: "appended" | "cut", cause?: unknown): ProglogError {
-  const message = `the disk is full; nothing was ${nothingWas}`;
+  const message = `the disk is full; nothing was ${nothingWas === "cut" ? "truncated" : nothingWas}`;
   return new ProglogError("RESOURCE_EXHAUSTED", message, { cause, notAppended: true });
 }
 

@@ -287,7 +287,10 @@ export function assertEntry(entry: Entry): void {
   assert(Number.isSafeInteger(entry.term) && entry.term > 0, "a term is a safe integer above 0");
   assert(Number.isSafeInteger(entry.baseOffset), "an offset is a safe integer");
   assert(!FILE_ONLY_TYPES.has(entry.type), "only the log writes fences and emptied entries");
-  assert(entry.type !== ENTRY_TYPE.skip, "a skip is installed with a piece, and never appended");
+  assert(
+    entry.type !== ENTRY_TYPE.skip,
+    "a skip is installed with a sparse snapshot, and never appended",
+  );
   assert(
     entry.recordCount > 0 === (entry.type === ENTRY_TYPE.records),
     "only entries of type `records` contain records, at least one",

@@ -47,7 +47,10 @@ test("a batch that gzip cannot make small enough is erased only as a whole", asy
   // lz4 finds repetitions at twice the distance.
   const value = randomBytes(50_000);
   const batch = packed(Array.from({ length: 45 }, () => ({ value })));
-  await assert.rejects(eraseRecords(batch, [{ from: 0, to: 1 }]), /offsets 0 to 44 is too large/);
+  await assert.rejects(
+    eraseRecords(batch, [{ from: 0, to: 1 }]),
+    /offsets 0 to 44 would be too large/,
+  );
   assert.ok((await eraseRecords(batch, [{ from: 0, to: 45 }])).length < 300);
 });
 

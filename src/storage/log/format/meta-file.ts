@@ -97,6 +97,6 @@ function malformed(path: string, field: string): ProglogError {
 }
 
 export function unsupported(path: string, reason: string, cause?: unknown): ProglogError {
-  const message = `${path} is not a proglog file: ${reason}`;
+  const message = `${path} cannot be used: ${reason}`;
   return new ProglogError("UNSUPPORTED_FORMAT", message, { cause, details: { path } });
 }

@@ -271,7 +271,7 @@ export class BatchRetention {
     return { topicId, partition: partition.partition, offset, removedBytes };
   }
 
-  /** Determines `front.removedBytes`, in several passes if necessary. */
+  /** Determines `head.removedBytes`, in several passes if necessary. */
   async #countRemoved(partition: Partition, head: PartitionHead, pass: Pass): Promise<void> {
     const { lowestOffset } = head;
     const count = (head.count ??= {

@@ -94,7 +94,7 @@ export class SparseSnapshot {
   }
 
   get checked(): CheckedSparseSnapshot {
-    assert(this.#checked !== undefined, "a piece is finished before it is installed");
+    assert(this.#checked !== undefined, "a sparse snapshot is finished before it is installed");
     return this.#checked;
   }
 
@@ -119,7 +119,7 @@ export class SparseSnapshot {
   /** Makes the file durable, and reads it back. `marker` is the state after its last entry. Throws like `write`. */
   async finish(marker: PrefixMarker): Promise<void> {
     const replaced = this.#replaced;
-    assert(marker.firstIndex > this.#fromIndex, "a piece has a new entry");
+    assert(marker.firstIndex > this.#fromIndex, "a sparse snapshot has a new entry");
     await this.#file.writer.end();
     const file = await this.#file.prove(cursorOfMarker(marker));
     if (file === undefined) {

@@ -44,5 +44,5 @@ test("a bad expression or zone is refused by name", () => {
 });
 
 test("an expression cannot demand both kinds of days", () => {
-  assert.throws(() => occurrenceAfter(1, "0 0 1 * +MON#5"), /cannot have "\+"/);
+  assert.throws(() => occurrenceAfter(1, "0 0 1 * +MON#5"), /cannot contain "\+"/);
 });

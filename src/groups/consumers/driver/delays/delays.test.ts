@@ -313,7 +313,7 @@ test("a schedule without an occurrence ends its round, because the search is slo
   withRig(async (rig) => {
     await send(rig, [later("first", { id: "a", cron: "@daily" })]);
     const never = (): Promise<void> =>
-      assert.rejects(send(rig, [later("x", { id: "b", cron: "0 0 30 2 *" })]), /no further/);
+      assert.rejects(send(rig, [later("x", { id: "b", cron: "0 0 30 2 *" })]), /no future/);
     const ends: string[] = [];
     await Promise.all([
       send(rig, [later("good", { delayMs: 1 })]).then(() => ends.push("commit")),

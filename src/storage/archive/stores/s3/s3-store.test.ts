@@ -86,18 +86,18 @@ describe("the address of an S3 store", () => {
   test("invalid locations and keys are rejected, and no message has a password", () => {
     const env = { AWS_ACCESS_KEY_ID: "key", AWS_SECRET_ACCESS_KEY: "hunter2" };
     const cases: [string, Record<string, string>, RegExp][] = [
-      ["s3://", {}, /not that of a bucket/],
-      ["s3://key:hunter2@bucket/a", {}, /not that of a bucket/],
+      ["s3://", {}, /not a valid bucket name/],
+      ["s3://key:hunter2@bucket/a", {}, /not a valid bucket name/],
       ["s3://bucket/a/../b", {}, /the prefix/],
       ["s3://bucket//a", {}, /the prefix/],
       ["s3://bucket", { AWS_ENDPOINT_URL: "https://key:hunter2@host" }, /without a user/],
       ["s3://bucket", { AWS_ENDPOINT_URL: "host:9000" }, /must be a URL/],
-      ["s3://bucket", { AWS_REGION: "a.example/" }, /not a region/],
+      ["s3://bucket", { AWS_REGION: "a.example/" }, /not a valid region/],
       ["s3://bucket", { AWS_ACCESS_KEY_ID: "" }, /needs credentials/],
       ["s3://bucket", { AWS_SESSION_TOKEN: "hunter2\nx" }, /AWS_SESSION_TOKEN has a character/],
-      ["https://key:hunter2@host/bucket", {}, /not the place of an archive/],
-      ["s3:/bucket", {}, /not the place of an archive/],
-      ["", {}, /not the place of an archive/],
+      ["https://key:hunter2@host/bucket", {}, /not a valid archive location/],
+      ["s3:/bucket", {}, /not a valid archive location/],
+      ["", {}, /not a valid archive location/],
       ["-", {}, /standard input/],
       ["a.tar.gz", {}, /compressed file/],
       ["a.tgz", {}, /compressed file/],
@@ -207,7 +207,7 @@ describe("the S3 client", () => {
       [errorReply(501, "NotImplemented"), "CONFIGURATION", /must support If-Match/],
       [errorReply(404, "NoSuchBucket"), "CONFIGURATION", /Create the bucket/],
       [errorReply(403, "AccessDenied"), "CONFIGURATION", /s3:PutObject/],
-      [errorReply(507, "XMinioStorageFull"), "RESOURCE_EXHAUSTED", /Free space/],
+      [errorReply(507, "XMinioStorageFull"), "RESOURCE_EXHAUSTED", /Free up space/],
     ];
     for (const [answer, code, message] of cases) {
       s3.replyWith(answer);
@@ -279,7 +279,7 @@ describe("the S3 client", () => {
     const endpoint = env["AWS_ENDPOINT_URL"]?.replace("http:", "https:");
     await assert.rejects(openStore("s3://bucket", { env, endpoint }).get("packs/a"), {
       code: "CONFIGURATION",
-      message: /does not answer with TLS\. Check its port, or use http:/,
+      message: /did not respond with TLS\. Check its port, or use http:/,
     });
   });
 
@@ -314,7 +314,7 @@ describe("the S3 client", () => {
     s3.replyWith(skewed, STORED, skewed);
     await store.put("packs/a", text("a"));
     assert.equal(s3.requests[1]?.headers["x-amz-date"], "20300101T100000Z");
-    await assert.rejects(store.get("packs/a"), /Set the clock/);
+    await assert.rejects(store.get("packs/a"), /Correct this machine's clock/);
     assert.equal(warnings.length, 1);
   });
 

@@ -193,7 +193,7 @@ describe("SeaweedFS as a store", NEEDS_SEAWEED, () => {
     do {
       // An interrupted run has left the backup as it was, or has completed it, or is reported.
       const { code, stderr } = await beginCli(["archive", "verify", location], env).ended;
-      if (code !== 0) assert.match(stderr, /are intact, but it is not complete/);
+      if (code !== 0) assert.match(stderr, /are intact, but the archive is not complete/);
       await client.produce({ value: `record ${records++}` });
     } while (records < 100 && (await interrupted(["backup", location], records)));
     assert.ok(records > 8 && records < 100, `${records} requests`);
