@@ -42,6 +42,7 @@ import {
   type WaitForJobOptions,
   withScheduleFields,
   type SignalOptions,
+  startTimeMs,
   streamOf,
   type StreamOptions,
   type Table,
@@ -492,7 +493,7 @@ export class HttpLog extends Admin {
     if (typeof from === "number" && follow && !isNamed) {
       return { start: from, end: Infinity, heldBack: [], topicEpoch: 0 };
     }
-    const timestampMs = from instanceof Date ? from.getTime() : undefined;
+    const timestampMs = startTimeMs(from);
     const json = await this.#offsets({ timestampMs, signal });
     const topicEpoch = Number(json["topic_epoch"] ?? 0);
     const known: KnownOffsets = {

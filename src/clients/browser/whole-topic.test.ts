@@ -1,6 +1,7 @@
 /** Topics in the browser client, against a real server. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { runInNewContext } from "node:vm";
 import { partitionOfKey } from "#base";
 import { startTestServer, type TestServer } from "#clients/test-server";
 import { connect, type HttpLog, type HttpRecordInput, textOf } from "./index.ts";
@@ -120,5 +121,25 @@ describe("topics in a web page", () => {
     assert.equal(said.length, 2);
     assert.match(said.join("\n"), /"timestamp".*Did you mean "timestampMs"[^]*2 partitions.*"all"/);
     await assert.rejects(log.produce({ value: "x", headers: new Map() as never }), /plain object/);
+  });
+
+  test("both clients reject an object or an array as the start of a partition read", async () => {
+    await log.createTopic("starts");
+    await log.topic("starts").produce({ value: "a" });
+    for (const topic of [log.topic("starts"), server.client().topic("starts")]) {
+      const read = async (from: unknown): Promise<number[]> => {
+        const offsets: number[] = [];
+        for await (const { offset } of topic.records({ from: from as Date })) offsets.push(offset);
+        return offsets;
+      };
+      const code = "INVALID_ARGUMENT";
+      await assert.rejects(read({ offset: 0 }), {
+        code,
+        message: /^"from" must .* not an object$/,
+      });
+      await assert.rejects(read([0]), { code, message: /^"from" must .* not an array$/ });
+      assert.deepEqual(await read(runInNewContext("new Date(1)")), [0]);
+      assert.deepEqual(await read(null), []);
+    }
   });
 });

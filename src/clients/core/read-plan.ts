@@ -1,8 +1,8 @@
 /**
  * Computes where a partition read starts and ends, and which records it omits. Each client fetches the offsets itself.
  */
-import { heldRange, offsetOutOfRange } from "#base";
-import type { HeldRange, Offsets, PartitionEnds } from "#base";
+import { describeValue, heldRange, invalid, offsetOutOfRange } from "#base";
+import type { HeldRange, Offsets, PartitionEnds, ProglogError } from "#base";
 import type { OwnEnd, Position } from "./reads.ts";
 
 export interface KnownOffsets {
@@ -26,6 +26,23 @@ export interface ReadPlan {
   readonly end: number;
   /** The committed records that the read leaves out, because they are behind an open transaction. */
   readonly heldBack: readonly HeldRange[];
+}
+
+/**
+ * Returns the time of a position that is a `Date`. Throws `INVALID_ARGUMENT` for an invalid `Date`, and for any other
+ * object, which `planRead` would treat as a time after the last record.
+ */
+export function startTimeMs(from: unknown): number | undefined {
+  if (typeof from !== "object" || from === null) return undefined;
+  // `instanceof` fails for a `Date` of another realm, as in Jest.
+  if (typeof (from as Partial<Date>).getTime !== "function") throw invalidPosition(from);
+  const timeMs = (from as Date).getTime();
+  if (Number.isNaN(timeMs)) throw invalid('"from" is an invalid Date');
+  return timeMs;
+}
+
+export function invalidPosition(from: unknown): ProglogError {
+  return invalid(`"from" must be "start", "end", an offset or a Date, not ${describeValue(from)}`);
 }
 
 /** Does not check that the start offset is in range. See `checkStart`. */

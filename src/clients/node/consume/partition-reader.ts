@@ -21,7 +21,14 @@ import {
   type TopicPartition,
   withFields,
 } from "#base";
-import { checkStart, isBeyondEnd, neededEnd, type OwnEnd, planRead } from "#clients/core";
+import {
+  checkStart,
+  isBeyondEnd,
+  neededEnd,
+  type OwnEnd,
+  planRead,
+  startTimeMs,
+} from "#clients/core";
 import { checkOffset, checkRecords } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
@@ -126,7 +133,7 @@ export class PartitionReader implements TopicPartition {
     if (typeof from === "number" && follow) {
       return withFields(this.#range(options, from, Infinity, undefined), { heldBack: [] });
     }
-    const timestampMs = from instanceof Date ? from.getTime() : undefined;
+    const timestampMs = startTimeMs(from);
     const offsets = await this.offsetsOfOneServer(withFields(options, { timestampMs }));
     const needed = neededEnd(this.#ownEnd, offsets.topicEpoch, options.minOffset);
     const serverView = { partition: this.partition, offsets, needed };
