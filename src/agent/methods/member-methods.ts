@@ -123,10 +123,14 @@ export class MemberMethods {
   }
 
   #voter(name: string): ConfigurationMember {
-    const { voters } = this.#cluster.replica.status.configuration;
+    const { voters, learners } = this.#cluster.replica.status.configuration;
     const voter = voters.find((each) => each.name === name);
-    if (voter === undefined) throw unknownMember(name);
-    return voter;
+    if (voter !== undefined) return voter;
+    if (!learners.some((each) => each.name === name)) throw unknownMember(name);
+    throw new ProglogError(
+      "INVALID_ARGUMENT",
+      `${name} is a learner, and only a voter can become the leader: proglog cluster status lists the voters`,
+    );
   }
 }
 
