@@ -60,7 +60,7 @@ test("a server that is shutting down names no leader if no other server has take
     const answer = decodeGetServersResponse(await client.unary("GetServers", Buffer.alloc(0)));
     return answer.servers.filter(({ isLeader }) => isLeader).length;
   };
-  // A running append keeps its connection open until it is answered.
+  // A running append keeps its connection open until it gets its response.
   const call = client.bidirectional("Produce");
   const ended = collect(call);
   assert.equal(await leaders(), 1);
@@ -155,7 +155,10 @@ test("a server with a deleted log does not start with an empty one (A14)", async
     await (await startAgent({ ...FREE, dataDir })).close();
     const logDirectory = join(dataDir, "logs", "default");
     await rm(logDirectory, { recursive: true });
-    const refused = { code: "DATA_LOSS", message: /logs.default held a log, and nothing of it/ };
+    const refused = {
+      code: "DATA_LOSS",
+      message: /logs.default held a log, but its files are missing/,
+    };
     await assert.rejects(startAgent({ ...FREE, dataDir }), refused);
     await assert.rejects(openDataLog(completeConfig({ dataDir }), { readOnly: true }), refused);
     // With others, the server starts at every try, waits for their records, and does not vote.

@@ -23,7 +23,7 @@ import type { AgentConfig } from "./config/settings.ts";
 import { acceptedHosts, ownHosts } from "./accepted-hosts.ts";
 import { HealthListener } from "./health-listener.ts";
 
-/** The port without TLS: its answers during the start, while the server runs, and at its end. */
+/** The port without TLS: its responses during the start, while the server runs, and at its end. */
 describe("the health port", () => {
   test("distinguishes startup, liveness and readiness while a server starts", async () => {
     const config = completeConfig({ healthPort: "auto", bindAddr: "127.0.0.1:0" });

@@ -18,10 +18,10 @@ const SHORT_TEXT_BYTES_MAX = 0xffff;
 const BYTES_INITIAL = 256;
 
 const encoder = new TextEncoder();
-// A byte order mark is part of a text like any other character.
+// A byte order mark is part of a string like any other character.
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-/** The encoded size of a text. */
+/** The encoded size of a string. */
 export function textFieldBytes(text: string): number {
   return 4 + (text === "" ? 0 : encoder.encode(text).length);
 }

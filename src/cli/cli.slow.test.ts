@@ -54,7 +54,7 @@ describe("the command line", () => {
       [["produce", "hello", "-t", "orders"], /two topics are given.* use --value/],
       [["consume", "-p", "al"], /at least 0, or all/],
       [["consume", "--last", "1", "--from", "0"], /cannot be used with/],
-      [["consume", "--json", "-K", ":"], /leave out --key-separator/],
+      [["consume", "--json", "-K", ":"], /remove --key-separator/],
       [["consume", "orders", "-o", "-3"], /--last N/],
       [["log", "export"], /'data-directory', or --address/],
       [["bench", "--records", "0"], /at least 1/],
@@ -63,7 +63,7 @@ describe("the command line", () => {
       [["mirror", "--from", "a", "--to", "b:x"], /"b:x" is not a server's host:port/],
       [["log", "import", "--address", "a,,b"], /"" is not a server's host:port/],
       [["servers", "--address", "http://a:8080"], /host:port: remove http:\/\/ .* 8400/],
-      [["servers", "--address", "8500"], /host:port: write localhost:8500/],
+      [["servers", "--address", "8500"], /host:port: use localhost:8500/],
     ] as const) {
       const { code, stdout, stderr } = await runCli(args);
       assert.deepEqual({ code, stdout }, { code: 2, stdout: "" }, args.join(" "));
@@ -126,7 +126,7 @@ describe("the command line", () => {
       assert.deepEqual({ code, stdout }, { code: 1, stdout: "" });
       assert.match(stderr, /127\.0\.0\.1:1/);
     }
-    assert.match(produce.stderr, /no answer from 127\.0\.0\.1:1 yet; waiting up to 3 s/);
+    assert.match(produce.stderr, /no response from 127\.0\.0\.1:1 yet; waiting up to 3 s/);
     assert.match(produce.stderr, /0 records appended, 1 not acknowledged/);
   });
 });
@@ -274,7 +274,7 @@ describe("produce and consume", () => {
     const args = ["produce", "--format", "ndjson", "--address", rpcAddress];
     const { code, stderr } = await runCli(args, { input });
     assert.equal(code, 1);
-    assert.match(stderr, /1 record appended.*\n.*line 2: "value" is a string or null/);
+    assert.match(stderr, /1 record appended.*\n.*line 2: "value" must be a string or null/);
     assert.equal(commitLog.highWatermark, 1);
   });
 
@@ -348,7 +348,7 @@ test("client settings may have quotes and spaces, and errors never quote a priva
     [flag, "--tls-key-file"],
     [variable, "PROGLOG_TLS_KEY_FILE"],
   ] as const) {
-    const message = `proglog: ${name}: this is the text of a PEM file: give its path\n`;
+    const message = `proglog: ${name}: this is the text of a PEM file: pass its path instead\n`;
     assert.deepEqual([code, stderr], [78, message]);
   }
   const home = await runCli(["servers"], { env: { PROGLOG_TLS_CA_FILE: '"~/no such file"' } });

@@ -15,7 +15,7 @@ describe("kafka-user", () => {
 
   test("rejects names and passwords that clients cannot use", async () => {
     const cases: readonly [string, string, RegExp][] = [
-      ["a,b", "secret", /^proglog: "a,b" cannot be the name of a user/],
+      ["a,b", "secret", /^proglog: "a,b" is not a valid user name/],
       ["alice", "", /the password is empty/],
       ["alice", "\n", /the password is empty/],
       ["alice", "se\u001b[Dcret\n", /the password has a control character/],

@@ -12,7 +12,7 @@ const BEGINNING_BYTES_MIN = 1024;
 type LineLimit = number | (() => number);
 
 /**
- * Splits a text into lines, in UTF-8 and without a byte-order mark. `name` begins error messages about the encoding. If
+ * Splits text into lines, in UTF-8 and without a byte-order mark. `name` begins error messages about the encoding. If
  * the first line ends with a carriage return, the file is from Windows, and the carriage return is removed from every
  * line. `advice` ends the error about a line that is too long.
  */
@@ -32,7 +32,7 @@ export async function* readTextLines(
 
 /**
  * Passes on the chunks. Calls `onOnlyReturns` if they had a carriage return and no newline, as some spreadsheets export
- * text. It does so even if the reader stops early, because such a text is often too long for one line.
+ * text. It does so even if the reader stops early, because such text is often too long for one line.
  */
 export async function* watchLineEnds(
   chunks: AsyncIterable<Uint8Array>,

@@ -54,7 +54,7 @@ test("members lists both servers, and members event reaches them", async (t) => 
   assert.deepEqual([wrong.code, wrong.stdout], [1, ""]);
   const missing = await runCli(["members", "--serf-rpc-addr", "127.0.0.1:1"]);
   assert.equal(missing.code, 1);
-  assert.match(missing.stderr, /no agent answers at 127\.0\.0\.1:1.*--serf-rpc-addr/);
+  assert.match(missing.stderr, /cannot connect to an agent at 127\.0\.0\.1:1.*--serf-rpc-addr/);
 });
 
 test("a second server with the same name exits with 78, and the first one continues", async (t) => {
@@ -66,7 +66,7 @@ test("a second server with the same name exits with 78, and the first one contin
   const args = ["agent", "--data-dir", join(makeFolder(t), "data"), "--node-name", "one"];
   const second = await startCli(t, [...args, "--start-join-addrs", witness.address]);
   assert.equal(await second.ended, 78);
-  assert.match(second.stderr(), /another member is called one: 0 of 1 say/);
+  assert.match(second.stderr(), /another member is called one: only 0 of 1 members attribute/);
   const [one] = witness.membership.members();
   assert.deepEqual([one?.name, one?.status], ["one", "alive"]);
   assert.equal(`127.0.0.1:${one?.address.port ?? 0}`, first.gossipAddress);

@@ -223,7 +223,7 @@ test(
     assert.equal(code, 1);
     assert.match(
       stderr,
-      /another client appends to the mirror, .*the next offset is 1, and the append was for 0/,
+      /another client appends to the mirror, .*the next offset is 1, but the append expected 0/,
     );
   },
 );

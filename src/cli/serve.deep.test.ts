@@ -53,7 +53,7 @@ describe("agent", () => {
     run.signal("SIGTERM");
     const { code, stdout, stderr } = await run.ended;
     assert.deepEqual({ code, stdout }, { code: 0, stdout: "" });
-    assert.match(stderr, /no access list/);
+    assert.match(stderr, /no ACL/);
     assert.doesNotMatch(stderr, /relaxed/);
     await assert.rejects(fetch(`http://${http}`));
   });
@@ -192,7 +192,7 @@ describe("agent", () => {
     socket.on("error", () => undefined);
     socket.write("POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n{");
     await once(socket, "connect");
-    // When a later request on another connection is answered, this one has arrived.
+    // When a later request on another connection gets its response, this one has arrived.
     await fetch(`http://${http}/healthz`);
     // Two signals within 300 ms count as one, because npm forwards Ctrl-C.
     const codes = [end("SIGINT"), end("SIGINT")];

@@ -61,8 +61,8 @@ test("commands that destroy say where, and refuse an offset for several partitio
   const created = await run(
     "topic create orders --partitions 2 --set segmnet.ms=1 --set flush.ms=1",
   );
-  assert.match(created.stderr, /did you mean segment\.ms\?\): it is stored, and has no effect/);
-  assert.match(created.stderr, /flush\.ms is stored, and has no effect/);
+  assert.match(created.stderr, /did you mean segment\.ms\?\): it is stored but has no effect/);
+  assert.match(created.stderr, /flush\.ms is stored but has no effect/);
   await run("produce --topic orders --partition 0");
   const first = await run("cluster delete-before 1 -t orders");
   assert.equal(first.stdout, "records below 1 are deleted; the lowest offset is 1\n");
@@ -91,7 +91,7 @@ test("topic set rejects a call without a change, and the topic default", async (
   await cli(server.address, ["topic", "create", "orders"]);
   const nothing = await runCli(["topic", "set", "orders", ...address]);
   assert.equal(nothing.code, 1);
-  assert.match(nothing.stderr, /nothing to change: give --partitions, --retention/);
+  assert.match(nothing.stderr, /nothing to change: specify --partitions, --retention/);
   const ofDefault = await runCli(["topic", "set", "default", "--retention", "1d", ...address]);
   assert.match(ofDefault.stderr, /`proglog cluster set` changes its retention/);
   const unit = await runCli(["topic", "set", "orders", "--retention", "1x", ...address]);

@@ -96,7 +96,7 @@ test("an unusable store stops no append, but a start from it and a clean stop th
   await assert.rejects(agent.close(), /up to index 1 of 3; keep the data directory/);
 
   await assert.rejects(servers.start("b", RESTORES), { code: "CONFIGURATION" });
-  await assert.rejects(servers.start("b"), /the restore into .* has not ended/);
+  await assert.rejects(servers.start("b"), /the restore into .* did not finish/);
   rmSync(servers.archive);
   renameSync(servers.path("away"), servers.archive);
   await (await servers.start("a", RESTORES)).close();
@@ -125,7 +125,7 @@ test("a restored directory has a new cluster id, and gets its names at its first
   await restored.close();
   await assert.rejects(
     servers.start("b", { nodeName: "y" }),
-    /belongs to "x" of the cluster "beside"/,
+    /belongs to "x" in the cluster "beside"/,
   );
   await append(original, "three");
   await untilArchived(original);

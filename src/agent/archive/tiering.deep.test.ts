@@ -56,7 +56,7 @@ test("a server with cold segments", async (t) => {
 
   await t.test("does not start without its archive, or with another one", async () => {
     const refusal = (message: RegExp) => ({ code: "CONFIGURATION", message });
-    await assert.rejects(servers.start("first", { archive: "" }), refusal(/former --archive/));
+    await assert.rejects(servers.start("first", { archive: "" }), refusal(/original --archive/));
     const archive = servers.path("other-archive");
     await assert.rejects(servers.start("first", { archive }), refusal(/has the archive \d+/));
   });
@@ -183,7 +183,7 @@ test("a server with cold segments", async (t) => {
     });
     const { code, message } = await failed.promise;
     assert.equal(code, "CONFIGURATION");
-    assert.match(message, /has taken its log from the archive/);
+    assert.match(message, /copied its log from the archive/);
     assert.equal(agent.replica.status.leader, 0);
   });
 

@@ -9,7 +9,7 @@ import { untilTurn } from "../../../test/support/until.ts";
 
 type Handler = Parameters<PeerCalls["handle"]>[1];
 
-/** The disk and the process of a server. The process can be killed, and calls or their answers can be lost. */
+/** The disk and the process of a server. The process can be killed, and calls or their responses can be lost. */
 class Machine {
   readonly member: ConfigurationMember;
   /** The running instance; replaced by the next start. */

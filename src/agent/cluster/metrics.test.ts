@@ -8,7 +8,7 @@ import { ClusterMetrics } from "./metrics.ts";
 
 const member = (replicaId: number) => ({ replicaId, name: `r${replicaId}` });
 
-/** Replica 1 of four voters and a learner. The last one has never answered. */
+/** Replica 1 of four voters and a learner. The last one has never responded. */
 function gaugesOf(isLeading: boolean): Map<string, number | undefined> {
   const matched = new Map<number, number>([
     [1, 90],

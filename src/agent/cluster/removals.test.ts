@@ -12,7 +12,7 @@ const OWN = memberOf(1);
 const OTHER = memberOf(2);
 const LEADER = memberOf(3);
 
-/** The reaction of a server to the answer that it was removed. */
+/** The reaction of a server to the response that it was removed. */
 function believes(from: ConfigurationMember, leader: number, silentMs: number): boolean {
   const told: ProglogError[] = [];
   const replica = {

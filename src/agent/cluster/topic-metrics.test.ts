@@ -22,7 +22,7 @@ test("the oldest partitions have metrics, and others follow when a topic is dele
     const topic = labels?.["topic"];
     if (value === undefined) shown.delete(topic);
     else shown.set(topic, value);
-    // A metric has no room for more series.
+    // A metric has no capacity for more series.
     assert.ok(shown.size <= baseLimits.metricSeriesMax);
   };
   const metrics = new TopicMetrics(() => topics, { ...silentObserver, gauge });

@@ -150,10 +150,10 @@ describe("typed values", () => {
   test("are rejected if they are paths with a shell variable or the text of a PEM file", async () => {
     const flags = { dataDir: "$HOME/log", serverTlsCertFile: "-----BEGIN CERTIFICATE-----\nMII" };
     const message = await refusal(loadConfig({ flags }));
-    assert.match(message, /^--data-dir: "\$HOME\/log" has \$HOME, which only a shell replaces/);
+    assert.match(message, /^--data-dir: "\$HOME\/log" has \$HOME, which only a shell expands/);
     assert.match(
       message,
-      /\n--server-tls-cert-file: this is the text of a PEM file: give its path$/,
+      /\n--server-tls-cert-file: this is the text of a PEM file: pass its path instead$/,
     );
   });
 });

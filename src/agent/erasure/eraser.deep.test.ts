@@ -26,7 +26,7 @@ const topic = "people";
 const SMALL = { segmentBytes: 8_192, fsync: "relaxed" } as const;
 const FILLER = "x".repeat(9_000);
 
-/** The files below a folder that have a text. */
+/** The files below a folder that contain a string. */
 function filesWith(folder: string, text: string): string[] {
   return readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((name) => {
     const path = join(folder, name);
@@ -306,7 +306,7 @@ test("transactions: their records are erased by key, and no tombstone overtakes 
   for (const value of ["1", "2", "3"]) await client.topic(topic).produce({ key: "bob", value });
   await (await begin(KEY, "bob")).abort();
   const open = await begin(KEY, "bob");
-  assert.match((await eraseAt(2)).stderr, /lack of a tombstone \(an open transaction/);
+  assert.match((await eraseAt(2)).stderr, /no tombstone was appended \(an open transaction/);
   assert.equal((await eraseKey(agent)).records, 2);
   await open.abort();
   assert.match((await eraseAt(1)).stderr, /appended 1 tombstone/);

@@ -60,7 +60,7 @@ test("an error about an unknown command names the leader that has an earlier ver
   const answer = control.ask("ListGroups", { prefix: "", limit: 0 });
   await assert.rejects(answer, {
     code: "UNKNOWN_METHOD",
-    message: "the leader b does not know ListGroups",
+    message: "the leader b does not support ListGroups",
   });
 });
 

@@ -149,9 +149,9 @@ describe("a limit that is reached", () => {
     reportLimit(observer, "transactional_ids", "ann", "nightly");
     for (const subject of ["ann", "bob"]) reportLimit(observer, "searches", subject);
     const dropped =
-      "warning limit-reached: a has dropped 1 item in the last hours at the limit transactional_ids, most recently of the client ann.";
+      "warning limit-reached: a has dropped 1 item in the last hours at the limit transactional_ids, most recently for the client ann.";
     const rejected =
-      "warning limit-reached: a has rejected 2 requests in the last minutes at the limit searches, most recently of the client bob.";
+      "warning limit-reached: a has rejected 2 requests in the last minutes at the limit searches, most recently for the client bob.";
     assert.equal(said(), `${dropped}\n${rejected}`);
     clock.advance(limits.statusWindowMs + 1);
     assert.equal(said(), dropped);
@@ -242,15 +242,19 @@ describe("warnings", () => {
 
     test("name the cause of a full disk, and never a retention", () => {
       const cases: readonly (readonly [ClusterStatus, ClusterStatus | undefined, RegExp])[] = [
-        [tiered(20, {}, DOWN), undefined, /make its store work again/],
-        [tiered(9, {}, { ...DOWN, state: "stopped" }), undefined, /make its store work again/],
+        [tiered(20, {}, DOWN), undefined, /restore access to the object store/],
+        [
+          tiered(9, {}, { ...DOWN, state: "stopped" }),
+          undefined,
+          /restore access to the object store/,
+        ],
         [tiered(7), undefined, /too small for its local-bytes/],
         [tiered(7, { coldBytes: 0 }), undefined, /too small for its local-bytes/],
         [tiered(20, { limitBytes: 0 }), undefined, /downloads all its cold records/],
-        [{ ...tiered(9), ...FOLLOWS }, tiered(9, {}, DOWN), /make its store work again/],
+        [{ ...tiered(9), ...FOLLOWS }, tiered(9, {}, DOWN), /restore access to the object store/],
         [{ ...tiered(20), ...FOLLOWS }, undefined, /the leader's status/],
         [{ ...tiered(20), ...FOLLOWS }, HEALTHY, /the leader has no archive/],
-        [{ ...HEALTHY, ...FOLLOWS }, tiered(7), /--local-bytes as the leader has/],
+        [{ ...HEALTHY, ...FOLLOWS }, tiered(7), /--local-bytes as on the leader/],
         [{ ...HEALTHY, archive: ARCHIVE }, undefined, /only in the archive with --local-bytes/],
       ];
       for (const [code, freeBytes] of [
@@ -258,8 +262,8 @@ describe("warnings", () => {
         ["disk-low", GiB],
       ] as const) {
         const facts = { ...server().facts, space: { freeBytes, reserveBytes: GiB / 8 } };
-        for (const [status, ofLeader, expected] of cases) {
-          const advice = adviceOf(code, status, { ...facts, leaderStatus: ofLeader });
+        for (const [status, leaderStatus, expected] of cases) {
+          const advice = adviceOf(code, status, { ...facts, leaderStatus });
           assert.match(advice, expected);
           assert.doesNotMatch(advice, /retention|fewer records/);
         }
@@ -314,7 +318,7 @@ describe("warnings", () => {
       /^critical .*rejects the certificate of z/,
     ],
     ["server_tls_reload_failed", {}, 0, 1, /^critical reload-failed/],
-    ["policy_reload_failed", {}, 0, 1, /reload-failed: .*access list/],
+    ["policy_reload_failed", {}, 0, 1, /reload-failed: .*ACL/],
     ["log_scrub_damaged_ranges_total", {}, 0, 2, /^critical damage: .* 2 damaged ranges/],
     ["compaction_oldest_due_seconds", {}, 3_600, 7_200, /compaction-behind: .*waited 2 hours/],
     ["transaction_oldest_age_seconds", {}, 120, 185, /transaction-open: .*open for 3 minutes/],
@@ -435,7 +439,7 @@ describe("warnings", () => {
     observer.gauge("commit_stalled_seconds", 4);
     assert.match(
       said(stalled),
-      /^critical commit-stalled: .* for 4 seconds, and waits for b, c\.$/,
+      /^critical commit-stalled: .* for 4 seconds, and is waiting for b, c\.$/,
     );
     assert.equal(said(), "", "the gauge is older than the commit");
   });
@@ -495,16 +499,10 @@ describe("warnings", () => {
 
   test("of the feature level, and of a merge that has failed its proof", () => {
     const { said, facts, observer } = server();
-    const levelRefusal = "merges need more";
-    assert.match(
-      said({ featureLevel: 5 }, { levelRejection: levelRefusal }),
-      /^warning level-too-low: .* 5,/,
-    );
-    assert.match(
-      said({ featureLevel: 6 }, { levelRejection: levelRefusal }),
-      /6, so backlogs .* idle producers/,
-    );
-    assert.equal(said({ featureLevel: 5, leader: "b" }, { levelRejection: levelRefusal }), "");
+    const levelRejection = "merges need more";
+    assert.match(said({ featureLevel: 5 }, { levelRejection }), /^warning level-too-low: .* 5,/);
+    assert.match(said({ featureLevel: 6 }, { levelRejection }), /6, so backlogs .* idle producers/);
+    assert.equal(said({ featureLevel: 5, leader: "b" }, { levelRejection }), "");
     const config = { ...facts.config, featureLevelMax: 5 };
     assert.equal(said({ featureLevel: 5 }, { config }), "");
     assert.match(said({ featureLevel: 6 }, { config }), /^warning level-above-setting: /);
@@ -521,6 +519,18 @@ describe("warnings", () => {
       "retention-differs",
       "archive-differs",
     ]);
+  });
+
+  test("of differing settings keep their messages, which are compared across releases", () => {
+    const storage = { ...STORAGE, retentionTotalBytes: 1 };
+    const own = { ...HEALTHY, answeredBy: "b", storage, archive: ARCHIVE };
+    assert.deepEqual(
+      [...differencesOf(own, HEALTHY)].map(({ message }) => message),
+      [
+        "b and the leader a differ in retention-total-bytes, so another leader may delete more records.",
+        "Only one of b and the leader a has an archive, so it is not written while the other one leads.",
+      ],
+    );
   });
 });
 

@@ -133,7 +133,10 @@ export function forwardedFrom(
   });
 }
 
-/** Warns about settings that should be the same on a follower and the leader, but differ. */
+/**
+ * Warns about settings that should be the same on a follower and the leader, but differ. Do not reword the messages:
+ * both servers generate them, possibly on different releases, and `repeats` compares the texts to drop the duplicate.
+ */
 export function* differencesOf(own: ClusterStatus, leader: ClusterStatus): Warnings {
   const both = `${own.answeredBy} and the leader ${leader.answeredBy}`;
   const limit = leader.storage?.retentionTotalBytes;

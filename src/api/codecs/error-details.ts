@@ -91,7 +91,7 @@ function headerText(text: string): string {
 }
 
 /**
- * Truncates a text so that it takes at most `limits.errorHeaderCharsMax` characters in a header. gRPC
+ * Truncates a string so that it takes at most `limits.errorHeaderCharsMax` characters in a header. gRPC
  * writes each byte outside of ASCII as `%xx`. Clients reject more than 8 KiB of headers, and then
  * report that failure instead of the original error.
  */

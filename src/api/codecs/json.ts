@@ -272,7 +272,7 @@ export function asWholeNumber(
 export function describe(value: unknown): string {
   if (value === undefined) return "absent";
   if (value === null) return "null";
-  if (isList(value)) return "a list";
+  if (isList(value)) return "an array";
   if (typeof value === "object") return "an object";
   // JavaScript has rounded the number, so the message must not repeat it.
   if (typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER) {

@@ -13,7 +13,7 @@ const CONTINUATIONS_MAX = 3;
 
 /**
  * The text of `recordToJson` for the record at the cursor, in chunks of about
- * `limits.jsonPieceBytes`. An oversized record can take 400 MB as JSON.
+ * `limits.jsonChunkBytes`. An oversized record can take 400 MB as JSON.
  *
  * The generator holds only positions. It calls `bytes` whenever it needs `cursor.bytes`, so that the
  * caller can free them between two chunks, and decompress them again.

@@ -83,9 +83,9 @@ test("a value that is not text is named with its type", () => {
     ["12345678901234567890", "not a number beyond 2^53−1"],
     ["true", "not true"],
     ['{"price":1.5}', "not an object; write JSON as a string"],
-    ["[1,2]", "not a list; write JSON as a string"],
+    ["[1,2]", "not an array; write JSON as a string"],
   ] as const) {
-    const message = `line 3: "value" is a string or null, ${found}`;
+    const message = `line 3: "value" must be a string or null, ${found}`;
     assert.throws(() => read(`{"value":${value}}`), { message });
   }
 });

@@ -60,7 +60,7 @@ export function readRecordLine(
   const start = startOfRecord(bytes, 0);
   if (start === bytes.length) return undefined;
   if (bytes[start] === OPEN_LIST) {
-    throw invalid(`${path} is a list: each line must be one record, as a JSON object`);
+    throw invalid(`${path} is an array: each line must be one record, as a JSON object`);
   }
   const marksMax = limits.jsonMarksMax * (headersMax / baseLimits.recordHeadersMax);
   const json = parseJson(bytes.subarray(start), limits.jsonDepthMax, path, marksMax);
@@ -166,7 +166,7 @@ function readHeaders(value: unknown, path: string, headersMax: number): RecordHe
   if (value === undefined) return undefined;
   if (typeof value !== "object" || value === null) {
     throw invalid(
-      `${path}: "headers" must be an object, or a list of objects with "key" and "value", not ${describe(value)}`,
+      `${path}: "headers" must be an object, or an array of objects with "key" and "value", not ${describe(value)}`,
     );
   }
   if ((isList(value) ? value : Object.keys(value)).length > headersMax) {

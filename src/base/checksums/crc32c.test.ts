@@ -35,7 +35,7 @@ test("twelve bytes per step give the same result as one bit per step, at any ali
 test("long input has the same result, at every length and alignment", () => {
   assert.notEqual(Folder.create(), undefined, "the WebAssembly runs here");
   const bytes = noise(2 * FOLD_BYTES_MAX + 2 * FOLD_BYTES_MIN);
-  // All lengths with one division and the first with two; then those around the end of a piece.
+  // All lengths with one division and the first with two; then those around the end of a chunk.
   const isChecked = (length: number): boolean =>
     length < 10_500 || (length + 20) % FOLD_BYTES_MAX < 40 || isNearSecondPiece(length);
   const isNearSecondPiece = (length: number): boolean =>

@@ -22,7 +22,7 @@ type Decoder = InstanceType<typeof TextDecoder>;
 const NOTHING: Uint8Array = new Uint8Array(0);
 
 /**
- * Converts a text in chunks to UTF-8 without a byte-order mark. UTF-8 chunks are returned unchanged
+ * Converts chunked text to UTF-8 without a byte-order mark. UTF-8 chunks are returned unchanged
  * and unchecked, because lines may contain any bytes. `push` and `end` throw for UTF-16 without a
  * mark, UTF-32, and invalid UTF-16.
  */

@@ -50,7 +50,7 @@ describe("a path", () => {
       "%USERPROFILE%\\log",
       "a/$b",
     ]) {
-      assert.throws(() => pathAsMeant(typed, lookups), refusal(/only a shell replaces/), typed);
+      assert.throws(() => pathAsMeant(typed, lookups), refusal(/only a shell expands/), typed);
     }
     assert.throws(() => pathAsMeant("a\nb", lookups), refusal(/^"a\\nb" has a control character$/));
     const secret = "-----BEGIN PRIVATE KEY-----\nMIGHAgEA";

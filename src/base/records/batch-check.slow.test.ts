@@ -267,7 +267,7 @@ function codeOf(check: () => void): string {
   }
 }
 
-/** Validates the records of a batch as if they were decompressed in pieces of this size. */
+/** Validates the records of a batch as if they were decompressed in chunks of this size. */
 function checkInPieces(batch: Uint8Array, records: Uint8Array, pieceBytes: number): void {
   const check = new StreamingBatchCheck(validateBatchHeader(compressed(batch)));
   for (let at = 0; at < records.length; at += pieceBytes) {

@@ -3,8 +3,8 @@ import { UsageBySubject } from "./usage-by-subject.ts";
 
 /**
  * The fraction of its fair share that a subject uses; above 1, it is over quota. `capacity` is the capacity not used by
- * other subjects. The share is exhausted when `used = part × (room − used)`, so the heaviest user is rejected first,
- * and some capacity always remains for the next. Network switches share buffers by this rule: Choudhury and Hahne,
+ * other subjects. The share is exhausted when `used = part × (capacity − used)`, so the heaviest user is rejected
+ * first, and some capacity always remains for the next. Network switches share buffers by this rule: Choudhury and Hahne,
  * "Dynamic queue length thresholds", 1998.
  */
 export function shareRatio(used: number, capacity: number, part: number): number {

@@ -173,7 +173,7 @@ describe("the commands that messages suggest", () => {
       return servers.start("a", { archive, archiveRestore: true }).then(() => "", String);
     };
     const refusal = await refusalFor("Ada's archive", await serverOf(orders(60)));
-    assert.match(refusal, /the first upload to .* is not a whole copy/);
+    assert.match(refusal, /the first upload to .* is not a complete copy/);
     await succeeds(advisedIn(refusal, servers.path("new")));
 
     // The only pack ends before the log start, and the entries before it are deleted.
@@ -182,7 +182,10 @@ describe("the commands that messages suggest", () => {
     program.moveLogStart();
     const purged = await serverOf(orders(60, program));
     await purged.clean();
-    assert.match(await refusalFor("purged", purged), /If that is lost, use another location/);
+    assert.match(
+      await refusalFor("purged", purged),
+      /If that server is lost, use another location/,
+    );
   });
 
   test("of a server have its S3 settings, also those of its variables", async (t) => {
@@ -251,7 +254,7 @@ describe("the commands that messages suggest", () => {
     const refusal = await servers.start("c", { archiveRestore: true }).then(() => "", String);
     await succeeds(["backup", servers.path("backup")], { PROGLOG_ADDRESS: agent.rpcAddress });
     const ofBackup = servers.start("c", { archive: servers.path("backup"), archiveRestore: true });
-    await assert.rejects(ofBackup, /has backups, .* Use another location/);
+    await assert.rejects(ofBackup, /contains backups, .* Use another location/);
     await Promise.all([agent.close(), b.close()]);
     await succeeds(advisedIn(refusal, dataDir));
     const restored = await servers.start("new");

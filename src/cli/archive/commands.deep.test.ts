@@ -154,7 +154,7 @@ describe("backup and restore", () => {
     );
     await fails(1, /after its last entry/, ...restore, "--to", "2999-01-01");
     await fails(1, /after its last entry/, ...restore, "--to-index", "9999");
-    await fails(2, /Give a time like/, ...restore, "--to", "yesterday");
+    await fails(2, /Expected a time like/, ...restore, "--to", "yesterday");
     await fails(2, /cannot be used with/, ...restore, "--to-index", "1", "--take-over");
     await fails(1, /has backups/, ...restore, "--take-over");
     assert.equal((await json(...restore, "--to", String(time)))["index"], index);
@@ -365,13 +365,16 @@ describe("backup and restore", () => {
     fs.writeFileSync(at("a.tar"), tar);
     await run("archive", "verify", at("a.tar"));
     fs.writeFileSync(at("a.tar"), tar.subarray(0, -1024));
-    await fails(1, /is cut/, "restore", at("a.tar"), "--data-dir", at("data"));
+    await fails(1, /is truncated/, "restore", at("a.tar"), "--data-dir", at("data"));
 
     const gone = Object.assign(new Error("write EPIPE"), { code: "EPIPE" });
     const closed = new Writable({ write: (_chunk, _encoding, done) => done(gone) });
     assert.equal(await runWith(["backup", "-"], { stdout: closed, stderr, env }), 74);
     assert.equal(await runWith(["backup", "-"], { stdout: collector(true), stderr, env }), 1);
-    assert.match(stderr.chunks.join(""), /closed before the end.*\n.*not written to a terminal/);
+    assert.match(
+      stderr.chunks.join(""),
+      /closed before the end.*\n.*cannot write a tar file to a terminal/,
+    );
   });
 
   test("only a terminal gets a progress bar, which is removed at the end", async (t) => {

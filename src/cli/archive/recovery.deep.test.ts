@@ -66,7 +66,10 @@ test("a recovered server that was behind its archive", async (t) => {
     {
       await using early = await servers.start("own", moved);
       await until(() => early.archiveStatus()?.state === "stopped", "it begins a new archive");
-      assert.match(early.archiveStatus()?.problem ?? "", /the former one and --local-bytes 0/);
+      assert.match(
+        early.archiveStatus()?.problem ?? "",
+        /the previous archive and --local-bytes 0/,
+      );
     }
     {
       await using fetching = await servers.start("own", { ...TIERED, localBytes: 0 });

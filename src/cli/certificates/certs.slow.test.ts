@@ -182,7 +182,7 @@ describe("certs", () => {
     assert.equal(none.code, 78);
     assert.match(
       none.stderr,
-      /the authority cannot be read: .*ca\.pem.*; create one with proglog certs init/,
+      /the CA cannot be read: .*ca\.pem.*; create one with proglog certs init/,
     );
     await runCli(["certs", "init", "--dir", dir]);
     for (const name of ["../root", "ca", "", "a,b", "node:a", " root", "a\nb", "ann:"]) {
@@ -201,7 +201,7 @@ describe("certs", () => {
     writeFileSync(join(dir, "ca-key.pem"), "no key");
     assert.match(
       (await issue("--name", "late")).stderr,
-      /ca-key\.pem has no PEM block, no private key/,
+      /ca-key\.pem has no private key: it contains no PEM block/,
     );
   });
 });

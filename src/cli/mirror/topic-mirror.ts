@@ -241,7 +241,7 @@ export class TopicMirror {
     const { signal } = this.#stop;
     const source = await this.#describe();
     if (source.id !== id) {
-      const message = `the topic "${topic}" was deleted, and another one has its name now`;
+      const message = `the topic "${topic}" was deleted, and a new topic was created with the same name`;
       throw new ProglogError("UNKNOWN_LOG", message);
     }
     const count = source.partitions.length;

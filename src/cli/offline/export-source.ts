@@ -342,7 +342,7 @@ export class ClusterSource implements ExportSource {
   #seen(topic: TopicInfo): TopicShape {
     const { name, id } = topic;
     if ((this.#ids.get(name) ?? id) !== id) {
-      const message = `the topic "${name}" was deleted during the export, and another one has its name now: export again`;
+      const message = `the topic "${name}" was deleted during the export, and a new topic was created with the same name: export again`;
       throw new ProglogError("UNKNOWN_LOG", message);
     }
     this.#ids.set(name, id);

@@ -51,7 +51,7 @@ describe("a data directory on a read-only disk", skipUnless(canMount, "mount nam
     const results = commands.map(async (command) => {
       const { code, stdout, stderr } = await runReadOnly(dataDir, command);
       assert.deepEqual([code, stdout], [0, expected.get(command)], stderr);
-      assert.match(stderr, /^proglog: warn log\.read-without-lock .*nothing can be written there/);
+      assert.match(stderr, /^proglog: warn log\.read-without-lock .*the directory is not writable/);
     });
     await Promise.all(results);
   });

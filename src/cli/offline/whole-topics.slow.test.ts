@@ -167,7 +167,10 @@ test("an incomplete export is an error, and --skip continues the import", async 
     [lines.toSpliced(3, 1).join(""), /lacks 1 partition/],
     [lines.toSpliced(1, 1).join(""), /a record outside of a partition/],
     [one + one, /several exports/],
-    ['{"export":"topic","name":"a","partitions":0,"settings":{}}', /line 1 is not as log export/],
+    [
+      '{"export":"topic","name":"a","partitions":0,"settings":{}}',
+      /line 1 is not valid log export output/,
+    ],
   ] as const) {
     const { code, stderr } = await imported(input, "--data-dir", copy);
     assert.equal(code, 1);

@@ -84,7 +84,7 @@ describe("records in a web page", () => {
     await assert.rejects(log.read(0), (error: ProglogError) => {
       assert.equal(error.code, "UNAVAILABLE");
       assert.ok(error.message.startsWith(sentence), error.message);
-      assert.match(error.message, /ECONNREFUSED.*Check that it runs there/);
+      assert.match(error.message, /ECONNREFUSED.*Check that it is running at that address/);
       assert.doesNotMatch(inspect(error, { depth: 9 }), /append/i);
       return true;
     });

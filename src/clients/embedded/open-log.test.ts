@@ -334,7 +334,10 @@ test("if all files of an existing log are missing, no new log is created", () =>
       await rm(logDirectory, { recursive: true });
       await mkdir(logDirectory);
       for (const name of left) await writeFile(join(logDirectory, name), content);
-      await assert.rejects(openLog(directory), { code: "DATA_LOSS", message: /nothing of it is/ });
+      await assert.rejects(openLog(directory), {
+        code: "DATA_LOSS",
+        message: /its files are missing/,
+      });
       assert.deepEqual(await readdir(logDirectory), left);
     }
   }));

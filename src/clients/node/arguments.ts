@@ -7,7 +7,7 @@ import {
   type ProducerRecord,
   type RecordInput,
 } from "#base";
-import { checkName } from "#clients/core";
+import { checkName, invalidPosition } from "#clients/core";
 import { notSent } from "./not-sent.ts";
 import type { ConnectOptions, RecordsOptions } from "./options.ts";
 import { warnOfIgnoredFields } from "./warnings.ts";
@@ -42,7 +42,7 @@ export function checkOffset(offset: number, name = "an offset"): void {
   const given: unknown = offset;
   const shown =
     typeof given === "string" ? `the string ${JSON.stringify(given)}` : describeValue(given);
-  throw invalid(`${name} must be a whole number from 0 on, not ${shown}`);
+  throw invalid(`${name} must be a non-negative integer, not ${shown}`);
 }
 
 /** Returns a valid target. Throws `INVALID_ARGUMENT`. */
@@ -68,14 +68,14 @@ export function checkRecords({ from, limit, minOffset, onIncomplete }: RecordsOp
   }
   if (minOffset !== undefined) checkOffset(minOffset, "minOffset");
   if (limit !== undefined && !(limit >= 0)) {
-    throw invalid(`"limit" must be a number from 0 on, not ${describeValue(limit)}`);
+    throw invalid(`"limit" must be a non-negative number, not ${describeValue(limit)}`);
   }
   if (typeof from === "number") {
     checkOffset(from, "from");
   } else if (from instanceof Date && Number.isNaN(from.getTime())) {
     throw invalid('"from" is an invalid Date');
   } else if (typeof from === "string" && !WORDS.includes(from)) {
-    throw invalid(`"from" must be "start", "end", an offset or a Date, not ${describeValue(from)}`);
+    throw invalidPosition(from);
   }
 }
 

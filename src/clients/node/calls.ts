@@ -189,7 +189,7 @@ const NOTHING_WRITTEN: OwnEnd = { next: 0 };
 
 function checkTimeout(timeoutMs: number | undefined): void {
   if (timeoutMs === undefined || (typeof timeoutMs === "number" && timeoutMs >= 0)) return;
-  const message = `timeoutMs must be a number of milliseconds from 0 on, not ${describeValue(timeoutMs)}`;
+  const message = `timeoutMs must be a non-negative number of milliseconds, not ${describeValue(timeoutMs)}`;
   throw new ProglogError("INVALID_ARGUMENT", message);
 }
 

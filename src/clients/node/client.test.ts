@@ -144,7 +144,10 @@ test("invalid arguments are rejected before anything is sent, and named", () =>
         await assert.rejects(records.next(), refused("INVALID_ARGUMENT"));
       }
     }
-    await assert.rejects(client.read("0" as unknown as number), /0 on, not the string "0"/);
+    await assert.rejects(
+      client.read("0" as unknown as number),
+      /non-negative integer, not the string "0"/,
+    );
     assert.throws(
       () => connect(undefined as unknown as string),
       (error) => refused("INVALID_ARGUMENT")(error) && /variable is set/.test(String(error)),

@@ -33,7 +33,7 @@ describe("a server that accepts requests but never commits", () => {
     server.holds = true;
     await assert.rejects(client.produce({ value: null }), {
       code: "DEADLINE_EXCEEDED",
-      message: /^127\.0\.0\.1:\d+ has not answered within [\d.]+ s$/,
+      message: /^127\.0\.0\.1:\d+ did not respond within [\d.]+ s$/,
       notAppended: false,
     });
     assert.equal(

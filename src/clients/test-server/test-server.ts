@@ -300,7 +300,7 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
     throw invalid('"failOnError" implies "strict": remove "strict: false"');
   }
   if (now !== undefined && !(types.isDate(now) && now.getTime() >= 0)) {
-    throw invalid(`"now" must be a valid Date from 1970 on, not ${String(now)}`);
+    throw invalid(`"now" must be a valid Date in 1970 or later, not ${String(now)}`);
   }
   const defaults: Partial<AgentConfig> = {
     ...(dataDir !== undefined && { dataDir }),

@@ -188,7 +188,8 @@ describe("idle", () => {
     await jobs.produce({ value: null });
     void jobs.consumer("billing").run(() => (started.resolve(), gate.promise));
     await started.promise;
-    const message = /a handler of the group "billing" runs with offset 0 of partition 0 of "jobs"/;
+    const message =
+      /a handler of the group "billing" is processing offset 0 of partition 0 of "jobs"/;
     await assert
       .rejects(server.idle({ timeoutMs: 20 }), { code: "DEADLINE_EXCEEDED", message })
       .finally(() => gate.resolve());

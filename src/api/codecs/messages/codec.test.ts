@@ -95,7 +95,7 @@ test("the last member of a oneof counts, embedded messages are merged, and unkno
     from: new Date(5),
   });
   assert.deepEqual(settingsOf([...time, ...end]), { from: "end" });
-  // An unknown order is refused although a known one follows. Later versions rely on that.
+  // An unknown order is rejected although a known one follows. Later versions rely on that.
   assert.throws(() => settingsOf([0x20, 101, 0x20, 1]), { ...INVALID, message: /order is 101/ });
 });
 

@@ -232,7 +232,7 @@ function settingsOf(options: ChangeTopicOptions): TopicSettings {
     }
     if (!isUnlimited(limit) && !(Number.isSafeInteger(limit) && Number(limit) >= -1)) {
       throw rejected(
-        `${name} must be a whole number from 0 on, or "unlimited", not ${describeValue(limit)}`,
+        `${name} must be a non-negative integer or "unlimited", not ${describeValue(limit)}`,
       );
     }
     all[name] = isUnlimited(limit) ? "unlimited" : String(limit);

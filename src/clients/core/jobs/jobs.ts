@@ -79,7 +79,7 @@ export class JobCalls {
       const { timeoutMs = Infinity, signal } = options;
       if (typeof timeoutMs !== "number" || !(timeoutMs >= 0)) {
         throw invalid(
-          `timeoutMs must be a number of milliseconds from 0 on, not ${describeValue(timeoutMs)}`,
+          `timeoutMs must be a non-negative number of milliseconds, not ${describeValue(timeoutMs)}`,
         );
       }
       checkSignal(signal);

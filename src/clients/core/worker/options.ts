@@ -129,7 +129,7 @@ export function checkClose(options: ConsumerCloseOptions): void {
   checkNames("close()", options, CLOSE_OPTIONS);
   const { timeoutMs } = options;
   if (timeoutMs === undefined || (typeof timeoutMs === "number" && timeoutMs >= 0)) return;
-  throw mustBe("timeoutMs", "a number of milliseconds from 0 on", timeoutMs);
+  throw mustBe("timeoutMs", "a non-negative number of milliseconds", timeoutMs);
 }
 
 function checkBackoff(backoff: NonNullable<ConsumerOptions["backoff"]>): void {

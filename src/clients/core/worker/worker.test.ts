@@ -25,14 +25,14 @@ interface Call {
   fail(code: ErrorCode): Promise<void>;
 }
 
-/** A consumer whose calls the test answers. */
+/** A consumer whose calls the test responds to. */
 class Script {
   readonly clock = new ManualClock();
   readonly warnings: string[] = [];
   readonly calls: Call[] = [];
   readonly consumer: GroupConsumer;
   isRunning = false;
-  /** The calls that only leave the group, which are answered at once. */
+  /** The calls that only leave the group, which get an immediate response. */
   leaves = 0;
   readonly #requestIds = new Set<string>();
   /** Time that has passed without timers, as in a handler that blocks. */
@@ -179,7 +179,7 @@ test("a handler can throw anything, postpone and reject; only a finished record 
   assert.match(script.warnings[0] ?? "", /TypeError: x+ \(at .*worker\.test\.ts/);
   assert.match(
     script.warnings[1] ?? "",
-    /offset 1 .* attempt 1 .*"orders.billing.dead" at failure 10\): undefined/,
+    /offset 1 .* attempt 1 .*"orders.billing.dead" after failure 10\): undefined/,
   );
   assert.throws(() => last.produce("out", { value: "" }), /after the handler .* had returned/);
 });
@@ -199,7 +199,7 @@ test("outputs are checked at once, and calls stay within their limits", async ()
   const value = new Uint8Array(600_000);
   void script.consumer.run(
     (record) => {
-      assert.throws(() => record.produce("default", { value }), /cannot take outputs/);
+      assert.throws(() => record.produce("default", { value }), /cannot receive outputs/);
       assert.throws(() => record.produce("a b", { value }), /cannot be the name/);
       assert.throws(() => record.produce("out", { value }, { partition: -1 }), /partition must/);
       record.produce("out", { value });

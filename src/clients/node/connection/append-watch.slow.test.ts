@@ -9,7 +9,7 @@ const ABANDONED = { code: "UNAVAILABLE", notAppended: false, message: /has stopp
 /** The producer neither replaces a stream by itself, nor hides that it was ended. */
 const NO_REPEATS = { idempotent: false };
 
-/** Returns the batches that the server receives from now on, and does not answer. */
+/** Returns the batches that the server receives from now on, and does not respond to. */
 function holdBatches(server: FakeLogServer): IncomingBatch[] {
   const held: IncomingBatch[] = [];
   server.onBatch = (batch) => void held.push(batch);

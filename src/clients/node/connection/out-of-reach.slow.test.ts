@@ -142,10 +142,9 @@ describe("no server is reachable", () => {
     await using plain = await FakeLogServer.start();
     const tls = { ca: ours.cert };
     const address = secure.address;
-    const distrusted =
-      /: its certificate is signed by an authority that this client does not trust/;
+    const distrusted = /: its certificate is signed by a CA that this client does not trust/;
     await failsEverywhere(address, { tls }, distrusted, "server-certificate");
-    await failsEverywhere(address, {}, /: it requires TLS: give /, "protocol");
+    await failsEverywhere(address, {}, /: it requires TLS: provide /, "protocol");
     await failsEverywhere(plain.address, { tls }, /: it does not use TLS: /, "protocol");
     // If another server may become reachable, a retry may help.
     await using stranger = new Stranger((socket) => socket.destroy());

@@ -121,7 +121,7 @@ describe("a plain grpc-js channel to proglog://", () => {
     await using cluster = await FakeCluster.start(3);
     add(...cluster.servers);
     using channel = new PlainChannel(`proglog:///${cluster.address}`);
-    // The first reads go to the follower that answers its health check first.
+    // The first reads go to the follower that responds to its health check first.
     await until(async () => {
       await channel.call("Consume");
       return !cluster.calls("Consume").slice(1).includes(0);

@@ -50,13 +50,13 @@ const SOURCE = `
         const prefix = Buffer.alloc(5);
         prefix.writeUInt32BE(request.length, 1);
         stream.end(Buffer.concat([prefix, request]));
-        let answer = Buffer.alloc(0);
+        let response = Buffer.alloc(0);
         for await (const chunk of stream) {
-          answer = Buffer.concat([answer, chunk]);
-          if (answer.length > responseBytesMax) return undefined;
+          response = Buffer.concat([response, chunk]);
+          if (response.length > responseBytesMax) return undefined;
         }
-        const isWhole = answer.length >= 5 && answer[0] === 0 && answer.readUInt32BE(1) === answer.length - 5;
-        return isWhole ? new Uint8Array(answer.subarray(5)) : undefined;
+        const isWhole = response.length >= 5 && response[0] === 0 && response.readUInt32BE(1) === response.length - 5;
+        return isWhole ? new Uint8Array(response.subarray(5)) : undefined;
       } finally {
         session.destroy();
       }

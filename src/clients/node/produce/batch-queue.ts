@@ -260,7 +260,7 @@ export class BatchQueue {
       results.set(from, result);
     }
     this.moves += 1;
-    for (const [batch, result] of results) batch.settle({ answer: result });
+    for (const [batch, result] of results) batch.settle({ result });
   }
 
   /**
@@ -449,7 +449,7 @@ export class BatchQueue {
       );
     }
     this.#forget(1);
-    batch.settle({ answer: result });
+    batch.settle({ result });
     this.#reuse(batch);
     if (batch.hasUnnamed) this.#options.unnamed(batch.destination.topic, result.partitionCount);
     return batch.destination.target;

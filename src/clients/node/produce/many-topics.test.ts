@@ -53,7 +53,7 @@ function newQueue(bufferBytesMax: number): BatchQueue {
   });
 }
 
-/** A producer whose buffer is always full, and a server that answers one batch in each step. */
+/** A producer whose buffer is always full, and a server that acknowledges one batch in each step. */
 function* saturated(topicOf: (n: number) => string): Generator<PendingBatch, never> {
   const queue = newQueue(BUFFER_BYTES);
   queue.stampWith(undefined);

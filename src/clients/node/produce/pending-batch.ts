@@ -44,7 +44,7 @@ export class Destination {
 
 /** The server's response or, if the records have moved to other batches, their new positions. */
 type BatchResult = BatchResponse | Sent[];
-type Outcome = { readonly answer: BatchResult } | { readonly error: ProglogError };
+type Outcome = { readonly result: BatchResult } | { readonly error: ProglogError };
 
 /**
  * A batch of a producer: first open, then sealed into a message, then settled once. The promise is
@@ -92,11 +92,11 @@ export class PendingBatch {
     // Free this memory, because the caller may keep a `Sent`, which references this batch.
     this.placed = undefined;
     this.serials = undefined;
-    if ("answer" in outcome) this.#result?.resolve(outcome.answer);
+    if ("result" in outcome) this.#result?.resolve(outcome.result);
     else this.#result?.reject(outcome.error);
   }
 
-  answered(): Promise<BatchResult> {
+  result(): Promise<BatchResult> {
     if (this.#result === undefined) {
       this.#result = new Deferred();
       if (this.#outcome !== undefined) this.settle(this.#outcome);
@@ -135,7 +135,7 @@ export class Sent<A extends Ack = Ack> {
    * handle this promise: `flush` and `close` report failures too.
    */
   get ack(): Promise<A> {
-    this.#ack ??= this.#batch.answered().then(
+    this.#ack ??= this.#batch.result().then(
       (result) => this.#ackIn(result),
       (error: unknown) => this.#fail(error),
     ) as Promise<A>;

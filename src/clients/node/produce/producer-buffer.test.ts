@@ -22,7 +22,7 @@ async function countTaken(bufferBytesMax: number): Promise<number> {
   const waiting = producer.send({ value: null });
   server.onBatch = answer;
   for (const batch of held) answer(batch);
-  // Answers free space in the buffer.
+  // Responses free space in the buffer.
   const { ack } = await waiting;
   await ack;
   await producer.close();

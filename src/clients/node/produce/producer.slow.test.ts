@@ -30,7 +30,7 @@ function refused(code: ErrorCode): (error: unknown) => boolean {
   };
 }
 
-/** Holds back the answers to batches until the test releases them. */
+/** Holds back the responses to batches until the test releases them. */
 function hold(server: FakeLogServer): {
   batches: IncomingBatch[];
   arrived: (count: number) => Promise<void>;
@@ -177,7 +177,7 @@ test("a waiting send can be aborted, and the number of waiting calls is limited"
 test("after a broken stream the same batches are sent again, and nothing is appended twice", () =>
   withServer(async (server, client) => {
     const random = seededRandom(7);
-    // The stream breaks before the append, between the append and the answer, or not at all.
+    // The stream breaks before the append, between the append and the response, or not at all.
     server.onBatch = (batch) => {
       const fate = random.u32() % 8;
       if (fate === 0) {
@@ -419,7 +419,7 @@ test("closing the client warns of records that the server does not answer in tim
     await assert.rejects(sent.ack, refused("CLOSED"));
     const texts = emit.mock.calls.map(({ arguments: [text] }) => String(text));
     assert.deepEqual(texts, [
-      "A client was closed before its producer, and records may be lost: no answer within 2000 ms",
+      "A client was closed before its producer, and records may be lost: no response within 2000 ms",
     ]);
     await assert.rejects(producer.send({ value: null }), refused("CLOSED"));
     await assert.rejects(producer.close(), refused("CLOSED"));

@@ -314,7 +314,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     const { newest, moves } = this.#queue;
     if (newest.length === 0) return;
     this.#delivery.sendAll();
-    const settled = Promise.allSettled(newest.map((batch) => batch.answered()));
+    const settled = Promise.allSettled(newest.map((batch) => batch.result()));
     await unlessAborted(settled, signal);
     // A batch also settles when its records move to other batches, so wait again for the new batches.
     if (this.#queue.moves !== moves) await this.#settled(signal);

@@ -253,7 +253,7 @@ export class FakeLogServer implements AsyncDisposable {
         this.addBatch(bytes);
       },
       respond: () => {
-        if (appended === undefined) throw new Error("answered before it was appended");
+        if (appended === undefined) throw new Error("acknowledged before it was appended");
         const response = api.encodeProduceBatchResponse(appended);
         call.write(this.acceptsSeveral ? api.acceptingSeveral(response) : response);
       },

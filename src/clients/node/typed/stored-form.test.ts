@@ -146,7 +146,7 @@ describe("defaults", () => {
       .object({ id: z.uuid().default(randomUUID) })
       .transform(({ id }) => ({ key: id }));
     await json(schema).encode({});
-    assert.match(warnings().join(), /gives the field key another value at each read/);
+    assert.match(warnings().join(), /changes the field key differently on each read/);
   });
 });
 
