@@ -104,7 +104,7 @@ test("dead letters belong to their source", async (t) => {
       await assertHidden(analyst, own);
       const refused = await reader.http("POST /v1/work?topic=salaries&group=own", {});
       assert.equal(refused.status, 403);
-      assert.match(refused.text, /was not made for them/);
+      assert.match(refused.text, /was not created as its dead-letter topic/);
 
       await giveUp(writer, "salaries", "own");
       await untilHas(root, own, "91,000");

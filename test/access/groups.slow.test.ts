@@ -92,7 +92,7 @@ test("clients of different topics", async (t) => {
     );
     assert.equal((await bob.kafka.ask(kafka.HEARTBEAT, 2, member)).errorCode, 0);
     const { text } = await alice.http("GET /v1/groups/describe?group=payroll");
-    assert.match(text, /needs the permission to consume each topic/);
+    assert.match(text, /requires permission to consume each topic/);
     assert.doesNotMatch(text, /salaries/);
     assert.doesNotMatch((await alice.http("GET /v1/groups/describe?group=payrol")).text, /payroll/);
     assert.match((await bob.http("GET /v1/groups/describe?group=payrol")).text, /did you mean/);
@@ -142,7 +142,7 @@ test("clients of different topics", async (t) => {
       assert.equal((await root.http("POST /v1/groups/reset", request)).status, 200);
       assert.match(
         (await root.control("ResetGroup", request)).text,
-        /has no committed offsets there/,
+        /has no committed offsets in the selected partitions/,
       );
       assert.match(
         (await alice.http("GET /v1/groups?prefix=digest")).text,

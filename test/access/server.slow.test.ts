@@ -195,7 +195,7 @@ describe("a server with certificates and a policy", () => {
     const others = { startJoinAddrs: [agent.gossipAddress], bootstrapExpect: 2 };
     await startServer(t, { clusterName: CLUSTER, nodeName: "second", ...others });
     const { fields } = await told("peer.refused");
-    assert.match(String(fields["reason"]), /cannot identify other servers/);
+    assert.match(String(fields["reason"]), /other servers cannot be authenticated/);
   });
 
   test("a policy without TLS is rejected at the start if there are other servers", async (t) => {
@@ -314,7 +314,7 @@ describe("a server with certificates and a policy", () => {
     await assert.rejects(late.produce({ value }), { code: "UNAVAILABLE" });
     assert.throws(() => connect(agent.rpcAddress, { tls: { ca: ca.slice(0, -60) } }), {
       code: "CONFIGURATION",
-      message: /cut off in a certificate/,
+      message: /truncated in the middle of a certificate/,
     });
   });
 
@@ -460,7 +460,7 @@ describe("the port with TLS", () => {
     const bad: readonly [Partial<AgentConfig>, RegExp][] = [
       [
         { serverTlsKeyFile: files.serverTlsCertFile },
-        /server\.pem has "CERTIFICATE" in PEM, no private key/,
+        /server\.pem has no private key: it contains a PEM block of type "CERTIFICATE"/,
       ],
       [{ serverTlsCertFile: join(folder, "none.pem") }, /none\.pem/],
       [{ aclPolicyFile: files.aclModelFile }, /^--acl-policy-file .+: line 2 of the policy/],

@@ -162,7 +162,7 @@ for (const hasEarlierSchema of [true, false]) {
     const flags = ["--data-dir", servers.path("new"), "--take-over", "--allow-lost-packs"];
     const printed = await succeeds(["restore", servers.archive, ...flags]);
     assert.match(printed, /^topic quiet, partition 0: offsets 0 to \d+ are lost/m);
-    assert.match(printed, /also if you put it back/);
+    assert.match(printed, /even if you put it back/);
 
     const restored = await servers.start("new", { ...PLAIN, nodeName: "new" });
     const newId = await register(restored, "new");

@@ -136,7 +136,7 @@ describe("consumers", () => {
     await cli("topic cancel later one");
     for (const [flags, reason] of [
       ["--delay 5", /--delay.*needs a unit/],
-      ["--at soon", /--at.*Give a time/],
+      ["--at soon", /--at.*Expected a time/],
       ["--cron often --id x", /cron/],
       ["--id x", /--id needs --delay/],
       ["--value b --delay 1h --id x", /name one record/],
@@ -263,9 +263,9 @@ describe("consumers", () => {
 
   test("consume --group refuses what it cannot do", async () => {
     for (const [line, message] of [
-      ["-g g -p 0", /leave out --partition/],
-      ["-g g --last 1", /leave out --last/],
-      ["-g g --stale", /leave out --stale/],
+      ["-g g -p 0", /remove --partition/],
+      ["-g g --last 1", /remove --last/],
+      ["-g g --stale", /remove --stale/],
       ["-g a.b", /cannot be the name of a group/],
       ["--order key", /needs --group/],
       ["missing -g g", /no topic "missing"/],

@@ -172,7 +172,7 @@ for (const [kind, client] of [
       [{ delayMs: "5" }, /delayMs must/],
       [{ at: new Date(NaN) }, /at must/],
       [{ at: Date.now() + 400 * DAY_MS }, /at is .* 366 days/],
-      [{ at: 1, delayMs: 1 }, /exclude each other/],
+      [{ at: 1, delayMs: 1 }, /mutually exclusive/],
       [{ cron: "* * * * *" }, /cron needs an id/],
       [{ delayMs: 1, overlap: "skip" }, /overlap .* needs cron/],
       [{ id: "a", cron: "@daily", overlap: "wait" }, /overlap can only/],
@@ -190,7 +190,10 @@ for (const [kind, client] of [
       }),
     );
     await Promise.all([...refusals, topic.produce({ value: "x" }, { delayMs: DAY_MS })]);
-    await assert.rejects(client.produce({ value: "x" }, { delayMs: 1 }), /"default" has no delays/);
+    await assert.rejects(
+      client.produce({ value: "x" }, { delayMs: 1 }),
+      /"default" does not support delays/,
+    );
     await assert.rejects(topic.produce({ value: "x".repeat(1e6) }, { delayMs: 1 }), {
       code: "RECORD_TOO_LARGE",
     });

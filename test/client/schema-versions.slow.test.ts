@@ -92,7 +92,7 @@ test("a pattern without a certain meaning is refused, unless it is imported or p
   const body = bodyOf({ pattern: String.raw`^\h+$` });
   const { error_code, message } = await registry.ask("POST /subjects/a/versions", body);
   assert.equal(error_code, 42201);
-  assert.match(message, /no certain meaning \(\\h\)/);
+  assert.match(message, /is ambiguous \(\\h\)/);
   await registry.ask("PUT /mode/a", { mode: "IMPORT" });
   await registry.register("a", { ...body, id: 7 });
   await registry.ask("DELETE /mode/a");

@@ -156,7 +156,7 @@ test("the command line can choose the lenient rules, and reads endings in any ca
   await output("schema check open - --type json --lenient", open({ a, b }));
   for (const command of ["check", "register"]) {
     const words = `schema ${command} open - --type json`;
-    assert.match((await run(words, open({ a, b }))).stderr, /give --lenient/);
+    assert.match((await run(words, open({ a, b }))).stderr, /add --lenient/);
     assert.doesNotMatch((await run(words, open({ a: b }))).stderr, /--lenient/);
   }
   await output("schema register open - --type json --lenient", open({ a, b }));

@@ -84,7 +84,10 @@ describe("tables", () => {
     const errors: string[] = [];
     const table = await prices.table({ onError: ({ message }) => void errors.push(message) });
     assert.deepEqual([...table], [["d", { cents: 1 }]]);
-    assert.match(errors.join("\n"), /^the record .* is invalid, so its key is absent: cents: .*$/);
+    assert.match(
+      errors.join("\n"),
+      /^the record .* is invalid, so its key is absent from the table: cents: .*$/,
+    );
     await client.close();
     await assert.rejects(table.sync(), { code: "CLOSED" });
     assert.deepEqual([table.size, errors.length], [1, 1]);

@@ -122,7 +122,9 @@ test("traps of the clients", async (t) => {
       }
     }
     const texts = warned.flatMap(({ mock }) => mock.calls.map((call) => String(call.arguments[0])));
-    const meant = texts.flatMap((text) => /ambiguous, and means (\S+):/.exec(text)?.[1] ?? []);
+    const meant = texts.flatMap(
+      (text) => /ambiguous, and is interpreted as (\S+):/.exec(text)?.[1] ?? [],
+    );
     assert.deepEqual(meant, ["Asia/Dhaka", "Asia/Dhaka"]);
   });
 

@@ -106,7 +106,7 @@ describe("a cluster and its operator", () => {
     assert.match((await cluster(leader, "remove", name)).stderr, /no voter or learner is called/);
     assert.match(
       (await cluster(leader, "add", "nowhere")).stderr,
-      /gossip knows no running server nowhere/,
+      /gossip has found no running server named nowhere/,
     );
 
     // A leader transfers its leadership before it leaves.
@@ -116,7 +116,7 @@ describe("a cluster and its operator", () => {
     assert.equal(led.code, 0, led.stderr);
     await until(() => other.replica.isLeading, "the remaining server does not lead");
     const last = await cluster(other, "remove", other.membership.name);
-    assert.match(last.stderr, /it is the only voter/);
+    assert.match(last.stderr, /cannot remove the only voter/);
   });
 
   test("a read to the end of the log without a majority fails with the reason, and with a way to read existing records", async (t) => {
@@ -203,7 +203,7 @@ describe("a cluster and its operator", () => {
 
     const asked = await runCli(["cluster", "recover", first]);
     assert.deepEqual([asked.code, asked.stdout], [78, ""]);
-    assert.match(asked.stderr, /are lost\. This cannot be undone\.[^]*give --yes/);
+    assert.match(asked.stderr, /are lost\. This cannot be undone\.[^]*add --yes/);
     const done = await runCli(["cluster", "recover", first, "--yes", "--json"]);
     const { before, next, damaged_records: damaged } = JSON.parse(done.stdout) as Json;
     assert.deepEqual([done.code, before, next, damaged], [0, ["a", "b", "c"], 5, 0]);

@@ -18,7 +18,7 @@ test("the first use of a feature waits for an absent server, and does not call i
   await assert.rejects(replica.changeTopic({ kind: "create", name: "orders" }), {
     code: "UNAVAILABLE",
     retryable: true,
-    message: /^the first use of topics needs the version of every server, .* no answer from c: /,
+    message: /^the first use of topics needs the version of every server, .* no response from c: /,
   });
   const init = replica.transactions.init({ transactionalId: "t", timeoutMs: 1_000 }, {});
   await assert.rejects(
@@ -38,7 +38,7 @@ test("one server holds the level for all, the status shows it, and a log above t
   });
   const { replica, rpcAddress } = await cluster.untilLed();
   const create = (): Promise<unknown> => replica.changeTopic({ kind: "create", name: "orders" });
-  const held = /^topics need feature level 1, and --feature-level-max is lower on b: /;
+  const held = /^topics need feature level 1, but --feature-level-max is lower on b: /;
   await assert.rejects(create(), { code: "UNAVAILABLE", retryable: false, message: held });
   assert.match(cluster.agents[1]?.replica.topicsRefusal?.message ?? "", held);
   const { stdout } = await runCli(["cluster", "status", "--address", rpcAddress]);

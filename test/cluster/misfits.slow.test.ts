@@ -59,7 +59,10 @@ test("three servers, and others that conflict with them", async (t) => {
   await t.test("a second server with an existing name", async () => {
     const error = await failing(join(cluster.folder, "second"), "c");
     assert.equal(error.code, "CONFIGURATION");
-    assert.match(error.message, /another member is called c: 0 of \d say that it is this one/);
+    assert.match(
+      error.message,
+      /another member is called c: only 0 of \d members attribute the name to this server/,
+    );
     await isUnharmed();
   });
 
@@ -137,6 +140,6 @@ for (const count of [2, 3]) {
     cpSync(copy, dataDir, { recursive: true });
     await cluster.start(0);
     await until(() => failures.length > 0, "it continues in spite of the conflict");
-    assert.match(failures.join(), /^a: this server lacks what its cluster has committed/);
+    assert.match(failures.join(), /^a: this server lacks entries that its cluster has committed/);
   });
 }

@@ -74,9 +74,9 @@ describe("rejected servers", { concurrency: true }, () => {
     await cluster.start(0);
     await cluster.start(1);
     await second.told("peer.names-another", ({ reason }) =>
-      /that of a, .* is b$/.test(String(reason)),
+      /belongs to a, .* is b$/.test(String(reason)),
     );
-    await first.told("peer.connection-ended", ({ reason }) => /that of a$/.test(String(reason)));
+    await first.told("peer.connection-ended", ({ reason }) => /belongs to a$/.test(String(reason)));
     assert.deepEqual(votersOf(cluster, 0), ["a"]);
   });
 

@@ -139,7 +139,7 @@ describe("Kafka clients", () => {
       const { cert, key } = made.otherCa;
       const stranger = kafka({ ssl: { ca: made.authority.cert, cert, key } });
       await assert.rejects(topicsOf(t, stranger));
-      assert.match(await logged("connection.refused"), /authority that this server does not trust/);
+      assert.match(await logged("connection.refused"), /CA that this server does not trust/);
     });
   }
 

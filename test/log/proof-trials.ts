@@ -34,7 +34,7 @@ export class Reports {
     },
   };
   readonly onError = (error: unknown): void => {
-    if (!errorText(error).includes("lacked the offsets 1 to 1 ")) throw error;
+    if (!/(lacked the|was missing) offsets 1 to 1 /.test(errorText(error))) throw error;
     this.failures.add("error");
   };
 }

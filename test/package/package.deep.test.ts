@@ -89,10 +89,10 @@ stub.waitForReady(Date.now() + 60_000, (error) => {
 /** Decompresses a file twice. The first time, the library cannot be opened. */
 const AFTER_FAILED_LOAD = `
 const bundle = path.resolve("node_modules/proglog/dist/bundle");
-const { inflateInPieces } = require(bundle + "/storage-compression.js");
+const { inflateInChunks } = require(bundle + "/storage-compression.js");
 const library = bundle + "/libraries/zstddec.js";
 const options = { bytesMax: 100, codec: 4, take: ({ length }) => console.log(length) };
-const inflate = () => inflateInPieces(fs.readFileSync("small.zst"), options);
+const inflate = () => inflateInChunks(fs.readFileSync("small.zst"), options);
 fs.renameSync(library, library + ".away");
 inflate()
   .catch(() => console.log("failed"))

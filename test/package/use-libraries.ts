@@ -19,10 +19,10 @@ const LIST_SERVICES = Buffer.of(7 * 8 + 2, 0);
 /** Content above 1 MiB is decompressed in a worker thread. */
 const LARGE_BYTES = 2_000_000;
 const INFLATE = `
-const { inflateInPieces } = require("./node_modules/proglog/dist/bundle/storage-compression.js");
+const { inflateInChunks } = require("./node_modules/proglog/dist/bundle/storage-compression.js");
 let bytes = 0;
 const options = { bytesMax: ${LARGE_BYTES}, codec: 4, take: ({ length }) => void (bytes += length) };
-inflateInPieces(fs.readFileSync(process.argv[1]), options).then(() => console.log(bytes));`;
+inflateInChunks(fs.readFileSync(process.argv[1]), options).then(() => console.log(bytes));`;
 
 /** Starts a collector of traces, and returns its URL and the bodies that it receives. */
 async function startCollector(t: TestContext): Promise<{ url: string; bodies: Buffer[] }> {

@@ -158,7 +158,7 @@ describe("topics", () => {
     const { topic_epoch: epoch } = JSON.parse(answer) as { topic_epoch: number };
     const [status, refusal] = await call(`/v1/records?topic=again&topic_epoch=${epoch - 1}`);
     assert.equal(status, 404);
-    assert.match(refusal, /UNKNOWN_LOG.*another one has its name now/);
+    assert.match(refusal, /UNKNOWN_LOG.*a new topic was created with the same name/);
     assert.equal((await call(`/v1/records?topic=again&topic_epoch=${epoch}`))[0], 200);
     // The offset is that of the former topic.
     const fresh = `min_offset=3&topic_epoch_min=${epoch - 1}`;

@@ -594,7 +594,7 @@ test("after an election during a round, the next leader deletes the copy and com
   const { cluster, leader: first } = rig;
   await rig.write(...TWICE);
   await rig.during("copying", () => cluster.isolate(first.id));
-  assert.deepEqual(rig.events("reason"), ["cancelled the term of the leader has ended"]);
+  assert.deepEqual(rig.events("reason"), ["cancelled the leader's term has ended"]);
   rig.leader = await cluster.leader(...[1, 2, 3].filter((id) => id !== first.id));
   assert.ok(rig.leader.opened.topics.unfinishedCopy);
   for (const server of cluster.servers) assert.equal(await rig.read(server), ALL);
@@ -678,7 +678,7 @@ test("rounds wait until all servers support them", async () => {
   await rig.look();
   assert.match(
     rig.events("reason").join(),
-    /^stopped rounds of compaction need a newer version of proglog on two/,
+    /^stopped compaction rounds need a newer version of proglog on two/,
   );
   older = [];
   await rig.look(60);

@@ -13,7 +13,7 @@ const PROTOCOLS = {
   kafka: kafkaRequests,
   peers: peerRequests,
 };
-const ANY_LIMIT = /more than \d+|at most \d+|too many|deeper than/;
+const ANY_LIMIT = /more than \d+|at most \d+|exceed \d+|size limit is \d+|too many|deeper than/;
 
 const [protocol, seed] = process.argv.slice(2);
 const requests = PROTOCOLS[protocol as keyof typeof PROTOCOLS](seededRandom(Number(seed)));

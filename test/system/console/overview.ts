@@ -38,7 +38,7 @@ export function overviewTests(): void {
       .getByRole("row", { name: `server-${first}` })
       .getByText("No response")
       .waitFor();
-    await page.getByText(`server-${first} has not answered the leader`).first().waitFor();
+    await page.getByText(`server-${first} has not responded to the leader`).first().waitFor();
     await expectAccessible(page);
 
     await page.evaluate("window.isSameDocument = true");

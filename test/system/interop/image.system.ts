@@ -135,7 +135,7 @@ describe("the image", needsContainers, () => {
     [
       "a volume with another owner",
       78,
-      /permission is denied/,
+      /permission denied/,
       { volumes: ["{root}:/var/lib/proglog"] },
     ],
     [

@@ -194,10 +194,7 @@ describe("Kafka's command line tools", needs(TOOLS), () => {
       const sizes = await succeed(`${TOOLS_PACKAGE}.LogDirsCommand`, ...sized);
       return sizes.match(/"partition":"greetings-0","size":[1-9]/g)?.length === SERVERS;
     }, "not all servers report a size");
-    assert.match(
-      await refusal(`${TOOLS_PACKAGE}.AclCommand`, "--list"),
-      /access list .* in a file/,
-    );
+    assert.match(await refusal(`${TOOLS_PACKAGE}.AclCommand`, "--list"), /ACL is kept in a file/);
   });
 
   test("user interfaces find the servers, sizes, settings and no access rules", async () => {

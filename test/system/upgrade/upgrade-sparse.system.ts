@@ -90,7 +90,7 @@ test("segments are merged only when no server has 0.4.0 or holds the level", asy
     // It never becomes ready.
     cluster.run(2).catch(() => undefined);
     await cluster.server(0).says(/upgrade proglog on server-2.*replica\.not-let-in/);
-    await cluster.server(2).says(/feature level 6, and your version supports 5/);
+    await cluster.server(2).says(/feature level 6, but your version supports only level 5/);
     assert.equal((await leader.status()).members.length, 3);
   });
 });

@@ -15,7 +15,7 @@ const crashAt = (offset: number, cause = "(left the group|stopped fetching|keeps
   new RegExp(`group "billing(-server)?" ${cause}.* offset ${offset} of partition 0 of "orders"`);
 const stuckAt = (offset: number) =>
   new RegExp(`has waited.*"billing(-server)?".* partition 0 of "orders", from offset ${offset}`);
-const STUCK_WORKER = /has waited.*"billing" runs with offset 0 of partition 0 of "orders"/;
+const STUCK_WORKER = /has waited.*"billing" is processing offset 0 of partition 0 of "orders"/;
 const TYPE_ERROR = /^TypeError: Cannot read.*mutant\.mjs/s;
 
 export const MUTATIONS: Readonly<Record<string, Expectation>> = {
