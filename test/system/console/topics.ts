@@ -53,7 +53,7 @@ export function topicTests(): void {
       expectMessage(page, message, () =>
         page.getByRole("dialog").getByRole("button", { name }).click(),
       );
-    await page.getByText("10,001 pending records, with 1 schedule").waitFor();
+    await page.getByText("10,001 pending records, including 1 schedule").waitFor();
     await page.getByRole("button", { name: "Next page" }).click();
     await link("r50").waitFor();
 
