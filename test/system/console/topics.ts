@@ -80,7 +80,7 @@ export function topicTests(): void {
     await page.getByRole("button", { name: "Cancel r9999" }).click();
     await jobs.reschedule("r9999", { delayMs: 0 });
     await page.getByRole("button", { name: "Remove" }).click();
-    await page.getByText("It is no longer pending").waitFor();
+    await page.getByText("The record is no longer pending").waitFor();
   });
 
   test("a person creates, changes, truncates and deletes a topic", async () => {
