@@ -56,7 +56,7 @@ export const TYPE_NAMES: Readonly<Record<string, string>> = {
   WorkWait: "WorkWait",
 };
 
-/** Answers that programs get as their only field. */
+/** Responses that are unwrapped to their only field. */
 export const UNWRAPPED: readonly string[] = ["SetRetentionResponse"];
 
 /** The frequent messages of `Work`, for which `compiled.ts` writes code. Their absent fields are undefined. */
@@ -91,13 +91,13 @@ export const ENUM_FALLBACKS: Readonly<Record<string, string>> = {
   JobState: "unknown",
   MemberRole: "voter",
   Role: "voter",
-  // `searchQueryOf` refuses it.
+  // `searchQueryOf` rejects it.
   Field: "unknown",
 };
 
 type Exceptions = Readonly<Record<string, Exception>>;
 
-const OF_CLUSTER: Exceptions = {
+const CLUSTER_EXCEPTIONS: Exceptions = {
   "AbortTransactionRequest.first_index": { absent: "omitted" },
   "Archive.problem": { absent: "null" },
   "DelayedRecord.overlap": { absent: "omitted" },
@@ -159,7 +159,7 @@ const OF_CLUSTER: Exceptions = {
 const TOPIC: Exception = { name: "topic", json: "topic", fallback: "default" };
 const LINEARIZABLE: Exception = { name: "linearizable", convertedTo: "boolean" };
 
-const OF_WORK: Exceptions = {
+const WORK_EXCEPTIONS: Exceptions = {
   "WorkRequest.group": { isNotInJson: true },
   "WorkRequest.log": { ...TOPIC, isNotInJson: true },
   "WorkRequest.max_leases": { max: "workLeasesMax" },
@@ -194,7 +194,7 @@ const OF_WORK: Exceptions = {
   "WorkResponse.waits": { absent: "omitted", isSparse: true, mayBeLeftOut: true },
 };
 
-const OF_SCHEDULE: Exceptions = {
+const SCHEDULE_EXCEPTIONS: Exceptions = {
   "ScheduleRequest.changes": { isRequired: true },
   "ScheduleRequest.create": { isNotInJson: true, mayBeLeftOut: true },
   "ScheduleRequest.log": { ...TOPIC, isNotInJson: true },
@@ -207,12 +207,12 @@ const OF_SCHEDULE: Exceptions = {
   "ScheduleChange.delay_ms": { max: "recordDelayMsMax" },
   "ScheduleChange.id": { absent: "omitted" },
   "ScheduleChange.overlap": { absent: "omitted" },
-  // Read with 64 bits, so that a higher number is refused instead of cut.
+  // Read with 64 bits, so that a higher number is rejected instead of truncated.
   "ScheduleChange.partition": { type: "uint64", max: 2 ** 32 - 1 },
   "ScheduleChange.time_zone": { absent: "omitted" },
 };
 
-const OF_SEARCH: Exceptions = {
+const SEARCH_EXCEPTIONS: Exceptions = {
   "SearchRequest.all_partitions": { isNotInJson: true },
   "SearchRequest.consistency": { ...LINEARIZABLE, isNotInJson: true },
   "SearchRequest.decode": { absent: "omitted", isNotInJson: true },
@@ -240,7 +240,7 @@ const OF_SEARCH: Exceptions = {
   "FoundRecord.record": { absent: undefined },
 };
 
-const OF_TOPICS_AND_SERVERS: Exceptions = {
+const TOPIC_AND_SERVER_EXCEPTIONS: Exceptions = {
   "ConsumeTopicRequest.resumed": { type: "uint64" },
   "ConsumeTopicRequest.topic_epoch": { absent: "undefined" },
 
@@ -274,11 +274,11 @@ const OF_TOPICS_AND_SERVERS: Exceptions = {
 
 /** By `Message.field` of the proto file. */
 export const FIELDS: Exceptions = {
-  ...OF_CLUSTER,
-  ...OF_WORK,
-  ...OF_SCHEDULE,
-  ...OF_SEARCH,
-  ...OF_TOPICS_AND_SERVERS,
+  ...CLUSTER_EXCEPTIONS,
+  ...WORK_EXCEPTIONS,
+  ...SCHEDULE_EXCEPTIONS,
+  ...SEARCH_EXCEPTIONS,
+  ...TOPIC_AND_SERVER_EXCEPTIONS,
 };
 
 /** A `bool` that programs get as one of two words. On the wire, it is the same as an enum. */

@@ -3,8 +3,8 @@
  *
  * - A number is a safe `number`, and an enum is the end of its name in lower case.
  * - A field of a request is required if its comment begins with "Required".
- * - For operators' methods, an `optional` field without a value is undefined in a request, and null in an
- *   answer. For the other calls it is omitted, and so is an embedded message.
+ * - For operators' methods, an `optional` field without a value is undefined in a request, and null in a
+ * response. For the other calls it is omitted, and so is an embedded message.
  */
 import { ScalarType } from "@bufbuild/protobuf";
 import type { DescEnum, DescField, DescMessage, DescOneof, DescService } from "@bufbuild/protobuf";

@@ -38,7 +38,8 @@ const MEANINGS: Readonly<Record<ErrorCode, string>> = {
     "The client has no certificate or password that identifies it, or its password is wrong.",
   PERMISSION_DENIED: "The ACL denies the call; over HTTP, also a disallowed `Host` or `Origin`.",
   NOT_LEADER: "There is no leader: an election is running, or there is no majority.",
-  UNAVAILABLE: "No server is reachable, the connection broke, or the server is shutting down.",
+  UNAVAILABLE:
+    "No server is reachable, the connection broke, or the server is shutting down (`details.reason` is `shutting-down`).",
   RESOURCE_EXHAUSTED:
     "The server has too many calls, or a disk is nearly full: slow down, and check the servers.",
   DEADLINE_EXCEEDED: "The call timed out.",
@@ -157,7 +158,7 @@ const KAFKA_CAUSES: Readonly<Partial<Record<KafkaCode, string>>> = {
   24: "proglog's own consumers use this name",
   28: "the client's share for offsets is full, or a transaction has too many",
   40: "a config name is misspelt, or `min.insync.replicas` is too high",
-  44: "the cluster has no room for further topics or partitions, or a tool tries to change quotas or users",
+  44: "the cluster has reached its topic or partition limit, or a tool tries to change quotas or users",
   45: "a batch reuses a sequence number with different records",
   51: "the table of open transactions is full",
   53: "the id belongs to another principal, or a server is too old for transactions",
