@@ -65,7 +65,7 @@ export function memoryProblems(): string[] {
   }
   if (heapBytes > TOLERATED_HEAP_FRACTION * limitBytes) {
     problems.push(
-      `Node's heap limit of ${inMiB(heapBytes)} MiB leaves too little of the memory limit of ${limit} for buffers: replace Node's heap option with --max-old-space-size=${inMiB(oldSpaceBytes)}`,
+      `Node's heap limit of ${inMiB(heapBytes)} MiB leaves too little memory for buffers within the ${limit} memory limit: replace Node's heap option with --max-old-space-size=${inMiB(oldSpaceBytes)}`,
     );
   }
   return problems;

@@ -116,7 +116,7 @@ export class BackupService {
 function checkClient(level: number, clientLevelMax = 0): void {
   if (level < SPARSE_LEVEL || level <= clientLevelMax) return;
   throw unsupportedFormat(
-    `the log has feature level ${level}, which this "proglog backup" does not support: use the server's version or a newer one`,
+    `the log has feature level ${level}, which this "proglog backup" does not support: upgrade the CLI to the server's version or later`,
   );
 }
 

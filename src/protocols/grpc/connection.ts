@@ -158,7 +158,7 @@ export class GrpcConnection {
     const waste = this.#waste + wasteOf(last, traffic) - limits.wasteBytesPerCheck;
     this.#waste = Math.max(0, waste);
     if (this.#waste > limits.wasteBytesMax) {
-      return "the client sends too many frames without content";
+      return "the client sent too many frames that carry no request data";
     }
     this.#isSilent = last.read === traffic.read;
     this.#stillChecks = last.written === traffic.written ? this.#stillChecks + 1 : 0;

@@ -45,7 +45,7 @@ function tooLarge(path: string, bytes: string): ProglogError {
   const bytesMax = isRecord ? baseLimits.largeRecordBytesMax : baseLimits.largeBatchBytesMax;
   return new ProglogError(
     isRecord ? "RECORD_TOO_LARGE" : "BATCH_TOO_LARGE",
-    `the message has ${bytes} bytes; a ${isRecord ? "record" : "batch"} may have at most ${bytesMax}`,
+    `the message is ${bytes} bytes, but the maximum ${isRecord ? "record" : "batch"} size is ${bytesMax}`,
     // In a stream, earlier messages may have been appended.
     { details: { bytes, bytesMax: String(bytesMax) }, notAppended: path === Produce.path },
   );

@@ -146,7 +146,7 @@ function bytesIn(given: JsonObject, name: string): unknown {
   const other = `${name}_base64`;
   const [text, base64] = [name, other].map((each) => fieldOf(given, each) ?? undefined);
   if ((text === undefined) === (base64 === undefined)) {
-    throw invalid(`the body needs either "${name}" or "${other}"`);
+    throw invalid(`the body must contain either "${name}" or "${other}"`);
   }
   return text === undefined
     ? decodeBase64(textOf(base64, other), `"${other}"`)

@@ -101,9 +101,9 @@ function tooLargeError(code: TooLargeCode, bytes: number, bodyBytesMax: number):
   );
   const bytesMax = isRecord ? Math.min(recordLimit, bodyBytesMax) : bodyBytesMax;
   const hint = isRecord
-    ? `; a record has at most ${bytesMax} bytes of key, value and headers${sizeAdvice(recordLimit + 1)}`
+    ? `; a record's key, value and headers can total at most ${bytesMax} bytes${sizeAdvice(recordLimit + 1)}`
     : "";
-  return new ProglogError(code, `the body has more than ${bodyBytesMax} bytes${hint}`, {
+  return new ProglogError(code, `the body is larger than ${bodyBytesMax} bytes${hint}`, {
     details: { bytes: String(bytes), bytesMax: String(bytesMax) },
   });
 }

@@ -161,7 +161,7 @@ function split(text: string, name: string): string[] {
     return parts;
   }
   throw invalid(
-    `with partition=all, "${name}" must be one offset for each partition, joined by dots as in 7.0.12, not ${quote(text)}`,
+    `with partition=all, "${name}" must list one offset per partition, separated by dots as in 7.0.12, not ${quote(text)}`,
   );
 }
 

@@ -292,9 +292,9 @@ export function readQuery(search: string, known: readonly string[]): Query {
   for (const [name, value] of new URLSearchParams(search)) {
     if (!known.includes(name)) {
       const names = known.length === 0 ? "none" : known.join(", ");
-      throw invalid(`unknown query parameter ${quote(name)}; parameters of this path: ${names}`);
+      throw invalid(`unknown query parameter ${quote(name)}; supported parameters: ${names}`);
     }
-    if (query.has(name)) throw invalid(`the query parameter "${name}" is given twice`);
+    if (query.has(name)) throw invalid(`the query parameter "${name}" is specified more than once`);
     query.set(name, value);
   }
   return query;

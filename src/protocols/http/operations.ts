@@ -63,7 +63,7 @@ export async function getMetrics(
   exchange: HttpExchange,
 ): Promise<void> {
   if (metrics === undefined) {
-    throw new ProglogError("UNKNOWN_METHOD", "this server collects no metrics");
+    throw new ProglogError("UNKNOWN_METHOD", "this server does not collect metrics");
   }
   exchange.respond(200, PROMETHEUS_TYPE, await metrics(), NOT_CACHED);
 }

@@ -87,7 +87,7 @@ export class OriginCheck {
     const isNamed = this.#origins.has(origin.toLowerCase());
     if (!isNamed && (hasPassword || !this.#origins.has("*"))) {
       const remedy = this.#matchesHost(request, origin)
-        ? "if that is a name of this server, add its host with --http-allow-host"
+        ? "if its hostname refers to this server, allow the hostname with --http-allow-host"
         : "add it with --http-allow-origin";
       const message = `the origin ${quote(origin)} is not allowed: ${remedy}`;
       throw new ProglogError("PERMISSION_DENIED", message, { details: { origin } });
@@ -106,7 +106,7 @@ export class OriginCheck {
     const { origin } = request.headers;
     if (origin === undefined || this.#isOwn(request, origin)) return;
     if (origin !== "*" && this.#origins.has(origin.toLowerCase())) return;
-    const message = `the origin ${quote(origin)} may not create, change or delete ${what}, because * does not cover that: name it in --http-allow-origin`;
+    const message = `the origin ${quote(origin)} is not allowed to create, change or delete ${what}, because the * wildcard does not grant that permission: list the origin explicitly in --http-allow-origin`;
     throw new ProglogError("PERMISSION_DENIED", message, { details: { origin } });
   }
 
@@ -139,7 +139,7 @@ export class OriginCheck {
     // Only HTTP/1.0 allows a request without `Host`, and browsers do not use HTTP/1.0.
     if (host === undefined || isAmong(this.#allowedHosts, host, request)) return;
     const sentence =
-      `the host ${quote(host)} is not a known name of this server, and may belong to a foreign web ` +
+      `the host ${quote(host)} is not a known name for this server, so the request may come from a third-party web ` +
       "page: use the server's address, or allow the name with --http-allow-host";
     throw new ProglogError("PERMISSION_DENIED", sentence, { details: { host } });
   }

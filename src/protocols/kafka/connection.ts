@@ -145,7 +145,7 @@ export class KafkaConnection {
     });
     const unwatch = options.memory.whileCrowded(() => this.#giveWay());
     const forget = this.#login.onRevoked(() =>
-      this.#reject("the client's user was changed or removed"),
+      this.#reject("the client's user account was changed or removed"),
     );
     const timer = setTimeout(() => this.#checkLogin(), baseLimits.loginTimeoutMs);
     socket.on("close", () => {
@@ -324,7 +324,7 @@ export class KafkaConnection {
     // The message omits the length, which varies per attempt, because the server logs only a limited number of distinct
     // messages.
     throw invalid(
-      `a request exceeds the ${Math.floor(bytesMax)} bytes that this server has for requests: give it more memory, or limit the size of the client's requests`,
+      `a request exceeds the ${Math.floor(bytesMax)} bytes of memory available for requests: increase the server's memory, or reduce the client's maximum request size`,
     );
   }
 
@@ -538,7 +538,9 @@ export class KafkaConnection {
     this.#progress.stalledMs += limits.kafkaCrowdedCheckMs;
     if (this.#progress.stalledMs < (isUnread ? limits.kafkaUnreadMs : limits.kafkaUnsentMs)) return;
     const what = isUnread ? "read its responses" : "send the rest of its request";
-    this.#reject(`the client does not ${what}, and other requests are waiting for the memory`);
+    this.#reject(
+      `the client is taking too long to ${what} and is holding memory that other requests need`,
+    );
   }
 
   /** Releases the connection's memory. A running request keeps its memory until it finishes. */

@@ -131,7 +131,7 @@ export class KafkaLogin {
     if (authentication === undefined || this.#exchange === undefined || this.#state !== "begun") {
       const errorMessage =
         authentication === undefined
-          ? "this server has no users with passwords"
+          ? "password authentication is not configured on this server"
           : "SaslHandshake must be sent exactly once, before SaslAuthenticate";
       return { errorCode: KAFKA_ERROR.illegalSaslState, errorMessage, authBytes: NOTHING };
     }
@@ -146,7 +146,7 @@ export class KafkaLogin {
       this.#state = "failed";
       this.#report(ProglogError.from(caught), this.#exchange.claimed);
       // Send a generic message, because the real reason would reveal whether the user exists.
-      const errorMessage = "authentication failed: the user or the password is wrong";
+      const errorMessage = "authentication failed: invalid username or password";
       const errorCode = KAFKA_ERROR.authenticationFailed;
       return { errorCode, errorMessage, authBytes: NOTHING };
     }

@@ -98,7 +98,7 @@ export function blamedOnce(error: ProglogError): ProglogError {
     reportedInvalid.add(error);
     return error;
   }
-  const message = "an earlier batch of this producer had an invalid record";
+  const message = "an earlier batch from this producer contained an invalid record";
   return new ProglogError("SEQUENCE_GAP", message, { notAppended: true });
 }
 

@@ -90,7 +90,7 @@ export class WireReader {
         return value;
       }
     }
-    throw invalid("a varint has more than 32 bits");
+    throw invalid("a varint exceeds 32 bits");
   }
 
   boolean(): boolean {
@@ -184,7 +184,8 @@ export class WireReader {
 
   /** Throws if bytes are left. */
   finish(): void {
-    if (this.remaining > 0) throw invalid(`${this.remaining} bytes follow the last field`);
+    if (this.remaining > 0)
+      throw invalid(`there are ${this.remaining} unexpected bytes after the last field`);
   }
 
   /** Returns the position before the skipped bytes. */
@@ -285,7 +286,7 @@ export class WireWriter {
     } else {
       if (length > PLAIN_STRING_BYTES_MAX) {
         throw invalid(
-          `a string has ${length} bytes; this version allows ${PLAIN_STRING_BYTES_MAX}`,
+          `a string is ${length} bytes long, but this API version allows at most ${PLAIN_STRING_BYTES_MAX}`,
         );
       }
       this.int16(length);

@@ -9,11 +9,11 @@ export function readVarint(input: Payload): number {
   let value = 0;
   for (let scale = 1; input.at < end; scale *= 128) {
     const byte = bytes[input.at++] as number;
-    if (scale === 2 ** 63 && byte > 1) reject("a number has more than 64 bits");
+    if (scale === 2 ** 63 && byte > 1) reject("a number does not fit in 64 bits");
     value += (byte & 127) * scale;
     if (byte < 128) return value;
   }
-  return reject("the data ends too early");
+  return reject("the data ends unexpectedly");
 }
 
 export function readZigzag(input: Payload): number {
@@ -25,7 +25,7 @@ export function readZigzag(input: Payload): number {
 /** Returns the start position of the skipped bytes. */
 export function skip(input: Payload, length: number): number {
   if (length < 0) reject("a length is negative");
-  if (length > input.end - input.at) reject("the data ends too early");
+  if (length > input.end - input.at) reject("the data ends unexpectedly");
   input.at += length;
   return input.at - length;
 }

@@ -51,7 +51,7 @@ type Found = Schema | Problem | null;
 
 const UNCHECKED = wholeProblem(
   "unchecked",
-  `validating its batch takes more than ${limits.batchDeadlineMs} ms; send fewer records per batch`,
+  `validating the batch took more than ${limits.batchDeadlineMs} ms; send fewer records per batch`,
 );
 
 interface Reading extends Requester {
@@ -223,7 +223,8 @@ export class SchemaFormats implements AsyncDisposable {
 }
 
 async function schemaFor({ part, name }: SchemaName, find: FindSchema): Promise<Schema | string> {
-  if (name === null) return `its header ${SCHEMA_HEADERS[part]} has no id or GUID`;
+  if (name === null)
+    return `its ${SCHEMA_HEADERS[part]} header does not contain a schema id or GUID`;
   const schema = await find(part, name);
   if (name !== undefined || typeof schema === "string" || schema.type === "JSON") return schema;
   return `it has no schema id; produce it with a schema registry serializer for ${schema.type}`;
@@ -283,7 +284,7 @@ async function readIn(thread: Thread, job: Job): Promise<ReadResult> {
 function invalidRecord(outcome: Outcome, first: number, recordSuffix = ""): InvalidRecord {
   const { position, part } = outcome;
   const { kind, field, maskedField, reason } = outcome.result as Problem;
-  const verdict = kind === "invalid" ? "does not fit the schema" : "could not be checked";
+  const verdict = kind === "invalid" ? "does not match the schema" : "could not be checked";
   return {
     position: first + position,
     part,

@@ -38,7 +38,7 @@ export function resolveReferences(
     const found = table.find(subject, version, withDeleted);
     if (found !== undefined) return { name, subject, version: found.version, id: found.id };
     throw invalidSchema(
-      `the reference "${name}" names version ${version} of the subject '${subject}', which does not exist`,
+      `the reference "${name}" points to version ${version} of the subject '${subject}', which does not exist`,
     );
   });
 }
@@ -117,14 +117,22 @@ export async function incompatibilities(
   }));
   for (const { version, old } of earlier) {
     if (old.type !== schema.type) {
-      return [`version ${version} has the type ${old.type}, not ${schema.type}`];
+      return [`version ${version} is of type ${old.type}, not ${schema.type}`];
     }
     const backward = level.startsWith("FORWARD")
       ? []
-      : await compare(schema, old, `it cannot read the data of version ${version}`);
+      : await compare(
+          schema,
+          old,
+          `the new schema cannot read data written with version ${version}`,
+        );
     const forward = level.startsWith("BACKWARD")
       ? []
-      : await compare(old, schema, `version ${version} cannot read its data`);
+      : await compare(
+          old,
+          schema,
+          `version ${version} cannot read data written with the new schema`,
+        );
     const reasons = [...backward, ...forward];
     const more = reasons.splice(limits.responseReasonsMax).length;
     if (reasons.length > 0) return more === 0 ? reasons : [...reasons, `and ${more} more`];

@@ -190,7 +190,7 @@ function replaced(
 ): RecordCursor {
   if (outcomes.length === 0) return cursor;
   if (cursor.headerCount > baseLimits.recordHeadersMax) {
-    const message = `offset ${cursor.offset} has too many headers: read it without decoding`;
+    const message = `the record at offset ${cursor.offset} has too many headers: read it without decoding`;
     throw new ProglogError("RECORD_TOO_LARGE", message);
   }
   const record = { key: cursor.key(), value: cursor.value(), headers: [...cursor.headers()] };

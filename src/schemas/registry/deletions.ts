@@ -70,7 +70,7 @@ function rowsWithout(
   for (const each of deleted) {
     const referrer = table.referrersOf(name, each).find(isUsed);
     if (referrer === undefined) continue;
-    const message = `One or more references exist to version ${each.version} of the subject '${name}': first delete the schema ${referrer}${isPermanent ? " permanently" : ""}`;
+    const message = `One or more references exist to version ${each.version} of the subject '${name}': first delete schema ${referrer}${isPermanent ? " permanently" : ""}`;
     throw registryError("referenced", message);
   }
   if (!isPermanent) {

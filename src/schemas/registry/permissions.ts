@@ -75,7 +75,7 @@ export class SubjectAccess {
 
   /** The error does not name the subjects, whose topics are hidden from the client. */
   denialOf(schema: number | string): ProglogError {
-    const message = `${this.#access?.caller.subject} not permitted to read the schema ${schema}: this requires a permission on a topic that uses the schema`;
+    const message = `${this.#access?.caller.subject} is not permitted to read schema ${schema}: this requires access to a topic that uses the schema`;
     return new ProglogError("PERMISSION_DENIED", message, { notAppended: true });
   }
 

@@ -80,7 +80,7 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
   decoded(log: PartitionReader, access: CallAccess | undefined): PartitionReader {
     const reader = new SubjectAccess(access, this.#topics);
     const find: FindSchema = async (_part, name) => {
-      if (name === undefined) return "the record names no schema";
+      if (name === undefined) return "the record does not specify a schema";
       // A schema precedes its records in the log, so this needs no leader.
       const table = await this.#store.local();
       const [row] = readableSchemas(reader, table, name);

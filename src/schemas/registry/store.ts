@@ -135,7 +135,7 @@ export class RegistryStore {
   ): Promise<boolean> {
     const { topics, observer, levelRejection } = this.#deps;
     if (!isInternalName(SCHEMAS_TOPIC, topics)) {
-      const message = `Your topic ${SCHEMAS_TOPIC} has the name that the schema registry reserves: copy its records to another topic, then delete it`;
+      const message = `Your topic ${SCHEMAS_TOPIC} uses a name that is reserved for the schema registry: copy its records to another topic, then delete ${SCHEMAS_TOPIC}`;
       throw registryError("notPermitted", message);
     }
     const tooEarly = levelRejection();
@@ -162,7 +162,7 @@ export class RegistryStore {
       const record = recordOf({ ...named, owner: previous?.row.owner ?? client });
       const bytes = bytesOf(record);
       if (bytes > baseLimits.recordBytesMax) {
-        const message = `Schema is too large: it needs ${bytes} bytes as JSON, and at most ${baseLimits.recordBytesMax} are allowed`;
+        const message = `Schema is too large: it is ${bytes} bytes as JSON, but at most ${baseLimits.recordBytesMax} are allowed`;
         throw registryError("tooLarge", message);
       }
       // Changed settings and soft deletions are exempt, because they are needed to clean up a full registry.

@@ -91,7 +91,7 @@ function finderIn(table: RegistryTable, topic: string): FindSchema {
     if (found !== undefined) return table.resolved(table.schema(found.id));
     return name === undefined
       ? `the subject ${subject} has no schema: register one`
-      : `the schema ${name} is not a version of the subject ${subject}`;
+      : `schema ${name} is not registered under the subject ${subject}`;
   };
 }
 

@@ -122,7 +122,7 @@ export class AuthorizedCaller {
     const { identity } = this;
     if (identity.kind === "unidentified") return accessError("UNAUTHENTICATED", identity.reason);
     if (identity.kind === "peer") {
-      const sentence = `${identity.subject} is a server of the cluster, not a client`;
+      const sentence = `${identity.subject} is a server in the cluster, not a client`;
       return accessError("PERMISSION_DENIED", sentence);
     }
     if (this.#policy === undefined) return undefined;

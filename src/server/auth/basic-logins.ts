@@ -148,7 +148,7 @@ function plainMessageOf(authorization: string): Buffer {
 
 /** Omits the specific reason, which would reveal whether the user exists. */
 function wrongPassword(): ProglogError {
-  const message = "the user or the password is wrong";
+  const message = "invalid username or password";
   return new ProglogError("UNAUTHENTICATED", message, { notAppended: true });
 }
 

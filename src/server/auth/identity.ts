@@ -108,7 +108,7 @@ function client(certificate: X509Certificate): Identity {
     return unidentified(`its common name ${shown(name)} is reserved for servers`);
   }
   if (!COMMON_NAME.test(name)) {
-    return unidentified(`its common name ${shown(name)} has invalid characters`);
+    return unidentified(`its common name ${shown(name)} contains invalid characters`);
   }
   return { kind: "client", subject: name };
 }

@@ -49,7 +49,10 @@ export function readCertificates(source: PemSource): X509Certificate[] {
       return new X509Certificate(block);
     } catch (cause) {
       const which = blocks.length === 1 ? "a certificate" : `a certificate (number ${at + 1})`;
-      throw misconfigured(`${source.name} has ${which} that cannot be read: it is damaged`, cause);
+      throw misconfigured(
+        `${source.name} contains ${which} that is damaged and cannot be read`,
+        cause,
+      );
     }
   });
 }
@@ -75,7 +78,7 @@ export function readAnyPair(cert: PemSource, key: PemSource): PemPair {
     throw misconfigured(
       isLater
         ? `the first certificate in ${cert.name} does not match the key in ${key.name}: move the matching certificate to the top of the file`
-        : `${key.name} is not the key of the certificate in ${cert.name}`,
+        : `${key.name} does not contain the private key for the certificate in ${cert.name}`,
     );
   }
   const pem = { cert: pemText(cert, "a certificate"), key: keyText };
@@ -98,7 +101,7 @@ export function readAuthorities(
   const wrong = certificates.find((certificate) => !isUsable(certificate));
   const subject = wrong?.subject.replaceAll(/[^ -~]+/g, ", ").slice(0, 100);
   throw misconfigured(
-    `${source.name} has a certificate that is not a CA certificate (${subject}): use the certificate of the CA that signed it`,
+    `${source.name} contains a certificate that is not a CA certificate (${subject}): use the certificate of the CA that signed it`,
   );
 }
 
@@ -106,17 +109,14 @@ function readKey(name: string, text: string): KeyObject {
   if (ENCRYPTED_KEY.test(text)) {
     const remedy = `openssl pkey -in ${name} -out <new file>`;
     throw misconfigured(
-      `${name} is protected by a passphrase, which is not supported: remove it with ${remedy}`,
+      `${name} is protected by a passphrase, which is not supported: remove the passphrase with ${remedy}`,
     );
   }
   try {
     return createPrivateKey(text);
   } catch (cause) {
     if (text.includes("PRIVATE KEY-----")) {
-      throw misconfigured(
-        `${name} has a private key that cannot be read: it is damaged or truncated`,
-        cause,
-      );
+      throw misconfigured(`${name} contains a private key that is damaged or truncated`, cause);
     }
     throw misconfigured(`${name} has no private key: it contains ${contentOf(text)}`, cause);
   }
@@ -131,14 +131,15 @@ function pemText({ name, bytes: given }: PemSource, wanted: string): string {
   const bytes = Buffer.from(given.buffer, given.byteOffset, given.byteLength);
   const utf8 = bytes.subarray(0, 3).equals(Buffer.from("\ufeff")) ? bytes.subarray(3) : bytes;
   const text = utf8.toString("latin1");
-  if (text.trim() === "") throw misconfigured(`${name} is empty: it needs ${wanted} in PEM`);
+  if (text.trim() === "")
+    throw misconfigured(`${name} is empty: it must contain ${wanted} in PEM format`);
   if (bytes[0] === 0x30 && bytes[1] !== undefined && bytes[1] >= 0x80) {
     throw misconfigured(`${name} ${derProblem(name, bytes, wanted)}`);
   }
   if (text.includes("\0")) {
     const isUtf16 = /^(?:\xff\xfe|\xfe\xff|-\0-\0|\0-\0-)/.test(text);
     const what = isUtf16 ? "is UTF-16 text: save it as UTF-8" : "is a binary file";
-    throw misconfigured(`${name} ${what}; it needs ${wanted} in PEM`);
+    throw misconfigured(`${name} ${what}; it must contain ${wanted} in PEM format`);
   }
   return text;
 }
@@ -146,13 +147,13 @@ function pemText({ name, bytes: given }: PemSource, wanted: string): string {
 function derProblem(name: string, bytes: Buffer, wanted: string): string {
   const start = bytes.subarray(0, 24);
   if (start.includes(PKCS7_START)) {
-    return `is in PKCS #7, not PEM: convert it with openssl pkcs7 -inform der -print_certs -in ${name}`;
+    return `is in PKCS #7 format, not PEM: convert it with openssl pkcs7 -inform der -print_certs -in ${name}`;
   }
   if (start.includes(PKCS12_START)) {
     return `is a PKCS #12 archive, not PEM: convert it with openssl pkcs12 -nodes -in ${name}`;
   }
   const command = wanted === "a certificate" ? "x509" : "pkey";
-  return `is in DER, not PEM: convert it with openssl ${command} -inform der -in ${name}`;
+  return `is in DER format, not PEM: convert it with openssl ${command} -inform der -in ${name}`;
 }
 
 /** Describes what a text contains instead of the expected block. */

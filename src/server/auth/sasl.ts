@@ -111,10 +111,10 @@ abstract class SaslLogin implements SaslExchange {
     if (this.user === undefined) {
       throw authenticationError(`there is no user ${shown(this.claimed)}`);
     }
-    if (!isRight) throw authenticationError(`the password of ${this.user.name} is wrong`);
+    if (!isRight) throw authenticationError(`the password for ${this.user.name} is wrong`);
     // The file may have changed since the first message.
     if (!this.isCurrent()) {
-      throw authenticationError(`the password of ${this.user.name} has changed`);
+      throw authenticationError(`the password for ${this.user.name} has changed`);
     }
     return { response: Buffer.from(response), user: this.user.name };
   }

@@ -107,5 +107,5 @@ export function allowsRole(certificate: X509Certificate, role: TlsRole): boolean
 
 function checkUsage(file: string, certificate: X509Certificate, role: TlsRole): void {
   if (allowsRole(certificate, role)) return;
-  throw misconfigured(`${file} has a certificate that is not valid for ${WRONG_USAGE[role]}`);
+  throw misconfigured(`${file} contains a certificate that is not valid for ${WRONG_USAGE[role]}`);
 }

@@ -177,7 +177,10 @@ export class WorkCalls {
 
   #controlFor(topic: string, access: CallAccess | undefined): WorkControl {
     if (this.#gate !== undefined && access === undefined) {
-      throw new ProglogError("PERMISSION_DENIED", "the caller of this connection is unknown");
+      throw new ProglogError(
+        "PERMISSION_DENIED",
+        "the client on this connection could not be identified",
+      );
     }
     access?.check(topic);
     const control = this.#control;

@@ -50,7 +50,7 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("reads_total", "Reads of the log, from memory or from disk.", ["from"]),
 
   // The log and its disk.
-  gauge("log_lowest_offset", "The lowest offset of the topic `default` that can be read."),
+  gauge("log_lowest_offset", "The lowest readable offset in the topic `default`."),
   gauge("log_next_offset", "One past the highest committed offset of the topic `default`."),
   gauge("log_size_bytes", "Size of the log's segments, across all topics."),
   gauge("retention_total_bytes", "This server's limit on the total log size; 0 if unlimited."),
@@ -59,13 +59,16 @@ export const DEFINITIONS: readonly Definition[] = [
     "Records deleted by the total size limit while this server was the leader.",
   ),
   gauge("log_segments", "Number of log segments."),
-  gauge("log_free_bytes", "Free space of the log's file system, at the last check."),
+  gauge("log_free_bytes", "Free space on the log's file system, as of the last check."),
   seconds("log_fsync_duration_seconds", "Duration of one fsync or O_DSYNC write of a segment."),
   gauge(
     "log_write_wait_seconds",
-    "In a cluster: how long the current write has waited for the disk.",
+    "In a cluster: how long the current write has been waiting for the disk.",
   ),
-  counter("log_written_bytes_total", "Bytes written to segments, including fences."),
+  counter(
+    "log_written_bytes_total",
+    "Bytes written to segments, including durability markers (fences).",
+  ),
   {
     name: "log_group_entries",
     kind: "histogram",
@@ -80,23 +83,23 @@ export const DEFINITIONS: readonly Definition[] = [
   ),
   gauge(
     "log_pending_erasures",
-    "Ranges of erased records that may still be on the disk, or with tiered storage in the archive.",
+    "Ranges of erased records that may still be on disk or, with tiered storage, in the archive.",
   ),
   gauge("log_reclaimable_bytes", "Bytes of removed records that are still on the disk."),
   counter(
     "log_reclaimed_bytes_total",
-    "Bytes reclaimed by rewriting segments without removed records.",
+    "Bytes reclaimed by rewriting segments to drop removed records.",
   ),
-  counter("log_merges_total", "Merges of segments into a sparse one."),
+  counter("log_merges_total", "Segment merges, which omit removed records."),
   counter("log_sorted_bytes_total", "Bytes written to sort segments by partition."),
   counter(
     "log_merge_proofs_failed_total",
-    "Segments and packs discarded because they lacked a live record.",
+    "Rewritten segments and archive objects discarded because a live record was missing.",
   ),
   gauge("term", "The current Raft term of this server."),
   gauge("leader", "1 on the leader, else 0."),
   gauge("role", "1 for the current role of this replica, else 0.", ["role"]),
-  gauge("has_leader", "1 while this server knows a leader, else 0."),
+  gauge("has_leader", "1 while this server has a known leader, else 0."),
   counter("leader_changes_total", "Leader changes that this server observed."),
   counter("elections_total", "Elections that this server observed, successful or not."),
   gauge(
@@ -105,23 +108,23 @@ export const DEFINITIONS: readonly Definition[] = [
   ),
   gauge(
     "commit_stalled_seconds",
-    "On the leader: how long entries have waited without any progress.",
+    "On the leader: how long entries have been waiting without any commit progress.",
   ),
   counter(
     "commit_stalls_total",
     "Times that this server stepped down because replication stalled.",
   ),
-  gauge("replicas", "Members of the cluster as this server knows them.", ["role"]),
+  gauge("replicas", "Cluster members known to this server.", ["role"]),
   gauge("commit_index", "The last log entry that this server knows to be committed."),
-  gauge("last_index", "The last log entry that this server has, durable or not."),
+  gauge("last_index", "Index of the last log entry on this server, durable or not."),
   gauge("damaged", "1 while this replica lacks data that it acknowledged earlier, else 0."),
   gauge(
     "replication_lag_entries",
-    "On the leader: committed log entries that the slowest replica lacks.",
+    "On the leader: committed log entries that the slowest replica is missing.",
   ),
   gauge(
     "voters_unheard",
-    "On the leader: voters that did not respond for ten seconds. They still count for majorities.",
+    "On the leader: voters that have not responded for ten seconds. They still count towards the quorum size.",
   ),
   counter(
     "autopilot_removals_total",
@@ -131,7 +134,7 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge("producers", "Registered idempotent producers."),
   gauge(
     "table_used_ratio",
-    "Utilization of a shared table, from 0 to 1. For groups, the utilization of the largest principal's share.",
+    "Utilization of a size-limited metadata table, from 0 to 1. For groups, the utilization of the largest principal's share.",
     ["table"],
   ),
   counter("limit_reached_total", "Rejections and drops caused by a shared limit.", ["limit"]),
@@ -139,10 +142,10 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge("archive_lag_seconds", "On the leader: age of the oldest entry that is not archived."),
   gauge(
     "archive_oldest_pending_erasure_seconds",
-    "On the leader: age of the oldest erasure that the archive has not applied.",
+    "On the leader: age of the oldest erasure not yet applied to the archive.",
   ),
-  gauge("archive_index", "On the leader: the last entry in the archive."),
-  gauge("archive_damaged_objects", "On the leader: objects that are missing or damaged."),
+  gauge("archive_index", "On the leader: index of the last entry in the archive."),
+  gauge("archive_damaged_objects", "On the leader: archive objects that are missing or damaged."),
   gauge("archive_failing", "1 if the last attempt at this archive task failed.", ["task"]),
   counter("archive_repairs_total", "Repairs of the archive from this server's log."),
   counter("archive_uploads_total", "Objects that were uploaded to the archive.", ["object"]),
@@ -155,18 +158,18 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge("tiering_cold_bytes", "Bytes of the log that are only in the archive."),
   gauge(
     "tiering_lost_segments",
-    "Cold segments with records that neither the archive nor a voter has.",
+    "Offloaded segments with records missing from both the archive and all voters.",
   ),
   counter("tiering_evictions_total", "Segments evicted from the local disk."),
-  counter("tiering_fetches_total", "Downloads of cold records."),
-  counter("tiering_failed_fetches_total", "Failed downloads of cold records."),
-  counter("tiering_fetched_bytes_total", "Bytes of cold records that were downloaded."),
-  counter("tiering_fetch_seconds_total", "Time spent downloading cold records."),
+  counter("tiering_fetches_total", "Record downloads from tiered storage."),
+  counter("tiering_failed_fetches_total", "Failed record downloads from tiered storage."),
+  counter("tiering_fetched_bytes_total", "Record bytes downloaded from tiered storage."),
+  counter("tiering_fetch_seconds_total", "Time spent downloading records from tiered storage."),
   gauge("topics", "Number of topics, excluding `default`."),
   gauge("topic_partitions", "Number of partitions, excluding the topic `default`."),
   gauge("topic_lowest_offset", "The lowest offset that can be read.", TOPIC),
   gauge("topic_next_offset", "One past the highest committed offset.", TOPIC),
-  gauge("topic_bytes", "Bytes of all batches that were appended and are not removed.", TOPIC),
+  gauge("topic_bytes", "Bytes of all appended batches that have not been removed.", TOPIC),
 
   gauge(
     "consumer_group_lag_records",
@@ -177,12 +180,12 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge("consumer_group_waiting_lanes", "On the leader: stuck keys and postponed keys.", GROUP),
   gauge(
     "consumer_group_postponed_lanes",
-    "On the leader: keys whose first record a handler has postponed.",
+    "On the leader: keys whose first record was postponed by a handler.",
     GROUP,
   ),
   gauge(
     "consumer_group_waits",
-    "On the leader: 1 for each reason why records of a group are not delivered.",
+    "On the leader: 1 for each reason why a group's records are not being delivered.",
     [...GROUP, "reason"],
   ),
   gauge(
@@ -197,7 +200,7 @@ export const DEFINITIONS: readonly Definition[] = [
   ),
   gauge(
     "retention_held_seconds",
-    "On the leader: the age of the oldest unfinished record that a topic keeps beyond a retention limit. The group is empty if the topic has none.",
+    "On the leader: the age of the oldest unfinished record that a topic keeps beyond a retention limit. The group label is empty if the topic has no consumer groups.",
     GROUP,
   ),
   gauge("consumer_state_damaged", "On the leader: 1 while the consumer state cannot be read."),
@@ -213,11 +216,11 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge("compaction_dirty_bytes", "Bytes in compacted topics that are waiting for compaction."),
   gauge(
     "compaction_oldest_due_seconds",
-    "On the leader: how long the oldest due compaction round has waited.",
+    "On the leader: how long the oldest due compaction round has been waiting.",
   ),
   gauge(
     "compaction_round_cancellations",
-    "On the leader: how often a pending compaction round was cancelled; the maximum across all partitions.",
+    "On the leader: how many times a pending compaction round was cancelled; the maximum across all partitions.",
   ),
   gauge(
     "compaction_deferred_topics",
@@ -237,8 +240,11 @@ export const DEFINITIONS: readonly Definition[] = [
   // Connections.
   gauge("connections", "Open connections on the RPC port."),
   counter("connections_refused_total", "Connections that were closed before the first request."),
-  counter("kafka_connections_refused_total", "Kafka connections closed because of a request."),
-  gauge("followers", "Streams and reads that follow the log."),
+  counter(
+    "kafka_connections_refused_total",
+    "Kafka connections closed because a request was rejected.",
+  ),
+  gauge("followers", "Streams and reads that are tailing the log."),
 
   // Access control.
   counter(
@@ -248,12 +254,12 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("access_revoked_total", "Streams terminated because their permission was revoked."),
   gauge(
     "tls_certificate_not_after_timestamp_seconds",
-    "Expiry of the certificates in use, in Unix seconds. For CAs and intermediates, the earliest.",
+    "Expiry of the certificates in use, in Unix seconds. For CAs and intermediates, the earliest expiry is reported.",
     ["files", "kind"],
   ),
   gauge(
     "tls_certificate_untrusted",
-    "1 while this server would reject the certificate of the named server, which can be itself.",
+    "1 while this server would reject the named server's certificate (possibly its own).",
     ["server"],
   ),
   counter("connections_cut_total", "Connections that were closed because they exceeded a limit."),
@@ -280,7 +286,7 @@ export const DEFINITIONS: readonly Definition[] = [
   ),
   counter(
     "raft_messages_refused_total",
-    "Raft messages that were rejected: they do not match this log, or are invalid.",
+    "Raft messages rejected as invalid or inconsistent with this server's log.",
   ),
   counter("peer_connections_refused_total", "Rejected connections from other replicas."),
 
@@ -288,11 +294,11 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("gossip_member_events_total", "Members that joined, changed, left or failed.", ["kind"]),
   gauge(
     "gossip_health_score",
-    "Delay of this member's own processing: 0 is healthy, 7 is the worst.",
+    "Health score based on this member's processing delays: 0 is healthy, 7 is the worst.",
   ),
-  gauge("gossip_suspicions", "Members that are currently suspected."),
-  counter("gossip_suspected_total", "Suspicions of members, raised by any member."),
-  counter("gossip_decisions_total", "Decisions of the gossip protocol.", ["what"]),
+  gauge("gossip_suspicions", "Members that are currently suspected of having failed."),
+  counter("gossip_suspected_total", "Suspected member failures, reported by any member."),
+  counter("gossip_decisions_total", "Decisions made by the gossip protocol.", ["what"]),
   counter("gossip_tcp_only_total", "Probes that succeeded over TCP but not over UDP."),
   seconds("gossip_probe_seconds", "Round-trip time of probes."),
   gauge("gossip_broadcasts_waiting", "Messages waiting to be broadcast."),
@@ -305,8 +311,11 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("gossip_streams_total", "TCP streams with other members.", ["what"]),
   counter("gossip_dropped_total", "Invalid packets and streams that were dropped.", ["reason"]),
   counter("gossip_unsendable_total", "Packets that could not be sent."),
-  counter("ipc_connections_refused_total", "Serf RPC connections rejected because of the limit."),
-  counter("ipc_authentications_failed_total", "Serf tools that sent a wrong token."),
+  counter(
+    "ipc_connections_refused_total",
+    "Serf RPC connections rejected at the connection limit.",
+  ),
+  counter("ipc_authentications_failed_total", "Serf RPC logins with an invalid token."),
   counter(
     "ipc_records_dropped_total",
     "Events that were dropped because a Serf tool read too slowly.",
@@ -316,7 +325,7 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge("ready", "1 if this server can take requests, else 0."),
   gauge("fsync_relaxed", "1 if acknowledged records can be lost when the machine fails, else 0."),
   gauge("start_time_seconds", "When the server started, in Unix seconds."),
-  gauge("build_info", "Always 1; the labels have the version and the runtime.", [
+  gauge("build_info", "Always 1; the labels contain the version and the runtime.", [
     "version",
     "runtime",
   ]),
@@ -339,7 +348,7 @@ export const DEFINITIONS: readonly Definition[] = [
   ),
   gauge(
     "event_loop_utilization_ratio",
-    "Share of the time since the last collection in which the event loop was busy.",
+    "Fraction of time that the event loop was busy since the last collection.",
   ),
   counter(
     "log_lines_dropped_total",

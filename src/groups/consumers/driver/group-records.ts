@@ -171,7 +171,7 @@ export class GroupRecords implements RecordsOwner {
     if (bytes <= baseLimits.largeBatchBytesMax) {
       return { kind: "record", record: completed(letter.record, found.record), bytes };
     }
-    const reason = `the record and its origin need ${bytes} bytes, and a worker can get at most ${baseLimits.largeBatchBytesMax}`;
+    const reason = `the dead letter and its original record total ${bytes} bytes, but a worker can receive at most ${baseLimits.largeBatchBytesMax}`;
     return { kind: "unfit", record: letter.record, reason };
   }
 }

@@ -113,6 +113,6 @@ export class Polls {
 function tooManyPolls(): ProglogError {
   return limitError(
     "consumer_polls",
-    `too many workers of this client are waiting for records (all clients share a limit of ${limits.pollsMax}): use fewer workers with a higher concurrency`,
+    `this client has too many workers waiting for records (all clients share a limit of ${limits.pollsMax}): use fewer workers with a higher concurrency`,
   );
 }

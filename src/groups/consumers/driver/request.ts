@@ -38,7 +38,7 @@ export function checkWorkRequest(request: WorkRequest): void {
   checkSettings(request);
   if (results.length > baseLimits.workResultsMax) {
     throw rejected(
-      `a call has ${results.length} results; at most ${baseLimits.workResultsMax} are allowed: send them in several calls`,
+      `the call contains ${results.length} results; at most ${baseLimits.workResultsMax} are allowed: send them in several calls`,
     );
   }
   for (const result of results) checkResult(result);
@@ -105,7 +105,9 @@ function checkSettings({ settings, maxRecords, requestId }: WorkRequest): void {
   if (attempts !== Infinity) checkRange("attempts", attempts, 1, ANY);
   checkRanges("WorkSettings", settings);
   if (groupConcurrency !== undefined && maxRecords !== undefined && requestId === "") {
-    throw rejected("with max_records, group_concurrency counts calls by their ids: set request_id");
+    throw rejected(
+      "set request_id when combining max_records with group_concurrency, because concurrent calls are counted by request id",
+    );
   }
 }
 
@@ -115,7 +117,7 @@ function checkStart(from: WorkSettings["from"]): void {
     throw rejected(`from must be "start", "end", a time or offsets, not ${quoted(String(from))}`);
   }
   if ("getTime" in from) {
-    if (!(from.getTime() >= 0)) throw rejected("from must be a valid time since 1970");
+    if (!(from.getTime() >= 0)) throw rejected("from must be a valid time in 1970 or later");
     return;
   }
   checkRange("the number of offsets in from", from.length, 1, baseLimits.topicPartitionsMax);
@@ -124,8 +126,8 @@ function checkStart(from: WorkSettings["from"]): void {
 
 function checkResult(result: WorkResult): void {
   const { lease, offset, outcome, outputs } = result;
-  if (lease === "") throw rejected("a result needs the token of its lease");
-  checkLength("the lease of a result", lease);
+  if (lease === "") throw rejected("each result must include its lease token");
+  checkLength("a result's lease token", lease);
   checkRange("the offset of a result", offset, 0, ANY);
   if (!OUTCOMES.includes(outcome)) {
     throw rejected(`the outcome must be one of ${OUTCOMES.join(", ")}, not ${quoted(outcome)}`);
@@ -147,7 +149,7 @@ function checkOutputsTotal(results: readonly WorkResult[]): void {
   }
   if (count <= baseLimits.workOutputsMax && bytes <= baseLimits.workOutputsBytesMax) return;
   throw rejected(
-    `a call has ${count} outputs with ${bytes} bytes; at most ${baseLimits.workOutputsMax} outputs and ${baseLimits.workOutputsBytesMax} bytes are allowed: send the results in several calls`,
+    `the call contains ${count} outputs totalling ${bytes} bytes; at most ${baseLimits.workOutputsMax} outputs and ${baseLimits.workOutputsBytesMax} bytes are allowed: send the results in several calls`,
   );
 }
 

@@ -188,7 +188,7 @@ export class ConsumerRound {
     const order = group?.order ?? settings.order ?? "key";
     if (order !== (settings.order ?? order)) {
       return rejected(
-        `the group "${name}" has the order "${order}", not "${settings.order}": pass the order "${order}" (on the command line, --order ${order}), use another group, or change the order with proglog group reset --order`,
+        `the group "${name}" uses the ordering mode "${order}", not "${settings.order}": set order to "${order}" (on the command line, --order ${order}), use another group, or change the mode with proglog group reset --order`,
       );
     }
     if (request.runRecords > 1 && order === "none") {

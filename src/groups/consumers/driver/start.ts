@@ -24,7 +24,7 @@ export async function cursorsOf(
   }
   if (from.length !== length) {
     throw rejected(
-      `from has ${from.length} offsets, but the topic "${topic}" has ${length} partitions: specify one offset for each`,
+      `"from" lists ${from.length} offsets, but the topic "${topic}" has ${length} partitions: specify one offset for each`,
     );
   }
   // An offset below the log start is accepted, and the missing records are counted as skipped.

@@ -140,13 +140,13 @@ export function isDamage(error: unknown): error is ProglogError {
 function damaged(cause: ProglogError): ProglogError {
   const remedy =
     cause.code === "UNSUPPORTED_FORMAT"
-      ? "If a newer version has written it, upgrade this server"
+      ? "If a newer version wrote the state, upgrade this server"
       : "cold" in cause.details
-        ? "Servers that joined before that loss still have the state: make one of them the leader with proglog cluster transfer-leader"
-        : "It is repaired automatically if another server has a copy";
+        ? "Servers that joined before the data was lost still have the state: make one of them the leader with proglog cluster transfer-leader"
+        : "The state will be repaired automatically if another server has a copy";
   return new ProglogError(
     cause.code,
-    `the state of all consumers, in the topic ${CONSUMERS_TOPIC}, cannot be read: ${cause.message}. ${remedy}. Otherwise restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force, after which all consumers start as new groups, and the dead letters of groups that are not recreated can expire. Before deleting it, remove the retention limits of topics with retention.unfinished=keep, because the deleted groups will no longer hold back retention`,
+    `the consumer state in the topic ${CONSUMERS_TOPIC} cannot be read: ${cause.message}. ${remedy}. Otherwise restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force. If you delete the topic, all consumers will start as new groups, and the dead letters of groups that are not recreated may expire. Before you do so, remove the retention limits of topics with retention.unfinished=keep, because the deleted groups will no longer hold back retention`,
     { cause, details: { topic: CONSUMERS_TOPIC } },
   );
 }

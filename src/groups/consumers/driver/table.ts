@@ -271,6 +271,6 @@ function laneAt(group: Group, { topic, partition, offset }: LanePosition): Lane 
     if (lane.hasHead && lane.from === offset) return lane;
   }
   throw rejected(
-    `offset ${offset} in partition ${partition} of "${topic}" is not a record that the group "${group.name}" is handling or waiting for: proglog group describe lists those records`,
+    `offset ${offset} in partition ${partition} of "${topic}" is not a record that the group "${group.name}" is handling or waiting for: run proglog group describe to list those records`,
   );
 }

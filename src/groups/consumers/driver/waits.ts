@@ -33,7 +33,7 @@ export class Waits {
     group.lastSkip = undefined;
     const log = lastSkip && logOf(topics, lastSkip.source);
     if (lastSkip !== undefined && log !== undefined && lastSkip.offset < log.lowestOffset) {
-      const message = `records below offset ${log.lowestOffset} of partition ${log.partition} of "${log.topic}" were deleted before the group "${name}" had finished them: if retention deleted them, raise its limits, or set retention.unfinished=keep`;
+      const message = `records below offset ${log.lowestOffset} of partition ${log.partition} of "${log.topic}" were deleted before the group "${name}" had finished them: if retention deleted them, raise the retention limits or set retention.unfinished=keep`;
       const untilMs = context.nowMs + limits.deletionNoticeMs;
       this.#deletions.set(group, { wait: { reason: "records-deleted", message }, untilMs });
     }
@@ -96,7 +96,7 @@ function waitsOf(group: Group, stopped: PartitionReader | undefined, nowMs: numb
       laneCount < group.context.limits.groupLanesMax
         ? "its share of the server's limit"
         : "its limit";
-    const message = `the group "${name}" has reached ${limit} with ${laneCount} keys that are running, postponed or failing, so later records wait: fix the handler, postpone fewer records, or retry them now with proglog group retry`;
+    const message = `the group "${name}" has reached ${limit} on active keys (${laneCount} are running, postponed or failing), so later records are blocked: fix the handler, postpone fewer records, or retry them now with proglog group retry`;
     waits.push({ reason: "keys-full", message });
   }
   const [slow] = group.slow;
@@ -107,11 +107,11 @@ function waitsOf(group: Group, stopped: PartitionReader | undefined, nowMs: numb
         ? `the dead letter at offset ${slow.from}`
         : `offset ${slow.from} of partition ${partition}`;
     const others = group.slow.size > 1 ? ` (${group.slow.size} handlers are slow)` : "";
-    const message = `a handler of the group "${name}" has run for ${Math.floor((nowMs - slow.runsSinceMs) / 1_000)} s on ${record}${others}: if it hangs, give it a time limit, or use proglog group skip`;
+    const message = `a handler in the group "${name}" has been running for ${Math.floor((nowMs - slow.runsSinceMs) / 1_000)} s on ${record}${others}: if it is stuck, set a handler timeout or run proglog group skip`;
     waits.push({ reason: "slow-handler", message });
   }
   if (stopped !== undefined) {
-    const message = `the group "${name}" is waiting for an open transaction at offset ${stopped.stableOffset} of partition ${stopped.partition}: proglog transaction list shows it`;
+    const message = `the group "${name}" is waiting for an open transaction at offset ${stopped.stableOffset} of partition ${stopped.partition}: run proglog transaction list for details`;
     waits.push({ reason: "open-transaction", message });
   }
   return waits;

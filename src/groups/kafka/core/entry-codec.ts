@@ -143,7 +143,7 @@ export function encodeDeletedEntry(groupId: string): Uint8Array {
 
 /** Throws `UNSUPPORTED_FORMAT` if the payload is malformed. */
 export function decodeEntry(payload: Uint8Array): GroupEntry {
-  const reader = storedReader(payload, "an entry about a consumer group");
+  const reader = storedReader(payload, "a consumer group entry");
   if (reader.u8() !== VERSION) throw reader.malformed("has an unknown version");
   const kind = reader.u8();
   const groupId = reader.text();
@@ -176,7 +176,7 @@ export function decodeEntry(payload: Uint8Array): GroupEntry {
 
 /** The group of an entry, without the cost of reading its content. */
 export function groupIdIn(payload: Uint8Array): string {
-  const reader = storedReader(payload, "an entry about a consumer group");
+  const reader = storedReader(payload, "a consumer group entry");
   reader.u8();
   reader.u8();
   return reader.text();

@@ -75,7 +75,7 @@ async function create(name: string, call: KafkaCall): Promise<void> {
     if (error.code !== "RESOURCE_EXHAUSTED") throw error;
     // The topic table is full, and its reserve accepts only topics with one partition and no settings.
     await createByAppend(call.topics, name, call.origin);
-    const reason = `"${name}" was created with one partition and no retention: ${error.message}`;
+    const reason = `"${name}" was created with one partition and no retention limit: ${error.message}`;
     call.services.observer.log("warn", "kafka.topic-not-created", { code: error.code, reason });
   }
 }
@@ -90,6 +90,6 @@ function reportReserved(name: string, observer: Observer): void {
   const logged = loggedNames.get(observer) ?? new Set();
   if (logged.has(name) || logged.size >= limits.kafkaReservedNamesLoggedMax) return;
   loggedNames.set(observer, logged.add(name));
-  const reason = `"${name}" is not created on first use, because the name is reserved for internal topics: use another name`;
+  const reason = `"${name}" was not created automatically because the name is reserved for internal topics: use another name`;
   observer.log("warn", "kafka.topic-not-created", { code: "INVALID_ARGUMENT", reason });
 }

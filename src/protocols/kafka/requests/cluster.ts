@@ -23,7 +23,7 @@ export async function describeCluster(
     return { errorCode, errorMessage, clusterId: "", brokers: [] };
   };
   if (!call.isAllowedSomewhere) {
-    return reject(KAFKA_ERROR.clusterDenied, "the client may not use any topic");
+    return reject(KAFKA_ERROR.clusterDenied, "the client is not permitted to access any topic");
   }
   if (endpointType === ENDPOINT.controllers) {
     return reject(KAFKA_ERROR.mismatchedEndpointType, "this is a broker, not a controller");

@@ -79,7 +79,7 @@ export async function describeConfigs(
     }
     if (resourceType !== RESOURCE.topic) {
       if (!call.isAllowedSomewhere) {
-        return reject(KAFKA_ERROR.clusterDenied, "the client may not use any topic");
+        return reject(KAFKA_ERROR.clusterDenied, "the client is not permitted to access any topic");
       }
       // An empty broker name asks for the cluster-wide dynamic settings, of which there are none.
       if (resourceType !== RESOURCE.broker || resourceName === "") return respond([]);
@@ -87,7 +87,7 @@ export async function describeConfigs(
       return reject(KAFKA_ERROR.invalidRequest, `this is server ${own}, not "${resourceName}"`);
     }
     if (!isAllowed(access, resourceName)) {
-      return reject(KAFKA_ERROR.topicDenied, "the client may not use this topic");
+      return reject(KAFKA_ERROR.topicDenied, "the client is not permitted to access this topic");
     }
     if (!isTopicName(resourceName)) {
       return reject(KAFKA_ERROR.invalidTopic, "the topic name is invalid");
@@ -308,7 +308,7 @@ async function alterEach<Asked extends Resource>(
     const all = settingsForLog({ ...settings, ...retention.settings });
     await control.ask("SetTopic", { name, partitions: 0, settings: all }, call.access());
     for (const setting of retention.kept) {
-      const reason = `${setting} of "${name}" was reset, but the server's default would delete more records: to apply the default, set its value explicitly`;
+      const reason = `a client reset ${setting} on "${name}", but the server's default was not applied because it would delete more records: to apply the default, set its value explicitly`;
       observer.log("warn", "kafka.retention-kept", { topic: name, reason });
     }
     await call.topics.readBarrier(call.ending);

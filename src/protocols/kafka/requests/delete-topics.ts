@@ -28,7 +28,10 @@ export async function deleteTopics(
   }
   const outcomes = await attemptEach(call, items, async ({ topic }) => {
     if ((topic.name === null) === (topic.topicId === NO_TOPIC_ID)) {
-      throw rejection(KAFKA_ERROR.invalidRequest, "a topic needs either a name or an id");
+      throw rejection(
+        KAFKA_ERROR.invalidRequest,
+        "specify either a topic name or a topic id, but not both",
+      );
     }
     const name = topic.name ?? nameOf(topic.topicId, call, isCurrent);
     checkMayChange(call, name);
@@ -66,5 +69,8 @@ function nameOf(topicId: string, call: KafkaCall, isCurrent: boolean): string {
   const name = call.topicWithId(topicId);
   if (name === undefined) throw rejection(KAFKA_ERROR.unknownTopicId, "no topic has this id");
   if (isAllowed(call.access(), name)) return name;
-  throw new ProglogError("PERMISSION_DENIED", "the client may not administer this topic");
+  throw new ProglogError(
+    "PERMISSION_DENIED",
+    "the client is not permitted to administer this topic",
+  );
 }

@@ -22,7 +22,9 @@ export function checkElementCount<List>(
 ): number {
   const count = lists.reduce((sum, list) => sum + lengthOf(list), 0);
   if (count <= RESPONSE_ELEMENTS_MAX) return count;
-  throw invalid(`${api} names ${count} elements; the limit is ${RESPONSE_ELEMENTS_MAX}`);
+  throw invalid(
+    `the ${api} request contains ${count} elements; the limit is ${RESPONSE_ELEMENTS_MAX}`,
+  );
 }
 
 /**

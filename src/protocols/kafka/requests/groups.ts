@@ -76,17 +76,18 @@ function coordinatorOf(keyType: number, call: KafkaCall): Found {
   if (keyType === TRANSACTION) {
     const isDenied =
       !call.mayUseCluster("monitor") && call.access("EndTxn")?.rejectionAtStart() !== undefined;
-    if (isDenied) return reject(KAFKA_ERROR.transactionalIdDenied, "the client may not produce");
+    if (isDenied)
+      return reject(KAFKA_ERROR.transactionalIdDenied, "the client is not permitted to produce");
   } else if (keyType !== GROUP) {
     return reject(KAFKA_ERROR.invalidRequest, `unknown coordinator key type ${keyType}`);
   } else if (!call.isAllowedSomewhere) {
-    return reject(KAFKA_ERROR.groupDenied, "the client may not consume");
+    return reject(KAFKA_ERROR.groupDenied, "the client is not permitted to consume");
   }
   const { live, leaderId } = call.brokers;
   const leader = live.find(({ nodeId }) => nodeId === leaderId);
   if (leader === undefined) {
     const reason = call.topics.servers().servers.some(({ isLeader }) => isLeader)
-      ? "the leader advertises no address for this listener: check that the listener is configured on all servers"
+      ? "the leader does not advertise an address for this listener: check that the listener is configured on all servers"
       : "the cluster has no leader at the moment";
     return reject(KAFKA_ERROR.coordinatorNotAvailable, reason);
   }

@@ -87,7 +87,7 @@ export async function consumerGroupDescribe(
     const group = modern.describeModern(groupId);
     if (group === undefined) {
       // After this error, clients fall back to DescribeGroups.
-      const errorMessage = "there is no such group with the consumer protocol";
+      const errorMessage = "the group does not exist or does not use the consumer protocol";
       return { errorCode: GROUP_ERROR.groupNotFound, errorMessage, groupId };
     }
     const { members, ...rest } = group;

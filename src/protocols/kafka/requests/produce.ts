@@ -207,7 +207,7 @@ function settingsOf(call: KafkaCall, { topicId }: PartitionReader): TopicSetting
 function checkSize({ length }: Uint8Array, settings: TopicSettings): void {
   const bytesMax = Number(settingOf(settings, "max.message.bytes"));
   if (length <= bytesMax) return;
-  const message = `a batch has ${length} bytes; the topic's max.message.bytes is ${bytesMax}`;
+  const message = `the batch is ${length} bytes, but the topic's max.message.bytes is ${bytesMax}`;
   throw new ProglogError("BATCH_TOO_LARGE", message, { notAppended: true });
 }
 
@@ -248,10 +248,11 @@ function batchError(
     errorCode: KAFKA_ERROR.invalidRecord,
     errorMessage,
   });
-  if (batch.length < BATCH_OVERHEAD_BYTES) return invalid("there is no record batch");
+  if (batch.length < BATCH_OVERHEAD_BYTES)
+    return invalid("the record batch is missing or truncated");
   const { baseOffset, magic } = readBatchHeader(batch);
   if (magic !== BATCH_MAGIC) {
-    return invalid(`a batch has magic ${magic}; only ${BATCH_MAGIC} is supported`);
+    return invalid(`the batch has magic byte ${magic}; only ${BATCH_MAGIC} is supported`);
   }
   if (baseOffset !== 0) return invalid(`a batch begins with offset ${baseOffset} instead of 0`);
   if (version < ZSTD_SINCE && batchCodec(batch) === BATCH_CODEC.zstd) {

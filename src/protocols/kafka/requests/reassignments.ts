@@ -107,6 +107,6 @@ export function listPartitionReassignments(
   call: KafkaCall,
 ): ResponseOf<typeof LIST_PARTITION_REASSIGNMENTS> {
   if (call.isAllowedSomewhere) return { errorCode: KAFKA_ERROR.none, topics: [] };
-  const errorMessage = "the client may not use any topic";
+  const errorMessage = "the client is not permitted to access any topic";
   return { errorCode: KAFKA_ERROR.clusterDenied, errorMessage, topics: [] };
 }

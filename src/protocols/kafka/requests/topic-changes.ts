@@ -80,7 +80,7 @@ export function checkAs(kafka: number, run: () => void): void {
 /** Throws unless the client may change the topic. Only the server changes internal ones. */
 export function checkMayChange(call: KafkaCall, name: string): void {
   if (!isAllowed(call.access(), name)) {
-    const message = `the client may not administer the topic "${name}"`;
+    const message = `the client is not permitted to administer the topic "${name}"`;
     throw new ProglogError("PERMISSION_DENIED", message);
   }
   if (!isInternalName(name, call.topics)) return;

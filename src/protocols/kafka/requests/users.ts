@@ -58,7 +58,7 @@ export async function alterUserScramCredentials(
 ): Promise<ResponseOf<typeof ALTER_USER_SCRAM_CREDENTIALS>> {
   const errorCode = KAFKA_ERROR.policyViolation;
   const errorMessage =
-    "proglog's users are kept in a file: edit --kafka-users-file on each server, with lines from proglog kafka-user";
+    "proglog's users are kept in a file: edit --kafka-users-file on each server, and generate its lines with proglog kafka-user";
   const users = new Set<string>();
   await mapElements(call, [...deletions, ...upsertions], ({ name }) => users.add(name));
   return { results: Array.from(users, (user) => ({ user, errorCode, errorMessage })) };

@@ -52,7 +52,7 @@ export function compareAvro(readerSchema: AvroSchema, writerSchema: AvroSchema):
       } else if (!isDefaultOf(field.type, field.json["default"])) {
         report(
           path,
-          "it is missing from the writer schema, and the reader schema has no valid default for it",
+          "the field is missing from the writer schema, and the reader schema has no valid default for it",
         );
       }
     }

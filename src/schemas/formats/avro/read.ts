@@ -43,7 +43,8 @@ class AvroReader {
     // Confluent's serializers write the schema "bytes" without a length.
     if (type.kind === "bytes") this.#readBytes(type, input.end - input.at);
     else this.#read(type, 0);
-    if (input.at < input.end) reject(`${input.end - input.at} bytes follow the end of the data`);
+    if (input.at < input.end)
+      reject(`there are ${input.end - input.at} unexpected bytes after the end of the data`);
   }
 
   #read(type: AvroType, depth: number): void {
@@ -58,7 +59,7 @@ class AvroReader {
       case "int":
       case "long": {
         const value = readZigzag(input);
-        if (type.kind === "int" && value !== (value | 0)) reject("an int has more than 32 bits");
+        if (type.kind === "int" && value !== (value | 0)) reject("an int does not fit in 32 bits");
         output?.add(input.at - at < 8 ? String(value) : longToJson(bytes.subarray(at, input.at)));
         break;
       }
@@ -67,7 +68,7 @@ class AvroReader {
         break;
       case "union":
         this.#read(
-          type.members[readZigzag(input)] ?? reject("the union has no such branch"),
+          type.members[readZigzag(input)] ?? reject("the union branch index is out of range"),
           depth,
         );
         break;
@@ -88,7 +89,8 @@ class AvroReader {
         break;
       case "enum": {
         const symbol = (type.json["symbols"] as string[])[readZigzag(input)];
-        if (symbol === undefined) reject(`the enum ${type.name} has no such symbol`);
+        if (symbol === undefined)
+          reject(`the symbol index is out of range for the enum ${type.name}`);
         output?.add(`"${symbol}"`);
         break;
       }

@@ -74,7 +74,9 @@ class Comparison {
       const reason = `${type} cannot be read as ${reader.type.join(" or ")}`;
       yield reasonAt(
         path,
-        reader.type.length > 0 ? reason : "the writer allows it, and the reader does not",
+        reader.type.length > 0
+          ? reason
+          : "the writer schema allows a value here, but the reader schema does not",
       );
       return;
     }
@@ -148,7 +150,10 @@ class Comparison {
       if (written.has(name) || this.#withDefault.has(reader.properties?.get(name) ?? ANYTHING)) {
         continue;
       }
-      yield reasonAt([...path, name], "the reader requires it, and the writer does not");
+      yield reasonAt(
+        [...path, name],
+        "the reader schema requires this property, but the writer schema does not",
+      );
     }
     const keysOf = (key: "properties" | "patternProperties"): Set<string> =>
       new Set([reader, writer].flatMap((rules) => [...(rules[key]?.keys() ?? [])]));
@@ -160,7 +165,7 @@ class Comparison {
         yield* reasons;
       } else if (reasons.length > 0 && this.#leniency !== "all") {
         const reason =
-          'only the reader declares it, and the writer allows any value there; use "additionalProperties": false, or the compatibilityPolicy LENIENT';
+          'only the reader schema declares this property, and the writer schema allows any value for it; use "additionalProperties": false, or set compatibilityPolicy to LENIENT';
         yield reasonAt(at, reason);
       }
     }

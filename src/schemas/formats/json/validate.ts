@@ -259,7 +259,7 @@ function* combinedChecks(rules: Rules): Generator<Check> {
   const [not, condition, then, otherwise] = [rules.not, rules.if, rules.then, rules.else].map(
     (each) => each && checkOf(each),
   );
-  if (not) yield (value) => (not(value) ? undefined : fail('matches the schema of "not"'));
+  if (not) yield (value) => (not(value) ? undefined : fail('must not match the "not" schema'));
   if (condition) {
     yield (value, seen) => (attempt(condition, value, seen) ? otherwise : then)?.(value, seen);
   }
@@ -268,7 +268,7 @@ function* combinedChecks(rules: Rules): Generator<Check> {
 function unionCheck(key: "anyOf" | "oneOf", branches: readonly Rules[]): Check {
   const union = Union.of(branches);
   const checksOf = new Map(branches.map((branch) => [branch, checkOf(branch)]));
-  const reason = `matches no schema of "${key}"`;
+  const reason = `does not match any schema in "${key}"`;
   const among = (candidates: readonly Rules[], value: unknown, seen: Seen): Failure | undefined => {
     let matches = 0;
     let deepest: Failure | undefined;
@@ -279,7 +279,9 @@ function unionCheck(key: "anyOf" | "oneOf", branches: readonly Rules[]): Check {
       if (matches > 0 && key === "anyOf" && seen === undefined) break;
     }
     if (matches === 0) return deepest ?? fail(reason);
-    return matches > 1 && key === "oneOf" ? fail('matches several schemas of "oneOf"') : undefined;
+    return matches > 1 && key === "oneOf"
+      ? fail('matches more than one schema in "oneOf"')
+      : undefined;
   };
   // If several candidate branches remain, each may check the same children. Without memoization, the time would grow
   // exponentially with the depth of the record.

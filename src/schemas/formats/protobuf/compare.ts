@@ -31,7 +31,7 @@ export function compareProtobuf(
     for (const writer of writers) {
       const reader = byName.get(writer.name);
       if (reader === undefined) {
-        reasons.push(`the reader lacks the message ${writer.typeName}`);
+        reasons.push(`the reader schema does not define the message ${writer.typeName}`);
       } else {
         compared.once(reader, writer, undefined, () => compareFields(reader, writer));
         compareAll(reader.nestedMessages, writer.nestedMessages);
@@ -47,7 +47,7 @@ export function compareProtobuf(
       if (other) {
         report(
           other,
-          `the writer can set it together with "${first?.name}", but the reader has both in the oneof "${name}"`,
+          `the writer can set this field together with "${first?.name}", but the reader schema puts both in the oneof "${name}"`,
         );
       }
     }
@@ -55,15 +55,15 @@ export function compareProtobuf(
       const old = written.get(field.number);
       written.delete(field.number);
       if (field.proto.label === Label.REQUIRED && old?.proto.label !== Label.REQUIRED) {
-        report(field, "the reader requires it, and the writer does not");
+        report(field, "the reader schema requires this field, but the writer schema does not");
       }
       if (old !== undefined) compareTypes(field, old);
     }
     for (const old of written.values()) {
       if (old.proto.label === Label.REQUIRED) {
-        report(old, "it is required, and the reader lacks it");
+        report(old, "this required field is missing from the reader schema");
       } else if (reader.oneofs.some(({ name }) => name === old.oneof?.name)) {
-        report(old, `the reader's oneof "${old.oneof?.name}" lacks it`);
+        report(old, `this field is missing from the reader's oneof "${old.oneof?.name}"`);
       }
     }
   }

@@ -214,7 +214,9 @@ class ProtoParser {
       tokens.expect(">");
     } else if (isProto3 ? label === "required" : label === undefined && !isInOneof) {
       tokens.fail(
-        isProto3 ? "required fields are not allowed in proto3" : "in proto2, a field needs a label",
+        isProto3
+          ? "required fields are not allowed in proto3"
+          : "in proto2, a field must be declared optional, required or repeated",
       );
     }
     const name = tokens.name();

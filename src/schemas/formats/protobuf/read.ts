@@ -76,7 +76,7 @@ export function decodeProtobuf(schema: ProtoSchema, payload: Payload): string {
  */
 function messageOf(schema: ProtoSchema, payload: Payload): DescMessage {
   const { indexes, at, end } = payload;
-  const first = schema.file.messages[0] ?? reject("the schema has no message");
+  const first = schema.file.messages[0] ?? reject("the schema does not define a message");
   if (indexes !== undefined) {
     if ((indexes[0] ?? 0) === 0) return first;
     const input = { bytes: Buffer.from(indexes), at: 0, end: indexes.length };
@@ -173,7 +173,7 @@ function checkMessage(
       const isSkipped = skipsUnknown && !isEntry && number > 0 && number <= FIELD_NUMBER_MAX;
       // A record names the schema it was written with, so reject unknown fields. Otherwise almost any message would
       // pass.
-      if (!isExtension && !isSkipped) reject(`the schema has no field with the number ${number}`);
+      if (!isExtension && !isSkipped) reject(`field number ${number} is not defined in the schema`);
       const start = input.at;
       skipValue(wireType, input);
       valueCount += isExtension ? input.at - start : 1;
@@ -186,7 +186,7 @@ function checkMessage(
       } else if (wireType === DELIMITED && field.isList) {
         for (const list = delimited(input); list.at < list.end;) checkValue(field, list, depth);
       } else {
-        reject(`has the wire type ${wireType} instead of ${field.wireType}`);
+        reject(`has wire type ${wireType} instead of ${field.wireType}`);
       }
     } catch (caught) {
       throw within(field.name, caught);
@@ -213,14 +213,14 @@ function checkValue(
   const int32 = input.bytes
     .subarray(start, input.at)
     .reduceRight((high, byte) => (high << 7) | (byte & 127), 0);
-  if (!values.has(int32)) reject("the enum has no such value");
+  if (!values.has(int32)) reject("the value is not defined in the enum");
 }
 
 function skipValue(wireType: number, input: Payload): void {
   if (wireType === VARINT) readVarint(input);
   else if (wireType === DELIMITED) skip(input, readVarint(input));
   else if (wireType === FIXED32 || wireType === FIXED64) skip(input, wireType === FIXED32 ? 4 : 8);
-  else reject(`the wire type ${wireType} is not supported`);
+  else reject(`wire type ${wireType} is not supported`);
 }
 
 function delimited(input: Payload): Payload {

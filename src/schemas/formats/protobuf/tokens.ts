@@ -65,7 +65,7 @@ export class Tokens {
     const isNegative = this.skip("-");
     const digits = this.take(/^(0x[\da-f]+|0[0-7]*|[1-9]\d*)$/i, "a whole number");
     const value = Number(digits.replace(/^0(?=\d)/, "0o")) * (isNegative ? -1 : 1);
-    return value === (value | 0) ? value | 0 : this.fail(`${digits} has more than 32 bits`);
+    return value === (value | 0) ? value | 0 : this.fail(`${digits} does not fit in 32 bits`);
   }
 
   get isAtString(): boolean {

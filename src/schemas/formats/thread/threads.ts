@@ -144,7 +144,7 @@ export class Thread {
       .on("message", (response: ThreadResponse) => this.#onResponse(response))
       .on("error", (error: NodeJS.ErrnoException) => {
         const isFull = error.code === "ERR_WORKER_OUT_OF_MEMORY";
-        const reason = `checking it needs more than ${limits.threadHeapMiBMax} MiB`;
+        const reason = `the check required more than ${limits.threadHeapMiBMax} MiB of memory`;
         this.wasCrowded = isFull && !this.#isNew;
         void this.end(isFull && this.#isNew ? new TooCostly(reason) : stopped(error));
       })
@@ -206,7 +206,7 @@ export class Thread {
       spentMs += Math.min(nowMs - (lastMs ?? nowMs), TICK_MS);
       lastMs = nowMs;
       if (spentMs < deadlineMs) return;
-      void this.end(new TooCostly(`checking it takes more than ${deadlineMs} ms`));
+      void this.end(new TooCostly(`the check took more than ${deadlineMs} ms`));
     }, TICK_MS);
     try {
       return (await this.#nextResponse()) as ReturnType<Jobs[Name]>;
@@ -257,7 +257,7 @@ export function checkedBytes(root: Schema): number {
     seen.add(schema);
     bytes += Buffer.byteLength(schema.text);
     if (schema.type !== root.type) {
-      throw invalid(`a referenced schema has the type ${schema.type}, not ${root.type}`);
+      throw invalid(`a referenced schema is of type ${schema.type}, not ${root.type}`);
     }
     if (bytes > limits.schemaBytesMax || depth > limits.schemaDepthMax) {
       throw invalid(

@@ -29,7 +29,7 @@ export function problemOfExpression(
   }
   for (const [attribute, name = ""] of code.matchAll(/\b[rp]\d*[._]\w+\.(\w+)/g)) {
     if (name in String.prototype) continue;
-    return `reads ${shown(attribute.replace("_", "."))}, but names have no attributes`;
+    return `reads ${shown(attribute.replace("_", "."))}, but request and policy fields are plain strings without attributes`;
   }
   return (expression.match(LITERAL) ?? [])
     .map((literal) => problemOfPattern(expression, literal.slice(1, -1)))

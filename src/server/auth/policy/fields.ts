@@ -63,7 +63,9 @@ const acceptAll: FieldCheck = () => undefined;
 
 /** Casbin reads priorities with `parseInt`. A non-numeric priority leaves the order undefined. */
 const checkPriority: FieldCheck = (field) =>
-  /^-?\d{1,15}$/.test(field) ? undefined : `has the priority ${shown(field)}, not an integer`;
+  /^-?\d{1,15}$/.test(field)
+    ? undefined
+    : `has the priority ${shown(field)}, which is not an integer`;
 
 function oneOf(what: string, known: readonly string[]): FieldCheck {
   const list = known.join(", ");

@@ -41,7 +41,7 @@ export async function parseLines(text: string, model: PolicyModel): Promise<Poli
       const isOtherwiseSeparated = /^\w+\s*[;\t]/.test(line) && !line.includes(",");
       return reject(
         isOtherwiseSeparated
-          ? "has no commas: save the file with commas between its cells"
+          ? "has no commas: save the file as comma-separated values"
           : `must begin with one of: ${[...definitions.keys()].join(", ")}`,
       );
     }
@@ -87,7 +87,7 @@ function checkStars(lines: readonly PolicyLine[], model: PolicyModel): void {
     if (!denies || !columns.some((column) => fields[column] === "*")) continue;
     const remedy = "specify a name, or use keyMatch in the matcher";
     throw misconfigured(
-      `${shownPosition(line)} denies nothing: the model treats "*" as a literal name; ${remedy}`,
+      `${shownPosition(line)} does not deny anything: the model treats "*" as a literal name; ${remedy}`,
     );
   }
 }

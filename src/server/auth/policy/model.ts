@@ -63,7 +63,7 @@ export async function parseModel(text: string): Promise<PolicyModel> {
     throw misconfigured(`the model's role definition ${name} has ${count} fields, not 2 or 3`);
   }
   if (effect.value === SUBJECT_PRIORITY && !casbin.model.get("g")?.has("g")) {
-    throw misconfigured("the model's effect subjectPriority needs a role definition g");
+    throw misconfigured("the model's subjectPriority effect requires a role definition named g");
   }
   if (/^\s*\[constraint_definition\]/m.test(text)) {
     throw misconfigured(

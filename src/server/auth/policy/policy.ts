@@ -106,7 +106,7 @@ async function makePolicy(
   if (lines.length === 0 && (previous === undefined || policyText.trim() === "")) {
     const remedy =
       previous === undefined ? "" : ": to deny everything, leave a comment in the file";
-    throw misconfigured(`the policy has no lines${remedy}`);
+    throw misconfigured(`the policy does not contain any rules${remedy}`);
   }
   if (lines.length === 0) return DENY_ALL;
   const enforcer = await PolicyEnforcer.load(model, lines);
@@ -248,9 +248,7 @@ function checkSubjectOrder({ casbin, fields }: PolicyModel): void {
     const name = line[subject ?? -1] ?? "";
     if (ranks.has(casbin.getNameWithDomain(line[domain ?? -1] ?? "", name))) continue;
     const remedy = "assign it a role with a line such as g, <subject>, <role>";
-    throw misconfigured(
-      `the subject ${shown(name)} has no position in the role hierarchy; ${remedy}`,
-    );
+    throw misconfigured(`the subject ${shown(name)} is not part of the role hierarchy; ${remedy}`);
   }
 }
 

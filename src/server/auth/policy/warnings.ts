@@ -136,11 +136,11 @@ function reasonOf(part: number, value: string, objects: readonly string[]): stri
     const remedy = isStar
       ? `, and "*" is not a wildcard in this matcher: specify a topic, such as ${log}`
       : "";
-    return `no topic can have the name ${shown(value)}${remedy}`;
+    return `${shown(value)} is not a valid topic name${remedy}`;
   }
   if (part === 2) {
     return `there is no action ${shown(value)}; expected one of ${ACTIONS.join(", ")}`;
   }
   const remedy = isStar ? ": specify a name, or use keyMatch in the matcher" : "";
-  return `no client can have the name ${shown(value)}${remedy}`;
+  return `${shown(value)} is not a valid client name${remedy}`;
 }

@@ -83,8 +83,8 @@ const ALONE: Readonly<Record<Action, readonly Action[]>> = {
 const UNKNOWN_CALLER: Caller = {
   subject: "",
   peer: "",
-  rejection: () => denied("the caller of this connection is unknown"),
-  rejectionEverywhere: () => denied("the caller of this connection is unknown"),
+  rejection: () => denied("the client on this connection could not be identified"),
+  rejectionEverywhere: () => denied("the client on this connection could not be identified"),
   isAllowedByName: () => false,
   isDeniedFor: () => true,
 };
@@ -200,12 +200,14 @@ export class CallAccess {
     // The denied topic appears only in the server log, not in the client's error.
     const why =
       obstacle?.topic === undefined
-        ? "it reads no topic, and belongs to another client"
+        ? "the group belongs to another client and does not read any topics"
         : "this requires permission to consume each topic that the group reads";
     const error =
       obstacle &&
       (this.#rejectionEverywhere() ??
-        denied(`${this.caller.subject} not permitted to use the consumer group ${name}: ${why}`));
+        denied(
+          `${this.caller.subject} is not permitted to use the consumer group ${name}: ${why}`,
+        ));
     this.#report("denied", obstacle?.topic ?? ANY_TOPIC, error, group);
     return error;
   }
@@ -274,7 +276,7 @@ export class CallAccess {
     if (isInternal && sourceIdOfDelayed(topic) !== undefined) {
       if (scope !== "group" && this.#has(operators)) return undefined;
       return denied(
-        `${caller.subject} not permitted to use ${topic}, which stores delayed records`,
+        `${caller.subject} is not permitted to use ${topic}, which stores delayed records`,
       );
     }
     if (error === undefined) {
@@ -299,7 +301,7 @@ export class CallAccess {
       !this.#isSourceDenied(ALONE[action], topic);
     if (actions.some(isLeft)) return undefined;
     return denied(
-      `${caller.subject} not permitted to ${actions.join(" or ")} to ${topic}: it holds dead letters from a topic that the ACL denies`,
+      `${caller.subject} does not have ${actions.join(" or ")} permission on ${topic}, which holds dead letters from a topic that the ACL denies access to`,
     );
   }
 
@@ -318,7 +320,7 @@ export class CallAccess {
     const { actions, operators } = OPERATIONS.describeGroup;
     if (this.#has(operators) || this.caller.isAllowedByName(actions, topic)) return undefined;
     return denied(
-      `${this.caller.subject} not permitted to consume ${topic}, which stores all ${internalContentOf(topic).what}: this requires an ACL line that names this topic, or the additional permission monitor`,
+      `${this.caller.subject} is not permitted to consume ${topic}, which stores all ${internalContentOf(topic).what}: this requires an ACL line that names this topic, or the additional "monitor" permission`,
     );
   }
 

@@ -4,7 +4,8 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
 /** The reason for closing a connection, as it is logged. */
-const REASON = "the memory held for callers exceeds the limit, and this connection holds the most";
+const REASON =
+  "client connections have exceeded their shared memory limit, and this connection is using the most memory";
 /** When the limit is exceeded, connections are closed until this fraction of it is in use. */
 const GOAL_FRACTION = 15 / 16;
 /** This share of the memory for calls is reserved for connections with few calls. */

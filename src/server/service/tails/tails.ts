@@ -122,7 +122,7 @@ export class Tails {
    * `RESOURCE_EXHAUSTED`.
    */
   takeShare(slots: number, subject = ""): void {
-    this.#take(this.#wholeTopics, subject, slots, "are reading whole topics");
+    this.#take(this.#wholeTopics, subject, slots, "are reading all partitions of a topic");
   }
 
   releaseShare(slots: number, subject = ""): void {

@@ -189,7 +189,7 @@ export class DelayedTopics implements DelayHost {
 
   async #createFor(source: TopicState, creator: string): Promise<DelayedTopic> {
     if (!this.#quota.admits(creator, 1)) {
-      const message = `at most ${limits.delayedTopicsMax} topics can have delays or dedupeIds, and this client's share is used up: delete topics that are not used`;
+      const message = `at most ${limits.delayedTopicsMax} topics can use delays or dedupeIds, and this client has reached its share of that limit: delete unused topics`;
       throw limitError("delayed_topics", message, { details: { retryable: "false" } });
     }
     const name = delayedTopicOf(source.id);

@@ -224,7 +224,7 @@ export class PendingLog implements AttachmentIndex {
     const batches = await withFetches(() => reads.run(read, owner), owner, signal);
     signal.throwIfAborted();
     if (batches.length > 0) return batches;
-    throw new ProglogError("UNAVAILABLE", `this server does not have the offset ${offset} yet`);
+    throw new ProglogError("UNAVAILABLE", `this server does not have offset ${offset} yet`);
   }
 }
 

@@ -77,7 +77,7 @@ export function planChanges(
   }
   const bytes = entryBytesOf(attachments);
   if (bytes <= limits.resultOutputsBytesMax) return { attachments, results };
-  const message = `the changes need ${bytes} bytes, but one call may write at most ${limits.resultOutputsBytesMax}: use several calls`;
+  const message = `the changes total ${bytes} bytes, but one call may write at most ${limits.resultOutputsBytesMax}: use several calls`;
   throw new ProglogError("BATCH_TOO_LARGE", message);
 }
 
@@ -90,9 +90,9 @@ function tooManyMarkers(topic: DelayedTopic, subject: string | undefined): Progl
   const { name } = largest.source;
   const isVisible = largest === topic || (subject !== undefined && deps.mayProduce(subject, name));
   const cause = isVisible
-    ? `The topic "${name}" has the most (${largest.markers.table.size})`
-    : "Another topic has the most (see table.nearly-full in the leader's log)";
-  const message = `a new dedupeId cannot be stored: the limit for all topics is ${markerQuota.max}, and a named client gets only a share. ${cause}: shorten its dedupeMs, and try again later`;
+    ? `The topic "${name}" holds the most dedupeIds (${largest.markers.table.size})`
+    : "Another topic holds the most dedupeIds (see table.nearly-full in the leader's log)";
+  const message = `a new dedupeId cannot be stored: all topics share a limit of ${markerQuota.max}, and each authenticated client can use only part of it. ${cause}: shorten its dedupeMs, and try again later`;
   return limitError("dedupe_ids", message);
 }
 
@@ -209,7 +209,7 @@ function releaseOf(
     return [{ ...released, scheduleKey: key }, ...next];
   }
   const name = JSON.stringify(group.slice(0, baseLimits.topicNameCharsMax));
-  const problem = `the last occurrence was skipped, because the group ${name} has not finished the one before`;
+  const problem = `the last occurrence was skipped because the group ${name} had not finished processing the previous one`;
   return again(nextMs, { previous, problem });
 }
 

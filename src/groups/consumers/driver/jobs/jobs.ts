@@ -95,7 +95,7 @@ export class Jobs {
         (await isKafkaGroup(key.group))
       ) {
         throw rejected(
-          `"${key.group}" is a Kafka group, which stores only offsets: proglog group describe shows them`,
+          `"${key.group}" is a Kafka group, which stores only offsets: run proglog group describe to see them`,
         );
       }
       return await use(jobs);
@@ -107,9 +107,7 @@ export class Jobs {
   #jobAt(topic: string, { partition, offset }: JobPosition): Job {
     const { topics } = this.#groups.deps;
     if (partition === undefined && (topics.named(topic)?.partitionCount ?? 1) > 1) {
-      throw rejected(
-        `the topic "${topic}" has several partitions: specify the partition of the job`,
-      );
+      throw rejected(`the topic "${topic}" has several partitions: specify the job's partition`);
     }
     return { log: findPartition(topics, { topic, partition: partition ?? 0 }), offset };
   }

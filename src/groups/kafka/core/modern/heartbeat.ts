@@ -23,11 +23,11 @@ const FULL = consumerError(
 );
 const CLASSIC = consumerError(
   GROUP_ERROR.groupNotFound,
-  "the group has members with the classic protocol: stop all of them first, or set group.protocol=classic",
+  "the group has members that use the classic protocol: stop all of them first, or set group.protocol=classic",
 );
 const UNRELEASED = consumerError(
   GROUP_ERROR.unreleasedInstance,
-  "another member has this group.instance.id: close it, or wait until its session has expired",
+  "another member is using this group.instance.id: stop that member, or wait for its session to expire",
 );
 
 export function consumerHeartbeat(group: GroupContext, event: Heartbeat): void {

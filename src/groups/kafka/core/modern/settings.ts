@@ -38,18 +38,19 @@ function problemOf(event: Heartbeat): string | undefined {
   const { partitionsMax } = baseLimits;
   for (const id of [memberId, instanceId, rackId]) {
     if (id === null || (id !== "" && id.length <= groupNameCharsMax)) continue;
-    return `the member id, instance id and rack id must each have 1 to ${groupNameCharsMax} characters`;
+    return `the member id, instance id and rack id must each be 1 to ${groupNameCharsMax} characters long`;
   }
   if ((names?.length ?? 0) > partitionsMax) {
     return `a member can subscribe to at most ${partitionsMax} topics`;
   }
   if (memberEpoch < EPOCH.away) return `${memberEpoch} is not a valid member epoch`;
-  if (memberEpoch === EPOCH.away && instanceId === null) return "epoch -2 needs an instance id";
+  if (memberEpoch === EPOCH.away && instanceId === null)
+    return "member epoch -2 requires an instance id";
   if (memberEpoch !== EPOCH.join) return undefined;
-  if (event.rebalanceTimeoutMs < 0) return "a member must join with a rebalance timeout";
+  if (event.rebalanceTimeoutMs < 0) return "a joining member must specify a rebalance timeout";
   if (event.owned?.length !== 0) return "a member must join with an empty list of partitions";
   const isSubscribed = names !== null || event.pattern !== null;
-  return isSubscribed ? undefined : "a member must join with topics or a pattern";
+  return isSubscribed ? undefined : "a joining member must subscribe to topics or a topic pattern";
 }
 
 /** Applies a heartbeat's fields to the settings. Returns `known` itself if nothing has changed. */
