@@ -139,8 +139,8 @@ export async function openDataLog(
 async function warnOfLostNames(directory: string, observer: Observer | undefined): Promise<void> {
   if (await syncDirectory(directory)) return;
   const reason =
-    "the file system cannot fsync directories, which is common for shared folders of virtual machines: after a " +
-    "power failure, the newest files can be missing, with the records in them";
+    "the file system cannot fsync directories, which is common for shared folders in virtual machines: after a " +
+    "power failure, the newest files and their records may be lost";
   observer?.log("warn", "log.directory-not-synced", { directory, reason });
 }
 

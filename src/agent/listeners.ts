@@ -299,7 +299,7 @@ export class Listeners {
       ]);
     } catch (error) {
       if (!isOptional || ProglogError.from(error).code !== "ADDRESS_IN_USE") throw error;
-      const reason = `another program uses port ${KAFKA_PORT}, so this server has no port for Kafka clients: choose another with --kafka-port`;
+      const reason = `another program is using port ${KAFKA_PORT}, so this server is not accepting Kafka clients: choose another port with --kafka-port`;
       this.#observer.log("warn", "kafka.port-taken", { reason });
       return undefined;
     }
@@ -329,7 +329,7 @@ export class Listeners {
   #logTakenPort(error: unknown): void {
     if (this.#hasLoggedTakenPort) return;
     this.#hasLoggedTakenPort = true;
-    const reason = `the port for Kafka clients cannot be reopened, and the server keeps trying: ${errorText(error)}`;
+    const reason = `the port for Kafka clients cannot be reopened (${errorText(error)}); the server will keep trying`;
     this.#observer.log("warn", "kafka.port-taken", { reason });
   }
 

@@ -27,7 +27,7 @@ export async function recoverDataLog(dataDir: string, observer?: Observer): Prom
   const { directory, log } = data;
   const { name, replicaId } = directory.meta;
   if (directory.meta.clusterId === "") {
-    const text = `the server of ${dataDir} has not joined a cluster yet: start it with --bootstrap instead`;
+    const text = `the server that uses ${dataDir} has not joined a cluster yet: start it with --bootstrap instead`;
     throw new ProglogError("CONFIGURATION", text);
   }
   const clusterId = await directory.leaveCluster();

@@ -99,7 +99,7 @@ export class Security implements Disposable {
     });
     if (config.peerTlsShared) {
       const reason =
-        "every holder of the shared certificate's key can act as any server of the cluster";
+        "anyone with the shared certificate's key can impersonate any server in the cluster";
       observer.log("warn", "peer.names-not-proved", { reason });
     }
     if (files.policy === undefined && config.serverTlsCaFile === "" && !config.basicAuth) return;
@@ -191,7 +191,7 @@ export class Security implements Disposable {
     if (shown === undefined) return undefined;
     const { certificate, chain } = shown;
     if (chainOrigin(certificate, this.#rules, chain) === "unknown") {
-      return "no CA in this server's CA files has signed its certificate";
+      return "its certificate was not signed by any CA in this server's CA files";
     }
     if ([certificate, ...chain].every((each) => allowsRole(each, "peer"))) return undefined;
     return "its certificate or an intermediate lacks the extended key usage clientAuth or serverAuth";
@@ -239,7 +239,7 @@ export class Security implements Disposable {
     const problem = isPeer
       ? `it belongs to ${identity.name}, but this server is ${name}`
       : `it does not identify a server of this cluster: ${this.remedyFor(name)}`;
-    const reason = `other servers will reject the certificate of this server, because ${problem}`;
+    const reason = `other servers will reject this server's certificate, because ${problem}`;
     observer.log("warn", "peer.names-another", { reason });
   }
 
@@ -303,7 +303,7 @@ function openUsers(config: AgentConfig, options: SecurityOptions): Promise<Reloa
     paths: [path],
     load: ([bytes = Buffer.alloc(0)]) => {
       const users = Users.parse(decodeText(bytes, name, "CONFIGURATION"), name);
-      const reason = `${name} has no user, so no password is accepted: add lines with proglog kafka-user`;
+      const reason = `${name} does not contain any users, so all passwords will be rejected: generate entries with proglog kafka-user`;
       if (users.isEmpty) options.observer.log("warn", "kafka.users-emptied", { reason });
       return users;
     },
@@ -350,7 +350,7 @@ async function warnOfUnmatched(
   }
   const more = unmatched.length - limits.policyWarningsMax;
   if (more > 0) {
-    const reason = `${more} further lines match no request`;
+    const reason = `${more} more policy lines cannot match any request`;
     observer.log("warn", "policy.line-unmatched", { file, reason });
   }
 }

@@ -65,7 +65,7 @@ export function decodeConfiguration(bytes: Uint8Array): Configuration {
   try {
     value = parseBoundedJson(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
   } catch (cause) {
-    throw unsupportedFormat("a configuration is not JSON", cause);
+    throw unsupportedFormat("the cluster membership configuration is not valid JSON", cause);
   }
   const record = value as Record<string, unknown> | null;
   const valid =
@@ -73,7 +73,7 @@ export function decodeConfiguration(bytes: Uint8Array): Configuration {
     record !== null &&
     typeof record["autoLeave"] === "boolean" &&
     GROUPS.every((group) => isMemberList(record[group]));
-  if (!valid) throw unsupportedFormat("a configuration is invalid");
+  if (!valid) throw unsupportedFormat("the cluster membership configuration is invalid");
   // Copies only these fields, because a configuration entry has more in the same object.
   const { voters, votersOutgoing, learners, learnersNext, autoLeave } = value as Configuration;
   return { voters, votersOutgoing, learners, learnersNext, autoLeave };

@@ -141,7 +141,7 @@ export function settingsOfClient(
   const isDerived = listIn(name, present?.[SOURCES_SETTING]) !== undefined;
   const sources = present?.[isDerived ? SOURCES_SETTING : SHARED];
   if (sources !== undefined && (given[SOURCES_SETTING] || sources) !== sources) {
-    const message = `${SOURCES_SETTING} of "${name}" must stay "${sources}": the topic has copies of their records`;
+    const message = `${SOURCES_SETTING} of "${name}" must remain "${sources}", because the topic contains records copied from those source topics`;
     throw rejected(message);
   }
   // Ignore changes to internal settings, because tools write back what an older server showed them, and remove settings

@@ -75,9 +75,9 @@ export function reportIncomplete(
   if (first === undefined) return;
   const others = ranges.length > 1 ? ", and in other partitions" : "";
   const message =
-    `"${topic}" has an open transaction, so this read is incomplete: it lacks committed records ` +
-    `from offset ${first.from} of partition ${first.partition} on${others}. ` +
-    `Read again when the transaction has ended; proglog topic describe ${topic} shows it`;
+    `"${topic}" has an open transaction, so this read is incomplete: it is missing committed records ` +
+    `in partition ${first.partition} from offset ${first.from} onwards${others}. ` +
+    `Retry once the transaction has ended. To see the transaction, run proglog topic describe ${topic}`;
   if (onIncomplete === undefined) warn(message);
   else onIncomplete({ topic, heldBack: ranges.slice(0, limits.heldRangesMax), message });
 }

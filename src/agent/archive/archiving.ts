@@ -160,7 +160,7 @@ export class Archiving {
     await this.close();
     if (failure === undefined) return;
     const why = problem ?? `the upload took more than ${limits.archiveFlushMsMax} ms`;
-    const reason = `${location} has entries only up to index ${archivedIndex} of ${this.#source.commitIndex}; keep the data directory, which has all entries: ${why}`;
+    const reason = `${location} contains entries only up to index ${archivedIndex} of ${this.#source.commitIndex} (${why}): keep the data directory, which contains the remaining entries`;
     this.#observer.log("warn", "archive.left-behind", { reason });
     if (this.#config.archiveRestore) throw new ProglogError("UNAVAILABLE", reason);
   }

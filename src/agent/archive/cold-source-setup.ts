@@ -64,8 +64,8 @@ export async function checkColdArchive(
   if (archiveId === undefined) return;
   if (store === undefined) {
     throw misconfigured(
-      `the older records of ${data.directory.path} are only in its archive: start with the original --archive. ` +
-        "To stop using an archive, first run with --local-bytes 0 until the server has no cold bytes",
+      `older records from ${data.directory.path} exist only in the archive: start the server with the original --archive. ` +
+        "To stop using an archive, first run with --local-bytes 0 until the server has downloaded all cold (archive-only) records",
     );
   }
   const head = await headAtStart(store, observer);

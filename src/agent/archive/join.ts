@@ -76,9 +76,9 @@ export async function checkNewCluster(options: StartOptions): Promise<void> {
   if (head?.isOnlyCopy !== true) return;
   const single = head.isReserved
     ? ""
-    : "To continue the log of a single server, add --archive-restore. ";
+    : "To restore a single server from the archive, add --archive-restore. ";
   throw misconfigured(
-    `the data directory is empty, and ${store.location} has the only copy of a cluster's older records. ` +
+    `the data directory is empty, and ${store.location} holds the only copy of a cluster's older records. ` +
       `${single}To join a running cluster, add --start-join-addrs. ` +
       `If the original servers have lost all their disks, run ${commandText("restore", store, "--data-dir DIRECTORY --take-over --force")}. ` +
       "To start a new log, use another --archive",
@@ -94,7 +94,7 @@ async function headOf(options: StartOptions): Promise<HeadSummary | undefined> {
     return await peekHead(accessTo(options)).finally(keepAlive());
   } catch (error) {
     if (!hasCode(error, "UNAVAILABLE")) throw error;
-    const message = `an empty server with --local-bytes must read ${options.store.location} first: ${error.message}. Start it again when the store is reachable`;
+    const message = `with --local-bytes and an empty data directory, the server must read ${options.store.location} first: ${error.message}. Restart the server once the archive is reachable`;
     throw new ProglogError("UNAVAILABLE", message, { cause: error });
   }
 }

@@ -16,13 +16,13 @@ function replaced(
   const dataDir = directory.path;
   const who =
     cause.details["reason"] === "diverged"
-      ? `another server with this cluster's id has written to the archive ${location}, perhaps from a copy of ${dataDir}, or that directory is an older copy`
+      ? `another server with this cluster's id has written to the archive ${location} (perhaps using a copy of ${dataDir}), or this data directory is itself an outdated copy`
       : `another server has taken over the archive ${location}`;
   return new ProglogError(
     "CONFIGURATION",
-    `${who}. With --archive-restore, this server accepts no more appends. Keep ${dataDir}: it can have ` +
-      `acknowledged records that the archive lacks. ${beforeLeaving(reliance)}To continue with its records, start with another ` +
-      "--archive. To continue with those of the archive, stop the other server, and start with a new --data-dir",
+    `${who}. Because --archive-restore is set, this server has stopped accepting appends. Keep ${dataDir}: it may contain ` +
+      `acknowledged records that are not in the archive. ${beforeLeaving(reliance)}To continue with the local records, restart with a different ` +
+      "--archive. To continue with the archived records, stop the other server and restart this one with a new --data-dir",
     { cause, details: cause.details },
   );
 }

@@ -107,7 +107,7 @@ export async function restoreDataDirectory(
   const { allowLostPacks = false } = options;
   const access = accessTo(options);
   if (options.takeOver === true && target.kind !== "end") {
-    const text = `an archive can be taken over only at its end, because ${store.location} already has entries after the restore target: restore without a take-over, and give the new cluster another location`;
+    const text = `a point-in-time restore cannot take over ${store.location}, which already contains entries after the restore target: restore without --take-over, and use a different archive location for the new cluster`;
     throw invalid(text);
   }
   await checkAllowances(options, access);
@@ -115,7 +115,7 @@ export async function restoreDataDirectory(
   const checked = await planRestore({ ...access, target, allowLostErasures, allowLostPacks });
   if (target.kind === "end") warnIfUnfinished(checked, observer);
   if (options.takeOver === true && isBackup(checked.view.head)) {
-    const text = `${store.location} has backups, and only a continuous archive can be taken over: restore without a take-over`;
+    const text = `${store.location} contains backups, but only a continuous archive can be taken over: restore without --take-over`;
     throw invalid(text);
   }
   // A takeover stops the previous owner, which may be the only server that can repair the archive. So check the packs
@@ -190,13 +190,13 @@ async function checkAllowances(
   const { takeOver = false, allowLostPacks = false, allowLostErasures = false } = options;
   if (allowLostPacks && !takeOver) {
     throw invalid(
-      "--allow-lost-packs needs --take-over, because the restored server keeps referring to the lost records in that archive",
+      "--allow-lost-packs requires --take-over, because the restored server will still refer to the lost records in that archive",
     );
   }
   if (!takeOver || !allowLostErasures) return;
   if (!allowLostPacks) {
     throw invalid(
-      "--allow-lost-erasures cannot be used with --take-over, except with --allow-lost-packs",
+      "--allow-lost-erasures cannot be used with --take-over unless you also specify --allow-lost-packs",
     );
   }
   const view = await readView(access);
@@ -277,7 +277,7 @@ async function bindIfOnlyCopy(
   return {
     newState: () => new ProducerTable(),
     onFrozen: ({ code, message }) => {
-      const reason = `${message}. The restore continues, and reads of its records fail until then`;
+      const reason = `${message}. The restore will continue, but the records in that object cannot be read while it is frozen`;
       observer?.log("warn", "archive.failed", { task: "restore", code, reason });
     },
   };
@@ -298,7 +298,7 @@ export function accessTo(
 
 function warnIfUnfinished(plan: RestorePlan, observer: Observer | undefined): void {
   if (!plan.isUnfinished) return;
-  const reason = `the archive ends at index ${plan.index}, but its last leader started with ${plan.view.head.goalIndex} entries: the rest was never uploaded`;
+  const reason = `the archive ends at index ${plan.index}, but the last leader already had ${plan.view.head.goalIndex} entries when it began archiving: the remaining entries were never uploaded`;
   observer?.log("warn", "archive.unfinished", { reason });
 }
 
@@ -360,7 +360,7 @@ export async function takeOverArchive(
   const { log, directory } = data;
   const { clusterId, replicaId } = directory.meta;
   if (clusterId === "") {
-    throw misconfigured(`the server of ${dataDir} has not joined a cluster yet`);
+    throw misconfigured(`the server that uses ${dataDir} has not joined a cluster yet`);
   }
   // All entries of a sole voter are committed, regardless of the commit index stored in the log's last fence.
   const members = membersOf(log.hardState.configuration);

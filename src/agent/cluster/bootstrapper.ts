@@ -145,11 +145,13 @@ export class Bootstrapper {
     if (plan.kind === "wait") {
       this.#logWaiting(plan.reason);
     } else if (silent > 0) {
-      this.#logWaiting(`${silent} servers are known to gossip but do not respond`);
+      this.#logWaiting(`no response yet from ${silent} of the servers discovered through gossip`);
     } else if (plan.kind === "propose") {
       await this.#propose(plan.members);
     } else {
-      this.#logWaiting(`${plan.members[0]?.name ?? "another server"} should create the cluster`);
+      this.#logWaiting(
+        `${plan.members[0]?.name ?? "another server"} is expected to create the cluster`,
+      );
     }
   }
 

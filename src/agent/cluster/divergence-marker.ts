@@ -33,7 +33,7 @@ export class DivergenceMarker {
     const [, owner, index] = CONTENT.exec(Buffer.from(bytes).toString()) ?? [];
     if (owner === undefined) {
       throw misconfigured(
-        `${join(this.#directory.path, FILE)} is damaged. It marks a log that differs from the leader's: export the records, and replace this server`,
+        `${join(this.#directory.path, FILE)} is damaged. This file indicates that the server's log has diverged from the leader's: export the records, then replace this server`,
       );
     }
     return owner === this.#owner ? Number(index) : 0;
@@ -63,7 +63,7 @@ export class DivergenceMarker {
       this.#unsavedIndex = 0;
     } catch (error) {
       const cause = isError(error) ? error.message : String(error);
-      const reason = `${join(this.#directory.path, FILE)} cannot be written (${cause}): do not restart this server before you have exported its records`;
+      const reason = `${join(this.#directory.path, FILE)} cannot be written (${cause}): do not restart this server until you have exported its records`;
       this.#observer.log("error", "replica.diverged", { index, reason });
     }
   }

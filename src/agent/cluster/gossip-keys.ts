@@ -30,8 +30,8 @@ export class GossipKeyring implements GossipKeys {
     this.#file = file;
     if (process.argv.some((argument) => configured.some((key) => argument.includes(key)))) {
       const reason =
-        "all users of this machine can read the arguments of a process: set the key in " +
-        "PROGLOG_GOSSIP_KEY or in the configuration file, and replace it if others may have seen it";
+        "command-line arguments are visible to all users of this machine: set the gossip key in " +
+        "PROGLOG_GOSSIP_KEY or in the configuration file, and rotate the key if others may have seen it";
       observer.log("warn", "gossip.key-exposed", { reason });
     }
     this.#configuredBy = createHash("sha256").update(configured.join()).digest("base64");
@@ -80,7 +80,7 @@ export class GossipKeyring implements GossipKeys {
       syncDirectorySync(path.dirname(this.#file));
     } catch (cause) {
       const sentence =
-        "the gossip keys have changed, but cannot be written: after a restart, the server will use the old keys";
+        "the gossip keys were changed but could not be saved to disk: after a restart, the server will use the old keys";
       throw new ProglogError("STORAGE_FAILED", sentence, { cause });
     }
   }

@@ -148,7 +148,7 @@ async function openSocket(
   if (isNarrowed) {
     observer.log("warn", "gossip.on-loopback", {
       reason:
-        "without --gossip-key, gossip is not encrypted and accepts only servers on this machine",
+        "without --gossip-key, gossip is not encrypted, and only servers on this machine can join",
     });
   }
   const boundHost = isNarrowed ? (host.includes(":") ? "::1" : "127.0.0.1") : host;

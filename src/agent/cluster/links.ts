@@ -295,8 +295,8 @@ async function checkPrepared(directory: DataDirectory, clusterId: string): Promi
   const owner = new TextDecoder().decode(await directory.readSmallFile(PREPARED_FOR_FILE));
   if (owner === clusterId) return;
   throw misconfigured(
-    `this server copied its log from the archive of the cluster ${owner}, but was added to the cluster ${clusterId}: ` +
-      `empty ${directory.path}, and start with the --archive of the other servers`,
+    `this server copied its log from the archive of cluster ${owner}, but was added to cluster ${clusterId}: ` +
+      `empty ${directory.path}, then restart with the same --archive as the other servers`,
   );
 }
 

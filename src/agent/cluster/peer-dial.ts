@@ -74,7 +74,7 @@ export function whyNotTrusted(
   security: PeerSecurity,
 ): string | undefined {
   if (!socket.authorized) {
-    return `this server's CA files cannot verify its certificate (${String(socket.authorizationError)})`;
+    return `the peer's certificate cannot be verified against this server's CA files (${String(socket.authorizationError)})`;
   }
   if (socket.alpnProtocol !== RAFT_ALPN) {
     return "the other end does not support connections between servers";

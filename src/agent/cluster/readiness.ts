@@ -7,12 +7,12 @@ const NOT_JOINED = "the server has not joined a cluster yet";
 const NO_LEADER = "no leader is known";
 const CATCHING_UP = "the server is catching up with the leader";
 const INCOMPLETE =
-  "the server is checking the archive for lost packs, or copying their entries from other servers";
+  "the server is checking the archive for lost objects, or recovering the lost entries from other servers";
 const REPAIRING =
-  "the server is repairing damaged entries, without which its topics are incomplete";
+  "the server is repairing damaged entries, and its topics will be incomplete until it finishes";
 
 const DIVERGED =
-  "the server has committed entries that differ from those of the leader, so it serves no requests";
+  "the server is not serving requests, because its committed entries differ from the leader's";
 
 type WatchedReplica = Pick<
   Replica,
@@ -176,7 +176,7 @@ export class ClusterReadiness {
       this.#dismissReads(rejection);
     } else if (leader === 0 && this.#leaderlessMs % limits.leaderlessWaitMsMax === 0) {
       const message =
-        "this server knows no leader: read from another server, which may have newer records";
+        "this server is not in contact with a leader: read from another server, which may have newer records";
       this.#dismissReads(new ProglogError("NOT_LEADER", message));
     }
   }

@@ -7,7 +7,7 @@ import * as limits from "../limits.ts";
 
 const REMOVED = "this server was removed from its cluster";
 const OLD_DISK =
-  "this server lacks entries that its cluster has committed since this server was the only voter";
+  "this server has outdated data from when it was the only voter, is missing entries committed since then";
 
 export interface RemovalsDeps {
   readonly replica: Replica;

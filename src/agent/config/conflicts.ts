@@ -44,12 +44,12 @@ export function* conflictsOf(config: AgentConfig): Generator<string> {
     yield (
       `--bind-addr ${config.bindAddr} is not a loopback address, and without TLS every client that ` +
       "reaches it can read and write everything: set --server-tls-cert-file, bind to 127.0.0.1, or " +
-      "allow it with --insecure"
+      "accept the risk with --insecure"
     );
   }
   for (const [name, needed] of REQUIRED_WITH) {
     if (config[name] === "" || config[name] === false || config[needed] !== "") continue;
-    yield `--${keyOf(name)} is given without --${keyOf(needed)}: set both`;
+    yield `--${keyOf(name)} was specified without --${keyOf(needed)}: set both`;
   }
   // Without TLS, clients have no identity, so the ACL denies all their calls. But the ACL does not cover peers, which
   // are authenticated only by certificates, so any server could join and read all records. A standalone server on
@@ -57,42 +57,42 @@ export function* conflictsOf(config: AgentConfig): Generator<string> {
   const isAlone = isLoopback(host) && config.startJoinAddrs.length === 0;
   if (config.aclPolicyFile !== "" && !hasTls && !isAlone) {
     yield (
-      `--acl-policy-file ${config.aclPolicyFile} is given without --server-tls-cert-file: an ACL ` +
+      `--acl-policy-file ${config.aclPolicyFile} was specified without --server-tls-cert-file: an ACL ` +
       "identifies clients and other servers by their certificates. Set " +
       "--server-tls-cert-file, --server-tls-key-file and --server-tls-ca-file, or remove " +
       "--acl-policy-file"
     );
   }
   if (config.kafkaUsersFile !== "" && config.kafkaPort === 0 && !config.basicAuth) {
-    yield "--kafka-users-file is given without --kafka-port: set both, or --basic-auth";
+    yield "--kafka-users-file requires either --kafka-port or --basic-auth";
   }
   if (config.kafkaSessionTimeoutMin > config.kafkaSessionTimeoutMax) {
     yield (
-      `--kafka-session-timeout-min is ${config.kafkaSessionTimeoutMin} ms, more than the ` +
-      `${config.kafkaSessionTimeoutMax} ms of --kafka-session-timeout-max: change one of them`
+      `--kafka-session-timeout-min is ${config.kafkaSessionTimeoutMin} ms, which exceeds ` +
+      `--kafka-session-timeout-max (${config.kafkaSessionTimeoutMax} ms): change one of them`
     );
   }
   const totalBytesMin = limits.retentionTotalSegmentsMin * config.segmentBytes;
   if (config.retentionTotalBytes > 0 && config.retentionTotalBytes < totalBytesMin) {
     yield (
       `--retention-total-bytes is ${config.retentionTotalBytes} bytes, less than ` +
-      `${limits.retentionTotalSegmentsMin} segments, and whole segments are deleted: set at least ` +
+      `${limits.retentionTotalSegmentsMin} segments, but retention deletes only whole segments: set it to at least ` +
       `${totalBytesMin} bytes, or lower --segment-bytes`
     );
   }
   if (config.peerTlsShared && config.serverTlsCaFile === "") {
-    yield "--peer-tls-shared is given without --server-tls-ca-file: set both";
+    yield "--peer-tls-shared was specified without --server-tls-ca-file: set both";
   }
   if (!isLoopback(host) && config.startJoinAddrs.length > 0 && config.gossipKey.length === 0) {
     yield (
-      `--start-join-addrs with --bind-addr ${config.bindAddr}: gossip beyond loopback must be ` +
-      "encrypted: set PROGLOG_GOSSIP_KEY to the output of: head -c 32 /dev/urandom | base64"
+      `--start-join-addrs is set and --bind-addr ${config.bindAddr} is not a loopback address, so gossip must be ` +
+      "encrypted. Set PROGLOG_GOSSIP_KEY to the output of: head -c 32 /dev/urandom | base64"
     );
   }
   if (config.bootstrap && config.bootstrapExpect > 0) {
     yield (
-      "--bootstrap creates a cluster with this server alone, and --bootstrap-expect one together with " +
-      "others: set only one of them"
+      "--bootstrap creates a single-server cluster, whereas --bootstrap-expect waits for other " +
+      "servers: set only one of these flags"
     );
   }
   if (config.bootstrapExpect > 1 && config.startJoinAddrs.length === 0) {
@@ -127,8 +127,8 @@ function* externalProblems(config: AgentConfig): Generator<string> {
     const port = config[name];
     if (port !== 0 && config[advertised] === "") {
       yield (
-        `--${keyOf(name)} needs --${keyOf(advertised)}: without it, clients outside the network get ` +
-        "no address that they can reach"
+        `--${keyOf(name)} needs --${keyOf(advertised)}: without it, clients outside the network will not ` +
+        "receive an address that they can reach"
       );
     }
     if (port === 0 || port === "auto") continue;
@@ -136,15 +136,15 @@ function* externalProblems(config: AgentConfig): Generator<string> {
       if (port !== config[other]) continue;
       yield (
         `--${keyOf(name)} and --${keyOf(other)} are both ${port}: clients outside the network are ` +
-        "recognised by the port, so use another one"
+        "recognised by the port they connect to, so the two ports must differ"
       );
     }
   }
   if (config.kafkaExternalPort !== 0 && config.kafkaPort === 0) {
-    yield "--kafka-external-port is given without --kafka-port: set both";
+    yield "--kafka-external-port was specified without --kafka-port: set both";
   }
   if (config.advertiseKafkaExternalAddr !== "" && config.kafkaExternalPort === 0) {
-    yield "--advertise-kafka-external-addr is given without --kafka-external-port: set both";
+    yield "--advertise-kafka-external-addr was specified without --kafka-external-port: set both";
   }
 }
 
@@ -153,15 +153,15 @@ function* autopilotProblems(config: AgentConfig): Generator<string> {
   if (afterMs === 0) return;
   if (afterMs < limits.autopilotRemoveAfterMsMin) {
     yield (
-      `--autopilot-remove-after ${afterMs}ms is too short, because it would remove servers that only ` +
-      `restart: set ${limits.autopilotRemoveAfterMsMin / 1_000}s or more`
+      `--autopilot-remove-after ${afterMs}ms is too short, because it would remove servers that are merely ` +
+      `restarting: set it to ${limits.autopilotRemoveAfterMsMin / 1_000}s or more`
     );
   }
   const least = Math.max(bootstrapExpect, 1);
   if (autopilotVotersMin < least) {
     yield (
-      `--autopilot-voters-min ${autopilotVotersMin} is less than the number of voters that the ` +
-      `cluster begins with: set ${least} or more`
+      `--autopilot-voters-min ${autopilotVotersMin} is less than the cluster's initial ` +
+      `number of voters: set it to ${least} or more`
     );
   }
 }
@@ -169,30 +169,30 @@ function* autopilotProblems(config: AgentConfig): Generator<string> {
 function* archiveProblems(config: AgentConfig): Generator<string> {
   const { archive, archiveRestore, archiveCredentials, archiveEncryption, dataDir } = config;
   if (archiveRestore && archive === "") {
-    yield "--archive-restore is given without --archive: set both";
+    yield "--archive-restore was specified without --archive: set both";
   }
   // A server that joins a cluster must get the log from its peers. Taking over the archive would stop their uploads.
   if (archiveRestore && hasOthers(config)) {
     yield (
-      "--archive-restore is for a single server, but --start-join-addrs names others: remove one of " +
-      "them. To restore a cluster, use proglog restore --take-over"
+      "--archive-restore is for a single server, but --start-join-addrs lists other servers: remove one of " +
+      "these flags. To restore a cluster, use proglog restore --take-over"
     );
   }
   if (config.localBytes > 0 && archive === "") {
-    yield "--local-bytes is given without --archive: set both";
+    yield "--local-bytes was specified without --archive: set both";
   }
   const localBytesMin = limits.localSegmentsMin * config.segmentBytes;
   if (config.localBytes > 0 && config.localBytes < localBytesMin) {
     yield (
       `--local-bytes is ${config.localBytes} bytes, less than ${limits.localSegmentsMin} segments: ` +
-      `set at least ${localBytesMin} bytes, or lower --segment-bytes`
+      `set it to at least ${localBytesMin} bytes, or lower --segment-bytes`
     );
   }
   if (archiveCredentials !== "env" && archive === "") {
-    yield "--archive-credentials is given without --archive: set both";
+    yield "--archive-credentials was specified without --archive: set both";
   }
   if (archiveEncryption !== "default" && archive === "") {
-    yield "--archive-encryption is given without --archive: set both";
+    yield "--archive-encryption was specified without --archive: set both";
   }
   if (archive === "" || archive.includes("://")) return;
   if (archive === "-" || /\.tar$/i.test(archive)) {
@@ -209,8 +209,8 @@ function* archiveProblems(config: AgentConfig): Generator<string> {
     config.archiveKmsKey !== ""
   ) {
     yield (
-      `--archive ${archive} is a directory, but an endpoint, a region, credentials or encryption for S3 are set: ` +
-      "write s3://bucket/prefix, or remove them"
+      `--archive ${archive} is a directory, but S3 options (endpoint, region, credentials or encryption) are set: ` +
+      "specify s3://bucket/prefix, or remove those options"
     );
   }
 }
@@ -243,7 +243,7 @@ function* advertisedProblems(config: AgentConfig): Generator<string> {
     const told = parseAddress(config[name]);
     if (told === undefined) continue;
     if (told.host === "0.0.0.0" || told.host === "::") {
-      yield `${given} is not an address to connect to: use the name or the address of this host`;
+      yield `${given} is a wildcard address, which other machines cannot connect to: use this host's name or IP address`;
     } else if (told.port === 0) {
       yield `${given} has port 0, which nothing can connect to: use the real port`;
     } else if (isReachedByOthers && FOR_SERVERS.includes(name) && isLoopback(told.host)) {

@@ -24,7 +24,7 @@ export function defaultDataDir(): string {
     return legacy;
   }
   if (durable !== undefined && canBeMade(durable)) return durable;
-  const reason = durable === undefined ? "has no home directory" : `may not write to ${durable}`;
+  const reason = durable === undefined ? "has no home directory" : `cannot write to ${durable}`;
   throw misconfigured(
     `there is no default data directory, because this user ${reason}: set --data-dir or PROGLOG_DATA_DIR`,
   );
@@ -37,7 +37,7 @@ export function defaultDataDir(): string {
 export function warnOfLegacyDataDir(dataDir: string, observer: Observer): void {
   if (asMeant(dataDir) !== dataDir || dataDir.startsWith("~")) {
     const reason =
-      "the name of the directory has quotes, spaces or ~, probably by mistake. Stop the server and rename it";
+      "the data directory's name contains quotes, spaces or ~, probably by mistake. Stop the server and rename the directory";
     observer.log("warn", "data.odd-name", { directory: dataDir, reason });
   }
   const durable = durableDataDir();
@@ -46,14 +46,14 @@ export function warnOfLegacyDataDir(dataDir: string, observer: Observer): void {
   if (directory === legacy) {
     const better = durable === undefined ? "" : `${durable}, or to `;
     const reason =
-      "the data is in the temporary directory, which a reboot may empty. Stop the server and move it to " +
-      `${better}the directory in --data-dir`;
+      "the data is in the temporary directory, which may be cleared on reboot. Stop the server and move the data to " +
+      `${better}a directory that you specify with --data-dir`;
     observer.log("warn", "data.temporary", { directory, reason });
   } else if (
     directory === durable &&
     DATA_FILES.some((name) => fs.existsSync(path.join(legacy, name)))
   ) {
-    const why = whyNotOurs(legacy) ?? `${durable} has data of its own`;
+    const why = whyNotOurs(legacy) ?? `${durable} already contains data`;
     const reason = `the log in the previous default directory is not used, because ${why}. To use it, set --data-dir`;
     observer.log("warn", "data.other-ignored", { directory: legacy, reason });
   }
@@ -93,7 +93,7 @@ function whyNotOurs(directory: string): string | undefined {
   const found = fs.lstatSync(directory);
   if (!found.isDirectory()) return "it is a link, not a directory";
   if (found.uid !== user) return `it belongs to user ${found.uid}`;
-  if ((found.mode & WRITABLE_BY_OTHERS) !== 0) return "other users may write to it";
+  if ((found.mode & WRITABLE_BY_OTHERS) !== 0) return "it is writable by other users";
   return undefined;
 }
 

@@ -176,13 +176,13 @@ const MILLISECONDS: Readonly<Record<string, number>> = {
 
 /** A duration: milliseconds, or a number with a unit (`250ms`, `36h`, `7d`). */
 export const duration: ValueSchema<number> = value(
-  "a duration: milliseconds, or a number with ms, s, m, h, d or w",
+  "a duration: milliseconds, or a number followed by ms, s, m, h, d or w",
   (given) => withUnit(given, MILLISECONDS),
 );
 
 /** Retention limits. `unlimited` is parsed as 0. */
 export const retentionDuration: ValueSchema<number> = value(
-  "a duration: milliseconds, a number with ms, s, m, h, d or w, or unlimited",
+  "a duration: milliseconds, a number followed by ms, s, m, h, d or w, or unlimited",
   (given) => (isUnlimited(given) ? 0 : withUnit(given, MILLISECONDS)),
 );
 export const retentionSize: ValueSchema<number> = value(
@@ -258,7 +258,7 @@ export const origins: ListSchema = list(
 );
 
 export const hosts: ListSchema = list(
-  "a list of host names without port, like log.example.org, or *",
+  "a list of host names without ports, like log.example.org, or *",
   readHost,
 );
 
@@ -268,7 +268,7 @@ export const addresses: ListSchema = list(
 );
 
 export const gossipKeys: ListSchema = list(
-  "a key of 16, 24 or 32 bytes in base64, or several",
+  "a key of 16, 24 or 32 bytes in base64, or a list of such keys",
   readGossipKey,
 );
 

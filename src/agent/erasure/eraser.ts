@@ -213,7 +213,7 @@ export class Eraser {
         await work;
         return tombstones.pendingKeys === 0
           ? ""
-          : "an open transaction has a record with the same key";
+          : "an open transaction contains a record with the same key";
       } catch (error) {
         if (!(error instanceof ProglogError)) throw error;
         return error.message;
@@ -231,7 +231,7 @@ export class Eraser {
       "the leader is still reading the topic, and will append the tombstone afterwards";
     if (reason !== "") {
       problems.push(
-        `A previous value may be current again, because no tombstone was appended (${reason}).`,
+        `A key may have reverted to an earlier value, because no tombstone was appended (${reason}).`,
       );
     }
     return tombstones.count;
@@ -345,7 +345,7 @@ export class Eraser {
       await consumers.settle().catch(failureOf);
       count = total;
     }
-    const message = `clients keep delaying records with this key in "${topic}": stop them, and repeat the erasure`;
+    const message = `clients are still scheduling delayed records with this key in "${topic}": stop those clients, then repeat the erasure`;
     throw new ProglogError("UNAVAILABLE", message);
   }
 

@@ -46,7 +46,7 @@ export class RangeShares {
       quota.add(id === topicId || names.some((each) => isOwn(each)) ? OWN : "others", count);
     }
     if (quota.admits(OWN, more)) return;
-    const message = `the topic and its administrator's other topics are limited to a share of the ranges of erased records. ${quota.of(OWN)} are used, and ${more} more would exceed that share. A range counts while its records are stored: erase fewer and wider ranges, or wait until retention or compaction has removed records that were erased earlier`;
+    const message = `this topic and its administrator's other topics share a quota of erased offset ranges. They already use ${quota.of(OWN)}, and ${more} more would exceed the quota. A range counts towards the quota as long as its records are stored: erase fewer, wider ranges, or wait until retention or compaction has removed records that were erased earlier`;
     throw limitError("erased_ranges", message);
   }
 }

@@ -219,7 +219,7 @@ export class Search {
       const isOlder = error.code === "UNKNOWN_METHOD";
       const why = isOlder ? "its version does not support this search: upgrade it" : error.message;
       this.#note(
-        `The disk of ${name} was not searched for deleted and compacted records (${why}).`,
+        `The disk on ${name} was not searched for deleted and compacted records (${why}).`,
       );
       return;
     }
@@ -316,7 +316,7 @@ export class Search {
       if (from < left.to) this.readable.add({ ...left, from, index: 0 });
     }
     if (!this.#isFull) return;
-    const message = `the records are in more than ${logLimits.erasedRangesMax} ranges of offsets, which is more than a log can track: erase wider ranges by their offsets`;
+    const message = `the matching records span more than ${logLimits.erasedRangesMax} offset ranges, too many for the log to track: erase by offset instead, using wider ranges`;
     throw limitError("erased_ranges", message, { details: { retryable: "false" } });
   }
 

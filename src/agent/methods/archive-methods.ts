@@ -16,13 +16,13 @@ export function archiveMethods(replica: Replica, log: Log): SomeHandlers {
     if (recordsMax === 0) return false;
     if (records > recordsMax) {
       throw invalid(
-        `${records} records are lost, which is more than the confirmed ${recordsMax}. Nothing was given up: review the lost records, and confirm again`,
+        `${records} records are lost, but you confirmed the loss of only ${recordsMax}. No changes were made: review the lost records, then confirm again`,
       );
     }
     if (isArchiveAbsent && !archiveIsGone) {
       throw invalid(
         "the leader cannot find its archive at all, possibly because of a wrong --archive or a missing mount. " +
-          "Nothing was given up. If no copy of the archive exists, add --archive-is-gone",
+          "No changes were made. If no copy of the archive exists, add --archive-is-gone",
       );
     }
     if (await replica.levels.raise(SPARSE_LEVEL)) return true;
@@ -61,6 +61,6 @@ function checkNotDenied(access: CallAccess | undefined, topic: string, topics: T
     caller.isDeniedFor(["administer"], topic) ||
     sourcesOf(topic, topics).some((source) => caller.isDeniedFor(["administer"], source, topic));
   if (!isDenied) return;
-  const message = `${caller.subject} is not permitted to administer a topic that has lost records. Nothing was given up`;
+  const message = `${caller.subject} is not permitted to administer a topic that has lost records. No changes were made`;
   throw new ProglogError("PERMISSION_DENIED", message);
 }

@@ -25,7 +25,7 @@ export function deleteTopicMethod(parts: Parts): SomeHandlers {
       const topic = spareInternal === true ? replica.topicTable.named(name) : undefined;
       if (topic && isInternalTopic(topic) && (await isIntact(parts, name, signal))) {
         throw rejected(
-          `"${name}" is internal, and the server stores all its ${internalContentOf(name).what} there: to delete them, pass { force: true }`,
+          `"${name}" is an internal topic in which the server stores all its ${internalContentOf(name).what}: to delete them, pass { force: true }`,
         );
       }
       await replica.appends.changeTopic({ kind: "delete", name, topicId: topicEpoch });

@@ -44,7 +44,7 @@ export function decodeForwardedCall(payload: Uint8Array): ForwardedCall {
   if (name !== DEPART && !isLeaderMethod(name)) {
     throw new ProglogError(
       "UNKNOWN_METHOD",
-      `this version has no method ${JSON.stringify(name.slice(0, 64))}`,
+      `this version does not support the method ${JSON.stringify(name.slice(0, 64))}`,
     );
   }
   return { name, request: bytes.subarray(end), caller };

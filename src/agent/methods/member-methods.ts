@@ -31,7 +31,10 @@ export class MemberMethods {
     await this.#cluster.transfers.untilPromoted(to);
     const target = to === "" ? undefined : this.#voter(to).replicaId;
     if (target === undefined && replica.status.configuration.voters.length === 1) {
-      throw new ProglogError("UNAVAILABLE", "the cluster has no other voter that could lead");
+      throw new ProglogError(
+        "UNAVAILABLE",
+        "the cluster has no other voter to transfer leadership to",
+      );
     }
     const leader = await this.#cluster.transfers.transferTo(target, signal);
     if (leader !== undefined) {
@@ -53,7 +56,7 @@ export class MemberMethods {
     }
     const member = servers.alive().find((seen) => seen.name === name);
     if (member === undefined) {
-      const text = `gossip has found no running server named ${name}: start it with --start-join-addrs`;
+      const text = `no running server named ${name} was discovered through gossip: start it with --start-join-addrs`;
       throw new ProglogError("CONFIGURATION", text);
     }
     links.links.learn(member);
@@ -137,6 +140,6 @@ export class MemberMethods {
 function unknownMember(name: string): ProglogError {
   return new ProglogError(
     "INVALID_ARGUMENT",
-    `no voter or learner is called ${name}: proglog cluster status lists the members`,
+    `there is no voter or learner named ${name}: proglog cluster status lists the members`,
   );
 }

@@ -14,7 +14,7 @@ export interface Views {
 }
 
 const KEEP_HISTORY =
-  "Deleting the oldest records frees almost no space, because they are only in the archive.";
+  "Deleting the oldest records would free almost no disk space, because they are stored only in the archive.";
 
 export function isTiered({ own, leader }: Views): boolean {
   return (own.storage?.tiering ?? leader?.storage?.tiering) !== undefined;
@@ -30,7 +30,7 @@ export function diskSpaceAdvice(
 ): string {
   const { tiering } = views.own.storage ?? {};
   if (tiering === undefined) {
-    if (isTiered(views)) return "Set --local-bytes as on the leader, or enlarge the disk.";
+    if (isTiered(views)) return "Set --local-bytes to match the leader, or enlarge the disk.";
     // Do not suggest `--retention-total-bytes`: another server may have cold segments, which the leader's total
     // retention would delete.
     if (views.own.archive !== undefined) {
@@ -45,8 +45,8 @@ export function diskSpaceAdvice(
   }
   const advice =
     hasFailingArchive(views) || isAboveLimit(views.own)
-      ? `${evictionAdvice(views)} Until then, only a larger disk helps.`
-      : "The disk is too small for its local-bytes. Lower --local-bytes to about half of the disk, or enlarge the disk. Segments are evicted from the disk only while the archive works.";
+      ? `${evictionAdvice(views)} Until then, the only remedy is a larger disk.`
+      : "The disk is too small for the local-bytes setting. Lower --local-bytes to about half the disk size, or enlarge the disk. Segments are evicted from the disk only while archiving is working.";
   const isHistoryCold = tiering.coldBytes > 0;
   return isHistoryCold ? `${advice} ${KEEP_HISTORY}` : advice;
 }
@@ -63,7 +63,7 @@ export function evictionAdvice(views: Views): string {
     return `${rule}, and the leader cannot write to the archive: restore access to the object store.`;
   }
   if (views.leader !== undefined && views.leader.archive === undefined) {
-    return `${rule}, and the leader has no archive: give it the same --archive as this server.`;
+    return `${rule}, and the leader has no archive: configure it with the same --archive as this server.`;
   }
   return `${rule}. Check the archive in the leader's status, and look for log.tiering-failed in this server's log.`;
 }

@@ -53,7 +53,7 @@ type Warnings = Generator<StatusWarning, void>;
 
 const DAY_MS = 86_400_000;
 const KEEP_DISKS =
-  "Until then, do not empty or replace any server's disk, because it may have the last copy.";
+  "Until then, do not empty or replace any server's disk, because it may hold the last copy.";
 
 /** Every server detects these conditions, so one warning per cluster is enough. */
 const CLUSTER_WIDE_CODES: ReadonlySet<string> = new Set(["no-leader", "elections-frequent"]);
@@ -145,15 +145,15 @@ export function* differencesOf(own: ClusterStatus, leader: ClusterStatus): Warni
       "retention-differs",
       `${both} differ in retention-total-bytes, so another leader may delete more records.`,
       isTiered({ own, leader })
-        ? "Give all servers the same value. It counts cold records too, so a value that fits a disk deletes them."
-        : "Give all servers the same value.",
+        ? "Set the same value on all servers. The limit includes cold (archive-only) records, so sizing it to fit a disk will delete them."
+        : "Set the same value on all servers.",
     );
   }
   if ((own.archive === undefined) !== (leader.archive === undefined)) {
     yield warning(
       "archive-differs",
       `Only one of ${both} has an archive, so it is not written while the other one leads.`,
-      "Give all servers the same --archive.",
+      "Set the same --archive on all servers.",
     );
   }
 }
@@ -166,26 +166,26 @@ function* memberWarnings(
   if (divergedIndex !== undefined) {
     yield critical(
       "diverged",
-      `The committed entry ${divergedIndex} of ${answeredBy} differs from the leader's, so that server serves no requests. A disk was probably reverted to a snapshot, and acknowledged records may exist only on ${answeredBy} now.`,
-      `Stop ${answeredBy}, and save its records with proglog log export --all-topics on its data directory. Then replace it.`,
+      `Committed entry ${divergedIndex} on ${answeredBy} differs from the leader's copy, so ${answeredBy} is not serving requests. A disk was probably reverted to a snapshot, and acknowledged records may exist only on ${answeredBy} now.`,
+      `Stop ${answeredBy}, and save its records with proglog log export --all-topics on its data directory. Then replace the server.`,
     );
   } else if (leader === "" && members.length > 0) {
     yield critical(
       "no-leader",
-      `${answeredBy} knows no leader, so it cannot append records.`,
+      `${answeredBy} is not in contact with a leader, so it cannot append records.`,
       "An election takes about a second. If this persists, start servers until a majority of the voters is running and connected.",
     );
   } else if (!readiness.ready) {
     yield warning(
       "not-ready",
       `${answeredBy} is not ready: ${readiness.reason}.`,
-      "Use another server meanwhile. If this persists, read the last lines of its log.",
+      "Use another server for now. If this persists, check the affected server's recent log messages.",
     );
   }
   if (leader !== answeredBy) return;
   for (const { name, role, silentMs = 0, matchedIndex = commitIndex } of members) {
     if (silentMs >= limits.memberSilentMs) {
-      const effect = role === "voter" ? ", so the cluster tolerates one fewer failure" : "";
+      const effect = role === "voter" ? ", so the cluster can tolerate one fewer failure" : "";
       yield warning(
         "member-silent",
         `${name} has not responded to the leader for ${duration(silentMs)}${effect}.`,
@@ -204,7 +204,7 @@ function* memberWarnings(
 function* diskWarnings(status: ClusterStatus, facts: ServerFacts, views: Views): Warnings {
   const { answeredBy: name, damaged } = status;
   const { freeBytes, reserveBytes } = facts.space;
-  const free = `The disk of ${name} has ${size(freeBytes)} free.`;
+  const free = `The disk on ${name} has ${size(freeBytes)} free.`;
   const { reclaim } = facts;
   const spaceAdvice = diskSpaceAdvice(views, { mayReclaim: mayReclaim(reclaim) });
   const held = heldText(facts.readings);
@@ -212,21 +212,21 @@ function* diskWarnings(status: ClusterStatus, facts: ServerFacts, views: Views):
     const missing = size(reserveBytes - freeBytes, Math.ceil);
     yield critical(
       "disk-full",
-      `${free} Appends are rejected until it has ${size(reserveBytes)}. It needs ${missing} more. ${reclaimText(reclaim)}${held}`,
+      `${free} Appends will be rejected until ${size(reserveBytes)} is free (${missing} more). ${reclaimText(reclaim)}${held}`,
       spaceAdvice,
     );
   } else if (freeBytes < Math.max(limits.diskLowBytes, 2 * reserveBytes)) {
     const deleted = (reclaim?.bytes ?? 0) > 0 ? ` ${reclaimText(reclaim)}` : "";
     yield warning(
       "disk-low",
-      `${free} Below ${size(reserveBytes)}, appends are rejected.${deleted}${held}`,
+      `${free} Appends will be rejected if free space drops below ${size(reserveBytes)}.${deleted}${held}`,
       spaceAdvice,
     );
   }
   if (damaged) {
     yield warning(
       "repairing",
-      `${name} has lost entries that it had acknowledged, and does not vote until they are repaired.`,
+      `${name} has lost entries that it had acknowledged, and will not vote until they are repaired.`,
       "The repair is automatic. If this persists, look for replica.repair-failed in its log.",
     );
   }
@@ -243,20 +243,20 @@ function* diskWarnings(status: ClusterStatus, facts: ServerFacts, views: Views):
     yield critical(
       "damage",
       `${name} has found ${counted(ranges, "damaged range")} on its disk since it started.${unrepaired}`,
-      `The disk has corrupted data, so replace it. proglog log verify lists the damage that is not repaired yet.${before}`,
+      `Replace the disk, because it has corrupted data. Run proglog log verify to list any unrepaired damage.${before}`,
     );
   }
   if (orphanedFile !== undefined) {
     yield critical(
       "damage-hides-records",
-      `${orphanedFile} on ${name} has intact records whose topic, partition or producer was created by a damaged entry. Merges and compaction are paused, so that these records are not deleted.`,
-      "Restore a backup from before the damage. Otherwise the pause ends when retention deletes that file.",
+      `${orphanedFile} on ${name} contains intact records whose topic, partition or producer was created by a damaged entry. Merges and compaction are paused, so that these records are not deleted.`,
+      "Restore a backup from before the damage. Otherwise, merges and compaction will resume once retention deletes that file.",
     );
   }
   if (facts.readings.sum("log_merge_proofs_failed_total") > 0) {
     yield critical(
       "merge-proof-failed",
-      `${name} has discarded a new segment or pack, because it lacked a live record. No record is lost.`,
+      `${name} discarded a newly written segment or archive object that was missing a live record. No records were lost.`,
       "The event log.merge-proof-failed or archive.merge-proof-failed names the first file and the offsets. Check the disk with proglog log verify; if that finds nothing, report a bug.",
     );
   }
@@ -275,14 +275,14 @@ function* systemWarnings(name: string, { system = {} }: ServerFacts): Warnings {
   if (inodes !== undefined && inodes.free < Math.min(limits.inodesLow, inodes.total / 10)) {
     yield (inodes.free === 0 ? critical : warning)(
       "inodes-low",
-      `The file system of ${name} has ${counted(inodes.free, "free inode")}. Without any, it cannot create segments, even if it has free space.`,
-      "Delete other files there, or raise --segment-bytes. df -i shows the inodes.",
+      `The file system on ${name} has ${counted(inodes.free, "free inode")}. Once inodes run out, the server cannot create segments, even if there is free space.`,
+      "Delete unrelated files from that file system, or raise --segment-bytes. Check inode usage with df -i.",
     );
   }
   if (descriptors && descriptors.free < limits.descriptorsLowFraction * descriptors.total) {
     yield (descriptors.free === 0 ? critical : warning)(
       "descriptors-low",
-      `${name} has ${descriptors.free} of its ${counted(descriptors.total, "file descriptor")} left. Without any, it cannot accept connections or open segments.`,
+      `${name} has ${descriptors.free} of its ${counted(descriptors.total, "file descriptor")} left. Once they run out, the server cannot accept connections or open segments.`,
       "Raise its open file limit (ulimit -n, LimitNOFILE), or have clients reuse their connections.",
     );
   }
@@ -295,7 +295,7 @@ function* listenerWarnings({ withoutListener }: ServerFacts): Warnings {
     yield warning(
       "listeners-differ",
       `Only some servers have --${flag}. It is missing on ${missing.join(", ")}, and clients of that port cannot work while such a server is the leader.`,
-      "Give all servers the same listeners.",
+      "Configure the same listeners on all servers.",
     );
   }
 }
@@ -310,9 +310,9 @@ function mayReclaim(outlook: ReclaimOutlook | undefined): boolean {
 function reclaimText(outlook: ReclaimOutlook | undefined): string {
   if (outlook === undefined) return "The server is searching for deleted records to reclaim.";
   const { bytes, obstacle, missingBytes = 0 } = outlook;
-  if (bytes === 0) return "It has no deleted records to reclaim.";
+  if (bytes === 0) return "There are no deleted records to reclaim.";
   const deleted = `${size(bytes)} of deleted records`;
-  if (obstacle === undefined) return `The server reclaims ${deleted} as it needs the space.`;
+  if (obstacle === undefined) return `The server will reclaim ${deleted} when it needs the space.`;
   const reasons: Record<typeof obstacle, string> = {
     "no-room": `rewriting their segments needs ${size(missingBytes, Math.ceil)} more free space`,
     damaged: "their segments are damaged (see proglog log verify)",
@@ -328,18 +328,18 @@ function* levelWarnings(status: ClusterStatus, { config, levelRejection }: Serve
   if (featureLevel > config.featureLevelMax) {
     yield warning(
       "level-above-setting",
-      `The log has feature level ${featureLevel}, although ${name} has --feature-level-max ${config.featureLevelMax}. Releases below that level cannot open it.`,
+      `The log is at feature level ${featureLevel}, although ${name} is running with --feature-level-max ${config.featureLevelMax}. Releases that do not support level ${featureLevel} cannot open the log.`,
       "The setting only prevents the level from being raised. Remove it, or restore a backup from before the level was raised.",
     );
   }
   if (levelRejection === undefined || leader !== name) return;
   const cost =
     featureLevel < SPARSE_LEVEL
-      ? "removed records, idle producers or unsorted small batches keep costing files, space and time"
-      : "backlogs of small batches stay slow to read, idle producers keep costing space, and produce() can lose its idempotence";
+      ? "removed records, idle producers or unsorted small batches continue to waste files, disk space and time"
+      : "backlogs of small batches remain slow to read, idle producers continue to take up space, and produce() may not be idempotent";
   yield warning(
     "level-too-low",
-    `The log stays at feature level ${featureLevel}, so ${cost}.`,
+    `The log is being held at feature level ${featureLevel}, so ${cost}.`,
     `${levelRejection.replace(/^./, (first) => first.toUpperCase())}.`,
   );
 }
@@ -349,8 +349,8 @@ function* tieringWarnings({ answeredBy: name, storage }: ClusterStatus, views: V
   if (lostSegments > 0) {
     yield critical(
       "cold-records-lost",
-      `The archive has lost records of ${counted(lostSegments, "cold segment")} of ${name}.`,
-      `proglog archive verify names the object. Restore it from a copy or an earlier version of the bucket. Otherwise run proglog archive give-up. If verify names no object, a restore has skipped that pack: this warning then stays until the log begins after it. ${KEEP_DISKS}`,
+      `The archive has lost records from ${counted(lostSegments, "cold segment")} that ${name} does not store locally.`,
+      `Run proglog archive verify to identify the lost object, and restore it from a copy or an earlier version of the bucket. If you cannot, run proglog archive give-up. If verify does not report an object, an earlier restore skipped it, and this warning will remain until the start of the log moves past the lost records. ${KEEP_DISKS}`,
     );
   }
   if (isAboveLimit(views.own)) {
@@ -374,8 +374,8 @@ function* progressWarnings(
       .map((member) => member.name);
     yield critical(
       "commit-stalled",
-      `The leader ${name} has committed nothing for ${duration(stalledMs)}, and is waiting for ${awaited.join(", ") || "its own disk"}.`,
-      "Unless another warning names a slow or silent server, check that large packets pass between the servers (MTU).",
+      `The leader ${name} has not committed any entries for ${duration(stalledMs)}, and is waiting for ${awaited.join(", ") || "its own disk"}.`,
+      "Unless another warning names a slow or unresponsive server, check that large packets can pass between the servers (MTU).",
     );
   }
   const { elections } = readings.recent();
@@ -399,8 +399,8 @@ function* speedWarnings(
   if (rejectedAppends > 0) {
     yield warning(
       "appends-refused",
-      `${name} has rejected ${counted(rejectedAppends, "append")} in the last few minutes, because a disk or a table is full, or too many appends are queued.`,
-      "Check the free space of all servers, or append more slowly. No acknowledged record is lost.",
+      `${name} has rejected ${counted(rejectedAppends, "append")} in the last few minutes, because a disk is full, too many appends are queued, or another resource limit was reached.`,
+      "Check the free space on all servers, or reduce the append rate. No acknowledged records were lost.",
     );
   }
   const causes = [...slownessWarnings(name, speedOf(readings), "")];
@@ -408,7 +408,7 @@ function* speedWarnings(
   if (causes.length === 0 && isOften(slowAppends, appends)) {
     yield warning(
       "appends-slow",
-      `${slowAppends} of the last ${counted(appends, "append")} at ${name} took longer than ${limits.slowAppendMs} ms.`,
+      `${slowAppends} of the last ${counted(appends, "append")} on ${name} took longer than ${limits.slowAppendMs} ms.`,
       "Check the disks and the CPU load of all servers, and the network between them.",
     );
   }
@@ -435,7 +435,7 @@ export function* slownessWarnings(name: string, speed: Speed, prefix: string): W
     ],
     "entries-stalled": [
       `${name} has stopped leading in the last minutes, because its heartbeats were answered, but entries did not pass.`,
-      "Check that large packets pass between it and the other servers (MTU), and that their disks respond.",
+      "Check that large packets can pass between it and the other servers (MTU), and that their disks respond.",
     ],
   };
   for (const code of slownessOf(speed)) yield warning(prefix + code, ...texts[code]);
@@ -448,8 +448,8 @@ function* limitWarnings(name: string, { reached }: ServerFacts): Warnings {
       : `rejected ${counted(count, "request")} in the last few minutes`;
     yield warning(
       "limit-reached",
-      `${name} has ${what} at the limit ${limit}, most recently for the client ${subject}.`,
-      `${remedyFor(limit)} The event limit.reached in its log has the details.`,
+      `${name} has ${what} because the ${limit} limit was reached, most recently for client ${subject}.`,
+      `${remedyFor(limit)} For details, see the limit.reached event in the server's log.`,
     );
   }
 }
@@ -462,8 +462,8 @@ function* fileWarnings(name: string, { readings, nowMs }: ServerFacts): Warnings
     const isAuthority = labels["kind"] === "authority";
     const own =
       labels["kind"] === "intermediate" ? "An intermediate certificate" : "The certificate";
-    const what = `${isAuthority ? "A CA certificate" : own} in --${role}-tls-${isAuthority ? "ca" : "cert"}-file of ${name}`;
-    const advice = "Replace the file. The server loads it without a restart.";
+    const what = `${isAuthority ? "A CA certificate" : own} in --${role}-tls-${isAuthority ? "ca" : "cert"}-file on ${name}`;
+    const advice = "Replace the file. The server will reload it without a restart.";
     yield leftMs > 0
       ? warning("certificate-expires", `${what} expires in ${duration(leftMs)}.`, advice)
       : critical("certificate-expired", `${what} has expired.`, advice);
@@ -475,15 +475,15 @@ function* fileWarnings(name: string, { readings, nowMs }: ServerFacts): Warnings
       "certificate-untrusted",
       server === name
         ? `${name} cannot verify its own certificate for connections between servers, so it may be unable to rejoin after a restart.`
-        : `${name} rejects the certificate of ${server}, so the two cannot reconnect.`,
-      "Before you restart any server, fix the certificate or the CA files. The event peer_tls.untrusted has the reason.",
+        : `${name} does not trust the certificate of ${server}, so the two servers cannot reconnect.`,
+      "Before you restart any server, fix the certificate or the CA files. See the peer_tls.untrusted log event for the reason.",
     );
   }
   for (const [files, what] of Object.entries(RELOADED)) {
     if (readings.sum(`${files}_reload_failed`) === 0) continue;
     yield (files.endsWith("_tls") ? critical : warning)(
       "reload-failed",
-      `${name} has rejected a change to its ${what}, and still uses the previous version.`,
+      `${name} has rejected a change to its ${what} and is still using the previous version.`,
       `The event ${files}.refused in its log names the file and the reason. The server cannot restart until that is fixed.`,
     );
   }
@@ -515,22 +515,22 @@ function* archiveWarnings(
   if (/^packs\/\S+ in the archive .* is frozen[,:]/.test(problem ?? "")) {
     yield critical(
       "archive-frozen",
-      `The store has frozen a part of the archive${reason}`,
-      "Until then, reads and restores that need it fail. Do not delete it.",
+      `The object store has moved part of the archive to an offline storage class${reason}`,
+      "Reads and restores that need this object will fail while it is frozen. Do not delete it.",
     );
   } else if (state === "stopped") {
     yield critical(
       "archive-stopped",
-      `The archive has a problem that retries do not solve${reason}`,
+      `The archive has a problem that retrying will not fix${reason}`,
       isTiered(views)
-        ? "Correct the cause, but keep the location and its objects: they are the only copy of the older records. Until then, no segments are evicted from the disks."
-        : "Correct the cause. Until then, new records may have no copy outside of the cluster.",
+        ? "Fix the cause, but keep the archive location and its objects: they are the only copy of the older records. Until then, segments will not be evicted from local disks."
+        : "Fix the cause. Until then, new records may not be backed up outside the cluster.",
     );
   } else if (state === "retrying") {
     yield warning(
       "archive-failing",
       `The leader has a problem with the archive${reason}`,
-      "The leader retries. If this persists, check the store and its credentials.",
+      "The leader will keep retrying. If this persists, check the object store and its credentials.",
     );
   } else if (state === "archiving" && problem !== null) {
     yield critical(
@@ -541,7 +541,7 @@ function* archiveWarnings(
   } else if (lagMs !== null && lagMs > config.archiveInterval + limits.archiveLateMs) {
     yield warning(
       "archive-behind",
-      `The archive lacks the records of the last ${duration(lagMs)}.`,
+      `The archive is missing records from the last ${duration(lagMs)}.`,
       "If it does not catch up, the connection to the store is too slow for the append rate.",
     );
   }
@@ -562,7 +562,7 @@ function* clientWarnings({ readings }: ServerFacts, views: Views): Warnings {
     if (value < baseLimits.tableNearlyFullRatio || EVICTING_TABLES.has(table)) continue;
     yield warning(
       "table-nearly-full",
-      `${Math.floor(value * 100)} % of the table ${table} is in use. When it is full, the requests of its largest user are rejected.`,
+      `The internal ${table} table is ${Math.floor(value * 100)}% full. Once it fills up, requests from its heaviest user will be rejected.`,
       remedyFor(table as SharedTable),
     );
   }
@@ -570,34 +570,34 @@ function* clientWarnings({ readings }: ServerFacts, views: Views): Warnings {
   if (openMs > limits.transactionLongMs) {
     yield warning(
       "transaction-open",
-      `A transaction has been open for ${duration(openMs)}, and holds back the readers of its partitions.`,
-      "proglog transaction list shows it. If its producer is gone, end it with proglog transaction abort.",
+      `A transaction has been open for ${duration(openMs)} and is blocking readers of its partitions.`,
+      "Find the transaction with proglog transaction list. If its producer is gone, run proglog transaction abort.",
     );
   }
   const dueMs = readings.sum("compaction_oldest_due_seconds") * 1_000;
   if (dueMs > limits.compactionLateMs) {
     yield warning(
       "compaction-behind",
-      `A partition has waited ${duration(dueMs)} for compaction, and keeps growing.`,
+      `A partition has been waiting ${duration(dueMs)} for compaction and is still growing.`,
       "Search the leader's log for compaction.stopped and compaction.cancelled. If neither appears, raise --compaction-bytes-per-second.",
     );
   }
   if (readings.sum("consumer_state_damaged") > 0) {
     const first = isTiered(views)
-      ? "A server that joined after the loss of a pack lacks state that the older servers have: first make an older server the leader with proglog cluster transfer-leader. "
+      ? "A server that joined after an archive object was lost is missing state that the older servers have: first make an older server the leader with proglog cluster transfer-leader. "
       : "";
     yield critical(
       "consumer-state-damaged",
-      `The consumer state in the topic ${CONSUMERS_TOPIC} cannot be read, so no consumer gets records.`,
-      `${first}If no other server repairs it, restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force. All consumers then begin as new groups, and the dead letters of groups that do not return can expire. Before that, remove the limits of topics with retention.unfinished=keep, which forget their groups too.`,
+      `The consumer state in the topic ${CONSUMERS_TOPIC} cannot be read, so consumers are not receiving records.`,
+      `${first}If the state cannot be repaired from another server, restore a backup or run proglog topic delete ${CONSUMERS_TOPIC} --force. After the deletion, all consumers will start as new groups, and dead letters may expire if their group does not reconnect. Topics with retention.unfinished=keep will also stop retaining records for their groups, so remove their retention limits first.`,
     );
   }
   const deferred = readings.sum("compaction_deferred_topics");
   if (deferred > 0) {
     yield warning(
       "compaction-deferred",
-      `${deferred === 1 ? "A topic is" : `${deferred} topics are`} behind max.compaction.lag.ms, because compaction rounds copy much more than clients append.`,
-      "The leader's log names each topic in compaction.deferred. Raise that setting, or --compaction-extra-bytes-per-hour.",
+      `${deferred === 1 ? "A topic is" : `${deferred} topics are`} not being compacted within max.compaction.lag.ms, because compaction is copying much more data than clients are appending.`,
+      "To find the topics, search the leader's log for compaction.deferred. Raise max.compaction.lag.ms or --compaction-extra-bytes-per-hour.",
     );
   }
   yield* groupWarnings(readings);
@@ -609,8 +609,8 @@ function* groupWarnings(readings: ServerFacts["readings"]): Warnings {
   if (stuck !== undefined) {
     yield warning(
       "consumer-stuck",
-      `The group ${stuck.group} has not finished a record of ${stuck.topic} for ${duration(stuck.value * 1_000)}.${stuck.others}`,
-      "proglog group describe shows the error: correct the handler, or skip the record.",
+      `The group ${stuck.group} has been stuck on a record from ${stuck.topic} for ${duration(stuck.value * 1_000)}.${stuck.others}`,
+      "Run proglog group describe to see the error, then fix the handler or skip the record.",
     );
   }
   const age = byGroup(ages);
@@ -624,7 +624,7 @@ function* groupWarnings(readings: ServerFacts["readings"]): Warnings {
     yield warning(
       "keys-stuck",
       `The group ${keys.group} has ${counted(keys.value, "stuck key")} in ${keys.topic}.${keys.others}`,
-      "Later records of these keys wait. proglog group describe shows the errors.",
+      "Later records with these keys are blocked. Run proglog group describe to see the errors.",
     );
   }
   const waits = readings.series("consumer_group_waits");
@@ -635,8 +635,8 @@ function* groupWarnings(readings: ServerFacts["readings"]): Warnings {
   if (slow !== undefined) {
     yield warning(
       "handler-slow",
-      `A handler of the group ${slow.group} has been processing a record from ${slow.topic} for a long time.${slow.others}`,
-      "proglog group describe shows the record. If the handler hangs, give it a time limit, or skip the record.",
+      `A handler in the group ${slow.group} has been processing a record from ${slow.topic} for a long time.${slow.others}`,
+      "proglog group describe shows the record. If the handler is hanging, add a timeout or skip the record.",
     );
   }
   const dead = worstGroup(readings.series("consumer_group_dead_records"), 0);
@@ -644,7 +644,7 @@ function* groupWarnings(readings: ServerFacts["readings"]): Warnings {
     yield warning(
       "dead-letters",
       `The group ${dead.group} has ${counted(dead.value, "dead letter")} from ${dead.topic}.${dead.others}`,
-      "Read them, correct the cause, and send them again with proglog group redrive.",
+      "Inspect the dead letters, fix the cause, then redeliver them with proglog group redrive.",
     );
   }
 }
@@ -654,8 +654,10 @@ function heldText(readings: ServerFacts["readings"]): string {
   const [oldest] = readings.series("retention_held_seconds").toSorted((a, b) => b.value - a.value);
   if (oldest === undefined) return "";
   const { group, topic } = oldest.labels;
-  const cause = group ? `the group ${group} has not finished them` : "it has no group";
-  return ` The topic ${topic} keeps records beyond its retention, the oldest for ${duration(1_000 * oldest.value)}, because ${cause}.`;
+  const cause = group
+    ? `the group ${group} has not finished processing them`
+    : "it does not have a consumer group";
+  return ` The topic ${topic} is keeping records past its retention limit (the oldest for ${duration(1_000 * oldest.value)}) because ${cause}.`;
 }
 
 type Samples = ReturnType<ServerFacts["readings"]["series"]>;

@@ -167,7 +167,7 @@ export class HeldPolls {
    */
   enter(request: WorkRequest, subject: string): HeldPoll {
     if (!this.#quota.admits(subject, 1)) {
-      const message = `too many workers of this client are waiting for records; the server allows ${limits.heldPollsMax} across all clients: use fewer workers with a higher concurrency`;
+      const message = `this client has too many workers waiting for records; the server allows ${limits.heldPollsMax} across all clients: use fewer workers with a higher concurrency`;
       const full = limitError("consumer_polls", message, { notAppended: true });
       throw reported(this.#observer, full, subject);
     }

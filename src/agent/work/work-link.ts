@@ -143,10 +143,7 @@ export class WorkSender {
       return asBuffer(await this.#calls.call(member, method, payload, options));
     } catch (caught) {
       if (!signal.aborted || ProglogError.from(caught).code !== "CANCELLED") throw caught;
-      throw new ProglogError(
-        "UNAVAILABLE",
-        `${member.name} lost the leadership before it responded`,
-      );
+      throw new ProglogError("UNAVAILABLE", `${member.name} lost leadership before it responded`);
     }
   }
 }

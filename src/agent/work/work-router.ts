@@ -222,7 +222,7 @@ function mayRepeat({ results, requestId }: WorkRequest, caught: unknown): boolea
 function nameTaken(): ProglogError {
   return new ProglogError(
     "TOPIC_EXISTS",
-    `consumers store their state in the topic "${CONSUMERS_TOPIC}", but a user's topic has that name: ` +
+    `consumers store their state in the topic "${CONSUMERS_TOPIC}", but a user-created topic already has that name: ` +
       "copy its records to another topic with proglog export and import, then delete it",
     { details: { topic: CONSUMERS_TOPIC }, notAppended: true },
   );

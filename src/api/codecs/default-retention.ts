@@ -14,7 +14,9 @@ export function defaultRetentionOf(change: SetTopicRequest): SetRetentionRequest
   const limitOf = (text: string | undefined, name: string): number | undefined => {
     if (text === undefined) return undefined;
     if (zeroRetentions(settings).includes(name)) {
-      throw invalid(`${name} of "${topic}" must be above 0, or -1 or unlimited for no limit`);
+      throw invalid(
+        `${name} for topic "${topic}" must be greater than 0: for no limit, use -1 or unlimited`,
+      );
     }
     return text === "" || text === "-1" ? 0 : asWholeNumber(text, name);
   };

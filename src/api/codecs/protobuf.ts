@@ -196,7 +196,7 @@ export class ProtoReader {
 
   #expect(wireType: number): void {
     if (this.wireType !== wireType) {
-      throw malformed(`field ${this.field} has the unexpected wire type ${this.wireType}`);
+      throw malformed(`field ${this.field} has unexpected wire type ${this.wireType}`);
     }
   }
 

@@ -121,7 +121,7 @@ function rejectDestination(object: JsonObject, path: string): void {
   for (const name of ["topic", "partition"]) {
     if (fieldOf(object, name) === undefined) continue;
     throw invalid(
-      `${path} has the field "${name}", but a record cannot choose its ${name}: set it for all records with a query parameter or an option`,
+      `${path} contains the field "${name}", which cannot be set per record: set it for all records with a query parameter or an option`,
     );
   }
 }
@@ -155,7 +155,7 @@ function readBytes(object: JsonObject, name: string, path: string): Uint8Array |
 
 function readText(text: unknown, field: string): Uint8Array {
   if (typeof text !== "string") {
-    const remedy = typeof text === "object" ? "; write JSON as a string" : "";
+    const remedy = typeof text === "object" ? "; serialize JSON values to a string first" : "";
     throw invalid(`${field} must be a string or null, not ${describe(text)}${remedy}`);
   }
   rejectLoneSurrogates(text, field);
@@ -202,7 +202,9 @@ export function readHeaderKey(header: JsonObject, path: string): string {
 
 function rejectLoneSurrogates(text: string, field: string): void {
   if (!LONE_SURROGATE.test(text)) return;
-  throw invalid(`${field} has an unpaired surrogate: the text was cut within a character`);
+  throw invalid(
+    `${field} contains an unpaired surrogate: the text was cut in the middle of a character`,
+  );
 }
 
 /** A record as one line of JSON, without the line end. With `source`, it has `topic` and `partition`. */

@@ -7,7 +7,9 @@ import { codecOf } from "./messages/codec.ts";
 const CHANGES = {
   max: baseLimits.scheduleChangesMax,
   error: () =>
-    rejected(`a call can have at most ${baseLimits.scheduleChangesMax} changes: use several calls`),
+    rejected(
+      `a call can contain at most ${baseLimits.scheduleChangesMax} changes: use several calls`,
+    ),
 };
 
 const REQUEST = codecOf("ScheduleRequest", {
@@ -37,7 +39,8 @@ export function explainOverlap(error: ProglogError): ProglogError {
   if (error.code !== "INVALID_ARGUMENT" || !error.message.includes(`${SKIP_SUFFIX}" is invalid`)) {
     return error;
   }
-  const message = "overlap needs a version of proglog after 0.4.0: upgrade all servers first";
+  const message =
+    "the overlap option requires a proglog version newer than 0.4.0: upgrade all servers first";
   return new ProglogError(error.code, message, { cause: error, notAppended: true });
 }
 

@@ -35,7 +35,7 @@ export function decodeConsumeTopicRequest(bytes: Uint8Array): ConsumeTopicReques
   const request = REQUEST.decode(bytes);
   const { offsets, endOffsets } = request;
   if (endOffsets.length === 0 || endOffsets.length === offsets.length) return request;
-  throw invalid("end_offsets must be empty, or as long as offsets");
+  throw invalid("end_offsets must be empty or the same length as offsets");
 }
 
 /** `parts` are encoded `ConsumeBatchResponse`s. */

@@ -80,9 +80,7 @@ const OUTCOME: ConversionOf<"WorkResult.outcome"> = {
   fromWire(number, field) {
     const outcome = wordAt(number, field) as WorkOutcome | undefined;
     if (outcome !== undefined) return outcome;
-    throw invalid(
-      `a result has the unknown outcome ${number}: use a value from 1 (done) to 5 (extend)`,
-    );
+    throw invalid(`unknown outcome ${number} in a result: use a value from 1 (done) to 5 (extend)`);
   },
   toWire: numberOfWord,
 };

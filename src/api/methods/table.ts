@@ -297,13 +297,13 @@ function withValidJobs(request: ControlRequest<"WaitForJobs">): ControlRequest<"
     throw invalid(`"wait_ms" must be at most ${workWaitMsMax}, not ${waitMs}`);
   }
   if (jobs.length > 0 && jobs.length <= waitedJobsPerCallMax) return request;
-  throw invalid(`"jobs" must have from 1 to ${waitedJobsPerCallMax} positions, not ${jobs.length}`);
+  throw invalid(`"jobs" must contain 1 to ${waitedJobsPerCallMax} positions, not ${jobs.length}`);
 }
 
 function withPositionOrOrder(request: ControlRequest<"ResetGroup">): ControlRequest<"ResetGroup"> {
   if (request.to !== undefined || request.order !== undefined) return request;
   const text =
-    '"to" must be start, end, an offset or a time such as 2026-01-31T12:00:00Z, not absent';
+    '"to" is missing: specify start, end, an offset or a time such as 2026-01-31T12:00:00Z';
   throw invalid(text);
 }
 
@@ -311,7 +311,9 @@ function withValidChanges(request: ControlRequest<"ChangeGroup">): ControlReques
   const { paused, retry, retryAll = false, redrive = [], discard = [] } = request;
   const ranges = [...redrive, ...discard];
   if (paused === undefined && retry === undefined && !retryAll && ranges.length === 0) {
-    throw invalid("the request has no changes: set paused, retry, retry_all, redrive or discard");
+    throw invalid(
+      "the request does not specify any changes: set paused, retry, retry_all, redrive or discard",
+    );
   }
   if (Math.max(redrive.length, discard.length) > letterRangesMax) {
     throw invalid(

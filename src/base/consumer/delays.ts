@@ -35,7 +35,7 @@ export function checkPendingCall(
   checkText("id", id ?? "");
   const { delayMs, atMs } = time ?? { delayMs: 0 };
   if ((delayMs === undefined) === (atMs === undefined)) {
-    throw rejected("a new time needs either delayMs or at");
+    throw rejected("to reschedule a record, specify either delayMs or at");
   }
   const changes = [{ id, record: { value: null }, delayMs, atMs }];
   checkSchedule({ topic: topic || DEFAULT_TOPIC, changes });
@@ -59,31 +59,33 @@ export function checkChange(change: ScheduleChange): void {
   checkWhole("delayMs", delayMs, 0, limits.recordDelayMsMax);
   checkWhole("at, in milliseconds since 1970,", atMs, 1, limits.dateMsMax);
   checkWhole("dedupeMs", dedupeMs, 1, limits.dedupeMsMax);
-  if (timeZone !== undefined && cron === undefined) throw rejected("timeZone needs cron");
+  if (timeZone !== undefined && cron === undefined) throw rejected("timeZone requires cron");
   if (change.overlap !== undefined && (change.overlap !== "skip" || cron === undefined)) {
-    throw rejected('overlap can only be "skip", and needs cron');
+    throw rejected('overlap must be "skip" and can only be used with cron');
   }
-  if (dedupeMs !== undefined && dedupeId === undefined) throw rejected("dedupeMs needs dedupeId");
+  if (dedupeMs !== undefined && dedupeId === undefined)
+    throw rejected("dedupeMs requires dedupeId");
   const times = [delayMs, atMs, cron].filter((each) => each !== undefined).length;
   if (change.cancel === true) {
     if (id !== undefined && times === 0 && (record ?? dedupeId) === undefined) return;
-    throw rejected("cancel needs an id, and takes no record, time or dedupeId");
+    throw rejected("cancel requires an id and cannot be combined with a record, time or dedupeId");
   }
-  if (record === undefined) throw rejected("a change needs a record, or cancel");
+  if (record === undefined)
+    throw rejected("each schedule change must either include a record or set cancel");
   if (times > 1) {
     throw rejected("delayMs, at and cron are mutually exclusive: set only one of them");
   }
   if (times === 0 && id !== undefined) {
-    throw rejected("id needs delayMs, at or cron: to drop duplicates, use dedupeId");
+    throw rejected("id requires delayMs, at or cron: to drop duplicates, use dedupeId");
   }
   if (times === 0 && dedupeId === undefined) throw rejected("set delayMs, at, cron or dedupeId");
   if (cron !== undefined && id === undefined) {
-    throw rejected("cron needs an id, so that the schedule can be replaced or cancelled");
+    throw rejected("cron requires an id, so that the schedule can be replaced or cancelled");
   }
   const bytes = recordBytes(record);
   const headers = record.headers?.length ?? 0;
   if (bytes > limits.delayedRecordBytesMax || headers > limits.delayedHeadersMax) {
-    const message = `a record with a delay or a dedupeId can have at most ${limits.delayedRecordBytesMax} bytes and ${limits.delayedHeadersMax} headers, not ${bytes} and ${headers}`;
+    const message = `a record with a delay or a dedupeId is limited to ${limits.delayedRecordBytesMax} bytes and ${limits.delayedHeadersMax} headers, but this record is ${bytes} bytes with a header count of ${headers}`;
     throw new ProglogError("RECORD_TOO_LARGE", message, { notAppended: true });
   }
   checkRecord(record);

@@ -6,10 +6,10 @@ const NAME = /^[A-Za-z0-9_-]+$/;
 
 export function checkConsumerName(group: string): void {
   if (typeof group !== "string") {
-    throw rejected(`the name of a group must be a string, not ${describeValue(group)}`);
+    throw rejected(`the group name must be a string, not ${describeValue(group)}`);
   }
   if (NAME.test(group) && group.length <= consumerNameCharsMax) return;
   throw rejected(
-    `${describeValue(group)} cannot be the name of a group: use 1 to ${consumerNameCharsMax} characters from A-Z, a-z, 0-9, "_" and "-"`,
+    `${describeValue(group)} is not a valid group name: use 1 to ${consumerNameCharsMax} characters from A-Z, a-z, 0-9, "_" and "-"`,
   );
 }

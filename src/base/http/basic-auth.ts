@@ -17,9 +17,7 @@ export function basicAuthorization({ username, password }: PasswordOptions): str
   if (username === undefined && password === undefined) return undefined;
   if (!username || !password) {
     const missing = username ? "password" : "username";
-    throw misconfigured(
-      `the ${missing} of the client is missing: set both a username and a password`,
-    );
+    throw misconfigured(`the client's ${missing} is missing: set both a username and a password`);
   }
   const bytes = new TextEncoder().encode(`${username.replaceAll(":", ESCAPED_COLON)}:${password}`);
   return `Basic ${btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""))}`;

@@ -165,7 +165,7 @@ export const KAFKA_HINTS: KafkaHints = {
     ["--timeout-ms --request-timeout-ms", "use --timeout, which takes seconds"],
 
     ["--from-beginning", "use --from start, which is the default", "consume,log export"],
-    ["--offset -o", "consume has --from OFFSET and --last N", "consume"],
+    ["--offset -o", "use --from OFFSET or --last N", "consume"],
     ["--max-messages --messages --num -c", "use --limit", "consume"],
     [
       "-e",
@@ -273,7 +273,7 @@ export const KAFKA_HINTS: KafkaHints = {
     ["--execute", "not needed, because a reset takes effect immediately", "group"],
     [
       "--dry-run --export",
-      "a reset has no preview; proglog group describe GROUP shows the current offsets",
+      "a reset cannot be previewed; proglog group describe GROUP shows the current offsets",
       "group",
     ],
 

@@ -107,7 +107,7 @@ export function bytesOf(value: unknown, field: Field): Uint8Array {
   const bytes = typeof value === "string" ? Buffer.from(value) : value;
   if (!ArrayBuffer.isView(bytes)) throw wrongField(field, "a string or bytes", describe(value));
   if (bytes.byteLength <= baseLimits.recordBytesMax) return bytes as Uint8Array;
-  const text = `"${field.json}" has ${bytes.byteLength} bytes, but the record size limit is ${baseLimits.recordBytesMax} bytes`;
+  const text = `"${field.json}" is ${bytes.byteLength} bytes, but the record size limit is ${baseLimits.recordBytesMax} bytes`;
   throw invalid(text);
 }
 
