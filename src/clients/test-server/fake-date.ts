@@ -24,7 +24,7 @@ export function installFakeDate(serverNow: () => number): () => void {
   const OriginalDate = globalThis.Date;
   if (Reflect.get(OriginalDate, IS_FOLLOWING) === true) {
     throw misconfigured(
-      'Date already follows another test server: close that one first, or remove "fakeDate"',
+      'another test server is already faking Date: close that server first, or remove "fakeDate"',
     );
   }
   // Modules and fake timers may keep the fake class after it is uninstalled, so it must then fall back to the original

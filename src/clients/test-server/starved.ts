@@ -16,10 +16,11 @@ export function* starvedConsumers(
   for (const { topic, group, lacksOnError } of workers) {
     if (lacksOnError !== true) continue;
     const subject = `a worker of the group "${group}"`;
-    if (isMissing(topics, topic)) yield missingTopic(`${subject} waits for`, topics, topic);
+    if (isMissing(topics, topic))
+      yield missingTopic(`${subject} is waiting for the topic`, topics, topic);
     const activity = groups.find((each) => each.topic === topic && each.group === group);
     if (activity?.hasPausedRecords !== true) continue;
-    const message = `${subject} cannot get the records of "${topic}", because its group is paused. If the test expects that, pass onError`;
+    const message = `${subject} cannot receive records from "${topic}" because its group is paused. If the test expects that, pass onError`;
     yield new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
   }
   for (const { group, topics: subscribed } of kafka.subscriptions()) {
@@ -29,7 +30,7 @@ export function* starvedConsumers(
       const meant = intendedTopic(topics, kafka, group, topic);
       if (meant === undefined) continue;
       yield misspeltTopic(
-        `${subject} "${topic}", which was auto-created and has never had a record`,
+        `${subject} "${topic}", which was auto-created and has never received a record`,
         topic,
         meant,
       );

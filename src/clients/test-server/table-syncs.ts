@@ -41,7 +41,7 @@ export class TableSyncs {
       } else if (!state.isSyncing) {
         void this.#sync(table, state, version);
       }
-      const text = `a table of "${table.topic}" has not read all records`;
+      const text = `a table is still catching up with the topic "${table.topic}"`;
       return { id: state.id, progress: position.join(), text };
     });
   }

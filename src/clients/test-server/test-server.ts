@@ -286,7 +286,7 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
   const topics = checkTopics(options.topics ?? []);
   if (topics.length > 0 && settings?.bootstrap === false) {
     throw misconfigured(
-      '"topics" needs a server that creates its own cluster: remove "bootstrap" from the settings',
+      '"topics" requires a server that creates its own cluster: remove "bootstrap" from the settings',
     );
   }
   checkReplicas(count, settings);
@@ -350,7 +350,7 @@ function checkReplicas(count: unknown, settings: Partial<AgentConfig> = {}): voi
   if (count !== 3) throw invalid(`"replicas" must be 1 or 3, not ${describeValue(count)}`);
   if ((settings.kafkaExternalPort ?? 0) !== 0) {
     throw misconfigured(
-      '"kafkaExternalPort" needs an address for each replica, but the settings hold only one: remove either that setting or "replicas"',
+      '"kafkaExternalPort" cannot be combined with "replicas", because each replica would need its own address: remove one of the two options',
     );
   }
   const { bootstrap = true, bootstrapExpect = 0, startJoinAddrs = [] } = settings;

@@ -35,7 +35,7 @@ export function checkTopics(given: unknown): TestTopic[] {
     const topic = (typeof each === "object" && each !== null ? each : { name: each }) as TestTopic;
     const problem = unknownOptions("a topic", topic, FIELDS);
     if (problem !== undefined) throw invalid(problem);
-    if (typeof topic.name !== "string") throw invalid('each entry in "topics" needs a name');
+    if (typeof topic.name !== "string") throw invalid('each entry in "topics" must have a name');
     checkTopicName(topic.name);
     checkNotInternal(topic.name);
     if (names.has(topic.name)) throw invalid(`"topics" lists "${topic.name}" more than once`);

@@ -290,7 +290,7 @@ export class Waits {
       const reason = isFull
         ? "has no free slot, because its earlier handlers have not returned"
         : "has not reached the server";
-      yield () => `a worker of the group "${group}" of "${topic}" ${reason}`;
+      yield () => `a worker of the group "${group}" on the topic "${topic}" ${reason}`;
     }
     if (activity.releaseAtMs <= nowMs) yield () => "delayed records are due";
     if (activity.isBusy) yield () => "the leader is committing worker requests";
@@ -368,7 +368,7 @@ function describeRecordsOf(activity: GroupActivity): string {
   const reasons = activity.reasons();
   if (throttledUntilMs !== undefined) reasons.push("ratePerSecond delays them");
   const why = reasons.length === 0 ? "" : ` (${reasons.join("; ")})`;
-  return `the group "${group}" has not finished the records of "${topic}"${why}`;
+  return `the group "${group}" has not finished processing the records in "${topic}"${why}`;
 }
 
 function notIdle(
@@ -376,6 +376,6 @@ function notIdle(
   unfinished: readonly string[],
 ): ProglogError {
   const advice = selfScheduling?.advice ?? "If they need longer, pass { timeoutMs }";
-  const message = `${call} has waited ${timeoutMs} ms for the workers: ${listed(unfinished)}. ${advice}`;
+  const message = `${call} timed out after ${timeoutMs} ms waiting for the workers: ${listed(unfinished)}. ${advice}`;
   return new ProglogError("DEADLINE_EXCEEDED", message);
 }

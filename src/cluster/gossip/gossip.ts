@@ -279,6 +279,6 @@ export class Gossip {
 
 function checkName(name: string): void {
   if (isMemberName(name)) return;
-  const sentence = `a member name must have 1 to ${limits.gossipNameCharsMax} characters, not ${name.length}`;
+  const sentence = `a member name must be 1 to ${limits.gossipNameCharsMax} characters long, not ${name.length}`;
   throw new ProglogError("INVALID_ARGUMENT", sentence);
 }

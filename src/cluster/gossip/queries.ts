@@ -77,7 +77,7 @@ export class Queries {
       limits.gossipQueryTimeoutMsMax,
     );
     if (!(timeoutMs > 0)) {
-      throw invalid(`the query timeout must be above 0, not ${timeoutMs} ms`);
+      throw invalid(`the query timeout must be greater than 0, not ${timeoutMs} ms`);
     }
     const query: Query = {
       kind: "query",

@@ -275,7 +275,7 @@ export class Membership implements AsyncDisposable {
     await this.#snapshot?.close();
     this.#hub.close();
     this.#queries.close();
-    const closed = new ProglogError("CLOSED", "the membership is closed");
+    const closed = new ProglogError("CLOSED", "the gossip membership service is closed");
     for (const join of this.#joins.values()) join.reject(closed);
     this.#joins.clear();
     this.#left?.resolve();
@@ -283,7 +283,7 @@ export class Membership implements AsyncDisposable {
 
   #checkOpen(): void {
     if (this.#closing === undefined) return;
-    throw new ProglogError("CLOSED", "the membership is closed");
+    throw new ProglogError("CLOSED", "the gossip membership service is closed");
   }
 
   #input(input: Input): void {
@@ -425,9 +425,9 @@ export class Membership implements AsyncDisposable {
       }
       case "conflict-lost": {
         const { membersFor, membersAsked } = event;
-        const votes = `${membersFor} of ${membersAsked} members attribute the name to this server`;
+        const votes = `${membersFor} of ${membersAsked} members agree that the name belongs to this server`;
         this.#observer.log("error", "gossip.conflict-lost", { membersFor, membersAsked });
-        const sentence = `another member is called ${this.name}: only ${votes}; give each server a unique name`;
+        const sentence = `another member is also named ${this.name}, and only ${votes}; give each server a unique name`;
         this.#onConflictLost(misconfigured(sentence));
         return;
       }

@@ -85,7 +85,7 @@ export function fileSnapshot(file: string): SnapshotStore {
         const { code, message } = cause as NodeJS.ErrnoException;
         if (code === "ENOENT") return undefined;
         if (code === "ELOOP") {
-          const sentence = `${file} is a symbolic link: delete it, and the server creates the file again`;
+          const sentence = `${file} is a symbolic link: delete it, and the server will recreate the file`;
           throw new ProglogError("CONFIGURATION", sentence, { cause });
         }
         throw new ProglogError("STORAGE_FAILED", `${file} cannot be read: ${message}`, { cause });

@@ -153,8 +153,8 @@ function withReason(
   const until =
     waitsFor === "archive"
       ? "the archive has erased them; check the archive status"
-      : `the log has feature level ${SPARSE_LEVEL} (${levelRejection?.message ?? "this server no longer leads"})`;
+      : `the log reaches feature level ${SPARSE_LEVEL} (${levelRejection?.message ?? "this server is no longer the leader"})`;
   const { code, details, notAppended } = rejection;
-  const message = `${rejection.message}. The records of ${waiting} ranges have been removed, but those ranges count toward the limit until ${until}`;
+  const message = `${rejection.message}. The records in ${waiting} ranges have been removed, but those ranges count toward the limit until ${until}`;
   return new ProglogError(code, message, { details, notAppended });
 }

@@ -176,12 +176,12 @@ export class Members {
     const { length } = encodeConfiguration(withFields(joint, { autoLeave: false }));
     if (voters.length > raftLimits.raftMembersMax) {
       throw configurationError(
-        `${voters.length} members are more than a cluster can have; the limit is ${raftLimits.raftMembersMax}`,
+        `a cluster cannot have ${voters.length} members; the limit is ${raftLimits.raftMembersMax}`,
       );
     }
     if (length <= logLimits.configurationBytesMax) return;
     throw configurationError(
-      `the list of ${voters.length} members takes more than ${logLimits.configurationBytesMax / 2} bytes: use shorter names`,
+      `the list of ${voters.length} members exceeds ${logLimits.configurationBytesMax / 2} bytes: use shorter names`,
     );
   }
 
@@ -190,8 +190,8 @@ export class Members {
     if (missedMs >= limits.replacedSilentMs) return;
     // The message omits the elapsed time, so that repeated rejections have the same text.
     throw configurationError(
-      `another replica with the name ${name} may still be running; it is replaced after the leader has ` +
-        `received no message from it for ${limits.replacedSilentMs / 1_000} s`,
+      `another replica with the name ${name} may still be running; it will be replaced once the leader has ` +
+        `not heard from it for ${limits.replacedSilentMs / 1_000} s`,
     );
   }
 }

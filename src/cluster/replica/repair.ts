@@ -315,7 +315,7 @@ export class Repair {
     if (first !== undefined && (takesSkips || !isSkip(first))) return;
     throw new ProglogError(
       "DATA_LOSS",
-      `entry ${fromIndex} is damaged, and the other copy did not return it`,
+      `entry ${fromIndex} is damaged, and could not be fetched from the repair source`,
     );
   }
 

@@ -123,7 +123,7 @@ export function DeadLetters(props: ListProps): VNode {
   );
   const note = mayRead
     ? "The group gave up on these records. Fix the cause, then redrive them to process them again."
-    : `Reading it requires the “consume” permission on ${deadTopic}.`;
+    : `Reading dead letters requires the “consume” permission on ${deadTopic}.`;
   return (
     <>
       {deadRecords > 0 && (
@@ -199,7 +199,7 @@ function redriveAll({ group, topic: { topic, deadRecords } }: ListProps): Contro
   return {
     title: `Redrive ${plural(deadRecords, "dead letter")}?`,
     action: "Redrive",
-    text: "Each record is queued behind the existing records with its key. If it fails again, it returns to the dead-letter queue.",
+    text: "Each record will be queued behind existing records with the same key. If it fails again, it will return to the dead-letter queue.",
     run: async (signal) => {
       const { records } = await log.redriveGroup(group, { topic, signal });
       return `Redriving ${plural(records, "dead letter")}.`;
@@ -215,8 +215,8 @@ function redrive({ group, topic: { topic } }: ListProps, { offset, title }: Lett
     raisesLevel: true,
     text: (
       <>
-        The group handles <code class="literal">{title}</code> again, after the existing records
-        with its key. If it fails again, it returns to the dead-letter queue.
+        The group will process <code class="literal">{title}</code> again, after the existing
+        records with the same key. If it fails again, it will return to the dead-letter queue.
       </>
     ),
     run: async (signal) => {

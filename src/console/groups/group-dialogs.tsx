@@ -54,11 +54,11 @@ export function pausing(group: string, topics: readonly string[], paused: boolea
     action,
     raisesLevel: paused,
     text: paused
-      ? `Its workers receive no records from ${topics.join(", ")} until you resume it. Running handlers can finish. Retention continues to delete old records.`
-      : `Its workers receive records from ${topics.join(", ")} again.`,
+      ? `The group will not receive records from ${topics.join(", ")} until you resume it. Running handlers can finish. Retention will continue to delete old records.`
+      : `The group will start receiving records from ${topics.join(", ")} again.`,
     run: async (signal) => {
       for (const topic of topics) await log.changeGroup(group, { topic, paused, signal });
-      return `The group is ${paused ? "paused" : "resumed"}.`;
+      return `The group was ${paused ? "paused" : "resumed"}.`;
     },
   };
 }
@@ -66,10 +66,10 @@ export function pausing(group: string, topics: readonly string[], paused: boolea
 const TARGETS = { start: "Start", end: "End", offset: "Offset", time: "Time" } as const;
 
 const EFFECTS = {
-  start: "The group processes all records again.",
-  end: "The group skips all records that it has not processed.",
-  offset: "The group continues with the record at this offset.",
-  time: "The group continues with the first record at or after this time, in your browser’s time zone.",
+  start: "The group will process all records again.",
+  end: "The group will skip all records that it has not processed.",
+  offset: "The group will resume from the record at this offset.",
+  time: "The group will resume from the first record at or after this time, in your browser’s time zone.",
 } as const;
 
 export function ResetDialog(
@@ -175,7 +175,7 @@ export function DeleteGroupDialog({ group, onClose }: GroupDialogProps): VNode {
   const expiring = topics.flatMap(({ deadTopic, deadKeptMs }) =>
     deadKeptMs === undefined
       ? []
-      : [`${deadTopic} is deleted after ${formatDuration(deadKeptMs)}.`],
+      : [`${deadTopic} will be deleted after ${formatDuration(deadKeptMs)}.`],
   );
   const remove = async (signal: AbortSignal): Promise<void> => {
     if (kind === "kafka") await log.deleteGroup(name, { signal });
@@ -192,8 +192,8 @@ export function DeleteGroupDialog({ group, onClose }: GroupDialogProps): VNode {
       onSubmit={remove}
       onClose={onClose}
     >
-      Its progress is deleted, so a client with this name starts as a new group. Records stay.{" "}
-      {expiring.length === 0 ? "Dead letters stay too." : expiring.join(" ")}
+      The group’s progress will be deleted, so reusing its name will start a new group. Records will
+      be kept. {expiring.length === 0 ? "Dead letters will also be kept." : expiring.join(" ")}
     </ConfirmDialog>
   );
 }

@@ -51,7 +51,7 @@ export function Offsets({ group: { kind, partitions } }: Of): VNode {
 export function Members({ group }: Of): VNode {
   const title = group.kind === "kafka" ? "Members" : "Workers";
   if (memberCount(group) === 0) {
-    return <Card title={title} note="None connected, so the group is not making progress." />;
+    return <Card title={title} note="None are connected, so the group is not making progress." />;
   }
   return (
     <Card title={title}>

@@ -96,7 +96,7 @@ export function GroupsPage(): VNode {
             <Empty
               icon="groups"
               title="No groups yet"
-              text="The workers of a group share the records of a topic, and the server stores their progress. Kafka consumer groups appear here too."
+              text="Workers in a group share a topic’s records, and the server stores their progress. Kafka consumer groups appear here too."
             >
               <Snippets of={consumeExamples("orders")} />
             </Empty>

@@ -174,10 +174,11 @@ function skip(
     action: "Skip record",
     text: (
       <>
-        <strong>{positionOf(row)}</strong> moves to the dead-letter queue, and later records with{" "}
-        {key ? <code class="literal">{key}</code> : "its key"} continue. You can redrive it later.
+        <strong>{positionOf(row)}</strong> will move to the dead-letter queue, and later records
+        with {key ? <code class="literal">{key}</code> : "its key"} will be unblocked. You can
+        redrive it later.
         {worker !== null &&
-          " A handler that ignores its signal keeps running, but its result is dropped."}
+          " A handler that ignores its abort signal will keep running, but its result will be discarded."}
       </>
     ),
     run: async (signal) => {
@@ -194,7 +195,8 @@ function retry(props: ListProps, row: Row): Control {
     title: "Retry this record now?",
     text: (
       <>
-        <strong>{positionOf(row)}</strong> goes to the next free worker. A failure uses an attempt.
+        <strong>{positionOf(row)}</strong> will go to the next free worker. A failure counts toward
+        the attempt limit.
       </>
     ),
   };
@@ -210,7 +212,7 @@ function retryAll(props: ListProps): Control {
       <>
         This immediately retries {plural(stuckKeysOf(props.topic), "failing record")}
         {postponedLanes > 0 && <strong> and {plural(postponedLanes, "postponed record")}</strong>}.
-        Each failure uses an attempt.
+        Each failure counts toward the attempt limit.
       </>
     ),
   };

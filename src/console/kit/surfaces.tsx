@@ -192,10 +192,10 @@ export function isMissing({ code }: ProglogError): boolean {
 export function Missing({ what, error, href }: MissingProps): VNode {
   const isDenied = error.code === "PERMISSION_DENIED";
   const text = isDenied
-    ? "The ACL grants you no permission on it."
+    ? "The ACL does not grant you permission to view it."
     : error.code === "INVALID_ARGUMENT"
       ? sentence(error.message)
-      : "If a client creates it, it appears here.";
+      : "It will appear here once a client creates it.";
   return (
     <div class="card">
       <Empty

@@ -49,7 +49,7 @@ async function download(topic: string, items: readonly Item[]): Promise<void> {
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), limits.actionTimeoutMs);
   const gone = oldestFirst.length - lines.length;
-  const rest = gone > 0 ? `, without ${plural(gone, "erased or deleted record")}` : "";
+  const rest = gone > 0 ? `, excluding ${plural(gone, "erased or deleted record")}` : "";
   toast(`Downloaded ${plural(lines.length, "record")}${rest}.`);
 }
 
@@ -68,7 +68,7 @@ export function DownloadButton(props: {
     <Button
       small
       icon="download"
-      label="Download the shown records as JSON lines"
+      label="Download the displayed records as JSON lines"
       disabled={isBusy}
       onClick={start}
     />

@@ -216,7 +216,7 @@ function StatusBar(props: StatusBarProps): VNode {
       skipped > 0 &&
       `Showing a sample: ${plural(skipped, "record")} skipped since the last update`,
     !isLive && arrived > 0 && plural(arrived, "new record"),
-    deleted > 0 && `${formatCount(deleted)} deleted by retention meanwhile`,
+    deleted > 0 && `${formatCount(deleted)} deleted by retention in the meantime`,
     state.isHeldBack && "An open transaction is blocking newer records",
   ].filter(Boolean);
   const mode = modeOf(state, { isSearching, isUp, isLive });
@@ -318,8 +318,8 @@ function Nothing({
       title="No records yet"
       text={
         mayProduce
-          ? "Append one, and it appears here immediately."
-          : "They appear here when a client appends them."
+          ? "Append a record and it will appear here immediately."
+          : "Records will appear here once a client appends them."
       }
     >
       {mayProduce && <Snippets of={appendExamples(topic.name)} />}

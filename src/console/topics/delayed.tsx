@@ -142,7 +142,7 @@ function List(
         {data?.records.length === 0 && after === undefined && !next ? (
           <Empty
             icon="clock"
-            title={schedules ? "This topic has no schedule" : "No pending records"}
+            title={schedules ? "This topic has no schedules" : "No pending records"}
             text="A record with a delay or a schedule waits here until it is due."
           />
         ) : (

@@ -72,7 +72,7 @@ export function PendingDetails(
     <>
       <Problem error={error} />
       {data?.problem && (
-        <Notice tone="warning" title="It was not appended">
+        <Notice tone="warning" title="The record was not appended">
           {sentence(data.problem)}
         </Notice>
       )}
@@ -81,7 +81,7 @@ export function PendingDetails(
           <Empty
             icon="search"
             title="No pending record has this id"
-            text="It was appended or cancelled, or the id is incomplete."
+            text="The record was already appended or cancelled, or the id is incomplete."
           >
             {back}
           </Empty>
@@ -157,9 +157,10 @@ function ReleaseDialog({ topic, id, isSchedule, onClose }: DialogProps): VNode {
       onClose={onClose}
     >
       <p>
-        The record of <code class="literal">{printable(id)}</code> is appended to {topic}.
+        The record with the id <code class="literal">{printable(id)}</code> will be appended to{" "}
+        {topic}.
         {isSchedule &&
-          " A schedule that skips overlaps still does so, and then continues at its usual times."}
+          " If the schedule skips overlapping runs, that also applies to this run. Later runs will occur at the usual times."}
       </p>
     </FormDialog>
   );
@@ -188,7 +189,7 @@ function MoveDialog({
     >
       <TextField
         label="Time"
-        hint="In your browser’s time zone. A past time means now."
+        hint="In your browser’s time zone. A time in the past makes the record due immediately."
         type="datetime-local"
         step={1}
         value={time}
@@ -218,8 +219,8 @@ export function CancelDialog({ topic, id, isSchedule, onClose }: DialogProps): V
       onClose={onClose}
     >
       <p>
-        <code class="literal">{printable(id)}</code> is removed. A record that has been appended
-        already stays in the topic.
+        <code class="literal">{printable(id)}</code> will be removed. Records that have already been
+        appended will remain in the topic.
       </p>
     </FormDialog>
   );

@@ -79,7 +79,7 @@ export function Schemas({ topic }: { readonly topic: TopicInfo }): VNode {
           <Empty
             icon="topics"
             title="This topic has no schema"
-            text="If a client registers one, it appears here."
+            text="The schema will appear here once a client registers it."
           >
             <Snippets of={schemaExamples(topic.name)} />
           </Empty>

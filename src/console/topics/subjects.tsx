@@ -64,7 +64,7 @@ export function SubjectsPage(): VNode {
             <Empty
               icon="schemas"
               title="No schemas yet"
-              text="If a client registers one, its subject appears here."
+              text="Subjects will appear here once a client registers a schema."
             >
               <Snippets of={schemaExamples("orders")} />
             </Empty>
@@ -90,7 +90,7 @@ export function SubjectPage({ name }: { readonly name: string }): VNode {
           <Empty
             icon="search"
             title="This subject does not exist"
-            text="If a client registers a schema for it, it appears here."
+            text="It will appear here once a client registers a schema for it."
           />
         </div>
       )}

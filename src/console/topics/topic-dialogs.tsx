@@ -50,7 +50,7 @@ function confirmationOf(name: string, from: TopicForm, to: TopicForm): Confirmat
     action: "Keep no records",
     name,
     children:
-      "A retention of 0 deletes all records of this topic within seconds, including new ones. This cannot be undone. For no limit, cancel and enter “unlimited”.",
+      "A retention of 0 will delete all records in this topic within seconds, including new ones. This cannot be undone. For no limit, cancel and enter “unlimited”.",
   };
 }
 
@@ -85,7 +85,7 @@ export function CreateTopicDialog({ onClose }: Closable): VNode {
         min={1}
         form={form}
         onChange={setForm}
-        hint="The records of one key stay in one partition. You can add more later."
+        hint="Records with the same key go to the same partition. You can add partitions later."
       />
       <Retention form={form} onChange={setForm} placeholder="Server default" />
       <Unfinished form={form} onChange={setForm} />
@@ -124,7 +124,7 @@ export function ChangeTopicDialog({
           min={Number(before.partitions)}
           form={form}
           onChange={setForm}
-          hint="The number can only grow. Adding partitions moves keys to other partitions."
+          hint="The partition count can only be increased. Doing so changes how keys map to partitions."
         />
       )}
       <Retention form={form} onChange={setForm} placeholder="Unlimited" />
@@ -143,7 +143,7 @@ export function TruncateTopicDialog({
 }: Closable & { readonly name: string }): VNode {
   const truncate = async (signal: AbortSignal): Promise<void> => {
     await log.truncateTopic(name, { signal });
-    toast(`All records of ${name} were deleted.`);
+    toast(`All records in ${name} were deleted.`);
   };
   return (
     <ConfirmDialog
@@ -153,8 +153,9 @@ export function TruncateTopicDialog({
       onSubmit={truncate}
       onClose={onClose}
     >
-      All its records are deleted on all servers, including those that consumers have not handled
-      yet. Delayed records and schedules stay pending. This cannot be undone.
+      All records in this topic will be deleted from all servers, including those that consumers
+      have not handled yet. Delayed records and schedules will remain pending. This cannot be
+      undone.
     </ConfirmDialog>
   );
 }
@@ -173,8 +174,8 @@ export function DeleteTopicDialog({ name, onClose }: Closable & { readonly name:
       onSubmit={remove}
       onClose={onClose}
     >
-      All its records are deleted on all servers, including its delayed records and schedules, and
-      its readers stop. This cannot be undone.
+      All records in this topic will be deleted from all servers, including delayed records and
+      schedules, and its readers will stop. This cannot be undone.
     </ConfirmDialog>
   );
 }
@@ -195,7 +196,7 @@ export function EraseKeyDialog({ topic, onClose }: Closable & { readonly topic: 
     action: "Erase key",
     name: topic,
     children:
-      "Its records and their dead letters lose their keys, values and headers. This cannot be undone.",
+      "This will erase the key, value and headers of every record with this key, including dead letters. This cannot be undone.",
   };
   return (
     <FormDialog

@@ -197,9 +197,9 @@ function HeldRecords({ topic }: { readonly topic: string }): VNode | null {
   const hold = error === undefined ? data?.holds?.[0] : undefined;
   if (hold === undefined) return null;
   return (
-    <Notice tone="warning" title="Unfinished records are kept beyond the retention">
+    <Notice tone="warning" title="Unfinished records are being kept past the retention limit">
       {hold.group === "" ? (
-        "The topic has no group to finish"
+        "This topic has no consumer group to process"
       ) : (
         <>
           The group <code>{printable(hold.group)}</code> has not finished

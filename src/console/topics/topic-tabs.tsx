@@ -76,7 +76,7 @@ export function Readers({
           <Empty
             icon="groups"
             title="No group reads this topic"
-            text="The workers of a group share the records, and the server stores their progress. A Kafka consumer group appears after its first commit."
+            text="Workers in a group share the records, and the server stores their progress. A Kafka consumer group appears after its first commit."
           >
             {mayConsume && <Snippets of={consumeExamples(topic)} />}
           </Empty>
@@ -211,21 +211,21 @@ export function Settings({
       {mayChange && (
         <Card
           title="Erase a key"
-          note="Its records and their dead letters lose their content on all servers, and in the archive."
+          note="Erases the contents of a key’s records and dead letters from all servers and the archive."
           actions={<Button onClick={() => open("erase")}>Erase a key</Button>}
         />
       )}
       {mayChange && (
         <Card
           title="Truncate this topic"
-          note="All its records are deleted. It keeps its settings, and new records get the next offsets."
+          note="Deletes all records. The topic keeps its settings, and offsets are not reset."
           actions={<Button onClick={() => open("truncate")}>Truncate topic</Button>}
         />
       )}
       {mayChange && topic.name !== DEFAULT_TOPIC && (
         <Card
           title="Delete this topic"
-          note="Its records are deleted on all servers. This cannot be undone."
+          note="Deletes the topic and its records from all servers. This cannot be undone."
           actions={
             <Button icon="trash" onClick={() => open("delete")}>
               Delete topic
@@ -289,9 +289,9 @@ export function CompactionProblem({ topic }: { readonly topic: TopicInfo }): VNo
   const untilMs = deferredUntilOf(topic);
   if (untilMs !== undefined) {
     return (
-      <Notice tone="warning" title="Compaction is behind max.compaction.lag.ms">
-        Rounds copy much more than clients append, so the next one waits until{" "}
-        {formatZonedTime(untilMs)}. To compact sooner, raise the server setting
+      <Notice tone="warning" title="Compaction lag exceeds max.compaction.lag.ms">
+        Compaction is copying much more data than clients append, so the next round is deferred
+        until {formatZonedTime(untilMs)}. To compact sooner, raise the server setting
         compaction-extra-bytes-per-hour.
       </Notice>
     );

@@ -158,7 +158,7 @@ export function TopicsPage(): VNode {
               title="No topics"
               text={
                 hidden > 0
-                  ? `The list hides ${plural(hidden, "internal topic")}.`
+                  ? `${plural(hidden, "internal topic")} hidden.`
                   : filter === ""
                     ? "You do not have access to any topic."
                     : `No name contains “${printable(filter)}”.`
@@ -235,7 +235,7 @@ function Readers({
         <a
           class="chip more"
           href={hrefOf("/topic/groups", { topic })}
-          title={`All groups of ${topic}`}
+          title={`All groups that read ${topic}`}
         >
           +{formatCount(others)}
           {data.incomplete.includes(topic) && "…"}

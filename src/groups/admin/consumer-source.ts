@@ -137,7 +137,7 @@ export class ConsumerSource implements GroupSource {
       if (partition !== undefined || order !== undefined) {
         throw unsuitable(
           group,
-          "can only be deleted for a whole topic: omit the partition and the order",
+          "can only be deleted for a whole topic: omit the partition and the ordering mode",
         );
       }
       await this.#table.delete(key);
@@ -146,7 +146,7 @@ export class ConsumerSource implements GroupSource {
     if (to === undefined && partition !== undefined) {
       throw unsuitable(
         group,
-        "has one order for all partitions: omit the partition, or also specify a position",
+        "uses the same ordering mode for all partitions: omit the partition, or also specify a position",
       );
     }
     const { topics } = this.#command;
@@ -237,7 +237,7 @@ export class ConsumerSource implements GroupSource {
     const where = lane === undefined ? "none" : "several";
     throw unsuitable(
       key.group,
-      `has a stuck key at offset ${offset} in ${where} of the ${count} partitions of ${topic}: see proglog group describe, and name one with --partition`,
+      `has a stuck key at offset ${offset} in ${where} of the ${count} partitions of ${topic}: see proglog group describe, and specify the partition with --partition`,
     );
   }
 

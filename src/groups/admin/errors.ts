@@ -41,7 +41,7 @@ function similarTo(
 function groupInUse(name: string, hasPort: boolean): ProglogError {
   const hint = hasPort
     ? "stop its consumers first, and wait until their sessions have expired"
-    : "this server has no Kafka port, so they cannot leave: transfer the leadership to a server that has one";
+    : "this server has no Kafka port, so the members cannot leave the group: transfer leadership to a server that has one";
   return groupError("GROUP_IN_USE", name, `has members: ${hint}`);
 }
 
@@ -56,7 +56,7 @@ export function unsuitable(name: string, problem: string): ProglogError {
 }
 
 export function severalTopics(name: string, topics: readonly string[]): ProglogError {
-  return unsuitable(name, `reads several topics, so name one with --topic: ${listed(topics)}`);
+  return unsuitable(name, `reads several topics, so specify one with --topic: ${listed(topics)}`);
 }
 
 /** `topics`: the group's topics that the client may see. */
@@ -84,7 +84,7 @@ export function errorOf(code: number, name: string, hasPort: boolean): ProglogEr
     case GROUP_ERROR.groupDenied:
       return new ProglogError(
         "PERMISSION_DENIED",
-        `the consumer group ${quoted(name)} now reads a topic that the client may not consume`,
+        `the consumer group ${quoted(name)} now reads a topic that the client is not permitted to consume`,
         { notAppended: true },
       );
     case GROUP_ERROR.groupNotFound:

@@ -135,8 +135,8 @@ export class KafkaSource implements GroupSource {
     order,
   }: CommandRequest<"reset">): Promise<CommandResponse<"reset">> {
     await this.#permitted(group);
-    if (order !== undefined || to === undefined) throw onlyConsumers(group, "order");
-    if (!topic) throw unsuitable(group, "is a Kafka group, so name its topic with --topic");
+    if (order !== undefined || to === undefined) throw onlyConsumers(group, "ordering modes");
+    if (!topic) throw unsuitable(group, "is a Kafka group, so specify its topic with --topic");
     if (to === "none") return this.#deleteOffsets(group, topic, partition);
     return this.#command.fence.pinning(topic, () => this.#commit(group, topic, partition, to));
   }
@@ -233,5 +233,8 @@ export class KafkaSource implements GroupSource {
 }
 
 function onlyConsumers(group: string, what: string): Error {
-  return unsuitable(group, `is a Kafka group, so it has no ${what}: reset its offsets instead`);
+  return unsuitable(
+    group,
+    `is a Kafka group, so it does not support ${what}: reset its offsets instead`,
+  );
 }

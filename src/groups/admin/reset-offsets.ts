@@ -76,7 +76,7 @@ async function offsetAt(
   if (to >= lowest && to <= next) return to;
   throw new ProglogError(
     "OFFSET_OUT_OF_RANGE",
-    `partition ${partition} of ${topic} has no offset ${to}: use an offset from ${lowest} to ${next} (the end of the partition)`,
+    `partition ${partition} of ${topic} does not contain offset ${to}: use an offset from ${lowest} to ${next} (the end of the partition)`,
     {
       details: { lowest: String(lowest), highest: String(next - 1), next: String(next) },
       notAppended: true,

@@ -130,7 +130,7 @@ function partOf(calls: Calls, append: TopicAppend): Part {
     const isWhole = partition === ALL_PARTITIONS;
     const target = checkTarget({ log: topic, partition: isWhole ? 0 : partition, create });
     if (topic === DEFAULT_TOPIC) {
-      throw invalid(`the topic "${DEFAULT_TOPIC}" cannot be part of an append to several topics`);
+      throw invalid(`the topic "${DEFAULT_TOPIC}" cannot be part of a multi-topic append`);
     }
     if (expectedOffset !== undefined) {
       if (isWhole) throw invalid('"expectedOffset" needs one partition, not "all"');

@@ -253,7 +253,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     if (this.#failure !== undefined) throwToCaller(this.#failure);
     if (this.#target.isWholeTopic === true) {
       throw rejected(
-        "expectOffset() needs a producer for one partition, because each partition has its own offsets",
+        "expectOffset() requires a single-partition producer, because each partition has its own offsets",
       );
     }
     if (!Number.isSafeInteger(offset) || offset < 0 || !this.#queue.isEmpty) {

@@ -115,7 +115,7 @@ export async function describeTopic(
   checkTarget({ log: name });
   if (name === DEFAULT_TOPIC) {
     throw invalid(
-      `the topic "${DEFAULT_TOPIC}" has one partition and no topic settings to describe: use offsets()`,
+      `the topic "${DEFAULT_TOPIC}" cannot be described, because it has a single partition and no topic settings: use offsets() instead`,
     );
   }
   const count = await calls.counts.forRead(name, { signal });

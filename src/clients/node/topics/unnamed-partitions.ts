@@ -135,7 +135,7 @@ function warnIfSeveral(topic: string, count: number): void {
   if (count === 1) return;
   warnings.once(
     `the topic "${topic}" has ${count} partitions, and this client uses only partition 0. ` +
-      `For all of them, use client.topic("${topic}", { partition: "all" }); ` +
+      `To use all partitions, call client.topic("${topic}", { partition: "all" }); ` +
       "to silence this warning, pass { partition: 0 }.",
     topic,
   );

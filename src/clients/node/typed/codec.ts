@@ -33,7 +33,7 @@ export const text: Codec<string> = {
   encode: (value) => {
     // TextEncoder would encode null as "null".
     if (typeof value === "string") return new TextEncoder().encode(value);
-    throw invalid(`the text codec needs a string, not ${describeValue(value)}`);
+    throw invalid(`the text codec expects a string, not ${describeValue(value)}`);
   },
   decode: (value) => new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(value),
 };

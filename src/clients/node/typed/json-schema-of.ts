@@ -20,7 +20,7 @@ export function jsonSchemasOf(schema: StandardJsonSchema): [corrected: string, v
   )?.["~standard"];
   if (standard?.jsonSchema === undefined) {
     throw invalid(
-      "registerSchema() needs a schema that implements Standard JSON Schema, as zod and ArkType schemas do. For Valibot, pass toStandardJsonSchema(schema) from @valibot/to-json-schema",
+      "registerSchema() requires a schema that implements Standard JSON Schema, as zod and ArkType schemas do. For Valibot, pass toStandardJsonSchema(schema) from @valibot/to-json-schema",
     );
   }
   // Only zod needs this correction: ArkType omits a pattern with flags, and Valibot rejects it.

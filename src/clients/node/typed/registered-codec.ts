@@ -71,7 +71,7 @@ export function registeredCodec(
       if (isOn === false) return passed;
       if (fitted !== undefined || isOn === undefined) return fitted ?? passed;
       throw invalid(
-        `the topic "${topic}" validates its records, and the JSON Schema of version ${version} is stricter than the library: ${problem}`,
+        `the topic "${topic}" validates its records, and the registered JSON Schema (version ${version}) rejects a value that your schema library accepts: ${problem}`,
       );
     });
   };

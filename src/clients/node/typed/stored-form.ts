@@ -348,7 +348,7 @@ export class StoredForm {
     const problem =
       lost === undefined
         ? `a schema transformation changes ${part} differently on each read`
-        : `JSON changes ${part}, so it is read back as something else`;
+        : `JSON serialization changes ${part}, so it will be read back differently`;
     if (lossy === "refuse") throw invalid(problem);
     fieldWarnings.once(
       `${problem}. Pass { lossy: "refuse" } to json() or registerSchema() to reject such values, or "allow" to send them without this warning.`,

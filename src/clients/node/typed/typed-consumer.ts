@@ -54,7 +54,7 @@ export class TypedConsumer<T> implements Consumer<TypedDelivery<T>> {
         // Throw, so that bisecting the batch isolates the invalid record. Otherwise the handler would get the later
         // records of its key twice.
         else if (records.length > 1) {
-          throw new Error(`offset ${record.offset} has an invalid value`);
+          throw new Error(`the record at offset ${record.offset} has an invalid value`);
         }
       }
       if (values.length > 0) await handler(values);

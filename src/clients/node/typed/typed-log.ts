@@ -249,7 +249,7 @@ function tombstone(key: unknown): ProducerRecord {
   if (typeof key === "string" || ArrayBuffer.isView(key)) {
     return { key: key as string | Uint8Array, value: null };
   }
-  throw rejected(`delete() needs a key as a string or bytes, not ${describeValue(key)}`);
+  throw rejected(`the key passed to delete() must be a string or bytes, not ${describeValue(key)}`);
 }
 
 const META_OPTIONS = { key: true, headers: true, timestampMs: true } as const;

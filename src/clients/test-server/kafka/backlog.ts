@@ -214,7 +214,8 @@ class PartitionBacklog {
     const { clientId, log, owners } = this.#readers;
     const deliveredAtMs = this.#traffic.fetches.deliveredAtMs(clientId, log);
     const fetchedTo = Math.max(...this.#positions.map(({ offset }) => offset));
-    const reason = "its client prefetches, so it must commit after its handler";
+    const reason =
+      "its client prefetches, so records count as finished only after it commits their offsets";
     return owners
       .filter(({ prefetches, joinedAtMs }) => prefetches && deliveredAtMs >= joinedAtMs)
       .filter(({ committed }) => this.#lagFrom(committed, fetchedTo) > 0)

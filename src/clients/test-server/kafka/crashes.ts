@@ -153,7 +153,7 @@ export class Crashes {
         const log = broker.topics.partition(partition);
         const offset = log && firstUncommitted(broker, group, log, { from: end, to: Infinity });
         if (log === undefined || offset === undefined) continue;
-        const message = `the Kafka group "${group}" crashed earlier, and has no consumer for ${describeRecord(log, offset)}`;
+        const message = `the Kafka group "${group}" crashed earlier and has no consumer left to process ${describeRecord(log, offset)}`;
         yield { groups: [group], message };
       }
     }

@@ -64,7 +64,7 @@ export function checkConditions({ to, stamp, expectedOffset }: AppendOptions): v
     isWhole(sequence, SEQUENCE_MAX);
   if (!fits) {
     throw invalid(
-      `producer stamp (id ${id}, epoch ${epoch}, sequence ${sequence}) is out of range`,
+      `the producer id (${id}), epoch (${epoch}) or sequence number (${sequence}) is out of range`,
     );
   }
 }
@@ -114,12 +114,12 @@ export function checkBatches(
   batches: readonly TargetedBatch[],
   limitOf: (to: TopicPartition) => number,
 ): UncheckedBatch[] {
-  if (batches.length === 0) throw invalid("an append to several topics needs at least one batch");
+  if (batches.length === 0) throw invalid("a multi-topic append must contain at least one batch");
   let bytesMax = baseLimits.batchBytesMax;
   const unchecked: UncheckedBatch[] = [];
   for (const { to, batch, expectedOffset } of batches) {
     if (isForDefault(to)) {
-      throw invalid(`the topic "${DEFAULT_TOPIC}" cannot be part of an append to several topics`);
+      throw invalid(`the topic "${DEFAULT_TOPIC}" cannot be part of a multi-topic append`);
     }
     checkConditions({ expectedOffset });
     if (isGapBatch(batch)) {
@@ -132,7 +132,7 @@ export function checkBatches(
     const header = check(batch, false, recordLimit);
     if (batchCodec(batch) > BATCH_CODEC.zstd) throw unsupportedCompression(batchCodec(batch));
     if (header.producerId >= 0) {
-      throw invalid("an append to several topics cannot have producer stamps");
+      throw invalid("the batches in a multi-topic append must not have a producer id");
     }
     unchecked.push(...uncheckedOf(batch, header, to, recordLimit));
   }
@@ -140,7 +140,7 @@ export function checkBatches(
   if (bytes <= bytesMax) return unchecked;
   throw new ProglogError(
     "BATCH_TOO_LARGE",
-    `an append to several topics has ${bytes} bytes; at most ${bytesMax} are allowed`,
+    `the multi-topic append is ${bytes} bytes; the limit is ${bytesMax}`,
   );
 }
 
@@ -165,10 +165,11 @@ export function partsBytes(batches: readonly TargetedBatch[]): number {
 
 /** Validates a gap batch. A mirror stores these so that the records after a transaction keep their offsets. */
 function checkGap(batch: Uint8Array, expectedOffset: number | undefined): void {
-  if (expectedOffset === undefined) throw invalid("a gap batch needs an expected offset");
+  if (expectedOffset === undefined)
+    throw invalid("a gap batch (which skips offsets) requires an expected offset");
   const count = readBatchHeader(batch).lastOffsetDelta + 1;
   if (count < 1 || count > baseLimits.batchRecordsMax) {
-    throw invalid(`a gap batch has ${count} offsets; it needs 1 to ${baseLimits.batchRecordsMax}`);
+    throw invalid(`a gap batch must skip 1 to ${baseLimits.batchRecordsMax} offsets, not ${count}`);
   }
   const wanted = gapBatch(0, count);
   // Ignore the base offset and the leader epoch in the comparison, because the leader overwrites them.
@@ -187,7 +188,10 @@ export function batchStamp(
   const same =
     beside === undefined ||
     (beside.id === id && beside.epoch === epoch && beside.sequence === sequence);
-  if (!same) throw invalid("the producer stamps of the request and of the batch header differ");
+  if (!same)
+    throw invalid(
+      "the producer id, epoch or sequence number in the request does not match the batch header",
+    );
   return id < 0 ? undefined : { id, epoch, sequence };
 }
 

@@ -53,13 +53,14 @@ export function compactionEntry(
   if (content.term !== term) throw stale("the round began in an earlier term");
   if (step.kind === "batches") {
     const copy = topics.unfinishedCopy;
-    if (copy?.topicId !== step.copyId) throw stale("the copy was deleted");
-    if (copy.nextOffset !== step.offset) throw stale("earlier batches of the copy were rejected");
+    if (copy?.topicId !== step.copyId) throw stale("the compacted copy was deleted");
+    if (copy.nextOffset !== step.offset)
+      throw stale("earlier batches of the compacted copy were rejected");
     return { type: ENTRY_TYPE.topicRecords, payload: step.payload };
   }
   checkCompaction(step, topics);
   const hasChanged = step.kind === "begin" && basisOf(topics, step) !== content.basis;
-  if (hasChanged) throw stale("the partition has changed since it was marked");
+  if (hasChanged) throw stale("the partition has changed since it was scanned");
   const timed =
     step.kind === "switch" && content.startsTombstones === true
       ? withFields(step, { tombstones: { offset: step.offset, sinceMs: appendedAt } })

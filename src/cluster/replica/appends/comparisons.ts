@@ -114,7 +114,7 @@ export class Comparisons {
   #unknown(cause: ProglogError): ProglogError {
     const isLost = cause.code === "DATA_LOSS" && !this.#deps.canRepair();
     const message =
-      "the log already has a batch with this sequence, but the records could not be compared: " +
+      "the log already contains a batch with this sequence number, but the server could not check whether the records match: " +
       cause.message;
     const { details } = cause;
     return new ProglogError(isLost ? "DATA_LOSS" : "UNAVAILABLE", message, { cause, details });
@@ -195,7 +195,7 @@ class Originals {
   async #readNow(location: Location): Promise<Uint8Array> {
     const [read] = await this.#readsOf(location).readBatches(...this.#rangeOf(location));
     if (read === undefined || readBatchHeader(read).leaderEpoch !== (location.batch.term | 0)) {
-      throw new ProglogError("UNAVAILABLE", "the log was truncated while the batch was read");
+      throw new ProglogError("UNAVAILABLE", "the log was truncated while the batch was being read");
     }
     if (read.length > baseLimits.batchBytesMax) return read;
     // Copied, because the batch is a view of a larger buffer.

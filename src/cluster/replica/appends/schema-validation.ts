@@ -27,7 +27,8 @@ export function missedValidation(
   proposal: Proposal,
 ): ProglogError | undefined {
   if (!needsValidation(topics, proposal.content, proposal)) return undefined;
-  const message = "schema.validation was set for the topic during the append: send it again";
+  const message =
+    "schema.validation was set for the topic while the append was in progress: retry the append";
   return new ProglogError("UNAVAILABLE", message, { notAppended: true });
 }
 
@@ -43,7 +44,7 @@ export async function validate(
 ): Promise<void> {
   if (validator === undefined) {
     throw rejected(
-      "the topic has schema.validation, and only a running server can check its records: append through a server",
+      "schema.validation is set for the topic, and only a running server can validate records: append through a server",
     );
   }
   if (content.kind === "batch") {

@@ -39,7 +39,7 @@ export function withOlderServers(
   if (tooEarly === undefined) return error;
   // A server that has not responded yet may only be starting.
   if (tooEarly.retryable) return tooEarly;
-  const message = `max.message.bytes allows these ${bytes} bytes, but needs a newer version of proglog on ${tooEarly.details["servers"] ?? ""}: upgrade all servers first`;
+  const message = `max.message.bytes allows ${bytes} bytes, but this size requires a newer version of proglog on ${tooEarly.details["servers"] ?? ""}: upgrade all servers first`;
   return new ProglogError(code, message, { details });
 }
 

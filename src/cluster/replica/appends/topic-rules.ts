@@ -325,7 +325,7 @@ export function levelRejection(
 function needsPartitions({ topic, partition }: AppendTarget): ProglogError {
   return new ProglogError(
     "UNKNOWN_LOG",
-    `there is no topic "${topic}", and an append creates only partition 0: to use partition ${partition}, create the topic with its number of partitions first`,
+    `there is no topic "${topic}", and an append creates only partition 0: to use partition ${partition}, create the topic with enough partitions first`,
     { details: { topic, partition: String(partition) }, notAppended: true },
   );
 }
@@ -349,7 +349,7 @@ function needsResponse(level: number, names: readonly string[]): ProglogError {
   const servers = names.toSorted();
   return new ProglogError(
     "UNAVAILABLE",
-    `the first use of ${featureOf(level)} needs the version of every server, but there is no response from ${servers.join(", ")}: start or remove the absent servers`,
+    `${featureOf(level)} cannot be enabled until every server has reported its version, and there is no response from ${servers.join(", ")}: start or remove the unreachable servers`,
     { details: { servers: servers.join(",") }, notAppended: true },
   );
 }

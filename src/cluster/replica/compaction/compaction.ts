@@ -53,7 +53,7 @@ export class Compaction {
     const topics = this.#topics.disabledCount;
     if (topics > 0) {
       const reason =
-        "these topics have cleanup.policy=compact but keep all records: `proglog topic list` marks them, and `proglog topic set NAME --compact` enables compaction";
+        "these topics have cleanup.policy=compact but are not being compacted: run `proglog topic list` to see them, and `proglog topic set NAME --compact` to enable compaction";
       observer.log("warn", "compaction.not-enabled", { topics, reason });
     }
     this.#loop.start(this.#deps.limits.intervalMs);

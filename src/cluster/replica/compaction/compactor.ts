@@ -164,7 +164,7 @@ export class Compactor {
     const step = { kind: "cancel", topicId, partition, copyId: copy.topicId } as const;
     try {
       await appends.propose({ kind: "compaction", term: consensus.term, step }, {});
-      const reason = "an earlier round left its copy unfinished";
+      const reason = "an earlier round left its compacted copy unfinished";
       observer.log("info", "compaction.cancelled", fieldsOf(copy.origin, { reason }));
     } catch (error) {
       // The next call of `look` retries.
@@ -441,7 +441,7 @@ export class Compactor {
     this.#lateNow.add(topicId);
     if (isKnown) return;
     const reason =
-      "the topic is behind max.compaction.lag.ms, because its rounds copy much more than clients append: raise that setting, or the servers' compaction-extra-bytes-per-hour";
+      "the topic has exceeded max.compaction.lag.ms, because compaction is throttled when it copies much more data than clients append: raise that setting, or the servers' compaction-extra-bytes-per-hour";
     const fields = fieldsOf(partition, { wait_ms: waitMs, reason });
     this.#deps.observer.log("warn", "compaction.deferred", fields);
   }

@@ -395,7 +395,7 @@ export class RunningCompactionRound {
     if (freeBytes >= neededBytes) return;
     throw new ProglogError(
       "RESOURCE_EXHAUSTED",
-      `the round needs ${neededBytes} free bytes on every voter, but one has only ${freeBytes}: free disk space`,
+      `compaction requires ${neededBytes} free bytes on every voter, but one voter has only ${freeBytes}: free up disk space`,
     );
   }
 
@@ -406,7 +406,7 @@ export class RunningCompactionRound {
     await this.#propose({ step, basis: this.#plan.basis });
     this.#check();
     const copy = this.#deps.log.committedTopics.table.unfinishedCopy;
-    if (copy === undefined) throw new ProglogError("CANCELLED", "the copy was deleted");
+    if (copy === undefined) throw new ProglogError("CANCELLED", "the compacted copy was deleted");
     return (this.#copyId = copy.topicId);
   }
 
@@ -537,7 +537,7 @@ export class RunningCompactionRound {
     const { removals, table } = this.#deps.log.committedTopics;
     const hasChanged = removals !== this.#removals && basisOf(table, this.of) !== this.#plan.basis;
     if (hasChanged || this.#isClosed || !this.#leads) {
-      throw new ProglogError("CANCELLED", "the round is obsolete");
+      throw new ProglogError("CANCELLED", "the compaction round is obsolete");
     }
     this.#removals = removals;
     if (this.#isCutOff) {

@@ -120,7 +120,7 @@ export class Opener {
       const block =
         bytes < baseLimits.inflatedBatchBytesMax ? await this.#codecs?.gzip(content) : content;
       if ((block ?? content).length <= bytesMax) continue;
-      const message = `the record at offset ${cursor.offset} has ${bytes} bytes and is too large for a batch, even with gzip compression`;
+      const message = `the record at offset ${cursor.offset} is ${bytes} bytes, which is too large for a batch, even with gzip compression`;
       throw new ProglogError("BATCH_TOO_LARGE", message);
     }
   }

@@ -24,7 +24,7 @@ export function checkReceived(entries: readonly Entry[], before: LogEnd | undefi
     if (!continues || !isWellFormed(entry)) {
       throw new ProglogError(
         "UNAVAILABLE",
-        `received entry ${entry.index} does not continue the log`,
+        `the received entry ${entry.index} is malformed or does not follow the previous entry`,
       );
     }
     const skip = isSkip(entry) ? decodeSkip(entry) : undefined;

@@ -83,7 +83,10 @@ export class Persister {
     return new Promise((resolve, reject) => {
       const cancel = (): void =>
         reject(
-          new ProglogError("UNAVAILABLE", "the log was restarted before the work could begin"),
+          new ProglogError(
+            "UNAVAILABLE",
+            "the log was restarted before the pending operation on its files could begin",
+          ),
         );
       if (this.#failed) cancel();
       else this.#exclusive = { begin: () => work().then(resolve, reject), cancel };

@@ -142,7 +142,7 @@ export class SparseSnapshotReceiver {
     if (marker.firstIndex !== snapshot.index + 1 || marker.previousTerm !== snapshot.term) {
       throw new ProglogError(
         "UNAVAILABLE",
-        "the leader's sparse snapshot does not end at its marker",
+        "the leader's sparse snapshot is inconsistent: its last index or term does not match its metadata",
       );
     }
     const file = await log.truncation.beginSparseSnapshot(fromIndex);

@@ -162,7 +162,7 @@ export class ForwardedAppends {
       }
       const error = new ProglogError(
         "UNAVAILABLE",
-        "an earlier append of the same stream did not arrive",
+        "an earlier append on the same stream did not reach the leader",
         {
           notAppended: true,
         },

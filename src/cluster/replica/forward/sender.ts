@@ -454,7 +454,7 @@ function checkedBatch(batch: Uint8Array, to: AppendTarget | undefined): Uint8Arr
  * The leader changed while earlier appends of the stream were pending, so later ones are rejected to keep the order.
  */
 function otherWay(): ProglogError {
-  const text = "the leader changed while earlier appends of the same stream were still pending";
+  const text = "the leader changed while earlier appends on the same stream were still pending";
   return new ProglogError("UNAVAILABLE", text);
 }
 

@@ -129,7 +129,7 @@ export function checkProducerName(name: string): void {
   const bytes = textEncoder.encode(name);
   if (bytes.length > baseLimits.producerNameBytesMax || textDecoder.decode(bytes) !== name) {
     throw rejected(
-      `a producer name must be valid Unicode with at most ${baseLimits.producerNameBytesMax} bytes in UTF-8`,
+      `a producer name must be valid Unicode and at most ${baseLimits.producerNameBytesMax} bytes in UTF-8`,
     );
   }
 }

@@ -244,7 +244,7 @@ export class ProducerTable implements SideState {
     const isAlone = !isTransactional && this.#shares.ownerCount === 1;
     if (this.#partitions.reserve(producer, partition, { isAlone, nowMs })) return undefined;
     return exhausted(
-      "the producers of this client have written to too many partitions in the last two minutes; " +
+      "this client's producers have written to too many partitions in the last two minutes; " +
         "retry later, or use fewer producers",
     );
   }
@@ -297,7 +297,7 @@ export class ProducerTable implements SideState {
     if (stamp.epoch > producer.epoch) {
       return rejection(
         "UNKNOWN_PRODUCER",
-        `producer ${stamp.id} has no epoch ${stamp.epoch}`,
+        `epoch ${stamp.epoch} has not been assigned to producer ${stamp.id}`,
         stamp,
       );
     }
@@ -376,7 +376,7 @@ export class ProducerTable implements SideState {
     // producer expired.
     const mayBeRetry = this.#withEvictedRows.has(producer);
     if ((stamp.sequence === 0 && !mayBeRetry) || to.acceptsAnySequence === true) return APPEND;
-    const message = `the batches of producer ${stamp.id} in this topic have expired`;
+    const message = `the sequence numbers tracked for producer ${stamp.id} in this topic have expired`;
     // A transient producer's client registers again, which is cheaper than the scan below. `topicEpoch` lets the client
     // detect a recreated topic.
     if (isTransientProducer(stamp.id)) {
@@ -388,7 +388,7 @@ export class ProducerTable implements SideState {
     const searches = this.#searches.get(producer.owner) ?? 0;
     if (searches >= SEARCHES_PER_ROUND_MAX) {
       const text =
-        "too many batches continue producer sequences that are unknown in their topics; retry later";
+        "too many batches come from producers whose sequence numbers are not tracked for the partition; retry later";
       return { kind: "refuse", error: exhausted(text) };
     }
     this.#searches.set(producer.owner, searches + 1);
@@ -418,8 +418,8 @@ export class ProducerTable implements SideState {
   otherRecords(stamp: ProducerStamp, partition: PartitionId = PARTITION_OF_DEFAULT): ProglogError {
     const expected = nextSequence(this.#batchesBefore(stamp, partition));
     const text =
-      `sequence ${stamp.sequence} of producer ${stamp.id} was used for other records. These records were ` +
-      `not appended. The next sequence is ${expected}. Check whether another client uses this producer`;
+      `sequence ${stamp.sequence} of producer ${stamp.id} was already used for different records, so this batch was ` +
+      `not appended. The next sequence is ${expected}. Check whether another client is using this producer`;
     return rejection("SEQUENCE_GAP", text, stamp, expected).error;
   }
 
@@ -692,8 +692,8 @@ function decideOutOfOrder(
   if (behind <= SEQUENCES / 2 && batches.length > 0 && !isGap) {
     return rejection(
       "DUPLICATE_SEQUENCE",
-      `sequence ${stamp.sequence} of producer ${stamp.id} was used before, but the log remembers no batch of ` +
-        `${recordCount} records with it; the next sequence is ${expected}`,
+      `sequence ${stamp.sequence} of producer ${stamp.id} was used before, but does not match any recent batch of ` +
+        `${recordCount} records; the next sequence is ${expected}`,
       stamp,
       expected,
     );

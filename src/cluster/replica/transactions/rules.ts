@@ -161,7 +161,10 @@ export class TransactionRules {
     if (row.open?.partitions.get(partition) !== undefined) return row;
     if (!addsPartition) {
       const where = `partition ${partition.partition} of "${partition.topic.name}"`;
-      throw rejection("invalid-state", `${where} is not in an open transaction of ${nameOf(row)}`);
+      throw rejection(
+        "invalid-state",
+        `${where} is not part of an open transaction for ${nameOf(row)}`,
+      );
     }
     if (isInternalTopic(partition.topic)) throw invalidTopic(partition.topic.name);
     if (!isAhead) this.#checkPartitions(row, 1);
@@ -265,7 +268,7 @@ export class TransactionRules {
     const countMax = limits.transactionOffsetEntriesMax;
     const isTooLarge = (open?.offsetBytes ?? 0) + offsets.length > bytesMax;
     if (isTooLarge || (open?.offsets.length ?? 0) >= countMax) {
-      const message = `the transaction of ${nameOf(row)} can commit offsets at most ${countMax} times, with ${bytesMax} bytes in total; end it sooner`;
+      const message = `the transaction for ${nameOf(row)} can commit offsets at most ${countMax} times, up to ${bytesMax} bytes in total; commit the transaction sooner`;
       throw rejection("too-many-offsets", message);
     }
     this.#checkCapacity(row, OPEN_BYTES.offsets + offsets.length);
@@ -282,7 +285,7 @@ export class TransactionRules {
     if (known === undefined || !hasProducer(known, producer)) {
       // Flink repeats its last commits when it restores a checkpoint. It survives this error, but restarts forever
       // after `unknown-producer`. Success would be wrong, because the transaction may have been aborted.
-      const message = `the transactional id ${nameOf(request)} has no producer ${producer.id}; it may have been dropped, so the result of its transaction is unknown`;
+      const message = `the transactional id ${nameOf(request)} is not assigned to producer ${producer.id}; the id may have been dropped, so the result of its transaction is unknown`;
       throw rejection("fenced", message);
     }
     if (raisesEpoch && known.open === undefined && isSame(producer, known.previous)) {
@@ -353,12 +356,15 @@ export class TransactionRules {
     const row = this.#table.named(transactionalId);
     if (row !== undefined) checkOwner(row, subject);
     if (row === undefined || !hasProducer(row, producer)) {
-      const message = `the transactional id ${nameOf({ transactionalId })} has no producer ${producer.id}; it may have been dropped, so initialize it again`;
+      const message = `the transactional id ${nameOf({ transactionalId })} is not assigned to producer ${producer.id}; the id may have been dropped, so initialize it again`;
       throw rejection("unknown-producer", message);
     }
     if (!isSame(producer, row.producer)) throw fenced(row, producer);
     if (!this.#order.admits(row, path, connection)) {
-      throw rejection("old-connection", `the producer of ${nameOf(row)} has a newer connection`);
+      throw rejection(
+        "old-connection",
+        `the producer with the transactional id ${nameOf(row)} has switched to a newer connection`,
+      );
     }
     this.#connected.note(transactionalId, client);
     return row;
@@ -376,7 +382,7 @@ export class TransactionRules {
 
   #checkPartitions(row: TransactionRow, added: number): void {
     if (this.#quota.partitionsOf(row) + added > baseLimits.transactionPartitionsMax) {
-      const message = `the transaction of ${nameOf(row)} can have at most ${baseLimits.transactionPartitionsMax} partitions; end it sooner`;
+      const message = `the transaction for ${nameOf(row)} can include at most ${baseLimits.transactionPartitionsMax} partitions; commit it sooner`;
       throw rejection("too-many-partitions", message);
     }
     this.#checkCapacity(row, added * OPEN_BYTES.partition);
@@ -386,7 +392,7 @@ export class TransactionRules {
     const needed = bytes + (open === undefined ? OPEN_BYTES.transaction : 0);
     if (this.#quota.fits(this.#table, owner, needed)) return;
     const message =
-      "the open transactions of this client have used up their share of partitions and offsets; retry when some have ended";
+      "this client's open transactions have used up their quota of partitions and offsets; retry when some have ended";
     throw capacityError("open_transactions", message);
   }
 }
@@ -398,7 +404,7 @@ function checkInit({ transactionalId, timeoutMs, timeoutMsMax }: InitTransaction
   if (bytes === 0 || bytes > bytesMax) {
     throw rejection(
       "invalid-id",
-      `a transactional id has ${bytes} bytes; it needs 1 to ${bytesMax}`,
+      `a transactional id must be 1 to ${bytesMax} bytes long, not ${bytes}`,
     );
   }
   if (!Number.isInteger(timeoutMs) || timeoutMs < 1 || timeoutMs > msMax) {
@@ -418,7 +424,7 @@ function repeatedEnd(row: TransactionRow, result: TransactionResult): Transactio
   if (row.lastResult === result) return { kind: "answer", producer: row.producer };
   if (row.lastResult === undefined) throw notOpen(row);
   const ended = row.lastResult === "commit" ? "committed" : "aborted";
-  throw rejection("invalid-state", `the transaction of ${nameOf(row)} was already ${ended}`);
+  throw rejection("invalid-state", `the transaction for ${nameOf(row)} was already ${ended}`);
 }
 
 function hasProducer(row: TransactionRow, { id }: ProducerIdentity): boolean {

@@ -122,7 +122,7 @@ export class GuardedRemovals {
   /** Only logs the error, because a problem with the groups must not stop retention in other topics. */
   #report(error: unknown): undefined {
     if (!(error instanceof ProglogError)) throw error;
-    const reason = `topics with retention.unfinished=keep keep all records for now: ${error.message}`;
+    const reason = `retention is temporarily suspended for topics with retention.unfinished=keep: ${error.message}`;
     this.#deps.observer.log("warn", "replica.retention-failed", { code: error.code, reason });
     return undefined;
   }

@@ -41,7 +41,7 @@ export class Keyring {
   /** Adds a key for decryption. The first key also encrypts. */
   install(key: Uint8Array): void {
     if (!KEY_SIZES.includes(key.length)) {
-      throw misconfigured(`a gossip key must have 16, 24 or 32 bytes, not ${key.length}`);
+      throw misconfigured(`a gossip key must be 16, 24 or 32 bytes long, not ${key.length}`);
     }
     if (this.#find(key) !== undefined) return;
     if (this.#keys.length >= limits.gossipKeysMax) {

@@ -87,14 +87,14 @@ export class StreamReader {
     if (first === TYPE.label) return rejected("labelled streams are not supported");
     if (first === TYPE.encrypt) return this.#sealed(bytes);
     if (!this.#keyring.isEmpty) {
-      return rejected("not encrypted: one side has a gossip key, the other has none");
+      return rejected("the stream is not encrypted: only one side has a gossip key");
     }
     return this.#plain(bytes);
   }
 
   #sealed(bytes: Buffer): StreamVerdict {
     if (this.#keyring.isEmpty) {
-      return rejected("encrypted: one side has a gossip key, the other has none");
+      return rejected("the stream is encrypted, but only one side has a gossip key");
     }
     if (bytes.length < SEALED_HEAD_BYTES) return "more";
     const length = bytes.readUInt32BE(1);
@@ -105,7 +105,7 @@ export class StreamReader {
     const head = bytes.subarray(0, SEALED_HEAD_BYTES);
     const body = bytes.subarray(SEALED_HEAD_BYTES, SEALED_HEAD_BYTES + length);
     const plain = this.#keyring.open(body, head);
-    if (plain === undefined) return rejected("encrypted with another gossip key");
+    if (plain === undefined) return rejected("encrypted with a different gossip key");
     return whole(this.#plain(plain));
   }
 

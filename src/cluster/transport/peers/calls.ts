@@ -342,7 +342,7 @@ export class PeerCalls {
     from: PeerIdentity,
   ): Promise<Uint8Array> {
     if (handler === undefined) {
-      const text = `method ${method} is not supported by this server; it may have an older version`;
+      const text = `method ${method} is not supported by this server; it may be running an older version`;
       throw new ProglogError("UNKNOWN_METHOD", text, { notAppended: true });
     }
     if (from.clusterId === "" && !BOOTSTRAP_METHODS.has(method)) {

@@ -204,7 +204,7 @@ export class PeerChannel {
     this.#interrupt = new AbortController();
     const { signal } = this.#interrupt;
     const cancel = clock.after(baseLimits.handshakeTimeoutMs, () => {
-      this.#interrupt.abort(new Error("no connection within the time limit"));
+      this.#interrupt.abort(new Error("the connection attempt timed out"));
     });
     let socket: Duplex;
     try {

@@ -107,7 +107,7 @@ export class PeerFrameReader {
       if (chunk[at++] !== RAFT_MAGIC[this.#magicBytes++]) {
         throw new ProglogError(
           "UNAVAILABLE",
-          "the connection does not use the protocol between replicas",
+          "the connection does not use the replication protocol",
         );
       }
     }
@@ -149,7 +149,7 @@ export class PeerFrameReader {
 function bodyOf(frame: Uint8Array): Uint8Array {
   const body = frame.subarray(FRAME_HEAD_BYTES);
   if (crc32(body, crc32(frame.subarray(0, 4))) !== getU32(frame, 4)) {
-    throw new ProglogError("UNAVAILABLE", "a frame has a wrong checksum");
+    throw new ProglogError("UNAVAILABLE", "a frame has an invalid checksum");
   }
   return body;
 }

@@ -47,7 +47,7 @@ export function checkHello(own: Greeter, hello: Hello, role: PeerRole): Rejected
   if (from.clusterId !== "" && own.clusterId !== "" && from.clusterId !== own.clusterId) {
     return rejected("clusterId", `this server belongs to the cluster with id ${own.clusterId}`);
   }
-  if (to.name !== own.name) return rejected("recipient", `this is the server ${own.name}`);
+  if (to.name !== own.name) return rejected("recipient", `this server is named ${own.name}`);
   if (to.replicaId !== 0 && to.replicaId !== own.replicaId) {
     return rejected(
       "replica",
@@ -70,7 +70,7 @@ export function checkHello(own: Greeter, hello: Hello, role: PeerRole): Rejected
   if (owner !== undefined) {
     return rejected("identity", `replica id ${from.replicaId} belongs to the server ${owner.name}`);
   }
-  if (hello.log !== own.log) return rejected("log", `this server has only the log ${own.log}`);
+  if (hello.log !== own.log) return rejected("log", `this server hosts only the log ${own.log}`);
   return undefined;
 }
 

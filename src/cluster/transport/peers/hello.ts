@@ -184,5 +184,5 @@ function readText(reader: FieldReader): string {
 }
 
 function malformed(): ProglogError {
-  return new ProglogError("UNAVAILABLE", "the handshake of a replica is malformed");
+  return new ProglogError("UNAVAILABLE", "the peer's handshake is malformed");
 }

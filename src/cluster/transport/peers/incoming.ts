@@ -48,7 +48,7 @@ export class IncomingConnection {
     const { socket, clock } = deps;
     this.openedAt = this.#heardAt = clock.monotonic();
     this.#cancelTimer = clock.after(baseLimits.handshakeTimeoutMs, () =>
-      this.cut("no hello within the time limit"),
+      this.cut("timed out waiting for the peer's handshake"),
     );
     socket.on("data", (chunk: Buffer) => {
       if (this.#reason !== undefined) return;
@@ -165,7 +165,7 @@ export class IncomingConnection {
     const check = (): void => {
       this.#cancelTimer = clock.after(SILENCE_CHECK_MS, check);
       if (this.#isWaiting) return;
-      if (this.#silentChecks > 0) this.cut("no data within the time limit");
+      if (this.#silentChecks > 0) this.cut("timed out waiting for data");
       this.#silentChecks += 1;
     };
     this.#cancelTimer = clock.after(SILENCE_CHECK_MS, check);

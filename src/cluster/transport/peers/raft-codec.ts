@@ -127,7 +127,7 @@ export class RaftCodec {
       default:
         throw new ProglogError(
           "UNSUPPORTED_FORMAT",
-          `message kind ${code} is not supported; the sender may have a newer version`,
+          `message kind ${code} is not supported; the sender may be running a newer version`,
         );
     }
   }
@@ -209,7 +209,7 @@ export class RaftCodec {
   #entries(reader: FrameBodyReader): readonly Entry[] {
     const { body, count } = reader;
     if (count * this.#wire.headerBytes > body.length - reader.at) {
-      throw corrupt("its entry count does not fit its length");
+      throw corrupt("its entry count does not match its length");
     }
     new ElementBudget(ENTRIES).spend(count);
     const entries: Entry[] = [];
@@ -321,7 +321,7 @@ class FrameBodyReader {
     if (flags > 1) {
       throw new ProglogError(
         "UNSUPPORTED_FORMAT",
-        `message flags ${flags} are not supported; the sender may have a newer version`,
+        `message flags ${flags} are not supported; the sender may be running a newer version`,
       );
     }
     this.flag = flags === 1;

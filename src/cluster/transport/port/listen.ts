@@ -71,7 +71,7 @@ export async function openPort(options: ListenOptions): Promise<OpenPort> {
         const missing = formatAddress(other ?? "", address.port);
         const problem =
           code === "EADDRINUSE"
-            ? `another program uses ${missing}, so clients of localhost:${address.port} may reach that program instead`
+            ? `another program is using ${missing}, so clients of localhost:${address.port} may reach that program instead`
             : `cannot listen on ${missing} (${message}), so clients of localhost:${address.port} may fail to connect`;
         const own = formatAddress(other === "::1" ? "127.0.0.1" : "::1", address.port);
         const reason = `${problem}: connect to ${own}, or choose another port`;

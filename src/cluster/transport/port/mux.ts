@@ -312,7 +312,7 @@ class Sniffing {
     this.#protocols = protocols;
     this.#outcome = outcome;
     this.#cancelTimeout = clock.after(baseLimits.handshakeTimeoutMs, () => {
-      this.#rejectConnection("no known protocol within the time limit");
+      this.#rejectConnection("timed out while detecting the client's protocol");
     });
   }
 
@@ -342,7 +342,7 @@ class Sniffing {
       const peer = addressOf(this.#socket);
       // Any plaintext response reveals the cause to the client: OpenSSL reports "wrong version number".
       this.#socket.write(NO_TLS_HERE);
-      this.#rejectConnection("the client uses TLS, and this port does not", peer);
+      this.#rejectConnection("the client uses TLS, but this port does not", peer);
     }
   };
 

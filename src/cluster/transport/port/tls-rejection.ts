@@ -17,7 +17,7 @@ export interface Rejection {
 const CERTIFICATE_PROBLEMS: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: "has expired",
   CERT_NOT_YET_VALID: "is not valid yet",
-  INVALID_PURPOSE: "is not for clients; issue a client certificate",
+  INVALID_PURPOSE: "is not valid for client authentication; issue a client certificate",
   CERT_SIGNATURE_FAILURE: "has an invalid signature",
 };
 const UNKNOWN_AUTHORITY = "is signed by a CA that this server does not trust";
@@ -26,11 +26,11 @@ const UNKNOWN_AUTHORITY = "is signed by a CA that this server does not trust";
 const HANDSHAKE_PROBLEMS: readonly (readonly [code: RegExp, reason: string])[] = [
   [
     /PEER_DID_NOT_RETURN_A_CERTIFICATE/,
-    "the client has no certificate, and this port requires one",
+    "the client did not present a certificate, but this port requires one",
   ],
   [
     /HTTP_REQUEST|WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG|BAD_RECORD_TYPE/,
-    "the client does not use TLS, and this port requires it",
+    "the client does not use TLS, but this port requires it",
   ],
   [/UNSUPPORTED_PROTOCOL|ALERT_PROTOCOL_VERSION/, "the client does not support TLS 1.3"],
   [/NO_APPLICATION_PROTOCOL/, "the client and this port have no protocol in common (ALPN)"],

@@ -41,7 +41,7 @@ export class IpcServer implements AsyncDisposable {
   static async listen(options: IpcServerOptions): Promise<IpcServer> {
     const [ip = new Uint8Array(4)] = await resolveHost(options.host).catch(() => []);
     if (!isLoopbackIp(ip)) {
-      const sentence = `Serf's RPC cannot listen on ${options.host}: it is not encrypted, so it needs a loopback address`;
+      const sentence = `Serf's RPC cannot listen on ${options.host}: it is not encrypted, so it requires a loopback address`;
       throw new ProglogError("CONFIGURATION", sentence);
     }
     const server = new IpcServer(options);

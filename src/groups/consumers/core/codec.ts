@@ -290,7 +290,7 @@ function readGroup(fields: FieldReader): GroupValue {
   const topicId = fields.varint();
   const owner = fields.text();
   const order = ORDERS[fields.u8()];
-  if (order === undefined) throw fields.malformed("has an unknown order");
+  if (order === undefined) throw fields.malformed("has an unknown ordering mode");
   return { id, name, topic, topicId, owner, order, epoch: fields.varint() };
 }
 
@@ -358,7 +358,7 @@ function readLane(
 ): LaneValue {
   const key = fields.varint();
   const flags = fields.u8();
-  if (flags > FLAGS_KNOWN) throw fields.malformed("has a lane with unknown flags");
+  if (flags > FLAGS_KNOWN) throw fields.malformed("has a lane (record queue) with unknown flags");
   const hasTrouble = (flags & FLAG.trouble) !== 0;
   const from = fields.varint();
   return {
@@ -427,6 +427,6 @@ function readPolicy(fields: FieldReader): GrantValue["policy"] {
 function unsupported(offset: number, why: string): ProglogError {
   return new ProglogError(
     "UNSUPPORTED_FORMAT",
-    `record ${offset} of the consumers' state ${why}: a newer version of proglog may have written it, so upgrade this server`,
+    `record ${offset} of the consumer group state ${why}: a newer version of proglog may have written it, so upgrade this server`,
   );
 }

@@ -449,7 +449,7 @@ function quotaExceeded(
 ): ProglogError {
   return limitError(
     `consumer_${what}`,
-    `the group "${name}" would exceed its owner's share of ${what}: remove unused groups with proglog group delete, and delete the dead-letter topics that deleted groups have left behind`,
+    `the group "${name}" would exceed its owner's quota of ${what}: remove unused groups with proglog group delete, and delete the dead-letter topics that deleted groups have left behind`,
     { details: { retryable: "false" } },
   );
 }

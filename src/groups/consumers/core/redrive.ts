@@ -95,7 +95,7 @@ function checkCapacity(group: Group, choice: Choice): void {
 function behindRedrive({ name }: Group, offset: number): ProglogError {
   return new ProglogError(
     "GROUP_IN_USE",
-    `the group "${name}" is handling dead letters after offset ${offset}: try again when they are finished, or skip them (proglog group skip --redriven)`,
+    `the group "${name}" is still processing dead letters after offset ${offset}: try again when they are finished, or skip them (proglog group skip --redriven)`,
     { details: { group: name } },
   );
 }

@@ -210,6 +210,6 @@ function keyOf({ topic, partition, index }: Attachment): unknown {
 function tooLarge(count: number, bytesMax: number): ProglogError {
   return new ProglogError(
     "BATCH_TOO_LARGE",
-    `the ${count} outputs of one record do not fit into an entry: at most ${baseLimits.workOutputsMax} outputs and ${bytesMax} bytes are allowed, and fewer with many headers or partitions`,
+    `the ${count} outputs of one record do not fit into a single log entry: at most ${baseLimits.workOutputsMax} outputs and ${bytesMax} bytes are allowed (fewer if they use many headers or partitions)`,
   );
 }

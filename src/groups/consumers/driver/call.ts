@@ -37,7 +37,7 @@ const REASONS = {
   unknown:
     "the group does not recognize this lease: the token was modified, belongs to another group, or predates a reset",
   outside: "the lease does not include this offset",
-  ended: "the lease has ended, and another worker may have the record",
+  ended: "the lease has ended, and the record may have been delivered to another worker",
 } as const;
 
 export function leaseLost(
