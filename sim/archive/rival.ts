@@ -39,6 +39,7 @@ export class Rival extends Archiver {
       ...{ world, report, swarm: mixture.swarm, syncMs: () => 1 },
       addedSyncMs: () => 0,
       count: () => undefined,
+      look: () => undefined,
       haveFaultsEnded: true,
       exited: () => this.restart(),
       startFailed: (_: unknown, error: unknown) => {

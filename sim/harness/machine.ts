@@ -24,6 +24,8 @@ export interface Site {
   syncMs(): number;
   /** Added to every fsync and every durable write. */
   addedSyncMs(): number;
+  /** Reports the machine's state to the checkers now, instead of after the event. */
+  look(machine: Machine): void;
   /** The process stopped by itself; the machine restarts it. */
   exited(machine: Machine, error?: ProglogError): void;
   /** A start failed. */

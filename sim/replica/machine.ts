@@ -341,7 +341,11 @@ export class ReplicaMachine extends DiskMachine {
     const { companion, replica, log } = this;
     await companion?.stopping();
     await replica?.close();
-    if (this.replica === replica) this.close();
+    if (this.replica === replica) {
+      // A leader can commit its last entries and close in one event. The checkers must see that commit index.
+      this.site.look(this);
+      this.close();
+    }
     await log?.close();
   }
 

@@ -179,6 +179,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "transaction-emptied-open-batch": async () => (await ofTransactions()).emptiedOpenBatch(),
   "transaction-open-past-retention": async () => (await ofTransactions()).openPastRetention(),
   "transaction-vanished-producer": async () => (await ofTransactions()).vanishedProducer(),
+  "transaction-commit-during-shutdown": async () => (await ofTransactions()).commitDuringShutdown(),
   "transaction-stalled-producer": async () => (await ofTransactions()).stalledProducer(),
   "compaction-emptied-originals": async () => (await ofCompaction()).emptiedOriginals(),
   "compaction-emptied-abort-marker": async () => (await ofCompaction()).emptiedAbortMarker(),

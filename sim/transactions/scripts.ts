@@ -210,6 +210,28 @@ export const commitAtDeposedLeader: Script = script("version1", async (lab) => {
   lab.stage.cluster.isLost = undefined;
 });
 
+/** A leader that is shutting down commits a transaction, responds and closes, all in one event. */
+export const commitDuringShutdown: Script = script("kafkajs", async (lab) => {
+  const { play, stage } = lab;
+  await lab.write(0);
+  await lab.addOffset(1);
+  const { machine } = lab.leader;
+  const lastIndex = machine.status?.lastIndex;
+  // The followers respond after the leader's fsync, so closing does not wait for the disk.
+  for (const other of stage.cluster.machines) {
+    if (other !== machine) other.process.pause(50);
+  }
+  const ended = lab.session.end(true);
+  await play.until("the commit is appended", () => machine.status?.lastIndex !== lastIndex);
+  // No follower learns the new commit index before the producer gets its response.
+  stage.cluster.isLost = ({ from }) => from === machine.replicaId;
+  stage.cluster.stop(machine);
+  play.expect("X2", (await play.answer(ended)) === 0, "the commit is not acknowledged");
+  play.expect("X2", machine.replica === undefined, "the leader has not closed");
+  lab.acknowledged(1);
+  stage.cluster.isLost = undefined;
+});
+
 /** The offsets of a commit must be read from the disk, and a worker asks for them meanwhile. */
 export const offsetsBehindCommit: Script = script(
   "version2",
