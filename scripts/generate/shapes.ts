@@ -3,8 +3,8 @@
  *
  * - A number is a safe `number`, and an enum is the end of its name in lower case.
  * - A field of a request is required if its comment begins with "Required".
- * - For operators' methods, an `optional` field without a value is undefined in a request, and null in an
- *   answer. For the other calls it is omitted, and so is an embedded message.
+ * - For operators' methods, an `optional` field without a value is undefined in a request, and null in a
+ * response. For the other calls it is omitted, and so is an embedded message.
  */
 import { ScalarType } from "@bufbuild/protobuf";
 import type { DescEnum, DescField, DescMessage, DescOneof, DescService } from "@bufbuild/protobuf";
@@ -124,8 +124,9 @@ function valueOf(field: DescField, isRequest: boolean): Exception & { type: Fiel
 
 /** The value 0 has no word if it only says that there is no value. */
 function wordsOf({ name, values }: DescEnum): Pick<Exception, "words" | "hasZeroWord"> {
-  if (values.some(({ number }, at) => number !== at))
+  if (values.some(({ number }, at) => number !== at)) {
     throw new Error(`${name} must count from 0 without gaps`);
+  }
   const words = values.map(({ localName }) => localName.toLowerCase());
   const isUnset = words[0] === "unspecified" || words[0] === "none";
   return isUnset ? { words: words.slice(1) } : { words, hasZeroWord: true };

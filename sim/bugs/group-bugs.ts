@@ -13,9 +13,9 @@ export const GROUP_BUGS: readonly Mistake[] = [
   {
     name: "assignment-answered-before-log",
     file: "src/groups/kafka/core/sync.ts",
-    find: "  if (group.assigning !== undefined) return;\n  // Smaller",
+    find: "  if (group.assigning !== undefined) return;\n  // The assignments",
     replace:
-      "  if (group.assigning !== undefined) return endAssignment(group, group.assigning, assignments, true);\n  // Smaller",
+      "  if (group.assigning !== undefined) return endAssignment(group, group.assigning, assignments, true);\n  // The assignments",
     why: "the next leader gives the same generation other assignments",
   },
   {
@@ -51,7 +51,7 @@ export const GROUP_BUGS: readonly Mistake[] = [
   {
     name: "waiting-joins-forgotten",
     file: "src/groups/kafka/core/core.ts",
-    find: "    for (const member of group.members) refuseParked(group, member, errorCode);\n",
+    find: "    for (const member of group.members) rejectParked(group, member, errorCode);\n",
     replace: "",
     why: "clients wait for a server that does not lead any more",
   },

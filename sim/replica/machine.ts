@@ -193,8 +193,9 @@ export abstract class DiskMachine extends Machine {
       if (event === "replica.segment-mended") this.site.count("repairs");
       if (event === "log.segment-sorted") this.site.count("sorts");
       if (event === "log.merge-proof-failed") this.failedProof(fields);
-      if (event === "replica.diverged")
+      if (event === "replica.diverged") {
         this.site.report("I4", `${this.name} reports a diverged log: ${JSON.stringify(fields)}`);
+      }
       this.logged?.(level, event, fields);
     },
   };
@@ -341,7 +342,11 @@ export class ReplicaMachine extends DiskMachine {
     const { companion, replica, log } = this;
     await companion?.stopping();
     await replica?.close();
-    if (this.replica === replica) this.close();
+    if (this.replica === replica) {
+      // A leader can commit its last entries and close in one event. The checkers must see that commit index.
+      this.site.look(this);
+      this.close();
+    }
     await log?.close();
   }
 

@@ -1,6 +1,6 @@
 import { below, chance, encodeBatch } from "../../src/base/index.ts";
 import type {
-  AppendAnswer,
+  AppendResponse,
   AppendTarget,
   ProducerIdentity,
   Random,
@@ -100,12 +100,12 @@ export class TopicClients implements Guests {
   }
 
   /** One value is a record, two are records that share a proposal, and more are a batch. */
-  async #send(replica: Replica, to: AppendTarget, values: string[]): Promise<AppendAnswer> {
+  async #send(replica: Replica, to: AppendTarget, values: string[]): Promise<AppendResponse> {
     if (values.length > 2) return replica.appends.appendBatch(batchOf(values), { to });
     const records = values.map((each) => ({ value: new TextEncoder().encode(each) }));
     if (records.length === 1) return replica.appends.append(records[0] as RecordInput, { to });
     const answers = await replica.appends.appendRecords(records, { to });
-    const [first, second] = answers as [AppendAnswer, AppendAnswer];
+    const [first, second] = answers as [AppendResponse, AppendResponse];
     if (second.baseOffset !== first.baseOffset + 1) {
       const offsets = `${first.baseOffset} and ${second.baseOffset}`;
       this.#cluster.report("S1", `two records of one proposal got the offsets ${offsets}`);
@@ -222,9 +222,11 @@ export class TopicClients implements Guests {
           const { lowestOffset = 0, highWatermark = 0 } =
             recordsAt(replica, { topic: name, partition }) ?? {};
           const offset = lowestOffset + Math.floor(share * (highWatermark - lowestOffset + 1));
-          if (draw < 8) await replica.retention.removeBefore({ topic: name, partition }, offset);
-          else if (offset < highWatermark)
+          if (draw < 8) {
+            await replica.retention.removeBefore({ topic: name, partition }, offset);
+          } else if (offset < highWatermark) {
             await this.#erase(replica, { topic: name, partition }, offset);
+          }
         }
       },
       () => undefined,
@@ -252,13 +254,15 @@ export class TopicClients implements Guests {
       (each) => each.partition === partition && each.from <= offset && offset < each.to,
     );
     const where = `offset ${offset} of topic ${topicId}/${partition}`;
-    if (value === "" && erasings.length === 0)
+    if (value === "" && erasings.length === 0) {
       this.#cluster.report("T8", `${where} has no content, and was not erased`);
+    }
     const isErased = erasings.some(
       (each) => each.topicId === topicId && each.acknowledgedAt < invokedAt,
     );
-    if (value !== "" && isErased && linearizable)
+    if (value !== "" && isErased && linearizable) {
       this.#cluster.report("T8", `${where} was erased, and a reader got "${value ?? "?"}"`);
+    }
   }
 
   /** Reads the end of a partition, or records from a random offset on. */
@@ -312,8 +316,9 @@ export class TopicClients implements Guests {
     const { topicLog } = this.#cluster;
     await play.until("all members agree after the last read", () => this.#cluster.hasConverged());
     const leader = this.#cluster.leader();
-    if (topicLog === undefined || leader?.log === undefined || play.violations.length > 0)
+    if (topicLog === undefined || leader?.log === undefined || play.violations.length > 0) {
       return [];
+    }
     const { lastIndex, lastTerm } = leader.log;
     const records = topicLog.replay(lastIndex, lastTerm);
     const endsAt = this.#clients.recorder.moment();

@@ -179,6 +179,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "transaction-emptied-open-batch": async () => (await ofTransactions()).emptiedOpenBatch(),
   "transaction-open-past-retention": async () => (await ofTransactions()).openPastRetention(),
   "transaction-vanished-producer": async () => (await ofTransactions()).vanishedProducer(),
+  "transaction-commit-during-shutdown": async () => (await ofTransactions()).commitDuringShutdown(),
   "transaction-stalled-producer": async () => (await ofTransactions()).stalledProducer(),
   "compaction-emptied-originals": async () => (await ofCompaction()).emptiedOriginals(),
   "compaction-emptied-abort-marker": async () => (await ofCompaction()).emptiedAbortMarker(),
@@ -235,8 +236,9 @@ function ofYears(): Promise<typeof yearsScripts> {
 /** Plays a scenario and returns its violations. */
 export async function runScenario(name: string): Promise<readonly Violation[]> {
   const scenario = SCENARIOS[name];
-  if (scenario === undefined)
+  if (scenario === undefined) {
     throw new Error(`there is no scenario "${name}"; sim/scenarios/index.ts lists them`);
+  }
   try {
     return await scenario();
   } catch (error) {

@@ -2,7 +2,7 @@ import { access } from "node:fs/promises";
 import * as path from "node:path";
 import { NO_MEMBERS, ProglogError, soleVoter } from "#base";
 import type { Observer } from "#base";
-import { inflateInPieces } from "#storage/compression";
+import { inflateInChunks } from "#storage/compression";
 import { directoryError, isDiskError, Log, openDataDirectory, syncDirectory } from "#storage/log";
 import type { DataDirectory, Disk } from "#storage/log";
 import { ProducerTable, Replica } from "#cluster/replica";
@@ -20,7 +20,7 @@ export type DataLogSettings = Pick<
   "dataDir" | "nodeName" | "clusterName" | "fsync" | "segmentBytes" | "scrubBytesPerSecond"
 >;
 
-/** For a command that opens a directory without the settings of its server. */
+/** The settings for an offline command, which opens a data directory without knowing its server's settings. */
 export function offlineSettings(dataDir: string): DataLogSettings {
   const sizes = { segmentBytes: baseLimits.segmentBytesMax, scrubBytesPerSecond: 0 };
   return { dataDir, nodeName: "", clusterName: "", fsync: "always", ...sizes };
@@ -30,11 +30,17 @@ export interface DataLogOptions {
   readonly observer?: Observer | undefined;
   /** Called once if a write or an fsync fails. The log accepts nothing after that. */
   readonly onFailure?: ((error: ProglogError) => void) | undefined;
-  /** Default: the disk of this machine. Only there the directory is locked. */
+  /** Default: the local file system. With any other `Disk`, the directory is not locked. */
   readonly disk?: Disk | undefined;
-  /** Other servers have the log. If it is missing here, this server starts as damaged and copies it from them. */
+  /**
+   * Whether other servers have a copy of the log. If it is missing here, this server starts as damaged and copies it
+   * from them.
+   */
   readonly hasOthers?: boolean | undefined;
-  /** Called with the name of this server if `hasOthers` is false: whether it had others at an earlier start. */
+  /**
+   * Called with this server's name if `hasOthers` is false. Resolves with whether the server had peers in an earlier
+   * run.
+   */
   readonly hadOthers?: ((name: string) => Promise<boolean>) | undefined;
   /** With a new directory, wait to join a cluster instead of creating one. */
   readonly waitsIfNew?: boolean | undefined;
@@ -42,7 +48,7 @@ export interface DataLogOptions {
   readonly mustExist?: boolean | undefined;
   /** Create a new log for a restore. The caller completes it with `directory.finishFirstStart`. */
   readonly restores?: boolean | undefined;
-  /** Change no file. */
+  /** Do not modify any file. */
   readonly readOnly?: boolean | undefined;
   /** Opened by a command, not by a server: the directory may belong to any user. */
   readonly offline?: boolean | undefined;
@@ -62,8 +68,8 @@ export interface DataLog extends AsyncDisposable {
 }
 
 /**
- * Opens the log of a data directory like a server does: takes the lock, truncates incomplete writes of an unclean stop,
- * and loads the table of producers. Throws `LOCKED`, `UNSUPPORTED_FORMAT`, `CONFIGURATION`, `STORAGE_FAILED` or
+ * Opens the log of a data directory as a server does: takes the lock, truncates incomplete writes left by an unclean
+ * shutdown, and loads the producer table. Throws `LOCKED`, `UNSUPPORTED_FORMAT`, `CONFIGURATION`, `STORAGE_FAILED` or
  * `DATA_LOSS`.
  */
 export async function openDataLog(
@@ -73,7 +79,7 @@ export async function openDataLog(
   const { observer, onFailure, disk, hasOthers = false, hadOthers, sortedChunkBytes } = options;
   const { mustExist = false, readOnly = false, waitsIfNew = false, offline, ports } = options;
   const { clock, random, jobs } = ports ?? {};
-  if (mustExist) await refuseEmpty(settings.dataDir);
+  if (mustExist) await rejectIfEmpty(settings.dataDir);
   const directory = await openDataDirectory(settings.dataDir, {
     name: settings.nodeName || undefined,
     clusterName: settings.clusterName || undefined,
@@ -133,19 +139,19 @@ export async function openDataLog(
 async function warnOfLostNames(directory: string, observer: Observer | undefined): Promise<void> {
   if (await syncDirectory(directory)) return;
   const reason =
-    "the file system cannot fsync directories, which is common for shared folders of virtual machines: after a " +
-    "power failure, the newest files can be missing, with the records in them";
+    "the file system cannot fsync directories, which is common for shared folders in virtual machines: after a " +
+    "power failure, the newest files and their records may be lost";
   observer?.log("warn", "log.directory-not-synced", { directory, reason });
 }
 
 function warnOfNoLock(directory: string, observer: Observer | undefined): void {
   const reason =
-    "nothing can be written there. No server has the directory open now, but if one starts before this command " +
-    "has ended, the output may be incomplete";
+    "the directory is not writable, so it cannot be locked. No server has the directory open now, but if one starts before this command " +
+    "finishes, the output may be incomplete";
   observer?.log("warn", "log.read-without-lock", { directory, reason });
 }
 
-async function refuseEmpty(directory: string): Promise<void> {
+async function rejectIfEmpty(directory: string): Promise<void> {
   // Other errors, such as missing permissions, are reported when the directory is opened.
   const isThere = (name: string): Promise<boolean> =>
     access(path.join(directory, name)).then(
@@ -165,5 +171,5 @@ export function startReplica(
   options: Omit<ReplicaOptions, "log" | "producers" | "replicaId" | "name" | "inflate">,
 ): Promise<Replica> {
   const { replicaId } = directory.meta;
-  return Replica.start({ log, producers, replicaId, inflate: inflateInPieces, ...options });
+  return Replica.start({ log, producers, replicaId, inflate: inflateInChunks, ...options });
 }

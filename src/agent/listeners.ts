@@ -57,11 +57,11 @@ interface ListenersOptions extends Required<
   readonly observer: Observer;
   /** Observes all calls, for metrics, traces and the access log. */
   readonly calls: CallObserver | undefined;
-  /** Answers the commands of operators. */
+  /** Handles operators' commands. */
   readonly control: ClusterControl;
   readonly backups?: BackupControl | undefined;
   readonly security: Security;
-  /** Undefined: every client has all permissions. */
+  /** If undefined, every client has all permissions. */
   readonly gate: Gate | undefined;
   /** A `host:port` that another server has announced. */
   readonly clientAddressOf: (name: string, kind: ClientAddress) => string | undefined;
@@ -79,7 +79,8 @@ type PortSetting = "rpcPort" | "httpPort" | "externalPort" | "kafkaPort" | "kafk
 
 /**
  * The ports for clients: one for gRPC and HTTP, and optional ones for HTTP alone and for Kafka's clients. An external
- * port has the same servers behind it as its internal one, and differs only in the addresses that its clients get.
+ * port uses the same protocol servers as its internal counterpart, and differs only in the addresses that it advertises
+ * to clients.
  */
 export class Listeners {
   readonly #config: AgentConfig;
@@ -88,7 +89,7 @@ export class Listeners {
   readonly #kafkaListener: KafkaListener | undefined;
   readonly #grpc: GrpcServer;
   readonly #gateway: HttpGateway;
-  /** Undefined without the setting for its port. */
+  /** Undefined if no Kafka port is configured. */
   readonly #kafka: KafkaServer | undefined;
   readonly #registry: (KafkaListener & { readonly gateway: HttpGateway }) | undefined;
   readonly #groups: GroupService;
@@ -117,10 +118,10 @@ export class Listeners {
     this.#shares = new ConnectionShares(connectionsMax, options.observer);
     const { tails, control, status, registry, work, gate, observer, calls } = options;
     const { name, backups, readiness, metrics, registryListener } = options;
-    const ofAllPorts = { tails, control, status, registry, work, gate, observer, calls };
+    const sharedOptions = { tails, control, status, registry, work, gate, observer, calls };
     const external = this.#external("externalPort", this.#addresses("externalAddress", options));
     this.#gateway = new HttpGateway({
-      ...ofAllPorts,
+      ...sharedOptions,
       readiness,
       metrics,
       external,
@@ -133,12 +134,12 @@ export class Listeners {
     });
     if (registryListener !== undefined) {
       const allowedHosts = registryHosts(registryListener.advertisedHost);
-      const gateway = new HttpGateway({ ...ofAllPorts, allowedHosts, isRegistryOnly: true });
+      const gateway = new HttpGateway({ ...sharedOptions, allowedHosts, isRegistryOnly: true });
       this.#registry = { ...registryListener, gateway };
     }
     const http = this.#gateway.receiveStream;
     const { isConnected } = options.availability;
-    this.#grpc = new GrpcServer({ ...ofAllPorts, name, backups, external, http, isConnected });
+    this.#grpc = new GrpcServer({ ...sharedOptions, name, backups, external, http, isConnected });
     this.#grpc.setServing(false);
     this.#kafka = config.kafkaPort === 0 ? undefined : this.#startKafka(options);
   }
@@ -298,23 +299,24 @@ export class Listeners {
       ]);
     } catch (error) {
       if (!isOptional || ProglogError.from(error).code !== "ADDRESS_IN_USE") throw error;
-      const reason = `another program uses port ${KAFKA_PORT}, so this server has no port for Kafka clients: choose another with --kafka-port`;
+      const reason = `another program is using port ${KAFKA_PORT}, so this server is not accepting Kafka clients: choose another port with --kafka-port`;
       this.#observer.log("warn", "kafka.port-taken", { reason });
       return undefined;
     }
   }
 
-  /** Sets the answer to gRPC health checks. */
+  /** Sets the status that gRPC health checks report. */
   setServing(isServing: boolean): void {
     this.#grpc.setServing(isServing);
   }
 
   /**
    * Closes Kafka's ports during an outage of this server. kafkajs reconnects to the same bootstrap server for as long
-   * as that accepts TCP connections, even if it resets each one. Each call retries a port that could not be reopened.
+   * as that server accepts TCP connections, even if it resets each one. Each call retries a port that could not be
+   * reopened.
    */
   setOutage(isOutage: boolean): void {
-    // A test server holds its ports itself.
+    // A test server manages its ports itself, so they are not closed here.
     if (this.#seam !== undefined) return;
     if (isOutage) this.#hasLoggedTakenPort = false;
     for (const setting of ["kafkaPort", "kafkaExternalPort"] as const) {
@@ -327,7 +329,7 @@ export class Listeners {
   #logTakenPort(error: unknown): void {
     if (this.#hasLoggedTakenPort) return;
     this.#hasLoggedTakenPort = true;
-    const reason = `the port for Kafka clients cannot be reopened, and the server keeps trying: ${errorText(error)}`;
+    const reason = `the port for Kafka clients cannot be reopened (${errorText(error)}); the server will keep trying`;
     this.#observer.log("warn", "kafka.port-taken", { reason });
   }
 
@@ -384,7 +386,7 @@ export class Listeners {
     return this.#opened(setting, mux, own?.advertisedHost);
   }
 
-  /** Includes the port in draining, closing and the renewal of certificates. Returns its address. */
+  /** Registers the port for draining, closing and certificate renewal. Returns its address. */
   #opened(name: PortSetting | "registry", mux: Mux, host = this.#host): string {
     const { port } = mux.address;
     this.#ports.set(name, { mux, port });

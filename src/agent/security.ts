@@ -31,9 +31,9 @@ import { isLoopback } from "./config/values.ts";
 import * as limits from "./limits.ts";
 
 export interface SecurityOptions {
-  /** The cluster name in the data directory. Certificates of servers must have it. */
+  /** The cluster name in the data directory. Peer certificates must contain it. */
   readonly clusterName: string;
-  /** The server name in the data directory. Absent: the own certificate is not compared with it. */
+  /** The server name in the data directory. If absent, the name in this server's certificate is not checked. */
   readonly name?: string | undefined;
   readonly logName: string;
   readonly observer: Observer;
@@ -51,12 +51,12 @@ interface Files {
 
 /** The certificates, CAs and ACL of a server. They are reloaded when their files change. */
 export class Security implements Disposable {
-  /** Identifies Kafka's clients. Absent: they need no password. */
+  /** Authenticates Kafka clients. If undefined, they need no password. */
   readonly kafkaLogin: Authentication | undefined;
-  /** Absent: HTTP and gRPC accept no passwords. */
+  /** If undefined, HTTP and gRPC do not accept passwords. */
   readonly logins: BasicLogins | undefined;
   readonly #authorizer: Authorizer;
-  /** Absent: clients are not identified. */
+  /** If undefined, clients are not authenticated. */
   readonly #gateOptions: Omit<GateOptions, "topics"> | undefined;
   readonly #files: Files;
   readonly #clusterName: string;
@@ -64,11 +64,11 @@ export class Security implements Disposable {
   /** `--server-tls-ca-file` and `--peer-tls-ca-file` are the same file. */
   readonly #hasOneCaFile: boolean;
   /**
-   * With an access list but without TLS, other servers cannot be identified, and any of them could read all records. So
-   * none is connected or accepted.
+   * With an ACL but without TLS, other servers cannot be identified, and any of them could read all records. So this
+   * server neither opens nor accepts peer connections.
    */
   readonly rejectsPeers: boolean;
-  /** Replaced when certificates or authorities change. */
+  /** Replaced when certificates or CAs change. */
   #rules: IdentityRules;
   #peerContext: SecureContextOptions | undefined;
 
@@ -99,7 +99,7 @@ export class Security implements Disposable {
     });
     if (config.peerTlsShared) {
       const reason =
-        "every holder of the shared certificate's key can act as any server of the cluster";
+        "anyone with the shared certificate's key can impersonate any server in the cluster";
       observer.log("warn", "peer.names-not-proved", { reason });
     }
     if (files.policy === undefined && config.serverTlsCaFile === "" && !config.basicAuth) return;
@@ -132,26 +132,30 @@ export class Security implements Disposable {
     }
   }
 
-  /** Checks the permissions of clients. Undefined: they are not identified, and every client has all permissions. */
+  /**
+   * Creates the gate that checks clients' permissions. Returns undefined if clients are not authenticated, in which
+   * case they have all permissions.
+   */
   openGate(topics: GateOptions["topics"]): Gate | undefined {
     return this.#gateOptions && new Gate({ ...this.#gateOptions, topics });
   }
 
-  /** Whether the certificate for clients has a host among its DNS names or addresses. */
+  /** Whether the certificate presented to clients lists `host` among its DNS names or IP addresses. */
   certifies(host: string): boolean {
     const certificate = this.#files.server?.value.certificate;
     const address = host.replace(/^\[(.*)\]$/, "$1");
     if (isIP(address) !== 0) return certificate?.checkIP(address) !== undefined;
-    // OpenSSL takes a name with a leading dot as a pattern, and Node throws for some other characters.
+    // Check the syntax first: OpenSSL treats a name with a leading dot as a pattern, and Node throws for some other
+    // characters.
     return /^\w[\w.-]*$/.test(host) && certificate?.checkHost(host) !== undefined;
   }
 
-  /** See `Policy.plainLines`. Undefined without an access list too. */
+  /** See `Policy.plainLines`. Also undefined if there is no ACL. */
   get accessLines(): Policy["plainLines"] {
     return this.#files.policy?.value.plainLines;
   }
 
-  /** For listeners; undefined without TLS. */
+  /** The TLS options for listeners; undefined without TLS. */
   get tls(): TlsListenerOptions | undefined {
     const { context } = this;
     if (context === undefined) return undefined;
@@ -159,24 +163,24 @@ export class Security implements Disposable {
     return {
       context,
       asksForCertificate: context.ca !== undefined,
-      // The protocol between servers checks the certificate itself, with `peerOf`.
+      // Peers still need a certificate, because the peer protocol checks it separately, with `peerOf`.
       isCertificateOptional: this.logins !== undefined,
       peerContext: peer,
     };
   }
 
-  /** For the port of Kafka's clients: those with a password need no certificate. */
+  /** The TLS options for the Kafka port, where clients with a password need no certificate. */
   get kafkaTls(): TlsListenerOptions | undefined {
     return this.tls && { ...this.tls, isCertificateOptional: this.kafkaLogin !== undefined };
   }
 
-  /** For client connections. Trusts the peer CAs too, because clients and servers share one port. */
+  /** The TLS context for client connections. Trusts the peer CAs too, because clients and servers share one port. */
   get context(): SecureContextOptions | undefined {
     const { server, peer } = this.#files;
     return server && trustingBoth(server.value, peer?.value);
   }
 
-  /** For connections that this server opens to others. */
+  /** The TLS context for connections that this server opens to its peers. */
   get dialContext(): SecureContextOptions | undefined {
     return this.#peerContext ?? this.context;
   }
@@ -187,15 +191,15 @@ export class Security implements Disposable {
     if (shown === undefined) return undefined;
     const { certificate, chain } = shown;
     if (chainOrigin(certificate, this.#rules, chain) === "unknown") {
-      return "no CA in this server's CA files has signed its certificate";
+      return "its certificate was not signed by any CA in this server's CA files";
     }
     if ([certificate, ...chain].every((each) => allowsRole(each, "peer"))) return undefined;
     return "its certificate or an intermediate lacks the extended key usage clientAuth or serverAuth";
   }
 
   /**
-   * The name of the server of this cluster that the certificate at the other end identifies; "any" if
-   * all servers share it and that is allowed; undefined if it does not identify a server.
+   * The name of the cluster member that the remote certificate identifies. Returns "any" for a certificate that all
+   * servers share, if that is allowed, and undefined if the certificate does not identify a server.
    */
   peerOf(socket: Duplex): { readonly name: string } | "any" | undefined {
     const { identity } = this.#authorizer.callerOf(socket);
@@ -209,7 +213,7 @@ export class Security implements Disposable {
     return `create one with proglog certs issue --kind peer ${whose}`;
   }
 
-  /** Calls back after certificates or authorities have changed. */
+  /** Calls back after certificates or CAs have changed. */
   onRenewal(listener: () => void): void {
     this.#files.server?.onChange(listener);
     this.#files.peer?.onChange(listener);
@@ -230,25 +234,25 @@ export class Security implements Disposable {
     const { certificate, chain } = files.value;
     const identity = identityOf(certificate, this.#rules, chain);
     const isPeer = identity.kind === "peer";
-    // A server without others needs no certificate for them.
+    // A standalone server needs no peer certificate.
     if (isPeer ? [name, ANY_PEER].includes(identity.name) : !hasOthers) return;
     const problem = isPeer
-      ? `it is that of ${identity.name}, and this server is ${name}`
+      ? `it belongs to ${identity.name}, but this server is ${name}`
       : `it does not identify a server of this cluster: ${this.remedyFor(name)}`;
-    const reason = `other servers will reject the certificate of this server, because ${problem}`;
+    const reason = `other servers will reject this server's certificate, because ${problem}`;
     observer.log("warn", "peer.names-another", { reason });
   }
 
   #readRules(): IdentityRules {
     const { server, peer } = this.#files;
-    const ofClients = server?.value.authorities ?? [];
-    const ofPeers = peer?.value.authorities ?? [];
+    const clientCas = server?.value.authorities ?? [];
+    const peerCas = peer?.value.authorities ?? [];
     return {
       clusterName: this.#clusterName,
       // If both settings name the same file, it is still read twice. A new CA must not count as a peer-only CA between
       // the two reads.
-      clientAuthorities: this.#hasOneCaFile ? [...ofClients, ...ofPeers] : ofClients,
-      peerAuthorities: ofPeers,
+      clientAuthorities: this.#hasOneCaFile ? [...clientCas, ...peerCas] : clientCas,
+      peerAuthorities: peerCas,
       allowsSharedPeers: this.#allowsSharedPeers,
     };
   }
@@ -299,7 +303,7 @@ function openUsers(config: AgentConfig, options: SecurityOptions): Promise<Reloa
     paths: [path],
     load: ([bytes = Buffer.alloc(0)]) => {
       const users = Users.parse(decodeText(bytes, name, "CONFIGURATION"), name);
-      const reason = `${name} has no user, so no password is accepted: add lines with proglog kafka-user`;
+      const reason = `${name} does not contain any users, so all passwords will be rejected: generate entries with proglog kafka-user`;
       if (users.isEmpty) options.observer.log("warn", "kafka.users-emptied", { reason });
       return users;
     },
@@ -324,14 +328,17 @@ function authenticationBy(
   };
 }
 
-/** Whether a client may send the password itself over this connection. */
+/** Whether a client may send its plaintext password over this connection. */
 function maySendPassword(socket: Socket, { insecurePasswords }: AgentConfig): boolean {
   if (socket instanceof TLSSocket || insecurePasswords) return true;
-  // A listener on `::` shows clients of IPv4 with this prefix.
+  // A listener on `::` reports IPv4 clients with the prefix `::ffff:`.
   return isLoopback(socket.remoteAddress?.replace(/^::ffff:/, "") ?? "");
 }
 
-/** An ACL line without effect is not an error, because it can be for a log that another version of the server has. */
+/**
+ * An ACL line without effect is not an error, because it may refer to a log that only another version of the server
+ * has.
+ */
 async function warnOfUnmatched(
   policy: Policy,
   file: string,
@@ -343,7 +350,7 @@ async function warnOfUnmatched(
   }
   const more = unmatched.length - limits.policyWarningsMax;
   if (more > 0) {
-    const reason = `${more} further lines match no request`;
+    const reason = `${more} more policy lines cannot match any request`;
     observer.log("warn", "policy.line-unmatched", { file, reason });
   }
 }
@@ -354,7 +361,7 @@ const FILE_SETTINGS = [
   ...(["aclModelFile", "aclPolicyFile", "kafkaUsersFile"] as const),
 ];
 
-/** Puts the setting before errors that begin with the path of its file. */
+/** If an error message begins with the path of a configured file, prefixes it with that setting's flag. */
 function namingSetting(config: AgentConfig, caught: unknown): unknown {
   if (!(caught instanceof ProglogError)) return caught;
   const { code, message } = caught;

@@ -1,4 +1,4 @@
-/** The start of a server, step by step. Each step registers how its parts stop, and they stop in reverse order. */
+/** Starts a server, step by step. Each step registers how its parts stop, and they stop in reverse order. */
 import {
   sameThread,
   SCHEMAS_LEVEL,
@@ -29,7 +29,7 @@ import { TrustWatch } from "./cluster/trust-watch.ts";
 import { AgentCommitLog } from "./commit-log.ts";
 import { compactionOptionsOf } from "./compaction-options.ts";
 import { completeConfig } from "./config/config.ts";
-import { warnOfFormerDataDir } from "./config/default-data-dir.ts";
+import { warnOfLegacyDataDir } from "./config/default-data-dir.ts";
 import { defaultNodeName } from "./config/settings.ts";
 import type { AgentConfig } from "./config/settings.ts";
 import { openDataLog } from "./data-log.ts";
@@ -146,7 +146,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   };
 }
 
-/** What all parts use. */
+/** The context that all startup steps share. */
 interface Startup {
   readonly config: AgentConfig;
   readonly options: AgentOptions;
@@ -170,7 +170,7 @@ async function startMonitoring(
   const telemetry = startObservation(config, config.nodeName || defaultNodeName(), options);
   stops.started(() => telemetry.close());
   const { observer, metrics } = telemetry;
-  if (options.disk === undefined) warnOfFormerDataDir(config.dataDir, observer);
+  if (options.disk === undefined) warnOfLegacyDataDir(config.dataDir, observer);
   for (const reason of memoryProblems()) observer.log("warn", "memory.misconfigured", { reason });
   const state = new ServerState(options.onFailure);
   options.signal?.throwIfAborted();
@@ -182,12 +182,16 @@ async function startMonitoring(
   });
   stops.started(() => health?.close());
   const onFailure = (error: ProglogError): void => state.failed(error);
-  const [drains, spans] = [new StopStack(), new AppendSpans()];
+  const drains = new StopStack();
+  const spans = new AppendSpans();
   const seam = options[TEST_SEAM];
   return { config, options, stops, drains, telemetry, spans, state, onFailure, health, seam };
 }
 
-/** The data directory, its archive, and the certificates for the name in it. */
+/**
+ * The data directory, its archive, and the certificates, which are checked against the server name stored in the
+ * directory.
+ */
 interface Storage {
   readonly data: DataLog;
   readonly store: ObjectStore | undefined;
@@ -214,8 +218,9 @@ async function openStorage(startup: Startup): Promise<Storage> {
   });
   stops.started(() => data.close());
   data.producers.idOffset = seam?.producerIdOffset ?? 0;
-  if (seam !== undefined && seam.formerTerm > data.log.hardState.term)
-    await data.log.saveHardState({ ...data.log.hardState, term: seam.formerTerm });
+  if (seam !== undefined && seam.previousTerm > data.log.hardState.term) {
+    await data.log.saveHardState({ ...data.log.hardState, term: seam.previousTerm });
+  }
   await checkColdArchive(data, store, observer);
   const archiving = store && new Archiving(config, { store, data, observer, onFailure });
   stops.started(() => archiving?.close());
@@ -244,8 +249,8 @@ async function checkSecurity(config: AgentConfig): Promise<void> {
 }
 
 /**
- * How to open the data directory. A new server with seeds does not create a cluster, because it should join theirs.
- * The server that created the cluster has no seeds, so gossip's memory (`hadOthers`) says whether it has others.
+ * How to open the data directory. A new server with seeds does not create a cluster, because it should join theirs. The
+ * server that created the cluster has no seeds, so the gossip snapshot (`hadOthers`) tells whether it has peers.
  */
 function startsAs({ startJoinAddrs, bootstrapExpect, dataDir }: AgentConfig) {
   const hasOthers = startJoinAddrs.length > 0;
@@ -306,7 +311,7 @@ async function startCluster(
 /** The services that handle topic requests for all protocols. */
 interface Services {
   readonly topics: ClusterLog;
-  /** Undefined: every client has all permissions. */
+  /** If undefined, every client has all permissions. */
   readonly gate: Gate | undefined;
   readonly registry: SchemaRegistry;
   readonly tails: Tails;
@@ -325,18 +330,18 @@ function startServices(
     trace: (call) => spans.begin(() => call.child("log.append")),
     resumeTrace: (traceparent) =>
       spans.begin(() => telemetry.resumeTrace(traceparent, "log.forwarded")),
-    readRefusal: () => cluster.readiness.readRefusal,
+    readRejection: () => cluster.readiness.readRejection,
   });
   const gate = security.openGate(topics);
   const registry = new SchemaRegistry({
     topics,
     observer,
     latestSettingsOf: (topic) => data.log.topics.named(topic)?.settings,
-    levelRefusal: () => replica.levels.refusal(SCHEMAS_LEVEL),
+    levelRejection: () => replica.levels.rejection(SCHEMAS_LEVEL),
     clusterId: () => data.directory.meta.clusterId,
   });
-  // The registry reads its schemas from the log whose appends it checks, so it starts after the replica. Until here,
-  // topics with validation take no records.
+  // The registry reads its schemas from the log whose appends it checks, so it starts after the replica. Until the
+  // validator is set, topics with validation reject records.
   replica.appends.validator = registry.validator;
   stops.started(() => registry[Symbol.asyncDispose]());
   const tails = new Tails(topics, {
@@ -360,7 +365,9 @@ function startServices(
   methods.register(deleteTopicMethod({ replica, methods, registry }));
   methods.register(archiveMethods(replica, data.log));
   methods.register(transactionMethods(replica, seam?.clock ?? clock));
-  methods.register({ ListRefusals: (request) => registry.refusalsOf(partitionOf(request).topic) });
+  methods.register({
+    ListRefusals: (request) => registry.rejectionsOf(partitionOf(request).topic),
+  });
   return { topics, gate, registry, tails, methods };
 }
 
@@ -550,7 +557,7 @@ async function joinOthers(
     observer,
     onConflictLost: onFailure,
     profile: options.gossipProfile,
-    // A failure is reported by the promise of `close`.
+    // Ignore a failure here, because the promise that `close` returns reports it.
     onLeaveAsked: () => void stops.stop().catch(() => undefined),
   });
   stops.started(() => gossip.close(!stops.isCrash));

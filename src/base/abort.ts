@@ -1,17 +1,15 @@
 import { isError, ProglogError, rejected } from "./errors.ts";
 
 /**
- * The error of work that a signal has ended: the signal's reason if that is a `ProglogError`,
- * `DEADLINE_EXCEEDED` after a timeout, and otherwise `CANCELLED`.
+ * The error for aborted work: the signal's reason if it is a `ProglogError`, `DEADLINE_EXCEEDED` after a timeout, and
+ * otherwise `CANCELLED`.
  */
 export function abortError(signal: AbortSignal): ProglogError {
   const reason: unknown = signal.reason;
   if (reason instanceof ProglogError) return reason;
   const timedOut = isError(reason) && reason.name === "TimeoutError";
   const code = timedOut ? "DEADLINE_EXCEEDED" : "CANCELLED";
-  const sentence = timedOut
-    ? "the time limit of the given signal has passed"
-    : "the given signal was aborted";
+  const sentence = timedOut ? "the given signal timed out" : "the given signal was aborted";
   return new ProglogError(code, sentence, { cause: reason });
 }
 

@@ -10,8 +10,10 @@ import {
   invalid,
   misconfigured,
   parseMoment,
+  parseSize,
   type PasswordOptions,
   ProglogError,
+  sizeAmbiguity,
   UINT32_MAX,
 } from "#base";
 import { connect } from "#clients/node";
@@ -63,7 +65,7 @@ export interface PartitionsChoice {
   readonly partition?: number | typeof ALL_PARTITIONS | undefined;
 }
 
-/** The topic as the argument of a command, or as `--topic`. The action finds it in its options. */
+/** Accepts the topic either as an argument or as `--topic`. In both cases, the action gets it as `options.topic`. */
 export function addTopicArgument(command: Command, hint = ""): void {
   command
     .argument("[topic]", `name of the topic (default: ${DEFAULT_TOPIC})`, (text) => {
@@ -87,7 +89,7 @@ export function addTopicArgument(command: Command, hint = ""): void {
 export function keySeparatorOption(text: string): Option {
   return new Option("-K, --key-separator <text>", `${text}; \\t is a tab`).argParser((value) => {
     if (value !== "" && !value.includes("\n")) return value.replaceAll("\\t", "\t");
-    throw new InvalidArgumentError("Give at least one character, and no line break.");
+    throw new InvalidArgumentError("Expected at least one character, and no line break.");
   });
 }
 
@@ -99,7 +101,7 @@ export function partitionsOption(text: string): Option {
   return new Option(`-p, --partition <number|${ALL_PARTITIONS}>`, text).argParser((value) => {
     if (value === ALL_PARTITIONS) return value;
     if (/^\d+$/.test(value)) return wholeNumber(0, UINT32_MAX)(value);
-    throw new InvalidArgumentError(`Give a whole number of at least 0, or ${ALL_PARTITIONS}.`);
+    throw new InvalidArgumentError(`Expected a whole number of at least 0, or ${ALL_PARTITIONS}.`);
   });
 }
 
@@ -123,15 +125,15 @@ export function withDefaultPartition<Options extends PartitionsChoice>(
   return options;
 }
 
-/** Earlier names of formats. They are accepted, and not shown. */
-const FORMER_FORMATS: ReadonlyMap<string, string> = new Map([
+/** Legacy format names, which are still accepted but hidden from the help. */
+const LEGACY_FORMATS: ReadonlyMap<string, string> = new Map([
   ["lines", "value"],
   ["ndjson", "json"],
 ]);
 
 export function formatOption(text: string, formats: readonly string[]): Option {
   return new Option("--format <format>", text).choices(formats).argParser((value) => {
-    const format = FORMER_FORMATS.get(value) ?? value;
+    const format = LEGACY_FORMATS.get(value) ?? value;
     if (formats.includes(format)) return format;
     throw new InvalidArgumentError(`Allowed choices are ${formats.join(", ")}.`);
   });
@@ -152,9 +154,9 @@ export function topicName(text: string): string {
   return text;
 }
 
-/** The records of the chosen topic. */
+/** The client's handle for the selected topic and partition. */
 export function topicOf(client: Client, { topic, partition }: TopicChoice, create = false): Topic {
-  // An explicit 0 avoids the warning of the client: the commands print their own.
+  // An explicit partition 0 suppresses the client's warning, because the commands print their own.
   if (topic !== undefined) return client.topic(topic, { partition: partition ?? 0, create });
   if (partition === undefined) return client;
   throw partitionAlone();
@@ -187,7 +189,7 @@ export function timeoutOption(): Option {
     .argParser((text) => {
       const seconds = Number(text);
       if (Number.isFinite(seconds) && seconds > 0) return seconds;
-      throw new InvalidArgumentError("Give a number of seconds above 0.");
+      throw new InvalidArgumentError("Expected a number of seconds above 0.");
     });
 }
 
@@ -236,8 +238,17 @@ export function wholeNumber(
     const number = /^\d+$/.test(text) ? Number(text) : NaN;
     if (number >= least && number <= most) return number;
     const limit = number > most ? `most ${most}` : `least ${least}`;
-    throw new InvalidArgumentError(`Give a whole number of at ${limit}.`);
+    throw new InvalidArgumentError(`Expected a whole number of at ${limit}.`);
   };
+}
+
+/** Parses a size in bytes, with an optional unit. */
+export function byteSize(text: string): number {
+  const bytes = parseSize(text);
+  if (bytes !== undefined && Number.isSafeInteger(bytes)) return bytes;
+  throw new InvalidArgumentError(
+    `It ${sizeAmbiguity(text) ?? "is not a size, like 1048576, 50KB or 8MiB"}.`,
+  );
 }
 
 /** The values that `position` accepts, for help and errors. */
@@ -250,13 +261,15 @@ export function position(text: string): Position {
   if (/^\d+$/.test(text) && Number.isSafeInteger(Number(text))) return Number(text);
   const timeMs = parseMoment(text);
   if (timeMs !== undefined) return new Date(timeMs);
-  throw new InvalidArgumentError(`Give ${POSITIONS}.`);
+  throw new InvalidArgumentError(`Expected ${POSITIONS}.`);
 }
 
 export function moment(text: string): number {
   const timeMs = parseMoment(text);
   if (timeMs !== undefined) return timeMs;
-  throw new InvalidArgumentError("Give a time like 2026-01-31T12:00:00Z (without a zone: UTC).");
+  throw new InvalidArgumentError(
+    "Expected a time like 2026-01-31T12:00:00Z (without a zone: UTC).",
+  );
 }
 
 const TLS_FLAGS: Readonly<Record<string, string>> = {
@@ -278,7 +291,7 @@ export function addTlsOptions(command: Command): void {
   }
 }
 
-/** The files from flags, else from variables such as `PROGLOG_TLS_CA_FILE`. Undefined: plaintext. */
+/** The TLS files from flags, or else from variables such as `PROGLOG_TLS_CA_FILE`. Returns undefined for plaintext. */
 function tlsOf({ env }: Context, options: ConnectionOptions): ClientTls | undefined {
   const file = (value: string | undefined, flag: string): string | undefined => {
     if (value !== undefined) return typedPath(value, `--${flag}`) || undefined;

@@ -40,7 +40,7 @@ export function addDelayOptions(command: Command): void {
   );
 }
 
-/** Undefined without any of the flags. */
+/** The scheduling options from the flags; undefined if none of the flags is set. */
 export function scheduleOf(choice: DelayChoice): ScheduleOptions | undefined {
   const { delay: delayMs, at, cron, timeZone, id, dedupeId, dedupeWindow: dedupeMs } = choice;
   const time = delayMs ?? at ?? cron;
@@ -48,8 +48,9 @@ export function scheduleOf(choice: DelayChoice): ScheduleOptions | undefined {
   if (timeZone !== undefined && cron === undefined) throw invalid("--time-zone needs --cron");
   const { overlap } = choice;
   if (overlap !== undefined && cron === undefined) throw invalid("--overlap needs --cron");
-  if (dedupeMs !== undefined && dedupeId === undefined)
+  if (dedupeMs !== undefined && dedupeId === undefined) {
     throw invalid("--dedupe-window needs --dedupe-id");
+  }
   if ((time ?? dedupeId) === undefined) return undefined;
   return { delayMs, at, cron, timeZone, overlap, id, dedupeId, dedupeMs };
 }
@@ -64,28 +65,30 @@ export async function produceScheduled(
 ): Promise<void> {
   const { signal, out } = context;
   const isSingle = (schedule.id ?? schedule.dedupeId) !== undefined;
-  const refused: number[] = [];
+  const failedNumbers: number[] = [];
   const send = async (record: RecordInput, number: number): Promise<void> => {
     try {
-      const answer = await topic.produce(record, { ...schedule, signal });
-      for (const each of refused.splice(0)) notice(context, `record ${each} has failed`);
-      const due = answer.id && `${printable(answer.id)} is due at ${answer.at.toISOString()}`;
-      context.print(answer, answer.duplicate ? DROPPED : due || "the record was appended");
+      const result = await topic.produce(record, { ...schedule, signal });
+      for (const each of failedNumbers.splice(0)) notice(context, `record ${each} has failed`);
+      const due = result.id && `${printable(result.id)} is due at ${result.at.toISOString()}`;
+      context.print(result, result.duplicate ? DROPPED : due || "the record was appended");
     } catch (caught) {
-      refused.push(number);
+      failedNumbers.push(number);
       failed.abort(caught);
     }
   };
   // The client sends the queued records in one call, and resolves their promises in order.
   const calls: Promise<void>[] = [];
-  let [count, bytes] = [0, 0];
+  let count = 0;
+  let bytes = 0;
   try {
     for await (const record of isSingle ? await atMostOne(records) : records) {
       failed.signal.throwIfAborted();
       calls.push(send(record, ++count));
       bytes += recordBytes(record);
-      if (bytes < baseLimits.recordBytesMax && calls.length < baseLimits.scheduleChangesMax)
+      if (bytes < baseLimits.recordBytesMax && calls.length < baseLimits.scheduleChangesMax) {
         continue;
+      }
       await Promise.all([...calls.splice(0), out.flush()]);
       bytes = 0;
     }

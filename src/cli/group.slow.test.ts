@@ -80,22 +80,18 @@ test("wrong commands about groups say what to change", async () => {
     [
       [...reset, "--to", "9"],
       1,
-      /partition 0 of orders has no offset 9: give one from 0 to 3, which is its end\n/,
+      /partition 0 of orders has no offset 9: use an offset from 0 to 3 \(the end of the partition\)\n/,
     ],
     [[...reset, "--to", "soon"], 2, /Give start, end, an offset, or a time like/],
     [[...reset, "--to", "end", "--partition", "4294967296"], 2, /number of at most 4294967295/],
     [reset, 2, /required option '--to <position>' not specified/],
-    [
-      ["reset", "readers", "--to", "end"],
-      1,
-      /belongs to Kafka's clients, so name its topic with --topic/,
-    ],
-    [[...reset, "--order", "key"], 1, /belongs to Kafka's clients, so it has no order/],
+    [["reset", "readers", "--to", "end"], 1, /is a Kafka group, so name its topic with --topic/],
+    [[...reset, "--order", "key"], 1, /is a Kafka group, so it has no order/],
     [[...reset, "--order", "keys"], 2, /Allowed choices are key, partition, none/],
-    [["redrive", "readers"], 1, /belongs to Kafka's clients, so it has no dead letters/],
-    [["pause", "readers"], 1, /belongs to Kafka's clients/],
-    [["retry", "readers"], 2, /give either --offset or --all/],
-    [["discard", "readers"], 2, /give either --offset or --all/],
+    [["redrive", "readers"], 1, /is a Kafka group, so it has no dead letters/],
+    [["pause", "readers"], 1, /is a Kafka group/],
+    [["retry", "readers"], 2, /specify either --offset or --all/],
+    [["discard", "readers"], 2, /specify either --offset or --all/],
     [["retry", "readers", "--all", "-p", "1"], 2, /cannot be used with/],
     [["discard", "readers", "--all", "--offset", "1"], 2, /cannot be used with/],
     [["redrive", "readers", "--offset", ""], 2, /such as 4,7-9/],
@@ -177,8 +173,9 @@ test("an operator sees three states, pauses, retries, and chooses dead letters",
     /^waits: .*paused/m,
     /proglog group resume work/,
     /--from start .*\n.* discarded: 1-2\./,
-  ])
+  ]) {
     assert.match(text, part);
+  }
 
   isRepaired = true;
   assert.match(await run("retry", "--offset", "2"), /1 record of jobs when it is resumed/);

@@ -53,7 +53,7 @@ describe("agent", () => {
     run.signal("SIGTERM");
     const { code, stdout, stderr } = await run.ended;
     assert.deepEqual({ code, stdout }, { code: 0, stdout: "" });
-    assert.match(stderr, /no access list/);
+    assert.match(stderr, /no ACL/);
     assert.doesNotMatch(stderr, /relaxed/);
     await assert.rejects(fetch(`http://${http}`));
   });
@@ -101,7 +101,8 @@ describe("agent", () => {
 
   test("with an access list and no certificates, Kafka clients with a password are not said to be denied", async (t) => {
     const folder = makeFolder(t);
-    const [policy, users] = [join(folder, "policy.csv"), join(folder, "users")];
+    const policy = join(folder, "policy.csv");
+    const users = join(folder, "users");
     writeFileSync(policy, "p, reports, *, consume\n");
     writeFileSync(users, "");
     const flags = [
@@ -191,7 +192,7 @@ describe("agent", () => {
     socket.on("error", () => undefined);
     socket.write("POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n{");
     await once(socket, "connect");
-    // When a later request on another connection is answered, this one has arrived.
+    // When a later request on another connection gets its response, this one has arrived.
     await fetch(`http://${http}/healthz`);
     // Two signals within 300 ms count as one, because npm forwards Ctrl-C.
     const codes = [end("SIGINT"), end("SIGINT")];
@@ -240,8 +241,10 @@ describe("dev", () => {
   });
 
   test("--replicas 3 opens every configured port for each server", async () => {
-    const [health, tools] = [await freePort(), await freePort()];
-    const [external, kafka] = [await freePort(), await freePort()];
+    const health = await freePort();
+    const tools = await freePort();
+    const external = await freePort();
+    const kafka = await freePort();
     const run = beginCli(["dev", "--replicas", "3"], {
       ...FREE_PORTS,
       PROGLOG_HEALTH_PORT: String(health),

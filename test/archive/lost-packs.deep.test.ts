@@ -8,7 +8,7 @@ import { connect } from "../../src/clients/node/index.ts";
 import type { Agent, AgentConfig } from "../../src/agent/index.ts";
 import { readArchive, rebuildHead } from "../../src/storage/archive/index.ts";
 import { DirectoryStore } from "../../src/storage/archive/stores/directory-store.ts";
-import { refusalError } from "../../src/storage/archive/stores/s3/refusal.ts";
+import { rejectionError } from "../../src/storage/archive/stores/s3/rejection.ts";
 import { append, ArchivedServers, untilArchived } from "../support/archived-server.ts";
 import { runCli, succeeds } from "../support/server.ts";
 import { until } from "../support/until.ts";
@@ -88,8 +88,9 @@ for (const [name, settings, which] of [
       servers.path("new"),
       ...flags,
     ]);
-    const [from, to] = [expected.indexOf("DATA_LOSS"), expected.lastIndexOf("DATA_LOSS")];
-    if (from >= 0)
+    const from = expected.indexOf("DATA_LOSS");
+    const to = expected.lastIndexOf("DATA_LOSS");
+    if (from >= 0) {
       assert.match(
         printed,
         new RegExp(
@@ -97,6 +98,7 @@ for (const [name, settings, which] of [
           "m",
         ),
       );
+    }
     const leader = await servers.start("new", { ...settings, nodeName: "new" });
     const second = await joinTo(leader, "second");
     await append(leader, "new");
@@ -108,8 +110,9 @@ for (const [name, settings, which] of [
     const advised = [...printed.matchAll(/"proglog (topic delete .*)"/g)];
     assert.equal(advised.length, which === "marked" ? 3 : 0, printed);
     assert.equal(printed.includes("ids then begin at 1 again"), which === "marked");
-    for (const [, words = ""] of advised)
+    for (const [, words = ""] of advised) {
       await succeeds(words.split(" "), { PROGLOG_ADDRESS: leader.rpcAddress });
+    }
     await using client = connect(leader.rpcAddress);
     await client.registerSchema("payments", z.object({ cents: z.number() }));
     await client.topic("orders").produce({ value: "later" }, { delayMs: 3_600_000 });
@@ -159,7 +162,7 @@ for (const hasEarlierSchema of [true, false]) {
     const flags = ["--data-dir", servers.path("new"), "--take-over", "--allow-lost-packs"];
     const printed = await succeeds(["restore", servers.archive, ...flags]);
     assert.match(printed, /^topic quiet, partition 0: offsets 0 to \d+ are lost/m);
-    assert.match(printed, /also if you put it back/);
+    assert.match(printed, /even if you put it back/);
 
     const restored = await servers.start("new", { ...PLAIN, nodeName: "new" });
     const newId = await register(restored, "new");
@@ -211,7 +214,7 @@ test("a frozen pack is named, stays, and blocks no new server", async (t) => {
     "get",
     function (this: DirectoryStore, ...args: Parameters<typeof get>) {
       return args[0] === key
-        ? Promise.reject(refusalError("reading", refusal, key))
+        ? Promise.reject(rejectionError("reading", refusal, key))
         : get.apply(this, args);
     },
   );
@@ -223,6 +226,8 @@ test("a frozen pack is named, stays, and blocks no new server", async (t) => {
     env: { PROGLOG_ADDRESS: leader.rpcAddress },
   });
   assert.match(stdout, /archive-frozen/);
+  // Servers since 0.5.0 derive the warning from this text, so it must not change.
+  assert.match(stdout, /packs\/\S+\s+in\s+the\s+archive\s+\S+\s+is\s+frozen[,:]/);
   assert.doesNotMatch(stdout, /credentials|archive-damaged/);
   // A server without tiering learns of the pack from `head`, which lists it a moment after the status does.
   await until(async () => (await readArchive(servers.store))?.head.lostPacks.length === 1);
@@ -232,6 +237,7 @@ test("a frozen pack is named, stays, and blocks no new server", async (t) => {
   await append(leader, ...Array<string>(40).fill(".".repeat(6_000)));
   await until(() => leader.replica.tiering.evictions > evictions + 8);
   freezing.mock.restore();
-  for (const agent of [leader, second])
+  for (const agent of [leader, second]) {
     await until(async () => (await readsOn(agent)).every((result) => result === "ok"));
+  }
 });

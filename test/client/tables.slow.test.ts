@@ -28,7 +28,8 @@ describe("tables", () => {
     const connect = () => (kind === "node" ? server.client() : connectPage(server.httpUrl));
 
     test(`${kind}: a table has all partitions, follows them, and ends with its topic`, async () => {
-      const [client, other] = [connect(), server.client()];
+      const client = connect();
+      const other = server.client();
       await client.createTopic(kind, { partitions: 3, settings: COMPACT });
       const { settings, compaction } = await client.describeTopic(kind);
       assert.deepEqual([settings, compaction], [COMPACT, "enabled"]);
@@ -83,7 +84,10 @@ describe("tables", () => {
     const errors: string[] = [];
     const table = await prices.table({ onError: ({ message }) => void errors.push(message) });
     assert.deepEqual([...table], [["d", { cents: 1 }]]);
-    assert.match(errors.join("\n"), /^the record .* is invalid, so its key is absent: cents: .*$/);
+    assert.match(
+      errors.join("\n"),
+      /^the record .* is invalid, so its key is absent from the table: cents: .*$/,
+    );
     await client.close();
     await assert.rejects(table.sync(), { code: "CLOSED" });
     assert.deepEqual([table.size, errors.length], [1, 1]);

@@ -7,7 +7,7 @@ import { Connection } from "../../src/clients/node/connection/connection.ts";
 import type { Client, TopicStream } from "../../src/clients/node/index.ts";
 import { startTestServer, type TestServer } from "../../src/clients/test-server/index.ts";
 import * as api from "../../src/api/codecs/index.ts";
-import * as schemas from "../../src/api/codecs/gen/log/v1/log_pb.ts";
+import * as schemas from "../support/gen/log/v1/log_pb.ts";
 import { Tails } from "../../src/server/service/index.ts";
 import { checkWideReads } from "./wide-reads.ts";
 
@@ -80,8 +80,9 @@ describe("the stream of a topic", () => {
   test("detects a log with other records at the offsets that were read", async (t) => {
     await using other = await startTestServer({ topics });
     const second = { partition: 1 };
-    for (const value of ["x", "y"])
+    for (const value of ["x", "y"]) {
       await other.client().topic("restored", second).produce({ value });
+    }
     await client.topic("restored", second).produce({ value: "a" });
     const breakStream = breakable(t);
     const records = client.topic("restored", ALL).records({ follow: true });
@@ -96,8 +97,9 @@ describe("the stream of a topic", () => {
     const connection = new Connection(server.address, {});
     t.after(() => connection.close());
     await client.createTopic("raw", { partitions: 3 });
-    for (const partition of [0, 1, 2])
+    for (const partition of [0, 1, 2]) {
       await client.topic("raw", { partition }).produce({ value: "x" });
+    }
     const read = async (offsets: number[], endOffsets: number[]): Promise<number[]> => {
       const request = { log: "raw", offsets, endOffsets, resumed: [1, 99], decode: false };
       const schema = schemas.ConsumeTopicRequestSchema;

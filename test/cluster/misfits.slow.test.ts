@@ -59,7 +59,10 @@ test("three servers, and others that conflict with them", async (t) => {
   await t.test("a second server with an existing name", async () => {
     const error = await failing(join(cluster.folder, "second"), "c");
     assert.equal(error.code, "CONFIGURATION");
-    assert.match(error.message, /another member is called c: 0 of \d say that it is this one/);
+    assert.match(
+      error.message,
+      /another member is called c: only 0 of \d members attribute the name to this server/,
+    );
     await isUnharmed();
   });
 
@@ -126,7 +129,8 @@ for (const count of [2, 3]) {
     const alone = await cluster.start(0);
     await alone.commitLog.append({ value: bytes("early") }, {});
     await alone.close();
-    const [dataDir, copy] = [join(cluster.folder, "a"), join(cluster.folder, "copy")];
+    const dataDir = join(cluster.folder, "a");
+    const copy = join(cluster.folder, "copy");
     cpSync(dataDir, copy, { recursive: true });
 
     for (let at = 0; at < count; at++) await cluster.start(at);
@@ -136,6 +140,6 @@ for (const count of [2, 3]) {
     cpSync(copy, dataDir, { recursive: true });
     await cluster.start(0);
     await until(() => failures.length > 0, "it continues in spite of the conflict");
-    assert.match(failures.join(), /^a: this server lacks what its cluster has committed/);
+    assert.match(failures.join(), /^a: this server lacks entries that its cluster has committed/);
   });
 }

@@ -73,7 +73,8 @@ test("each answer has the addresses of the client's port, also of a replaced ser
   const expected = (addresses: readonly string[]) => {
     const [leader, own] = addresses;
     const all = addresses.toSorted();
-    const [coordinators, listeners] = [[leader, leader], `PLAINTEXT://${own}`];
+    const coordinators = [leader, leader];
+    const listeners = `PLAINTEXT://${own}`;
     return { metadata: all, cluster: all, quorum: all, coordinators, listeners };
   };
   // A server that has just joined can be listed before its first report, and then hidden until it serves.
@@ -103,7 +104,7 @@ test("a server without the second port is hidden from clients outside, also as t
   assert.deepEqual(await brokersAt(b.kafkaExternalAddress), [outside("b")]);
   const { errorCode, errorMessage } = await coordinatorAt(b.kafkaExternalAddress);
   assert.equal(errorCode, COORDINATOR_NOT_AVAILABLE);
-  assert.match(errorMessage ?? "", /the leader has announced no address/);
+  assert.match(errorMessage ?? "", /the leader advertises no address/);
 
   await servers.lead(b);
   assert.equal(textOf(await coordinatorAt(b.kafkaExternalAddress)), outside("b"));

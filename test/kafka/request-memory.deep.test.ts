@@ -74,8 +74,9 @@ function fill(t: TestContext, pool: Pool): () => void {
       let allocation = new Allocation();
       pool.tryTake(allocation, bytes);
       allocation = new Allocation()
-    )
+    ) {
       allocations.push(allocation);
+    }
   }
   const release = (): void => allocations.forEach((allocation) => pool.release(allocation));
   t.after(release);
@@ -146,9 +147,9 @@ test("requests wait for each pool, and then get their answer", async (t) => {
   await using server = await startWithLongFetches();
   using client = await withBatches(server, [[1e5]]);
   const asked: readonly (readonly [Pool, () => Promise<unknown>, unknown])[] = [
-    [memory.answers, () => fetched(client, fetchOf(1, MiB)), [1]],
+    [memory.responses, () => fetched(client, fetchOf(1, MiB)), [1]],
     [
-      memory.answers,
+      memory.responses,
       async () => (await client.ask(METADATA, 9, { topics: null })).topics.length,
       1,
     ],
@@ -235,11 +236,12 @@ test("connections that stall are closed while others wait, and return all memory
   const unsent = openSocket(t, server).resume();
   unsent.write(requestFrame(PRODUCE, 9, produceOf(0, 1e6)).subarray(0, 1_000));
   const unread = openSocket(t, server);
-  for (let count = 0; count < 20; count++)
+  for (let count = 0; count < 20; count++) {
     unread.write(requestFrame(FETCH, 12, fetchOf(1, 8 * MiB)));
+  }
   await until(() => requestBytes() > 4e6);
   crowd(t, memory.requests);
-  crowd(t, memory.answers);
+  crowd(t, memory.responses);
   await once(unsent, "close");
   // A client that does not read notices the end only when it writes.
   const timer = setInterval(() => unread.write(Buffer.alloc(1)), limits.kafkaCrowdedCheckMs);

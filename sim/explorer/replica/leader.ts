@@ -26,8 +26,9 @@ export async function peerOf({ history, commitIndex }: Replica): Promise<Replica
   peer.history = history.upTo(commitIndex);
   for (const { entry } of peer.history.steps) {
     peer.log.append(entry);
-    if (entry.index % PEER_SEGMENT_ENTRIES === 0 || entry.index === commitIndex)
+    if (entry.index % PEER_SEGMENT_ENTRIES === 0 || entry.index === commitIndex) {
       await peer.log.repairs.endSegment();
+    }
   }
   await peer.commit();
   return peer;
@@ -82,20 +83,20 @@ export function installMarker(replica: Replica): Promise<void> {
   return installUpTo(replica, marker, () => replica.log.truncation.reset(marker));
 }
 
-export function installPiece(replica: Replica): Promise<void> {
+export function installSparseSnapshot(replica: Replica): Promise<void> {
   const { log, machine, setup } = replica;
   const { fromIndex, piece: sent } = setup.leader ?? assert.fail();
   const { entries, marker } = sent ?? assert.fail();
   return replica.as("receiver", async () => {
     if (replica.commitIndex >= fromIndex) return;
-    const piece = await log.truncation.beginPiece(fromIndex);
+    const piece = await log.truncation.beginSparseSnapshot(fromIndex);
     try {
       await piece.write(
         await machine.request("peer", "piece", () => entries),
         cursorOfMarker(marker),
       );
       await piece.finish(marker);
-      await installUpTo(replica, marker, () => log.truncation.installPiece(piece));
+      await installUpTo(replica, marker, () => log.truncation.installSparseSnapshot(piece));
     } finally {
       await piece.drop();
     }

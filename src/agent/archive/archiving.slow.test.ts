@@ -43,7 +43,8 @@ test("a missing pack shows in the status, and prevents a take-over from the serv
   const first = await servers.start("a", RESTORES);
   await untilArchived(first);
   await first.close();
-  const [archive, packs] = [servers.path("archive"), servers.path("archive/packs")];
+  const archive = servers.path("archive");
+  const packs = servers.path("archive/packs");
   const owner = await servers.start("a", RESTORES);
   await append(owner, "one");
   await untilArchived(owner);
@@ -95,7 +96,7 @@ test("an unusable store stops no append, but a start from it and a clean stop th
   await assert.rejects(agent.close(), /up to index 1 of 3; keep the data directory/);
 
   await assert.rejects(servers.start("b", RESTORES), { code: "CONFIGURATION" });
-  await assert.rejects(servers.start("b"), /the restore into .* has not ended/);
+  await assert.rejects(servers.start("b"), /the restore into .* did not finish/);
   rmSync(servers.archive);
   renameSync(servers.path("away"), servers.archive);
   await (await servers.start("a", RESTORES)).close();
@@ -124,7 +125,7 @@ test("a restored directory has a new cluster id, and gets its names at its first
   await restored.close();
   await assert.rejects(
     servers.start("b", { nodeName: "y" }),
-    /belongs to "x" of the cluster "beside"/,
+    /belongs to "x" in the cluster "beside"/,
   );
   await append(original, "three");
   await untilArchived(original);

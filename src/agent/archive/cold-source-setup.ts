@@ -1,6 +1,6 @@
 /**
- * Gives a server's log its archive as the source of cold entries, and checks at a start that it is
- * the right one. `storage/log/tiering/tiering.ts` explains tiering, and does the evictions.
+ * Connects a server's log to the archive that holds its cold entries, and checks at startup that it is the right
+ * archive. `storage/log/tiering/tiering.ts` explains tiering, and does the evictions.
  */
 import { ColdPacks, peekHead, wrongArchive } from "#storage/archive";
 import type {
@@ -28,7 +28,7 @@ export function relianceOf({ log, directory }: TieredLog): Reliance {
       return log.tiering.isCold(0, Infinity) ? directory.meta.coldArchive : undefined;
     },
     isCold: (fromIndex, toIndex) => log.tiering.isCold(fromIndex, toIndex),
-    takeDoubted: () => log.tiering.takeDoubted(),
+    takeSuspectIndexes: () => log.tiering.takeDoubted(),
   };
 }
 
@@ -52,8 +52,8 @@ export function startTiering(
 }
 
 /**
- * Throws `CONFIGURATION` if the log has cold segments, and the settings name no archive or that of another cluster.
- * With a store that is down or empty, the server starts: it still has its newer records.
+ * Throws `CONFIGURATION` if the log has cold segments, and the settings name no archive or another cluster's archive.
+ * If the store is down or empty, the server starts anyway, because it still has its newer records.
  */
 export async function checkColdArchive(
   data: TieredLog,
@@ -64,12 +64,12 @@ export async function checkColdArchive(
   if (archiveId === undefined) return;
   if (store === undefined) {
     throw misconfigured(
-      `the older records of ${data.directory.path} are only in its archive: start with the former --archive. ` +
-        "To do without one, first run with --local-bytes 0 until the server has no cold bytes",
+      `older records from ${data.directory.path} exist only in the archive: start the server with the original --archive. ` +
+        "To stop using an archive, first run with --local-bytes 0 until the server has downloaded all cold (archive-only) records",
     );
   }
   const head = await headAtStart(store, observer);
-  // The cluster may have begun a new archive while this server was away. `ColdPacks` decides whether it can be used.
+  // The cluster may have started a new archive while this server was down. `ColdPacks` decides whether it can be used.
   if (head?.owner === data.directory.meta.clusterId) return;
   const wrong = head && wrongArchive(store, head, archiveId);
   if (wrong !== undefined) throw wrong;
@@ -81,13 +81,13 @@ async function headAtStart(
   observer: Observer,
 ): Promise<HeadSummary | undefined> {
   let head: HeadSummary | undefined;
-  // The waits between retries do not keep the process alive.
+  // Retry timers do not keep the process alive, so keep it alive explicitly.
   const release = keepAlive();
   const failure = await failureWithin(systemClock, limits.archiveAdmissionMsMax, async (signal) => {
     head = await peekHead({ store, signal });
   }).finally(release);
   if (failure === undefined) return head;
-  const reason = `the server starts without having read ${store.location}: ${failure.message}`;
+  const reason = `the server is starting although it could not read ${store.location}: ${failure.message}`;
   observer.log("warn", "archive.failed", { task: "head", code: failure.code, reason });
   return undefined;
 }

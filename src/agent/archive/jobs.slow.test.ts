@@ -21,7 +21,7 @@ import type { NamedPack } from "../../storage/archive/packs/pack.ts";
 import { rangeOf, type Row } from "../../storage/archive/packs/row.ts";
 import { checkInThread, entriesAt, readSide } from "../../storage/archive/packs/stored.ts";
 import { putObject } from "../../storage/archive/packs/upload-jobs.ts";
-import { refuse, type Reply, startMockS3 } from "../../storage/archive/testing/mock-s3.ts";
+import { errorReply, type Reply, startMockS3 } from "../../storage/archive/testing/mock-s3.ts";
 import { segmentPath } from "../../storage/log/segment/segment-files.ts";
 import { ThreadPool } from "../threads/pool.ts";
 
@@ -68,8 +68,9 @@ describe("the jobs of an archive", () => {
     };
     const topic = program.create("orders");
     program.newProducer();
-    for (let at = 0; at < 120; at++)
+    for (let at = 0; at < 120; at++) {
       program.append(at % 4 === 0 ? DEFAULT_PARTITION : topic, at % 3 === 0 ? 700 : 2);
+    }
     await follow();
 
     const objects = new Map<string, Buffer>();
@@ -199,11 +200,11 @@ describe("the jobs of an archive", () => {
   test("leave every failed upload to the event loop, which reports its own failure", async (t) => {
     const { objects, s3, bucket, store, pack } = await rig(t);
     const built = await pack(1, 40);
-    s3.replyWith(refuse(503, "SlowDown"));
+    s3.replyWith(errorReply(503, "SlowDown"));
     await assert.rejects(putObject(store, built, undefined), { code: "UNAVAILABLE" });
     // As if only the event loop had the application's proxy.
     const unreachable: Reply = (response) => response.destroy();
-    for (const failure of [unreachable, refuse(400, "ExpiredToken")]) {
+    for (const failure of [unreachable, errorReply(400, "ExpiredToken")]) {
       objects.clear();
       s3.requests.length = 0;
       s3.replyWith(failure, bucket);
@@ -223,8 +224,9 @@ describe("the jobs of an archive", () => {
     const read = async (): Promise<void> => {
       const all = { from: 0, to: to - from };
       found.length = 0;
-      for await (const step of entriesAt({ store }, row, all, { fromIndex: 2, toIndex: 40 }))
+      for await (const step of entriesAt({ store }, row, all, { fromIndex: 2, toIndex: 40 })) {
         found.push(...step);
+      }
       assert.ok(areSame(found, program.entries.slice(1, 40)));
     };
     await read();
@@ -269,8 +271,9 @@ describe("the jobs of an archive", () => {
       [built.pack.facts, built.states.map(({ state }) => [...state])],
       [own.pack.facts, own.states.map(({ state }) => [...state])],
     );
-    const [named, expected] = [built.pack.named(NAME), await contentOf(own.pack.named(NAME))];
-    s3.replyWith(refuse(503, "SlowDown"), refuse(503, "SlowDown"), bucket);
+    const named = built.pack.named(NAME);
+    const expected = await contentOf(own.pack.named(NAME));
+    s3.replyWith(errorReply(503, "SlowDown"), errorReply(503, "SlowDown"), bucket);
     await assert.rejects(putObject(store, named, undefined), { code: "UNAVAILABLE" });
     await putObject(store, named, undefined);
     assert.ok(objects.get(named.key)?.equals(expected));
@@ -279,7 +282,7 @@ describe("the jobs of an archive", () => {
       ["archive.merge", "archive.read-merged", "archive.put-merged"],
     );
     objects.delete(named.key);
-    s3.replyWith(refuse(503, "SlowDown"), bucket);
+    s3.replyWith(errorReply(503, "SlowDown"), bucket);
     await putObject(store, named, undefined);
     assert.ok(objects.get(named.key)?.equals(expected), "the event loop uploads the same bytes");
     await built.pack.release?.();
@@ -295,11 +298,13 @@ describe("the jobs of an archive", () => {
     for (let at = 0; at < 60; at++) await client.produce({ value: valueOf(at) });
     await until(() => agent.replica.tiering.coldSegments >= 2);
     let count = 0;
-    for await (const { value } of client.records())
+    for await (const { value } of client.records()) {
       assert.ok(value && valueOf(count++).equals(value));
+    }
     assert.equal(count, 60);
     const names = new Set(mock.calls.map(({ arguments: [job] }) => job.name));
-    for (const name of ["pack", "put", "check", "frames"])
+    for (const name of ["pack", "put", "check", "frames"]) {
       assert.ok(names.has(`archive.${name}`), name);
+    }
   });
 });

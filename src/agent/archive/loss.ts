@@ -16,13 +16,13 @@ function replaced(
   const dataDir = directory.path;
   const who =
     cause.details["reason"] === "diverged"
-      ? `another server with this cluster's id has written to the archive ${location}, perhaps from a copy of ${dataDir}, or that directory is an older copy`
+      ? `another server with this cluster's id has written to the archive ${location} (perhaps using a copy of ${dataDir}), or this data directory is itself an outdated copy`
       : `another server has taken over the archive ${location}`;
   return new ProglogError(
     "CONFIGURATION",
-    `${who}. With --archive-restore, this server accepts no more appends. Keep ${dataDir}: it can have ` +
-      `acknowledged records that the archive lacks. ${beforeLeaving(reliance)}To continue with its records, start with another ` +
-      "--archive. To continue with those of the archive, stop the other server, and start with a new --data-dir",
+    `${who}. Because --archive-restore is set, this server has stopped accepting appends. Keep ${dataDir}: it may contain ` +
+      `acknowledged records that are not in the archive. ${beforeLeaving(reliance)}To continue with the local records, restart with a different ` +
+      "--archive. To continue with the archived records, stop the other server and restart this one with a new --data-dir",
     { cause, details: cause.details },
   );
 }
@@ -60,8 +60,9 @@ export class LossGuard {
   async admit(writer: ArchiveWriter, signal?: AbortSignal): Promise<void> {
     const { directory, location, clock, observer } = this.#options;
     const stored = new TextDecoder().decode(await directory.readSmallFile(LOSS_FILE));
-    const [lostLocation, former = ""] = stored.split("\n");
-    // If an operator has emptied the archive, the server that took it over begins it anew.
+    const [lostLocation, previousLoss = ""] = stored.split("\n");
+    // After a recorded loss, require the archive to exist: if an operator has emptied it, the server that took it over
+    // will recreate it.
     const mustExist = lostLocation === location;
     let loss: ProglogError | undefined;
     const failure = await failureWithin(clock, limits.archiveAdmissionMsMax, async (late) => {
@@ -69,17 +70,17 @@ export class LossGuard {
     });
     signal?.throwIfAborted();
     if (loss !== undefined) throw await this.#remember(loss);
-    if (failure === undefined) return former === "" ? undefined : this.#store("");
+    if (failure === undefined) return previousLoss === "" ? undefined : this.#store("");
     const why =
       failure.code === "CANCELLED"
-        ? `no answer within ${limits.archiveAdmissionMsMax} ms`
+        ? `no response within ${limits.archiveAdmissionMsMax} ms`
         : failure.message;
-    if (former === "") {
-      const reason = `the server starts without knowing whether another one has taken over ${location}: ${why}`;
+    if (previousLoss === "") {
+      const reason = `the server is starting without knowing whether another server has taken over ${location}: ${why}`;
       observer.log("warn", "archive.failed", { task: "claim", code: failure.code, reason });
       return;
     }
-    const text = `${location} cannot be read (${why}), and this server has ended before because ${former}`;
+    const text = `${location} cannot be read (${why}), and this server previously exited because ${previousLoss}`;
     throw new ProglogError("CONFIGURATION", text, { cause: failure });
   }
 

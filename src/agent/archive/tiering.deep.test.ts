@@ -56,15 +56,16 @@ test("a server with cold segments", async (t) => {
 
   await t.test("does not start without its archive, or with another one", async () => {
     const refusal = (message: RegExp) => ({ code: "CONFIGURATION", message });
-    await assert.rejects(servers.start("first", { archive: "" }), refusal(/former --archive/));
+    await assert.rejects(servers.start("first", { archive: "" }), refusal(/original --archive/));
     const archive = servers.path("other-archive");
     await assert.rejects(servers.start("first", { archive }), refusal(/has the archive \d+/));
   });
 
   await t.test("is not told to empty an archive that has lost its head", async () => {
     const archive = copyOfArchive("headless-archive");
-    for (const name of readdirSync(archive))
+    for (const name of readdirSync(archive)) {
       if (name.startsWith("head")) rmSync(`${archive}/${name}`);
+    }
     cpSync(servers.path("first"), servers.path("headless"), { recursive: true });
     await using server = await servers.start("headless", { ...TIERED, archive });
     await until(() => server.archiveStatus()?.state === "stopped");
@@ -182,7 +183,7 @@ test("a server with cold segments", async (t) => {
     });
     const { code, message } = await failed.promise;
     assert.equal(code, "CONFIGURATION");
-    assert.match(message, /has taken its log from the archive/);
+    assert.match(message, /copied its log from the archive/);
     assert.equal(agent.replica.status.leader, 0);
   });
 

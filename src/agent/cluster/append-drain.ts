@@ -4,13 +4,13 @@ import type { AppendGate } from "#cluster/replica";
 import * as limits from "../limits.ts";
 
 /**
- * Stops appends on a server before it is removed from its cluster. After the removal, the leader does not answer the
- * appends that this server has forwarded, so they are completed first. Clients send new ones to another server.
+ * Stops appends on a server before it is removed from its cluster. After the removal, the leader does not respond to
+ * the appends that this server has forwarded, so they are completed first. Clients send new ones to another server.
  */
 export class AppendDrain implements AppendGate {
   readonly #clock: Clock;
   #inFlight = 0;
-  #refusal: ProglogError | undefined;
+  #rejection: ProglogError | undefined;
   #idle: Deferred<void> | undefined;
   #cancelReturn: () => void = () => undefined;
 
@@ -19,18 +19,18 @@ export class AppendDrain implements AppendGate {
   }
 
   /**
-   * Rejects new appends, and resolves when all accepted ones are answered. If the server is not removed within
+   * Rejects new appends, and resolves when all accepted ones have completed. If the server is not removed within
    * `limits.appendDrainMsMax`, it accepts appends again.
    */
   begin(): Promise<void> {
-    this.#refusal ??= new ProglogError(
+    this.#rejection ??= new ProglogError(
       "UNAVAILABLE",
-      "the server is being removed from its cluster: use another one",
+      "the server is being removed from its cluster: use another server",
       { notAppended: true },
     );
     this.#cancelReturn();
     this.#cancelReturn = this.#clock.after(limits.appendDrainMsMax, () => {
-      this.#refusal = undefined;
+      this.#rejection = undefined;
     });
     if (this.#inFlight === 0) return Promise.resolve();
     this.#idle ??= new Deferred();
@@ -43,14 +43,14 @@ export class AppendDrain implements AppendGate {
     this.#cancelReturn();
   }
 
-  /** Number of accepted appends without an answer. */
+  /** The number of accepted appends that have not completed yet. */
   get inFlight(): number {
     return this.#inFlight;
   }
 
   enter(count = 1): ProglogError | undefined {
-    if (this.#refusal === undefined) this.#inFlight += count;
-    return this.#refusal;
+    if (this.#rejection === undefined) this.#inFlight += count;
+    return this.#rejection;
   }
 
   leave(count = 1): void {

@@ -17,14 +17,17 @@ import * as limits from "../limits.ts";
 
 export interface BootstrapperDeps {
   readonly own: ConfigurationMember;
-  /** Number of servers that create the cluster. 0: this server only answers others. */
+  /** The number of servers that create the cluster. With 0, this server only responds to other servers. */
   readonly expect: number;
   readonly calls: Pick<PeerCalls, "call" | "handle">;
   /** The other servers that gossip reports as alive. */
   readonly seen: () => readonly ConfigurationMember[];
   /** Whether this server belongs to a cluster or has entries in its log. */
   readonly hasState: () => boolean;
-  /** Stores the promises of this server. `save` resolves when they are durable. */
+  /**
+   * Stores this server's bootstrap state, including any promise to join a proposed cluster. `save` resolves when they
+   * are durable.
+   */
   readonly store: {
     readonly load: () => Promise<Uint8Array | undefined>;
     readonly save: (bytes: Uint8Array) => Promise<void>;
@@ -53,7 +56,7 @@ export class Bootstrapper {
   readonly #random: Random;
   readonly #ended = new AbortController();
   #state: BootstrapState = IDLE;
-  /** Changes run one after the other, because each depends on the durable state before it. */
+  /** Serializes state changes, because each depends on the previous durable state. */
   #lock: Promise<unknown> = Promise.resolve();
   #running: Promise<void> | undefined;
   #adopting: Promise<void> | undefined;
@@ -65,7 +68,7 @@ export class Bootstrapper {
     this.#random = deps.random ?? systemRandom;
   }
 
-  /** Restores the state of the last run, then answers other servers. */
+  /** Restores the state of the previous run, then starts to handle calls from other servers. */
   static async open(deps: BootstrapperDeps): Promise<Bootstrapper> {
     const bootstrapper = new Bootstrapper(deps);
     const bytes = await deps.store.load().catch((error: unknown) => {
@@ -73,12 +76,12 @@ export class Bootstrapper {
     });
     if (bytes !== undefined) bootstrapper.#state = decodeBootstrapState(bytes);
     const state = bootstrapper.#state;
-    // If the log was deleted, the file can be that of an earlier replica in this directory, whose promises do not
-    // bind this one.
+    // If the log was deleted, the file may belong to an earlier replica in this directory, whose promises do not bind
+    // this one.
     const isOwn = state.kind === "idle" || isNamed(deps.own, state.proposal);
     if (state.kind === "proposed" || !isOwn) await bootstrapper.#save(IDLE);
     else if (state.kind === "committed") await bootstrapper.#adopt(state.proposal);
-    bootstrapper.#answer();
+    bootstrapper.#registerHandlers();
     return bootstrapper;
   }
 
@@ -122,7 +125,7 @@ export class Bootstrapper {
     }
   }
 
-  /** Random, because two servers that propose at the same time reject each other. */
+  /** The pause is randomized, because two servers that propose at the same time reject each other. */
   #pause(): Promise<void> {
     const { bootstrapPauseMs } = limits;
     const ms = bootstrapPauseMs / 2 + below(this.#random, bootstrapPauseMs);
@@ -132,18 +135,24 @@ export class Bootstrapper {
   async #tryToPropose(): Promise<void> {
     const { own, expect, seen } = this.#deps;
     const asked = seen();
-    const answers = await Promise.all(asked.map((member) => this.#ask(member)));
-    const known = answers.filter((answer) => answer !== undefined);
-    const answered = new Set(known.map(({ member }) => member.replicaId));
-    // A server that has not answered may already belong to a cluster.
+    const responses = await Promise.all(asked.map((member) => this.#ask(member)));
+    const known = responses.filter((response) => response !== undefined);
+    const responded = new Set(known.map(({ member }) => member.replicaId));
+    // Wait for every known server, because a server that has not responded may already belong to a cluster.
     const open = new Set([...asked, ...seen()].map(({ replicaId }) => replicaId));
-    const silent = [...open].filter((replicaId) => !answered.has(replicaId)).length;
+    const silent = [...open].filter((replicaId) => !responded.has(replicaId)).length;
     const plan = planBootstrap({ member: own, expect, hasState: false }, known);
-    if (plan.kind === "wait") this.#logWaiting(plan.reason);
-    else if (silent > 0)
-      this.#logWaiting(`${silent} servers are known to gossip but do not answer`);
-    else if (plan.kind === "propose") await this.#propose(plan.members);
-    else this.#logWaiting(`${plan.members[0]?.name ?? "another server"} should create the cluster`);
+    if (plan.kind === "wait") {
+      this.#logWaiting(plan.reason);
+    } else if (silent > 0) {
+      this.#logWaiting(`no response yet from ${silent} of the servers discovered through gossip`);
+    } else if (plan.kind === "propose") {
+      await this.#propose(plan.members);
+    } else {
+      this.#logWaiting(
+        `${plan.members[0]?.name ?? "another server"} is expected to create the cluster`,
+      );
+    }
   }
 
   async #propose(members: readonly ConfigurationMember[]): Promise<void> {
@@ -156,8 +165,8 @@ export class Bootstrapper {
     );
     if (bound.kind !== "proposed") return;
     const asked = members.filter(({ replicaId }) => replicaId !== own.replicaId);
-    const answers = await Promise.all(asked.map((member) => this.#askGrant(member, proposal)));
-    const isAgreed = answers.every(Boolean);
+    const responses = await Promise.all(asked.map((member) => this.#askGrant(member, proposal)));
+    const isAgreed = responses.every(Boolean);
     const decided: BootstrapState = isAgreed ? { kind: "committed", proposal } : IDLE;
     await this.#change(() => decided);
     const names = members.map(({ name }) => name).join(",");
@@ -165,13 +174,13 @@ export class Bootstrapper {
     observer.log("info", event, { cluster_id: clusterId, members: names });
     if (isAgreed) await this.#adopt(proposal);
     const outcome = encodeOutcome(clusterId, isAgreed ? "committed" : "aborted");
-    // Only to save time: a server that does not receive this asks for the outcome.
+    // This is only an optimization: a server that misses the call asks for the outcome itself.
     await Promise.all(asked.map((member) => this.#call(member, "bootstrapDecide", outcome)));
   }
 
   async #askGrant(member: ConfigurationMember, proposal: Proposal): Promise<boolean> {
-    const answer = await this.#call(member, "bootstrapGrant", encodeBootstrap(proposal));
-    return answer?.[0] === 1;
+    const response = await this.#call(member, "bootstrapGrant", encodeBootstrap(proposal));
+    return response?.[0] === 1;
   }
 
   /**
@@ -183,26 +192,28 @@ export class Bootstrapper {
     const others = members.filter(({ replicaId }) => replicaId !== this.#deps.own.replicaId);
     const outcomes = await Promise.all(
       others.map(async (member) => {
-        const answer = await this.#call(member, "bootstrapOutcome", id);
-        const outcome = OUTCOMES[answer?.[0] ?? 0] ?? "open";
+        const response = await this.#call(member, "bootstrapOutcome", id);
+        const outcome = OUTCOMES[response?.[0] ?? 0] ?? "open";
         const isBinding = outcome === "committed" || member.replicaId === proposer.replicaId;
         return isBinding ? outcome : "open";
       }),
     );
     const outcome = outcomes.find((each) => each !== "open");
-    if (outcome === undefined)
-      this.#logWaiting(`${proposer.name} has not decided about the cluster yet`);
-    else await this.#decide(clusterId, outcome);
+    if (outcome === undefined) {
+      this.#logWaiting(`${proposer.name} has not yet decided whether to create the cluster`);
+    } else {
+      await this.#decide(clusterId, outcome);
+    }
   }
 
   async #ask(member: ConfigurationMember): Promise<Waiting | undefined> {
-    const answer = await this.#call(member, "bootstrapAsk", new Uint8Array(0));
-    if (answer?.length !== 2) return undefined;
-    const [hasState = 0, expect = 0] = answer;
+    const response = await this.#call(member, "bootstrapAsk", new Uint8Array(0));
+    if (response?.length !== 2) return undefined;
+    const [hasState = 0, expect = 0] = response;
     return { member, expect, hasState: hasState === 1 };
   }
 
-  /** The response of a server; undefined after any error. */
+  /** Calls a server and resolves with its response, or with undefined if the call fails. */
   async #call(
     to: ConfigurationMember,
     method: Parameters<PeerCalls["call"]>[1],
@@ -219,7 +230,7 @@ export class Bootstrapper {
     }
   }
 
-  #answer(): void {
+  #registerHandlers(): void {
     const { calls, own, expect, hasState } = this.#deps;
     calls.handle("bootstrapAsk", () => Uint8Array.of(hasState() ? 1 : 0, expect));
     calls.handle("bootstrapGrant", async (payload, caller) => {
@@ -237,7 +248,8 @@ export class Bootstrapper {
     calls.handle("bootstrapDecide", async (payload, caller) => {
       const { clusterId, outcome } = decodeOutcome(payload);
       const state = this.#state;
-      // Certificates prove only the name, and there is no configuration yet that assigns a replica id to it.
+      // Compare both the name and the replica id: certificates prove only the name, and no configuration maps names to
+      // ids yet.
       const isProposer =
         state.kind === "granted" &&
         state.proposal.proposer.replicaId === caller.replicaId &&
@@ -288,7 +300,7 @@ export class Bootstrapper {
 
   #failed(error: unknown): never {
     const told = ProglogError.from(error, "STORAGE_FAILED");
-    // A full disk is usually temporary, but a server without a cluster cannot continue.
+    // Treat a full disk as fatal. It is usually temporary, but a server without a cluster cannot continue.
     const failure =
       told.code === "RESOURCE_EXHAUSTED"
         ? new ProglogError("STORAGE_FAILED", told.message, { cause: told })

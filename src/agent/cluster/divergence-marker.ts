@@ -12,7 +12,8 @@ type Directory = Pick<DataDirectory, "path" | "meta" | "readSmallFile" | "replac
  * Keeps `ReplicaStatus.divergedIndex` across restarts. A follower cannot detect the divergence again once it has
  * committed an entry of the new leader.
  *
- * The file names the cluster and the replica, so it expires even if an earlier release recovers the directory.
+ * The file names the cluster and the replica, so it no longer applies after a recovery, even if an earlier release
+ * recovers the directory.
  */
 export class DivergenceMarker {
   readonly #directory: Directory;
@@ -32,7 +33,7 @@ export class DivergenceMarker {
     const [, owner, index] = CONTENT.exec(Buffer.from(bytes).toString()) ?? [];
     if (owner === undefined) {
       throw misconfigured(
-        `${join(this.#directory.path, FILE)} is damaged. It marks a log that differs from the leader's: export the records, and replace this server`,
+        `${join(this.#directory.path, FILE)} is damaged. This file indicates that the server's log has diverged from the leader's: export the records, then replace this server`,
       );
     }
     return owner === this.#owner ? Number(index) : 0;
@@ -62,7 +63,7 @@ export class DivergenceMarker {
       this.#unsavedIndex = 0;
     } catch (error) {
       const cause = isError(error) ? error.message : String(error);
-      const reason = `${join(this.#directory.path, FILE)} cannot be written (${cause}): do not restart this server before you have exported its records`;
+      const reason = `${join(this.#directory.path, FILE)} cannot be written (${cause}): do not restart this server until you have exported its records`;
       this.#observer.log("error", "replica.diverged", { index, reason });
     }
   }

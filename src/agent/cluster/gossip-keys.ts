@@ -10,7 +10,7 @@ import { Keyring } from "#cluster/transport";
 const FORMAT = 1;
 /** Only the owner can read the keys. */
 const MODE = 0o600;
-/** Links in a data directory are not followed. Windows has no O_NOFOLLOW; the undefined value counts as 0. */
+/** Symbolic links in a data directory are not followed. Windows has no O_NOFOLLOW; the undefined value counts as 0. */
 const READ = fs.constants.O_RDONLY | fs.constants.O_NOFOLLOW;
 
 /**
@@ -22,13 +22,16 @@ export class GossipKeyring implements GossipKeys {
   readonly #file: string;
   readonly #configuredBy: string;
 
-  /** `configured`: keys in base64; the first one encrypts. Without keys, gossip is not encrypted and the file is ignored. */
+  /**
+   * `configured` holds the keys in base64; the first is used for encryption. Without keys, gossip is not encrypted and
+   * the file is ignored.
+   */
   constructor(file: string, configured: readonly string[], observer: Observer) {
     this.#file = file;
     if (process.argv.some((argument) => configured.some((key) => argument.includes(key)))) {
       const reason =
-        "all users of this machine can read the arguments of a process: set the key in " +
-        "PROGLOG_GOSSIP_KEY or in the configuration file, and replace it if others may have seen it";
+        "command-line arguments are visible to all users of this machine: set the gossip key in " +
+        "PROGLOG_GOSSIP_KEY or in the configuration file, and rotate the key if others may have seen it";
       observer.log("warn", "gossip.key-exposed", { reason });
     }
     this.#configuredBy = createHash("sha256").update(configured.join()).digest("base64");
@@ -61,7 +64,10 @@ export class GossipKeyring implements GossipKeys {
     this.#keep();
   }
 
-  /** Throws `STORAGE_FAILED` if the change cannot be written. It is in effect, but only until a restart. */
+  /**
+   * Persists the keys. Throws `STORAGE_FAILED` if the write fails; the change then stays in effect only until a
+   * restart.
+   */
   #keep(): void {
     const said = { format: FORMAT, configured_by: this.#configuredBy, keys: this.list() };
     const temporary = `${this.#file}.tmp`;
@@ -74,12 +80,15 @@ export class GossipKeyring implements GossipKeys {
       syncDirectorySync(path.dirname(this.#file));
     } catch (cause) {
       const sentence =
-        "the gossip keys have changed, but cannot be written: after a restart, the server uses the old ones";
+        "the gossip keys were changed but could not be saved to disk: after a restart, the server will use the old keys";
       throw new ProglogError("STORAGE_FAILED", sentence, { cause });
     }
   }
 
-  /** The keys in the file. Undefined if there is no file, or if it belongs to other configured keys. */
+  /**
+   * Reads the keys from the file. Returns undefined if there is no file, or if the configured keys have changed since
+   * it was written.
+   */
   #read(): readonly string[] | undefined {
     let text: string;
     try {
@@ -100,7 +109,7 @@ export class GossipKeyring implements GossipKeys {
     const areTexts = Array.isArray(keys) && keys.every((key) => typeof key === "string");
     if (!areTexts || format !== FORMAT || keys.length === 0) {
       throw misconfigured(
-        `${this.#file} contains no valid keys: delete it to use those of --gossip-key`,
+        `${this.#file} contains no valid keys: delete it to use the keys from --gossip-key`,
       );
     }
     if (by === this.#configuredBy) return keys;

@@ -7,12 +7,12 @@ import type { OlderServer, Replica } from "#cluster/replica";
 import { PeerCalls, PeerLinks, PeerListener } from "#cluster/transport";
 import type {
   Hello,
-  HelloAnswer,
+  HelloResponse,
   PeerIdentity,
   PeerMessage,
   PeerRole,
   Protocol,
-  Refused,
+  Rejected,
 } from "#cluster/transport";
 import { PREPARED_FOR_FILE } from "../data-log.ts";
 import type { AgentPorts } from "../environment.ts";
@@ -35,25 +35,27 @@ interface LinksOptions {
   readonly heldLevel?: number | undefined;
 }
 
-/** Another server has accepted our hello, or rejected it with a reason. */
-type AnswerListener = (member: ConfigurationMember, answer: HelloAnswer) => void;
+/** Called when another server has accepted our hello, or rejected it with a reason. */
+type ResponseListener = (member: ConfigurationMember, response: HelloResponse) => void;
 
-/** Decides about the servers that connect to this one. */
+/** Decides whether to admit the servers that connect to this one. */
 interface PeerAdmission {
-  /** Runs `join`, unless this server has promised to take part in another cluster. Resolves to false then. */
+  /**
+   * Runs `join`, unless this server has promised to take part in another cluster, in which case it resolves to false.
+   */
   readonly whenFree: (join: () => Promise<void>) => Promise<boolean>;
   /** The reason to reject a hello; undefined to accept it. */
-  refuses(hello: Hello): Refused | undefined;
+  rejects(hello: Hello): Rejected | undefined;
 }
 
 /**
  * The connections to and from other servers: authentication, and delivery of their messages.
  *
- * A server without a cluster joins one with the first message of its leader. A leader sends messages only to servers
- * that a committed entry has added. The id of the cluster is durable before the message is processed.
+ * A server without a cluster joins one on the first message from that cluster's leader. A leader sends messages only to
+ * servers that a committed entry has added. The id of the cluster is durable before the message is processed.
  *
- * The replica sends through these connections, and they deliver to it. So they exist first, and the replica and the
- * parts that need it subscribe when they start. No connection opens before that: no address is known before gossip,
+ * The replica sends through these connections, and they deliver to it. So `Links` is created first, and the replica and
+ * the parts that need it subscribe when they start. No connection opens before that: no address is known before gossip,
  * and the port opens later too.
  */
 export class Links {
@@ -66,7 +68,7 @@ export class Links {
   readonly #listener: PeerListener;
   #replica: Replica | undefined;
   #admission: PeerAdmission | undefined;
-  readonly #answerListeners: AnswerListener[] = [];
+  readonly #responseListeners: ResponseListener[] = [];
   #joining: Promise<void> | undefined;
   /** The release that each server last announced, by replica id. */
   readonly #releases = new Map<number, ServerRelease>();
@@ -87,12 +89,12 @@ export class Links {
       random,
       onUnreachable: ({ replicaId }) => this.#replica?.consensus.unreachable(replicaId),
       onHung: ({ replicaId }) => this.#replica?.consensus.hung(replicaId),
-      onAnswer: (member, answer) => {
-        if (answer.kind === "welcome") {
-          this.#noteRelease(answer.from);
+      onResponse: (member, response) => {
+        if (response.kind === "welcome") {
+          this.#noteRelease(response.from);
           this.calls.connected(member.replicaId);
         }
-        for (const listener of this.#answerListeners) listener(member, answer);
+        for (const listener of this.#responseListeners) listener(member, response);
       },
     });
     this.calls = new PeerCalls({ links: this.links, identity, log, clock, random, observer });
@@ -101,8 +103,8 @@ export class Links {
       members: () =>
         this.#replica === undefined ? [] : membersOf(this.#replica.status.configuration),
       identify: (socket) => this.#identify(socket),
-      refuses: (hello) => this.#tooOld(hello) ?? this.#admission?.refuses(hello),
-      // A server that connects to us needs our answers, and can be reached now.
+      rejects: (hello) => this.#tooOld(hello) ?? this.#admission?.rejects(hello),
+      // A server that connects to us is reachable now and needs our responses, so connect back to it.
       onHello: ({ from }) => {
         this.#noteRelease(from);
         const { name, replicaId } = from;
@@ -130,7 +132,7 @@ export class Links {
       .map(({ from }) => from);
   }
 
-  /** Undefined if the server has not been connected to this one. */
+  /** The release that a server runs; undefined if it has never been connected to this server. */
   releaseOf(replicaId: number): ServerRelease | undefined {
     const isOwn = replicaId === this.#directory.meta.replicaId;
     return isOwn ? this.#ownRelease : this.#releases.get(replicaId);
@@ -153,13 +155,13 @@ export class Links {
     return older;
   }
 
-  /** Throws if the version of a server cannot read the log. As a member, it would never answer the leader. */
+  /** Throws if a server's version cannot read the log. As a member, it would never respond to the leader. */
   checkReadsLog({ name, replicaId }: ConfigurationMember): void {
     const level = this.#replica?.levels.current ?? 0;
     const { supportedLevel = level } = this.releaseOf(replicaId) ?? {};
     if (supportedLevel >= level) return;
     throw misconfigured(
-      `the log has feature level ${level}, and the version of ${name} supports ${supportedLevel}: upgrade proglog on ${name}`,
+      `the log has feature level ${level}, but the version on ${name} supports only level ${supportedLevel}: upgrade proglog on ${name}`,
     );
   }
 
@@ -186,8 +188,8 @@ export class Links {
     this.#admission = admission;
   }
 
-  onAnswer(listener: AnswerListener): void {
-    this.#answerListeners.push(listener);
+  onResponse(listener: ResponseListener): void {
+    this.#responseListeners.push(listener);
   }
 
   /** Stores the cluster id. Must resolve before a message of that cluster is processed. */
@@ -216,12 +218,12 @@ export class Links {
     this.#releases.set(from.replicaId, releaseIn(from));
   }
 
-  /** An older version cannot read this log. It would stop at the first entry that it does not know. */
-  #tooOld({ from }: Hello): Refused | undefined {
+  /** Rejects a server whose version cannot read this log, because it would stop at the first unknown entry. */
+  #tooOld({ from }: Hello): Rejected | undefined {
     const level = this.#replica?.levels.current ?? 0;
     if (from.featureLevelMax >= level) return undefined;
-    const text = `the log has feature level ${level}, and your version supports ${from.featureLevelMax}: upgrade proglog`;
-    return { refusal: "featureLevel", text };
+    const text = `the log has feature level ${level}, but your version supports only level ${from.featureLevelMax}: upgrade proglog`;
+    return { rejection: "featureLevel", text };
   }
 
   #identify(socket: Socket): PeerRole {
@@ -259,17 +261,21 @@ export class Links {
   }
 
   async #join(clusterId: string): Promise<void> {
-    if (this.#directory.meta.coldArchive !== undefined)
+    if (this.#directory.meta.coldArchive !== undefined) {
       await checkPrepared(this.#directory, clusterId);
+    }
     await this.#directory.joinCluster(clusterId);
-    // These connections were opened without a cluster, and servers do not send log messages on them.
+    // Reconnect: the existing connections were opened without a cluster id, so servers do not send log messages on
+    // them.
     this.links.renew();
-    // Connections from servers of other clusters were accepted while this server had none.
+    // Close connections from servers of other clusters, which were accepted while this server had no cluster.
     this.#listener.cut(({ from }) => from.clusterId !== "" && from.clusterId !== clusterId);
     this.#options.observer.log("info", "cluster.joined", { cluster_id: clusterId });
   }
 
-  /** An entry of the leader that this version does not know must not be skipped, so the server stops. */
+  /**
+   * Stops the server if the leader sends an entry that this version does not know, because entries must not be skipped.
+   */
   #receiveFailed(hello: Hello | undefined, error: ProglogError): void {
     if (error.code !== "UNSUPPORTED_FORMAT" || hello === undefined) return;
     if (this.#replica?.status.leader === hello.from.replicaId) this.#options.onFailure(error);
@@ -289,8 +295,8 @@ async function checkPrepared(directory: DataDirectory, clusterId: string): Promi
   const owner = new TextDecoder().decode(await directory.readSmallFile(PREPARED_FOR_FILE));
   if (owner === clusterId) return;
   throw misconfigured(
-    `this server has taken its log from the archive of the cluster ${owner}, and the cluster ${clusterId} has added it: ` +
-      `empty ${directory.path}, and start with the --archive of the other servers`,
+    `this server copied its log from the archive of cluster ${owner}, but was added to cluster ${clusterId}: ` +
+      `empty ${directory.path}, then restart with the same --archive as the other servers`,
   );
 }
 

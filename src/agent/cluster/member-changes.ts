@@ -10,7 +10,7 @@ export interface MemberChangesOptions {
   readonly membership: MembersSeen;
   /** Resolves when all seeds have been tried. Only then may a server without a cluster create one. */
   readonly firstJoin: Promise<void>;
-  /** Absent: only an operator removes servers. */
+  /** If absent, servers are removed only by an operator. */
   readonly autopilot?: AutopilotOptions | undefined;
   readonly observer: Observer;
   readonly clock?: Clock | undefined;
@@ -27,7 +27,7 @@ export function startMemberChanges(
 ): MemberChanges {
   void firstJoin.then(() => bootstrapper.begin());
   const reconciler = new Reconciler({ replica, membership, links, observer, clock });
-  links.onAnswer((member, answer) => reconciler.answered(member, answer));
+  links.onResponse((member, response) => reconciler.responded(member, response));
   const autopilot = rules && new Autopilot({ ...rules, replica, membership, observer, clock });
   return {
     close: async () => {

@@ -7,12 +7,12 @@ const NOT_JOINED = "the server has not joined a cluster yet";
 const NO_LEADER = "no leader is known";
 const CATCHING_UP = "the server is catching up with the leader";
 const INCOMPLETE =
-  "the server is checking the archive for lost packs, or copying their entries from other servers";
+  "the server is checking the archive for lost objects, or recovering the lost entries from other servers";
 const REPAIRING =
-  "the server is repairing damaged entries, without which its topics are incomplete";
+  "the server is repairing damaged entries, and its topics will be incomplete until it finishes";
 
 const DIVERGED =
-  "the server has committed entries that differ from those of the leader, so it serves nothing";
+  "the server is not serving requests, because its committed entries differ from the leader's";
 
 type WatchedReplica = Pick<
   Replica,
@@ -22,15 +22,16 @@ type WatchedReplica = Pick<
 /**
  * Decides whether this server is ready, and whether it serves reads.
  *
- * It is ready if it is a member, knows the leader, and has what that leader has committed. Heartbeats do not carry the
- * leader's commit index, so a follower finds its lag with one read barrier after another.
+ * It is ready if it is a member, knows the leader, and has the entries that the leader has committed. Heartbeats do not
+ * carry the leader's commit index, so a follower measures its lag with successive read barriers.
  *
- * A server that is not ready still serves reads during an election, and a voter does so without a majority. It rejects
- * reads if it has no cluster, has not caught up since its start, or is behind its leader. It always rejects reads while
- * its topics lack damaged entries: an old state of the log is useful without a majority, but a state that never existed
- * is not.
+ * A server that is not ready still serves reads during an election, and a voter does so even without a majority. It
+ * rejects reads if it has no cluster, has not caught up since its start, or is behind its leader. It always rejects
+ * reads while its topics lack damaged entries: an old state of the log is useful without a majority, but a state that
+ * never existed is not.
  *
- * A follower that hears its leader, but gets no barrier confirmed, counts as behind: its own messages may be blocked.
+ * A follower that hears from its leader, but gets no barrier confirmed, counts as behind: its own messages may be
+ * blocked.
  *
  * Times are counted in ticks, so a pause of the process counts as one tick and does not look like a lag.
  */
@@ -41,7 +42,7 @@ export class ClusterReadiness {
   readonly #unsubscribe: () => void;
   readonly #onChange: (reason: string | undefined) => void;
   readonly #dismissalListeners: ((error: ProglogError) => void)[] = [];
-  #refusal: string | undefined;
+  #rejection: string | undefined;
   /** Whether a read barrier has completed in time since this server was last without a leader. */
   #isCaughtUp = false;
   /** Whether the last read barrier that the leader confirmed was too slow to complete, or none has completed yet. */
@@ -74,10 +75,10 @@ export class ClusterReadiness {
    * The error with which this server currently rejects reads of records, offsets and topics; undefined if it serves
    * them.
    */
-  get readRefusal(): ProglogError | undefined {
-    if (this.#refusal === undefined) return undefined;
+  get readRejection(): ProglogError | undefined {
+    if (this.#rejection === undefined) return undefined;
     // With `notAppended`, the clients of all releases avoid this server for a while.
-    return new ProglogError("UNAVAILABLE", `${this.#refusal}: read from another server`, {
+    return new ProglogError("UNAVAILABLE", `${this.#rejection}: read from another server`, {
       notAppended: true,
     });
   }
@@ -140,11 +141,12 @@ export class ClusterReadiness {
     else if (this.#replica.peerEntries.isIncomplete) reason = INCOMPLETE;
     // Without a majority, an operator needs the records that the remaining voters have.
     const isLastResort = this.isCutOff && !configuration.learners.some(isOwn);
-    const refuses = !isMember || (this.#isBehind && !isLastResort);
-    // A leader has all committed entries, but knows which they are only when one of its own is committed.
+    const rejects = !isMember || (this.#isBehind && !isLastResort);
+    // A leader does not reject reads for being behind. It has all committed entries, although it learns the commit
+    // index only after committing an entry of its own term.
     const isUnusable = lacksTopics || divergedIndex > 0;
-    this.#refusal = isUnusable || (refuses && !isLeading) ? reason : undefined;
-    if (this.#refusal === undefined && !this.isCutOff) {
+    this.#rejection = isUnusable || (rejects && !isLeading) ? reason : undefined;
+    if (this.#rejection === undefined && !this.isCutOff) {
       this.#unservedMs = 0;
       this.#hasServed = true;
     }
@@ -169,11 +171,12 @@ export class ClusterReadiness {
     const follows = (reason === undefined || reason === INCOMPLETE) && !isLeader;
     if (reason === CATCHING_UP || follows) void this.#passBarrier();
     // Dismiss reads at every tick, because streams that were reading old records reach the end of the log later.
-    const refusal = this.readRefusal;
-    if (refusal !== undefined) this.#dismissReads(refusal);
-    else if (leader === 0 && this.#leaderlessMs % limits.leaderlessWaitMsMax === 0) {
+    const rejection = this.readRejection;
+    if (rejection !== undefined) {
+      this.#dismissReads(rejection);
+    } else if (leader === 0 && this.#leaderlessMs % limits.leaderlessWaitMsMax === 0) {
       const message =
-        "this server knows no leader: read from another one, which may have newer records";
+        "this server is not in contact with a leader: read from another server, which may have newer records";
       this.#dismissReads(new ProglogError("NOT_LEADER", message));
     }
   }
@@ -182,7 +185,7 @@ export class ClusterReadiness {
     for (const listener of this.#dismissalListeners) listener(error);
   }
 
-  /** A linearizable read waits for exactly the entries that this server lacks. */
+  /** Measures the lag with a read barrier, which waits for exactly the committed entries that this server lacks. */
   async #passBarrier(): Promise<void> {
     const { leader } = this.#replica.status;
     // Replace an unconfirmed barrier after a leader change: a request to the previous leader is retried only after an
@@ -195,15 +198,16 @@ export class ClusterReadiness {
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       const isSameLeader = this.#barrier === barrier && this.#replica.status.leader === leader;
-      if (isSameLeader && leader !== this.#replica.replicaId)
+      if (isSameLeader && leader !== this.#replica.replicaId) {
         [this.#isCaughtUp, this.#isBehind] = [false, true];
+      }
       return;
     } finally {
       if (this.#barrier === barrier) this.#barrier = undefined;
     }
     // A newer barrier has replaced this one, and its result decides.
     if (this.#barrier !== undefined) return;
-    // After a long wait, the leader is ahead again by what it has committed meanwhile.
+    // A slow barrier does not count as caught up, because the leader has committed more entries in the meantime.
     if (barrier.lagMs < limits.readLagMsMax) [this.#isCaughtUp, this.#isBehind] = [true, false];
     this.#changed();
   }

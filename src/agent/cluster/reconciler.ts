@@ -3,7 +3,7 @@ import type { Clock, ConfigurationMember, Observer } from "#base";
 import { candidates, nextStep } from "#cluster/membership";
 import type { ReconcileStep } from "#cluster/membership";
 import type { Replica } from "#cluster/replica";
-import type { HelloAnswer } from "#cluster/transport";
+import type { HelloResponse } from "#cluster/transport";
 import * as limits from "../limits.ts";
 import { replicasSeen } from "./known-servers.ts";
 import type { MembersSeen } from "./known-servers.ts";
@@ -18,8 +18,8 @@ export interface ReconcilerDeps {
 }
 
 /**
- * On the leader, adds new servers to the cluster that gossip has found, and makes them voters when they have caught up.
- * Gossip alone is not enough: the leader first connects to the server, which must authenticate itself by that name.
+ * On the leader, adds the new servers that gossip discovers to the cluster, and makes them voters when they have caught
+ * up. Gossip alone is not enough: the leader first connects to the server, which must authenticate itself by that name.
  */
 export class Reconciler {
   readonly #deps: ReconcilerDeps;
@@ -43,11 +43,12 @@ export class Reconciler {
     this.look();
   }
 
-  /** A server has accepted or rejected our hello. */
-  answered({ replicaId }: ConfigurationMember, answer: HelloAnswer): void {
-    const isNew = answer.kind === "welcome" && answer.from.clusterId === "";
-    if (!isNew) this.#new.delete(replicaId);
-    else if (!this.#new.has(replicaId)) {
+  /** Called when a server has accepted or rejected our hello. */
+  responded({ replicaId }: ConfigurationMember, response: HelloResponse): void {
+    const isNew = response.kind === "welcome" && response.from.clusterId === "";
+    if (!isNew) {
+      this.#new.delete(replicaId);
+    } else if (!this.#new.has(replicaId)) {
       this.#new.add(replicaId);
       this.look();
     }
@@ -77,7 +78,7 @@ export class Reconciler {
     return [...membersOf(configuration), ...this.#seen].some((member) => !isVoter(member));
   }
 
-  /** Repeats as long as there are servers that are not voters. */
+  /** Returns the delay until the next step. The loop repeats as long as any server is not a voter. */
   async #step(): Promise<number> {
     await this.#reconcile();
     const isDone =
@@ -86,7 +87,7 @@ export class Reconciler {
   }
 
   async #reconcile(): Promise<void> {
-    const refused = new Set<number>();
+    const rejected = new Set<number>();
     for (;;) {
       const { replica, links } = this.#deps;
       if (this.#loop.signal.aborted || !replica.isLeading) return;
@@ -98,15 +99,15 @@ export class Reconciler {
         configuration,
         seen,
         isNew: ({ replicaId }) =>
-          !refused.has(replicaId) && this.#new.has(replicaId) && links.links.isOpen(replicaId),
+          !rejected.has(replicaId) && this.#new.has(replicaId) && links.links.isOpen(replicaId),
         isCaughtUp: ({ replicaId }) =>
-          !refused.has(replicaId) &&
+          !rejected.has(replicaId) &&
           replica.members.keepsPace(replicaId) &&
           replica.members.silentMs(replicaId) < limits.promotedSilentMs,
       });
       if (step === undefined) return;
       // A server that cannot be added must not block the others. It is tried again in the next round.
-      if (!(await this.#do(step))) refused.add(step.member.replicaId);
+      if (!(await this.#do(step))) rejected.add(step.member.replicaId);
     }
   }
 

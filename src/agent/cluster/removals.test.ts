@@ -8,9 +8,11 @@ import { Removals } from "./removals.ts";
 import type { RemovalsDeps } from "./removals.ts";
 
 const memberOf = (replicaId: number): ConfigurationMember => ({ replicaId, name: `r${replicaId}` });
-const [OWN, OTHER, LEADER] = [memberOf(1), memberOf(2), memberOf(3)] as const;
+const OWN = memberOf(1);
+const OTHER = memberOf(2);
+const LEADER = memberOf(3);
 
-/** The reaction of a server to the answer that it was removed. */
+/** The reaction of a server to the response that it was removed. */
 function believes(from: ConfigurationMember, leader: number, silentMs: number): boolean {
   const told: ProglogError[] = [];
   const replica = {
@@ -31,7 +33,7 @@ function believes(from: ConfigurationMember, leader: number, silentMs: number): 
     onRemoved: (error: ProglogError) => told.push(error),
   };
   const removals = new Removals(parts as unknown as RemovalsDeps);
-  removals.answered(from, { kind: "refused", refusal: "removed", text: "" });
+  removals.responded(from, { kind: "refused", rejection: "removed", text: "" });
   return told.length > 0;
 }
 
@@ -50,7 +52,7 @@ test("a server is accepted although another one used its replica id before it wa
   const removals = new Removals(parts as unknown as RemovalsDeps);
   const refusalOf = (member: ConfigurationMember): string | undefined => {
     const from = { ...member, clusterId: "c", committedIndex: 0 };
-    return removals.refuses({ from } as Hello)?.refusal;
+    return removals.rejects({ from } as Hello)?.rejection;
   };
   const impostor = { ...OTHER, name: "x" };
   assert.equal(refusalOf(impostor), "busy");
@@ -83,7 +85,7 @@ test("a new leader closes the connections of servers that are still no members",
   const parts = { replica, cut: (replicaId: number) => cut.push(replicaId) };
   const removals = new Removals(parts as unknown as RemovalsDeps);
   for (const member of [OTHER, memberOf(4)]) {
-    assert.equal(removals.refuses({ from: { ...member, clusterId: "c" } } as Hello), undefined);
+    assert.equal(removals.rejects({ from: { ...member, clusterId: "c" } } as Hello), undefined);
   }
   configuration.voters.push(memberOf(4));
   changed();

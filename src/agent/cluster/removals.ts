@@ -1,18 +1,19 @@
 import { Deferred, LAST_COPY_ADVICE, membersOf, ProglogError, sleep } from "#base";
 import type { Clock, ConfigurationMember } from "#base";
 import type { Replica } from "#cluster/replica";
-import type { Hello, HelloAnswer, Refused } from "#cluster/transport";
+import type { Hello, HelloResponse, Rejected } from "#cluster/transport";
 import * as transportLimits from "../../cluster/transport/limits.ts";
 import * as limits from "../limits.ts";
 
 const REMOVED = "this server was removed from its cluster";
-const OLD_DISK = "this server lacks what its cluster has committed since it was alone";
+const OLD_DISK =
+  "this server has outdated data from when it was the only voter, is missing entries committed since then";
 
 export interface RemovalsDeps {
   readonly replica: Replica;
   /** Closes the connections that a replica has opened to this server. */
   readonly cut: (replicaId: number) => void;
-  /** This server was removed. */
+  /** Called when this server has been removed. */
   readonly onRemoved: (error: ProglogError) => void;
 }
 
@@ -42,12 +43,12 @@ export class Removals {
   }
 
   /** Why a hello is rejected; undefined if it is accepted. */
-  refuses({ from }: Hello): Refused | undefined {
+  rejects({ from }: Hello): Rejected | undefined {
     const { clusterId, replicaId, name } = from;
     // The id can be in #removed although it is a member, if another server used it before it was added.
     if (clusterId === "" || this.#members.has(replicaId)) return undefined;
     if (this.#removed.has(replicaId)) {
-      return { refusal: "removed", text: `${name} was removed from the cluster` };
+      return { rejection: "removed", text: `${name} was removed from the cluster` };
     }
     if (!this.#deps.replica.isLeading) {
       remember(this.#unchecked, replicaId);
@@ -55,12 +56,15 @@ export class Removals {
     }
     if (this.#isOldDisk(from.committedIndex)) this.#reportOwnRemoval(OLD_DISK);
     else void this.#ask(replicaId);
-    return { refusal: "busy", text: `the leader checks whether ${name} is a member: try again` };
+    return {
+      rejection: "busy",
+      text: `the leader is checking whether ${name} is a member: try again`,
+    };
   }
 
-  /** Another server has answered our hello. */
-  answered({ replicaId }: ConfigurationMember, answer: HelloAnswer): void {
-    const isTold = answer.kind === "refused" && answer.refusal === "removed";
+  /** Called when another server has responded to our hello. */
+  responded({ replicaId }: ConfigurationMember, response: HelloResponse): void {
+    const isTold = response.kind === "refused" && response.rejection === "removed";
     if (isTold && !this.#isMemberDespite(replicaId)) this.#reportOwnRemoval(REMOVED);
   }
 
@@ -118,7 +122,7 @@ export class Removals {
     for (const replicaId of before) {
       if (this.#members.has(replicaId)) continue;
       if (replicaId === this.#deps.replica.replicaId) this.#reportOwnRemoval(REMOVED);
-      // The removed server must connect again, and then gets the reason.
+      // Disconnect the removed server, so that it reconnects and learns of its removal from the rejected hello.
       else this.#deps.cut(replicaId);
     }
   }
@@ -143,9 +147,9 @@ function remember(ids: Set<number>, replicaId: number): void {
 }
 
 /**
- * The response to an operator who removes the server that receives the command. This server forwards the command to the
- * leader, and is disconnected before the leader's response arrives. Instead it learns that it was removed, and responds
- * before it exits.
+ * Produces the response when an operator's remove command is sent to the very server that is being removed. This server
+ * forwards the command to the leader, and is disconnected before the leader's response arrives. Instead it learns that
+ * it was removed, and responds before it exits.
  */
 export class OwnRemoval {
   readonly #clock: Clock;
@@ -155,11 +159,11 @@ export class OwnRemoval {
     this.#clock = clock;
   }
 
-  /** Resolves to the answer of the leader, or to `done` when this server learns of its removal. */
-  async asked<Answer>(answer: Promise<Answer>, done: Answer): Promise<Answer> {
+  /** Resolves to the leader's response, or to `done` when this server learns of its removal. */
+  async asked<Result>(response: Promise<Result>, done: Result): Promise<Result> {
     const told = this.#told.promise.then(() => done);
     try {
-      return await Promise.race([answer, told]);
+      return await Promise.race([response, told]);
     } catch (error) {
       const { code, notAppended } = ProglogError.from(error);
       if (code !== "UNAVAILABLE" || notAppended) throw error;
@@ -167,14 +171,14 @@ export class OwnRemoval {
     }
   }
 
-  /** This server was removed. */
+  /** Called when this server learns that it was removed. */
   told(): void {
     this.#told.resolve();
   }
 
   async #neverTold(cause: unknown): Promise<never> {
     const { code, message } = ProglogError.from(cause);
-    const text = `${message}. The server may have been removed before it could answer: check with another server`;
+    const text = `${message}. The server may have been removed before it could respond: check with another server`;
     await sleep(this.#clock, limits.ownRemovalToldMsMax);
     throw new ProglogError(code, text, { cause });
   }

@@ -37,7 +37,7 @@ export async function seedRetention(
   });
 }
 
-/** The log has at most the first entry of its first leader. */
+/** A log counts as new if it has at most the initial entry of its first leader. */
 function isNew({ status }: Replica): boolean {
   return status.lastIndex <= 1;
 }
@@ -49,6 +49,6 @@ function warnIfDifferent(present: RetentionRule, wanted: RetentionRule, observer
     retention_bytes: retentionBytes,
     retention_ms: retentionMs,
     reason:
-      "the settings apply to new logs only, and the topic default keeps its retention: to change it, use proglog cluster set",
+      "retention-ms and retention-bytes apply to new logs only, so the topic named default keeps its current retention: to change it, use proglog cluster set",
   });
 }

@@ -8,7 +8,7 @@ import { makeFolder } from "../../../test/support/program.ts";
 import { ProglogError } from "#base";
 import { completeConfig, loadConfig } from "./config.ts";
 import type { ConfigSources } from "./config.ts";
-import { warnOfFormerDataDir } from "./default-data-dir.ts";
+import { warnOfLegacyDataDir } from "./default-data-dir.ts";
 import { defaultNodeName, keyOf, labelOf, SETTINGS, variableOf } from "./settings.ts";
 import type { AgentConfig } from "./settings.ts";
 
@@ -140,7 +140,7 @@ describe("typed values", () => {
     const config = await loadConfig({ env: { PROGLOG_DATA_DIR: dataDir } });
     assert.equal(config.dataDir, dataDir);
     const heard = hearing();
-    warnOfFormerDataDir(config.dataDir, heard.observer);
+    warnOfLegacyDataDir(config.dataDir, heard.observer);
     assert.deepEqual(
       heard.events.map(({ event }) => event),
       ["data.odd-name"],
@@ -150,10 +150,10 @@ describe("typed values", () => {
   test("are rejected if they are paths with a shell variable or the text of a PEM file", async () => {
     const flags = { dataDir: "$HOME/log", serverTlsCertFile: "-----BEGIN CERTIFICATE-----\nMII" };
     const message = await refusal(loadConfig({ flags }));
-    assert.match(message, /^--data-dir: "\$HOME\/log" has \$HOME, which only a shell replaces/);
+    assert.match(message, /^--data-dir: "\$HOME\/log" has \$HOME, which only a shell expands/);
     assert.match(
       message,
-      /\n--server-tls-cert-file: this is the text of a PEM file: give its path$/,
+      /\n--server-tls-cert-file: this is the text of a PEM file: pass its path instead$/,
     );
   });
 });
@@ -230,7 +230,7 @@ test("one message lists all invalid values, and says for each what is expected",
     nodeName: "Über",
     bindAddr: "127.0.0.1",
     fsync: "never",
-    segmentBytes: "4K",
+    segmentBytes: "4X",
     retentionMs: "soon",
     bootstrap: "maybe",
     traceSampling: "1.5",
@@ -347,9 +347,11 @@ describe("certificates, an access list and --insecure together", () => {
   for (const [settings, expected] of combinations) {
     const names = Object.keys(settings).map(keyOf).join(" ") || "none";
     test(`${names}: ${expected === "starts" ? expected : "is an error"}`, () => {
-      if (expected === "starts") completeConfig(settings);
-      else
+      if (expected === "starts") {
+        completeConfig(settings);
+      } else {
         assert.throws(() => completeConfig(settings), { code: "CONFIGURATION", message: expected });
+      }
     });
   }
 });
@@ -545,4 +547,30 @@ test("a memory limit without a unit is rejected, because it was meant in MiB", a
     [await limitOf("0"), await limitOf("64MiB"), await limitOf("268435456")],
     [0, 2 ** 26, 2 ** 28],
   );
+});
+
+test("a Kafka setting gets its equivalent, spelled for the same source", async () => {
+  const yaml = await refusal(loadWithFile("a.yaml", "num.partitions: 3"));
+  assert.match(yaml, /num.partitions \(use kafka-topic-partitions\)/);
+  const properties = await refusal(
+    loadWithFile("server.properties", "# a\nnode.id=1\n# b\nlog.dirs=/a\n"),
+  );
+  assert.match(properties, /one per line.*\n.*use node-name.*\n.*use data-dir/);
+  assert.match(
+    await refusal(loadConfig({ env: { PROGLOG_LOG_DIRS: "/a" } })),
+    /use PROGLOG_DATA_DIR/,
+  );
+  assert.throws(() => completeConfig({ numPartitions: 3 } as never), /use kafkaTopicPartitions/);
+});
+
+test("a KAFKA_ variable gets a warning unless its equivalent is set", async () => {
+  const warnings: string[] = [];
+  const env = {
+    KAFKA_CFG_LOG_DIRS: "/a",
+    KAFKA_NODE_ID: "1",
+    PROGLOG_NODE_NAME: "a",
+    KAFKA_BROKERS: "a:9092",
+  };
+  await loadConfig({ env, onWarning: (text) => warnings.push(text) });
+  assert.deepEqual(warnings, ["KAFKA_CFG_LOG_DIRS is ignored: use PROGLOG_DATA_DIR"]);
 });

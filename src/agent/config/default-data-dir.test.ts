@@ -16,7 +16,7 @@ import { hearing } from "../../../test/support/heard.ts";
 import { makeFolder } from "../../../test/support/program.ts";
 import { exceptOnWindows, isRoot, skipUnless } from "../../../test/support/require.ts";
 import { loadConfig } from "./config.ts";
-import { defaultDataDir, warnOfFormerDataDir } from "./default-data-dir.ts";
+import { defaultDataDir, warnOfLegacyDataDir } from "./default-data-dir.ts";
 
 interface Directories {
   /** Under the home directory. */
@@ -29,7 +29,8 @@ interface Directories {
 
 function directoriesFor(t: TestContext): Directories {
   const folder = makeFolder(t);
-  const [home, temporary] = [path.join(folder, "home"), path.join(folder, "tmp")];
+  const home = path.join(folder, "home");
+  const temporary = path.join(folder, "tmp");
   mkdirSync(home);
   mkdirSync(temporary);
   const choose: Directories["choose"] = (chosenHome = home) => {
@@ -38,7 +39,7 @@ function directoriesFor(t: TestContext): Directories {
     try {
       const heard = hearing();
       const chosen = defaultDataDir();
-      warnOfFormerDataDir(chosen, heard.observer);
+      warnOfLegacyDataDir(chosen, heard.observer);
       return { chosen, events: heard.events.map(({ event }) => event) };
     } finally {
       for (const [name, value] of Object.entries(before)) {

@@ -18,43 +18,44 @@ const WRITABLE_BY_OTHERS = 0o022;
  */
 export function defaultDataDir(): string {
   const durable = durableDataDir();
-  const former = formerDataDir();
+  const legacy = legacyDataDir();
   const hasMoved = durable !== undefined && hasData(durable);
-  if (!hasMoved && pathExists(former) && whyNotOurs(former) === undefined && hasData(former))
-    return former;
+  if (!hasMoved && pathExists(legacy) && whyNotOurs(legacy) === undefined && hasData(legacy)) {
+    return legacy;
+  }
   if (durable !== undefined && canBeMade(durable)) return durable;
-  const reason = durable === undefined ? "has no home directory" : `may not write to ${durable}`;
+  const reason = durable === undefined ? "has no home directory" : `cannot write to ${durable}`;
   throw misconfigured(
     `there is no default data directory, because this user ${reason}: set --data-dir or PROGLOG_DATA_DIR`,
   );
 }
 
 /**
- * Logs a warning if a reboot may delete the data, if data in the former directory is not used, or if the name of the
- * directory has quotes, spaces or `~`, which version 0.1.0 did not remove from the setting.
+ * Warns if a reboot may delete the data, if data in the 0.1.0 default directory is being ignored, or if the directory
+ * name contains quotes, spaces or `~`, which version 0.1.0 took literally.
  */
-export function warnOfFormerDataDir(dataDir: string, observer: Observer): void {
+export function warnOfLegacyDataDir(dataDir: string, observer: Observer): void {
   if (asMeant(dataDir) !== dataDir || dataDir.startsWith("~")) {
     const reason =
-      "the name of the directory has quotes, spaces or ~, probably by mistake. Stop the server and rename it";
+      "the data directory's name contains quotes, spaces or ~, probably by mistake. Stop the server and rename the directory";
     observer.log("warn", "data.odd-name", { directory: dataDir, reason });
   }
   const durable = durableDataDir();
-  const former = formerDataDir();
+  const legacy = legacyDataDir();
   const directory = path.resolve(dataDir);
-  if (directory === former) {
+  if (directory === legacy) {
     const better = durable === undefined ? "" : `${durable}, or to `;
     const reason =
-      "the data is in the temporary directory, which a reboot may empty. Stop the server and move it to " +
-      `${better}the directory in --data-dir`;
+      "the data is in the temporary directory, which may be cleared on reboot. Stop the server and move the data to " +
+      `${better}a directory that you specify with --data-dir`;
     observer.log("warn", "data.temporary", { directory, reason });
   } else if (
     directory === durable &&
-    DATA_FILES.some((name) => fs.existsSync(path.join(former, name)))
+    DATA_FILES.some((name) => fs.existsSync(path.join(legacy, name)))
   ) {
-    const why = whyNotOurs(former) ?? `${durable} has data of its own`;
-    const reason = `the log in the former default directory is not used, because ${why}. To use it, set --data-dir`;
-    observer.log("warn", "data.other-ignored", { directory: former, reason });
+    const why = whyNotOurs(legacy) ?? `${durable} already contains data`;
+    const reason = `the log in the previous default directory is not used, because ${why}. To use it, set --data-dir`;
+    observer.log("warn", "data.other-ignored", { directory: legacy, reason });
   }
 }
 
@@ -68,19 +69,22 @@ function durableDataDir(): string | undefined {
   }
 }
 
-function formerDataDir(): string {
+function legacyDataDir(): string {
   return path.resolve(tmpdir(), "proglog");
 }
 
-/** A directory that denies access may have data, unless its parent is hidden too, as in another user's home directory. */
+/**
+ * An inaccessible directory is assumed to contain data, unless its parent is hidden too, as in another user's home
+ * directory.
+ */
 function hasData(directory: string): boolean {
   const ifDenied = pathExists(path.dirname(directory));
   return DATA_FILES.some((name) => pathExists(path.join(directory, name), ifDenied));
 }
 
 /**
- * Why the former directory may not be used; undefined if it may. All users can create files in the temporary directory,
- * so the checks are stricter than for a directory that the operator has set.
+ * The reason why the 0.1.0 default directory is unsafe to use, if any. All users can create files in the temporary
+ * directory, so the checks are stricter than for a directory that the operator configured.
  */
 function whyNotOurs(directory: string): string | undefined {
   const user = process.geteuid?.();
@@ -89,7 +93,7 @@ function whyNotOurs(directory: string): string | undefined {
   const found = fs.lstatSync(directory);
   if (!found.isDirectory()) return "it is a link, not a directory";
   if (found.uid !== user) return `it belongs to user ${found.uid}`;
-  if ((found.mode & WRITABLE_BY_OTHERS) !== 0) return "other users may write to it";
+  if ((found.mode & WRITABLE_BY_OTHERS) !== 0) return "it is writable by other users";
   return undefined;
 }
 

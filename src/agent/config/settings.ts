@@ -24,7 +24,7 @@ export interface AgentConfig {
   readonly bindAddr: string;
   /** 0: any free port. */
   readonly rpcPort: number;
-  /** 0: no port for HTTP alone; `auto`: any free port. */
+  /** 0: no dedicated HTTP port; `auto`: any free port. */
   readonly httpPort: number | "auto";
   /** 0: off; `auto`: any free port. */
   readonly healthPort: number | "auto";
@@ -62,18 +62,18 @@ export interface AgentConfig {
   readonly serverTlsCertFile: string;
   readonly serverTlsKeyFile: string;
   readonly serverTlsCaFile: string;
-  /** The same for connections between servers. */
+  /** The PEM files for connections between servers. */
   readonly peerTlsCertFile: string;
   readonly peerTlsKeyFile: string;
   readonly peerTlsCaFile: string;
   /** All servers may use the same certificate. */
   readonly peerTlsShared: boolean;
-  /** Casbin files. Without a model, the built-in one applies; without a policy, there is no access list. */
+  /** Casbin files. Without a model, the built-in one applies; without a policy, there is no ACL. */
   readonly aclModelFile: string;
   readonly aclPolicyFile: string;
   readonly aclAudit: "denied" | "all";
   readonly bootstrap: boolean;
-  /** 0: this server does not wait for others to create a cluster with them. */
+  /** The number of servers to wait for before bootstrapping a cluster together. 0: off. */
   readonly bootstrapExpect: number;
   /** In milliseconds. 0: only an operator removes servers. */
   readonly autopilotRemoveAfter: number;
@@ -123,7 +123,7 @@ export interface AgentConfig {
   readonly compactionKeyTableBytes: number;
   /** `s3://bucket/prefix` or a directory. Empty: none. */
   readonly archive: string;
-  /** In milliseconds, both. */
+  /** The interval and the retention are in milliseconds. */
   readonly archiveInterval: number;
   readonly archiveRetention: number;
   readonly archiveRestore: boolean;
@@ -167,8 +167,8 @@ export interface Setting<T> {
   /** A limit beyond which records are deleted. 0 means no limit, and gets a warning. */
   readonly isRetention?: boolean;
   /**
-   * For a duration that decides when data is deleted, and has no unit in its name: what happens to a
-   * number without a unit that is less than a second. `30` is rarely meant as milliseconds.
+   * Whether a unitless number below 1000 is an error or a warning, because `30` rarely means milliseconds. Set for
+   * durations that control data deletion and have no unit in their name.
    */
   readonly withoutUnit?: "refuse" | "warn";
 }
@@ -190,17 +190,17 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   },
   nodeName: {
     argument: "<name>",
-    description: "name of this server, a DNS label; it cannot change later",
+    description: "name of this server, a DNS label; cannot be changed later",
     schema: values.dnsLabel,
     fallback: () => "",
-    fallbackText: "the name in the data directory; for a new one, the host name",
+    fallbackText: "the name stored in the data directory, otherwise the host name",
   },
   clusterName: {
     argument: "<name>",
     description: "name of the cluster; servers connect only to servers with the same cluster name",
     schema: values.clusterName,
     fallback: () => "",
-    fallbackText: "the name in the data directory; for a new one, proglog",
+    fallbackText: "the name stored in the data directory, otherwise proglog",
   },
   bindAddr: {
     argument: "<host:port>",
@@ -218,7 +218,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   httpPort: optionalPort("additional port for HTTP only"),
   healthPort: optionalPort("port for health checks and Prometheus metrics, without TLS"),
   externalPort: optionalPort(
-    "additional port for clients outside the network, which get the --advertise-external-addr " +
+    "additional port for clients outside the network, which are directed to the --advertise-external-addr " +
       "of each server",
   ),
   kafkaPort: {
@@ -228,7 +228,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallback: () => 0,
   },
   kafkaExternalPort: optionalPort(
-    "additional port for Kafka clients outside the network, which get the " +
+    "additional port for Kafka clients outside the network, which are directed to the " +
       "--advertise-kafka-external-addr of each server",
   ),
   kafkaCreateTopics: flag("auto-create missing topics that Kafka clients request"),
@@ -295,17 +295,18 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
       "additional host names for HTTP without TLS, such as a proxy's, comma-separated; *: all",
     schema: values.hosts,
     fallback: () => [],
-    fallbackText: "only the server's own names and addresses; beyond loopback, also private names",
+    fallbackText:
+      "only the server's own names and addresses; also private host names unless bound to loopback",
   },
   insecure: flag(
-    "allow plaintext beyond loopback, where every client that reaches a port has all permissions",
+    "allow plaintext on non-loopback addresses; any client that can connect has all permissions",
   ),
   serverTlsCertFile: file(
     "certificate presented to clients, in PEM; enables TLS on the RPC, HTTP, external and Kafka ports",
   ),
   serverTlsKeyFile: file("private key of --server-tls-cert-file, in PEM"),
   serverTlsCaFile: file(
-    "CAs for client certificates, in PEM; enables mutual TLS (mTLS), so clients must present one",
+    "CAs for client certificates, in PEM; enables mutual TLS (mTLS), so clients must present a certificate",
   ),
   peerTlsCertFile: file(
     "certificate for connections between servers, in PEM",
@@ -313,11 +314,11 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   ),
   peerTlsKeyFile: file("private key of --peer-tls-cert-file, in PEM"),
   peerTlsCaFile: file(
-    "CAs for peer certificates, in PEM; if a CA does not sign clients too, all its " +
+    "CAs for peer certificates, in PEM; unless a CA is also a client CA, all its " +
       "certificates are trusted as servers",
   ),
   peerTlsShared: flag(
-    "accept one certificate for all servers; then its key can act as any of them",
+    "let all servers share one certificate; anyone with its key can impersonate any server",
   ),
   aclModelFile: file(
     "Casbin model that evaluates --acl-policy-file",
@@ -328,16 +329,16 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     "none: every client has all permissions",
   ),
   kafkaUsersFile: file(
-    "SASL credentials for Kafka clients, generated by proglog kafka-user; with it, they must " +
+    "SASL credentials for Kafka clients, generated by proglog kafka-user; if set, clients must " +
       "authenticate with a password or a certificate",
     "none: Kafka clients need no password",
   ),
   insecurePasswords: flag(
-    "offer Kafka clients SASL PLAIN without TLS beyond loopback, where every machine on the " +
-      "network path can read and reuse their passwords",
+    "allow Kafka SASL PLAIN without TLS on non-loopback addresses; anyone on the " +
+      "network path can read and reuse the passwords",
   ),
   basicAuth: flag(
-    "accept the users of --kafka-users-file on HTTP and gRPC too, over TLS; every client then needs a password or a certificate",
+    "accept the users in --kafka-users-file on HTTP and gRPC too, over TLS; every client then needs a password or a certificate",
   ),
   aclAudit: choice(
     "ACL decisions to log: only denied calls, or all calls",
@@ -345,7 +346,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     "denied",
   ),
   bootstrap: flag(
-    "create a cluster with this server alone, which others can join; without --start-join-addrs this happens anyway",
+    "create a single-server cluster that others can join; implied if --start-join-addrs is not set",
   ),
   bootstrapExpect: {
     argument: "<number>",
@@ -380,7 +381,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   ),
   advertiseKafkaAddr: optionalAddress(
     "address of --kafka-port for Kafka clients",
-    "the host of the gRPC address, with this port",
+    "the gRPC host and the Kafka port",
   ),
   advertiseKafkaExternalAddr: optionalAddress(
     "address of --kafka-external-port for Kafka clients outside the network",
@@ -397,7 +398,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   gossipKey: {
     argument: "<keys>",
     description:
-      "key that encrypts gossip: 16, 24 or 32 bytes in base64; older keys follow after commas. Prefer " +
+      "gossip encryption keys, comma-separated, newest first: 16, 24 or 32 bytes in base64. Prefer " +
       "PROGLOG_GOSSIP_KEY, because other local users can read arguments",
     schema: values.gossipKeys,
     isSecret: true,
@@ -405,13 +406,13 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallbackText: "none: gossip in plaintext, on loopback only",
   },
   serfRpcAddr: optionalAddress(
-    "loopback address for the Serf CLI, like serf members -rpc-addr",
+    "loopback address for the Serf CLI, as in serf members -rpc-addr",
     "off",
   ),
   serfRpcAuth: {
     argument: "<token>",
     description:
-      "token that the Serf CLI must send, like serf members -rpc-auth. Prefer " +
+      "token that the Serf CLI must send, as in serf members -rpc-auth. Prefer " +
       "PROGLOG_SERF_RPC_AUTH, because other local users can read arguments",
     schema: values.optionalText("a token"),
     isSecret: true,
@@ -431,16 +432,16 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   retentionBytes: retention(
     "size",
     "delete the oldest records of the default topic when it is larger than this. " +
-      "Only for a new log; to change it later, use proglog cluster set",
+      "Applies only to a new log; to change it later, use proglog cluster set",
   ),
   retentionMs: retention(
     "duration",
-    "delete records of the default topic that are older than this, like 7d. " +
-      "Only for a new log; to change it later, use proglog cluster set",
+    "delete records in the default topic that are older than this, like 7d. " +
+      "Applies only to a new log; to change it later, use proglog cluster set",
   ),
   topicRetentionMs: retention(
     "duration",
-    "default retention.ms for new topics, like 7d, except dead-letter queues. The leader's value applies",
+    "default retention.ms for new topics other than dead-letter queues, like 7d. The leader's value applies",
   ),
   topicRetentionBytes: retention(
     "size",
@@ -449,14 +450,14 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   retentionTotalBytes: retention(
     "size",
     "delete the oldest records of all topics when the log is larger than this, regardless of their own " +
-      "retention; with local-bytes, it counts and deletes cold records too. The leader's value applies, so use the same value everywhere",
+      "retention; with local-bytes, this includes archive-only records. The leader's value applies, so use the same value everywhere",
   ),
   scrubBytesPerSecond: size(
-    "bytes per second at which closed segments and the archive are checked for corruption in the background; 0: off",
+    "rate limit for background corruption checks of closed segments and the archive; 0: off",
     logLimits.scrubBytesPerSecond,
   ),
   catchUpBytesPerSecond: size(
-    "bytes per second that the leader reads for each lagging server; 0: no limit",
+    "rate limit for the leader's catch-up reads, per lagging server; 0: no limit",
     replicaLimits.catchUpBytesPerSecond,
   ),
   electionTimeout: {
@@ -472,7 +473,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     argument: "<level>",
     description:
       "do not let the cluster raise its log above this feature level, so that you can downgrade to an " +
-      "older release; docs/upgrades.md has the level of each release",
+      "older release; docs/upgrades.md lists the level of each release",
     schema: values.featureLevel,
     fallback: () => FEATURE_LEVEL_MAX,
     fallbackText: "the highest level of this version",
@@ -486,15 +487,15 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallbackText: "10s",
   },
   compactionBytesPerSecond: size(
-    "bytes per second that compaction writes; 0: no limit",
+    "rate limit for compaction writes; 0: no limit",
     replicaLimits.compaction.bytesPerSecond,
   ),
   compactionExtraBytesPerHour: size(
-    "bytes that compaction may copy per topic beyond four times its appends; 0: no limit",
+    "hourly compaction budget per topic, on top of four times the bytes appended; 0: no limit",
     limits.compactionExtraBytesPerHourDefault,
   ),
   compactionKeyTableBytes: size(
-    "memory for the keys of a partition, at most 1/16 of the memory limit; with less, compaction reads it more often",
+    "memory for compaction's key table, at most 1/16 of the memory limit; less memory means more passes per partition",
     replicaLimits.compaction.keyTableBytesMax,
     values.bytes(limits.keyTableBytesLowest, limits.keyTableBytesHighest),
   ),
@@ -519,7 +520,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   archiveRetention: {
     argument: "<duration>",
     description:
-      "point-in-time recovery window, like 30d, or unlimited; records that the log still has stay in the archive at any age",
+      "point-in-time recovery window, like 30d, or unlimited; records still in the log stay archived regardless of age",
     schema: values.retentionDuration,
     isRetention: true,
     withoutUnit: "refuse",
@@ -527,7 +528,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallbackText: "7d",
   },
   archiveRestore: flag(
-    "with an empty data directory, restore the archive and continue it; only for a single server",
+    "if the data directory is empty, restore from the archive and resume archiving; single server only",
   ),
   archiveEndpoint: {
     argument: "<url>",
@@ -573,7 +574,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   memoryLimit: {
     argument: "<size>",
     description:
-      "memory that the process may use, from which it sizes its caches and buffers; 256MiB or more",
+      "memory limit for the process, used to size its caches and buffers; 256MiB or more",
     schema: values.memorySize,
     fallback: () => 0,
     fallbackText: "the container's limit",
@@ -602,7 +603,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   traceSampling: {
     argument: "<ratio>",
     description:
-      "fraction of calls to trace, from 0 to 1, where the caller has not decided; auto: as OTEL_TRACES_SAMPLER says",
+      "fraction of calls to trace, from 0 to 1, unless the caller made a sampling decision; auto: use OTEL_TRACES_SAMPLER",
     schema: values.ratio,
     fallback: () => "auto",
     fallbackText: "auto; without that variable, 0.01",

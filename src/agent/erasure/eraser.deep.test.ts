@@ -26,7 +26,7 @@ const topic = "people";
 const SMALL = { segmentBytes: 8_192, fsync: "relaxed" } as const;
 const FILLER = "x".repeat(9_000);
 
-/** The files below a folder that have a text. */
+/** The files below a folder that contain a string. */
 function filesWith(folder: string, text: string): string[] {
   return readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((name) => {
     const path = join(folder, name);
@@ -68,8 +68,9 @@ test("an erased key is in no answer, file, object or restore, and other keys kee
     backoff: { delayMsMin: 600_000, delayMsMax: 600_000 },
   };
   const quote = (record: { text(): string }): void => {
-    if (record.text().includes(`${MARKER}-`) && !record.text().includes("first"))
+    if (record.text().includes(`${MARKER}-`) && !record.text().includes("first")) {
       throw new Error(`cannot use ${record.text()}`);
+    }
   };
   await client
     .topic(topic)
@@ -109,8 +110,9 @@ test("an erased key is in no answer, file, object or restore, and other keys kee
   const ways = ["rpc HTTP", "rpc gRPC", "external HTTP", "external gRPC", "http HTTP"];
   for (const way of ways) assert.ok(before.has(`${way} waits`), way);
   for (const way of [...ways, "rpc search", "kafka Fetch"]) {
-    for (const name of [topic, "people.letters.dead"])
+    for (const name of [topic, "people.letters.dead"]) {
       assert.ok(before.has(`${way} ${name}`), `${way} ${name}`);
+    }
   }
   assert.ok(before.has("kafka Fetch __proglog_consumers"));
 
@@ -304,7 +306,7 @@ test("transactions: their records are erased by key, and no tombstone overtakes 
   for (const value of ["1", "2", "3"]) await client.topic(topic).produce({ key: "bob", value });
   await (await begin(KEY, "bob")).abort();
   const open = await begin(KEY, "bob");
-  assert.match((await eraseAt(2)).stderr, /lack of a tombstone \(an open transaction/);
+  assert.match((await eraseAt(2)).stderr, /no tombstone was appended \(an open transaction/);
   assert.equal((await eraseKey(agent)).records, 2);
   await open.abort();
   assert.match((await eraseAt(1)).stderr, /appended 1 tombstone/);

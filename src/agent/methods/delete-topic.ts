@@ -25,7 +25,7 @@ export function deleteTopicMethod(parts: Parts): SomeHandlers {
       const topic = spareInternal === true ? replica.topicTable.named(name) : undefined;
       if (topic && isInternalTopic(topic) && (await isIntact(parts, name, signal))) {
         throw rejected(
-          `"${name}" is internal, and the server stores all its ${internalContentOf(name).what} there: to delete them, pass { force: true }`,
+          `"${name}" is an internal topic in which the server stores all its ${internalContentOf(name).what}: to delete them, pass { force: true }`,
         );
       }
       await replica.appends.changeTopic({ kind: "delete", name, topicId: topicEpoch });
@@ -49,16 +49,17 @@ async function isIntact(
       if (source === undefined) return false;
       await methods.handlerOf("ListDelayed")({ log: source.name }, undefined, signal);
     } else {
-      // `ListGroups` fails if the state of Kafka groups is unreadable, and reports a `problem` if the consumer state
-      // is.
+      // `ListGroups` fails if the state of Kafka groups is unreadable, and reports a `problem` if the consumer state is
+      // unreadable.
       const { problem } = await methods.handlerOf("ListGroups")({ limit: 1 }, undefined, signal);
       return name !== CONSUMERS_TOPIC || problem === undefined;
     }
     return true;
   } catch (error) {
     if (!isDamage(error)) throw error;
-    // The damage can be that of another topic: delayed records need the consumers, and the list needs Kafka's groups.
-    const isOfConsumers = error.details["topic"] === CONSUMERS_TOPIC;
-    return name === CONSUMERS_TOPIC ? !isOfConsumers : isOfConsumers;
+    // The damage may be in another topic: `ListDelayed` also reads the consumer state, and `ListGroups` also reads the
+    // state of Kafka groups.
+    const isConsumerStateDamaged = error.details["topic"] === CONSUMERS_TOPIC;
+    return name === CONSUMERS_TOPIC ? !isConsumerStateDamaged : isConsumerStateDamaged;
   }
 }

@@ -10,6 +10,7 @@ import {
   ProglogError,
   Quota,
   reported,
+  shutdownError,
 } from "#base";
 import type { Clock, ConfigurationMember, Observer } from "#base";
 import { changeOrTimeout } from "#cluster/replica";
@@ -30,7 +31,7 @@ import type { ForwardedCall } from "./forwarded-call.ts";
 import { partitionOf, topicOf } from "./request-fields.ts";
 import type { CommonFields } from "./request-fields.ts";
 
-/** The handlers of one part of the server. All but that of `GetStatus` are called only on the leader. */
+/** The handlers that one server component provides. Except for `GetStatus`, they are called only on the leader. */
 export type SomeHandlers = Partial<Handlers<LeaderMethodName>>;
 
 export interface LeaderMethodsDeps {
@@ -41,7 +42,7 @@ export interface LeaderMethodsDeps {
   readonly appendDrain: AppendDrain;
   readonly ownRemoval: OwnRemoval;
   readonly transfers: Pick<LeadershipTransfers, "admit">;
-  /** Undefined: every client has all permissions. */
+  /** If undefined, every client has all permissions. */
   readonly gate: Gate | undefined;
   readonly observer: Observer;
   readonly clock: Clock;
@@ -73,11 +74,11 @@ export class LeaderMethods implements ClusterControl {
   constructor(deps: LeaderMethodsDeps) {
     this.#deps = deps;
     this.#sender = new CommandSender(deps.calls, deps.clock, deps.observer);
-    deps.calls.handle("control", (payload) => this.#answer(decodeForwardedCall(payload)));
-    deps.calls.handle("longPoll", (payload) => this.#answer(decodeForwardedCall(payload)));
+    deps.calls.handle("control", (payload) => this.#respond(decodeForwardedCall(payload)));
+    deps.calls.handle("longPoll", (payload) => this.#respond(decodeForwardedCall(payload)));
   }
 
-  /** Rejects present and later long polls, which would delay a graceful shutdown. */
+  /** Rejects current and future long polls, because they would delay a graceful shutdown. */
   endWaits(): void {
     this.#stopping.abort();
   }
@@ -100,7 +101,7 @@ export class LeaderMethods implements ClusterControl {
     return handler;
   }
 
-  /** Call it when all parts have started, so that a missing handler fails the start and not a command. */
+  /** Call it when all parts have started, so that a missing handler is detected at startup instead of by a command. */
   assertComplete(): void {
     for (const name of METHOD_NAMES.filter(isLeaderMethod)) {
       assert(this.#handlers[name] !== undefined, `a part has registered a handler for ${name}`);
@@ -116,7 +117,7 @@ export class LeaderMethods implements ClusterControl {
     if (METHODS[name].longPoll !== true) return this.#ask(name, request, access, signal);
     return new Promise((resolve, reject) => {
       const release = onAbort(this.#stopping.signal, () =>
-        reject(new ProglogError("UNAVAILABLE", "the server is stopping", { notAppended: true })),
+        reject(shutdownError({ notAppended: true })),
       );
       this.#ask(name, request, access, signal).finally(release).then(resolve, reject);
     });
@@ -133,18 +134,21 @@ export class LeaderMethods implements ClusterControl {
       const { leader } = replica;
       const isOther = (): boolean => replica.leader?.replicaId !== leader?.replicaId;
       try {
-        if (replica.decides || leader === undefined)
+        if (replica.decides || leader === undefined) {
           return await this.#decide(name, request, access, signal);
-        const answer = this.#forward(leader, name, request, access);
-        if (!this.#isOwnRemoval(name, request)) return await answer;
-        return await this.#deps.ownRemoval.asked(answer, {});
+        }
+        const response = this.#forward(leader, name, request, access);
+        if (!this.#isOwnRemoval(name, request)) return await response;
+        return await this.#deps.ownRemoval.asked(response, {});
       } catch (error) {
         const { code, notAppended } = ProglogError.from(error);
         // Without a leader, the status of this server is still useful.
         if (name === "GetStatus" && UNREACHABLE.has(code)) return this.#decide(name, request);
-        // Nothing was changed. The leadership has moved, possibly because of this command.
+        // A method that only reads is safe to retry even if it has started. Long polls depend on this, because a
+        // leader shuts down without waiting for them.
+        const isSafeToRetry = notAppended || !METHODS[name].changes;
         const hasMoved =
-          code === "NOT_LEADER" || (code === "UNAVAILABLE" && notAppended && isOther());
+          code === "NOT_LEADER" || (code === "UNAVAILABLE" && isSafeToRetry && isOther());
         if (!hasMoved || attempt === limits.controlAttemptsMax) throw error;
       }
       await this.#leadingOr(isOther);
@@ -169,27 +173,27 @@ export class LeaderMethods implements ClusterControl {
     request: ControlRequest<Name>,
     access: CallAccess | undefined,
   ): Promise<ControlResponse<Name>> {
-    // This throws for other partitions of `default`: a leader of 0.2.0 would use partition 0.
+    // Throws for any partition of `default` other than 0, because a 0.2.0 leader would silently use partition 0.
     partitionOf(request);
-    const { topicsRefusal } = this.#deps.replica.levels;
-    const { scope, slow = false, ofPrograms, longPoll = false } = METHODS[name];
+    const { topicsRejection } = this.#deps.replica.levels;
+    const { scope, slow = false, applicationCall, longPoll = false } = METHODS[name];
     const { encodeRequest, decodeResponse } = CONTROL_METHODS[name];
-    const isOfTopics = scope === "topic" || topicOf(request) !== undefined;
+    const targetsTopic = scope === "topic" || topicOf(request) !== undefined;
     // A leader of an earlier version would ignore the topic, and for example delete records of `default`.
-    if (isOfTopics && topicsRefusal !== undefined) throw topicsRefusal;
+    if (targetsTopic && topicsRejection !== undefined) throw topicsRejection;
     const log = topicOf(request) ?? "";
     const { creator = "", settings, waitMs = 0 }: CommonFields = request;
-    // An older leader would store the setting, and go on deleting unfinished records.
+    // An older leader would store the setting but keep deleting unfinished records.
     const tooEarly =
-      keepsUnfinished(settings) && this.#deps.replica.levels.refusal(KEEP_UNFINISHED_LEVEL);
+      keepsUnfinished(settings) && this.#deps.replica.levels.rejection(KEEP_UNFINISHED_LEVEL);
     if (tooEarly) throw tooEarly;
     const named = creator === "" ? undefined : { subject: creator, peer: "" };
-    // Only the leader finds out which topics these affect.
+    // Only the leader can determine which topics these methods affect, so it needs the caller to check permissions.
     const findsTopics = ["EraseRecords", "EraseKey", "GiveUpRecords"].includes(name);
     // The leader charges calls from programs to their subjects' shares.
     const needsCaller =
       findsTopics ||
-      ofPrograms !== undefined ||
+      applicationCall !== undefined ||
       (scope === "groups" && access?.allowsAllGroups === false);
     const timeoutMs = slow ? erasureTimeoutMs : baseLimits.controlTimeoutMs;
     const sendAs = (caller: ForwardedCall["caller"]): Promise<Uint8Array> => {
@@ -200,11 +204,11 @@ export class LeaderMethods implements ClusterControl {
       });
       const subject = access?.caller.subject ?? creator;
       if (longPoll) return this.#poll(leader, payload, subject, waitMs);
-      return this.#sender.send(leader, payload, subject, timeoutMs, ofPrograms);
+      return this.#sender.send(leader, payload, subject, timeoutMs, applicationCall);
     };
-    // The leader shows keys only to a caller that it has checked. An operator still gets the rest of the
-    // description if the leader has another ACL, or is of release 0.2.0.
-    const answer =
+    // The leader shows keys only to a caller that it has checked. An operator still gets the rest of the description if
+    // the leader has a different ACL, or runs release 0.2.0.
+    const response =
       name === "DescribeGroup" && access?.allowsAllGroups === true
         ? sendAs(access.caller).catch((caught: unknown) => {
             if (!CALLER_REJECTED.has(ProglogError.from(caught).code)) throw caught;
@@ -212,11 +216,11 @@ export class LeaderMethods implements ClusterControl {
           })
         : sendAs(needsCaller ? access?.caller : named);
     return decodeResponse(
-      await answer.catch((caught: unknown) => {
+      await response.catch((caught: unknown) => {
         const error = ProglogError.from(caught);
         if (error.code !== "UNKNOWN_METHOD") throw error;
-        // The client adds that the version may be an earlier one.
-        const text = `the leader ${leader.name} does not know ${name}`;
+        // No upgrade hint is needed here, because the client adds one.
+        const text = `the leader ${leader.name} does not support ${name}`;
         throw new ProglogError(error.code, text, { cause: error, notAppended: true });
       }),
     );
@@ -233,7 +237,7 @@ export class LeaderMethods implements ClusterControl {
     if (!this.#polls.admits(subject, 1)) {
       throw reported(
         observer,
-        limitError("job_waits", "this client has too many requests that wait for jobs"),
+        limitError("job_waits", "this client has too many requests waiting for jobs"),
         subject,
       );
     }
@@ -247,14 +251,14 @@ export class LeaderMethods implements ClusterControl {
     }
   }
 
-  async #answer({ name, request, caller }: ForwardedCall): Promise<Uint8Array> {
-    if (name !== DEPART) return this.#answerCommand(name, request, caller);
+  async #respond({ name, request, caller }: ForwardedCall): Promise<Uint8Array> {
+    if (name !== DEPART) return this.#respondToCommand(name, request, caller);
     await this.#deps.appendDrain.begin();
     return new Uint8Array();
   }
 
   // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- it ties the codec to the handler
-  async #answerCommand<Name extends LeaderMethodName>(
+  async #respondToCommand<Name extends LeaderMethodName>(
     name: Name,
     request: Buffer,
     caller: ForwardedCall["caller"],
@@ -278,16 +282,16 @@ export class LeaderMethods implements ClusterControl {
     signal?: AbortSignal,
   ): Promise<ControlResponse<Name>> {
     const { replica, transfers, observer } = this.#deps;
-    // An invalid partition of `default` is rejected before the command waits or is logged.
+    // Called only to validate: it rejects an invalid partition of `default` before the command waits or is logged.
     partitionOf(request);
     const handler = this.handlerOf(name);
     if (name === "GetStatus") return handler(request, access, signal);
-    // A new leader can decide as soon as it has committed an entry.
+    // A new leader can execute commands only after it has committed an entry, so wait for that.
     await this.#leadingOr(() => !replica.decides);
     if (METHODS[name].yieldsToTransfer === true) return handler(request, access, signal);
     return transfers.admit(async () => {
       if (!replica.isLeading) throw replica.appends.notLeader();
-      if (METHODS[name].changes && METHODS[name].ofPrograms === undefined) {
+      if (METHODS[name].changes && METHODS[name].applicationCall === undefined) {
         observer.log("info", "cluster.control", {
           method: name,
           subject: access?.caller.subject,
@@ -300,7 +304,8 @@ export class LeaderMethods implements ClusterControl {
 }
 
 function loggable(request: object): Record<string, string> {
-  // An empty text is an absent field. An erased key must not stay in the server's log.
+  // An empty string means that the field is absent. `key` is omitted, because an erased key must not remain in the
+  // server's log.
   const given = Object.entries(request).filter(
     ([name, value]) => value !== undefined && value !== "" && name !== "key",
   );

@@ -31,11 +31,14 @@ export class MemberMethods {
     await this.#cluster.transfers.untilPromoted(to);
     const target = to === "" ? undefined : this.#voter(to).replicaId;
     if (target === undefined && replica.status.configuration.voters.length === 1) {
-      throw new ProglogError("UNAVAILABLE", "the cluster has no other voter that could lead");
+      throw new ProglogError(
+        "UNAVAILABLE",
+        "the cluster has no other voter to transfer leadership to",
+      );
     }
     const leader = await this.#cluster.transfers.transferTo(target, signal);
     if (leader !== undefined) {
-      // If a third server has won the election, the command is repeated there.
+      // If a third server has won the election, `NOT_LEADER` causes the command to be retried on that server.
       if (target !== undefined && leader.replicaId !== target) throw replica.appends.notLeader();
       return { leader: leader.name };
     }
@@ -48,11 +51,12 @@ export class MemberMethods {
   async #add({ name }: ControlRequest<"AddMember">): Promise<ControlResponse<"AddMember">> {
     const { replica, servers, links } = this.#cluster;
     // The leader is reported like any other member, so that the response does not depend on which server leads.
-    if (replica.leader?.name === name)
+    if (replica.leader?.name === name) {
       return { member: clusterMemberOf(this.#cluster, replica.leader) };
+    }
     const member = servers.alive().find((seen) => seen.name === name);
     if (member === undefined) {
-      const text = `gossip knows no running server ${name}: start it with --start-join-addrs`;
+      const text = `no running server named ${name} was discovered through gossip: start it with --start-join-addrs`;
       throw new ProglogError("CONFIGURATION", text);
     }
     links.links.learn(member);
@@ -85,7 +89,10 @@ export class MemberMethods {
     return {};
   }
 
-  /** Lets a server complete its appends before the removal. Does not wait for one that is unreachable or of an earlier version. */
+  /**
+   * Lets a server complete its appends before the removal. Does not wait for a server that is unreachable or runs an
+   * earlier version.
+   */
   async #letDepart(member: ConfigurationMember): Promise<void> {
     const { replica, links } = this.#cluster;
     if (replica.members.silentMs(member.replicaId) >= limits.promotedSilentMs) return;
@@ -106,7 +113,7 @@ export class MemberMethods {
     if (left.length === 0) {
       throw new ProglogError(
         "CONFIGURATION",
-        "it is the only voter, and a cluster needs at least one",
+        "cannot remove the only voter: a cluster needs at least one",
       );
     }
     const isHeard = ({ replicaId }: ConfigurationMember): boolean =>
@@ -114,18 +121,25 @@ export class MemberMethods {
       replica.members.silentMs(replicaId) < limits.promotedSilentMs;
     const heard = left.filter(isHeard).length;
     if (heard > left.length / 2) return;
-    const text = `only ${heard} of the ${left.length} remaining voters are reachable, which is no majority`;
+    const text = `only ${heard} of the ${left.length} remaining voters are reachable, which is not a majority`;
     throw new ProglogError("CONFIGURATION", `${text}: start the others first, or use --force`);
   }
 
   #voter(name: string): ConfigurationMember {
-    const { voters } = this.#cluster.replica.status.configuration;
+    const { voters, learners } = this.#cluster.replica.status.configuration;
     const voter = voters.find((each) => each.name === name);
-    if (voter === undefined) throw unknownMember(name);
-    return voter;
+    if (voter !== undefined) return voter;
+    if (!learners.some((each) => each.name === name)) throw unknownMember(name);
+    throw new ProglogError(
+      "INVALID_ARGUMENT",
+      `${name} is a learner, and only a voter can become the leader: proglog cluster status lists the voters`,
+    );
   }
 }
 
 function unknownMember(name: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", `no voter or learner is called ${name}`);
+  return new ProglogError(
+    "INVALID_ARGUMENT",
+    `there is no voter or learner named ${name}: proglog cluster status lists the members`,
+  );
 }

@@ -27,7 +27,7 @@ export interface ServerReportDeps {
   /** The status of this server without warnings. */
   readonly clusterStatus: () => ClusterStatus;
   readonly readings: Readings;
-  readonly speed: Pick<SpeedWatch, "ofFollowers">;
+  readonly speed: Pick<SpeedWatch, "followerSpeeds">;
   readonly peers?: Pick<PeerReports, "statuses"> | undefined;
   readonly system?: (() => Promise<SystemResources>) | undefined;
   readonly withoutListener?: ServerFacts["withoutListener"];
@@ -38,7 +38,7 @@ export interface ServerReportDeps {
 }
 
 /**
- * The status of a server for people: the responses of this server and of the leader to `GetStatus`, with some metrics.
+ * Builds the human-readable server status from this server's and the leader's `GetStatus` responses, plus some metrics.
  * Its cost does not depend on the number of topics.
  */
 export class ServerReport {
@@ -81,7 +81,7 @@ export class ServerReport {
   /** The warnings of this server, for its response to `GetStatus`. */
   async warnings(own: ClusterStatus): Promise<StatusWarning[]> {
     const { config, state, log, replica, readings, speed } = this.#deps;
-    // An idle log does not read its free space by itself.
+    // Called to refresh the free disk space, which an idle log does not check by itself.
     log.space.admission();
     replica.appends.reportTables();
     replica.compaction.collect();
@@ -95,13 +95,13 @@ export class ServerReport {
       divergedIndex: replica.status.divergedIndex,
       system,
       withoutListener: this.#deps.withoutListener,
-      ofLeader: this.#leader.of(own),
+      leaderStatus: this.#leader.of(own),
       space: log.space,
       damage: log.repairs,
       reclaim: log.retention.reclaim.outlook,
-      levelRefusal: replica.levels.refusal(replica.levels.wanted)?.message,
+      levelRejection: replica.levels.rejection(replica.levels.wanted)?.message,
       readings,
-      followers: speed.ofFollowers(),
+      followers: speed.followerSpeeds(),
       reached: this.#deps.reached(),
       nowMs,
     });
@@ -115,11 +115,11 @@ export class ServerReport {
     // Read the status after the wait, because the leader may have changed.
     const own = await this.ownStatus();
     const isLeader = own.leader === own.answeredBy;
-    const ofLeader = isLeader ? own : this.#leader.of(own);
+    const leaderStatus = isLeader ? own : this.#leader.of(own);
     const warnings = [...(own.warnings ?? [])];
-    if (!isLeader && ofLeader !== undefined) {
-      warnings.push(...differencesOf(own, ofLeader));
-      warnings.push(...furtherOf(withFields(own, { warnings }), ofLeader));
+    if (!isLeader && leaderStatus !== undefined) {
+      warnings.push(...differencesOf(own, leaderStatus));
+      warnings.push(...furtherOf(withFields(own, { warnings }), leaderStatus));
     }
     const tiering = own.storage?.tiering;
     return {
@@ -132,7 +132,7 @@ export class ServerReport {
       term: own.term,
       commitIndex: own.commitIndex,
       featureLevel: replica.levels.current,
-      members: membersOf(own, ofLeader),
+      members: membersOf(own, leaderStatus),
       topics: own.storage?.topics ?? 0,
       partitions: own.storage?.partitions ?? 0,
       disk: {
@@ -148,7 +148,7 @@ export class ServerReport {
         appendLatency: readings.durations("append_duration_seconds"),
         fsyncTime: readings.durations("log_fsync_duration_seconds"),
       },
-      archive: ofLeader?.archive ?? own.archive ?? null,
+      archive: leaderStatus?.archive ?? own.archive ?? null,
       warnings: warnings.sort((a, b) => rankOf(a) - rankOf(b)),
     };
   }
@@ -188,13 +188,13 @@ export class ServerReport {
   }
 }
 
-function membersOf(own: ClusterStatus, ofLeader: ClusterStatus | undefined): MemberStatus[] {
-  const { members, commitIndex } = ofLeader ?? own;
+function membersOf(own: ClusterStatus, leaderStatus: ClusterStatus | undefined): MemberStatus[] {
+  const { members, commitIndex } = leaderStatus ?? own;
   return members.map(({ name, role, isLeader, rpcAddress, matchedIndex, silentMs, ...told }) => {
     // A leader of an older release does not report the members' releases.
     const release =
       told.release ?? own.members.find(({ replicaId }) => replicaId === told.replicaId)?.release;
-    const isKnown = ofLeader !== undefined && silentMs !== undefined;
+    const isKnown = leaderStatus !== undefined && silentMs !== undefined;
     return {
       name,
       role,

@@ -1,7 +1,6 @@
 /**
- * What needs an operator's attention, in words. The conditions are those of `deploy/prometheus-rules.yaml`,
- * as far as one server can see them without a history. Messages name their server, because followers
- * pass on those of the leader.
+ * The status warnings for operators. Their conditions match `deploy/prometheus-rules.yaml`, as far as one server can
+ * evaluate them without metric history. Each message names its server, because followers relay the leader's warnings.
  */
 import { CONSUMERS_TOPIC, LAST_COPY_ADVICE, remedyFor, SPARSE_LEVEL, withFields } from "#base";
 import type { ClusterStatus, SharedTable, StatusWarning } from "#base";
@@ -15,7 +14,7 @@ import type { Readings } from "./readings.ts";
 import { isOften, slownessOf, speedOf } from "./speed.ts";
 import type { Slowness, Speed } from "./speed.ts";
 import type { SystemResources } from "./system-resources.ts";
-import { evictionAdvice, isAboveLimit, isTiered, roomAdvice } from "./tiering-advice.ts";
+import { evictionAdvice, isAboveLimit, isTiered, diskSpaceAdvice } from "./tiering-advice.ts";
 import type { Views } from "./tiering-advice.ts";
 
 /** What a server knows besides its response to `GetStatus`. */
@@ -31,18 +30,18 @@ export interface ServerFacts {
   /** The members that lack a listener which others have. */
   readonly withoutListener?: ((flag: ListenerFlag) => readonly string[]) | undefined;
   /** On a follower: a recent response of the leader to `GetStatus`, if there is one. */
-  readonly ofLeader?: ClusterStatus | undefined;
+  readonly leaderStatus?: ClusterStatus | undefined;
   readonly space: { readonly freeBytes: number; readonly reserveBytes: number };
   readonly damage?: Pick<Log["repairs"], "damagedFiles" | "orphanedFile"> | undefined;
   /** Undefined until the server has searched its full disk for deleted records. */
   readonly reclaim: ReclaimOutlook | undefined;
-  /** Why the log cannot get the feature level that waiting work needs. */
-  readonly levelRefusal?: string | undefined;
+  /** Why the log cannot be raised to the feature level that pending work needs. */
+  readonly levelRejection?: string | undefined;
   readonly readings: Pick<Readings, "series" | "sum" | "recent">;
-  /** The figures that slow followers have sent, by their names. */
+  /** The measurements that slow followers have sent, keyed by name. */
   readonly followers?: ReadonlyMap<string, Speed> | undefined;
   readonly reached: readonly ReachedLimit[];
-  /** Since 1970. */
+  /** Unix time in milliseconds. */
   readonly nowMs: number;
 }
 
@@ -54,41 +53,45 @@ type Warnings = Generator<StatusWarning, void>;
 
 const DAY_MS = 86_400_000;
 const KEEP_DISKS =
-  "Until then, empty or replace no server's disk, because it may have the last copy.";
+  "Until then, do not empty or replace any server's disk, because it may hold the last copy.";
 
-/** All servers notice these, so one warning is enough. */
+/** Every server detects these conditions, so one warning per cluster is enough. */
 const CLUSTER_WIDE_CODES: ReadonlySet<string> = new Set(["no-leader", "elections-frequent"]);
 
 /** The files that a server reloads, keyed by the prefix of their metrics and log events. */
 const RELOADED: Readonly<Record<string, string>> = {
-  policy: "access list",
+  policy: "ACL",
   server_tls: "certificates for clients",
   peer_tls: "certificates for other servers",
-  kafka_users: "file of Kafka users",
+  kafka_users: "Kafka users file",
 };
 
 export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWarning[] {
   const name = status.answeredBy;
   const leads = status.leader === name;
-  const views = { own: status, leader: leads ? status : facts.ofLeader };
+  const views = { own: status, leader: leads ? status : facts.leaderStatus };
   return [
-    ...ofMembers(status, facts),
-    ...ofDisk(status, facts, views),
-    ...ofSystem(name, facts),
-    ...ofLevel(status, facts),
-    ...ofTiering(status, views),
-    ...ofProgress(status, facts),
-    ...ofSpeed(name, leads, facts),
-    ...ofLimits(name, facts),
-    ...ofFiles(name, facts),
-    ...ofOrigins(name, facts),
+    ...memberWarnings(status, facts),
+    ...diskWarnings(status, facts, views),
+    ...systemWarnings(name, facts),
+    ...levelWarnings(status, facts),
+    ...tieringWarnings(status, views),
+    ...progressWarnings(status, facts),
+    ...speedWarnings(name, leads, facts),
+    ...limitWarnings(name, facts),
+    ...fileWarnings(name, facts),
+    ...originWarnings(name, facts),
     ...(leads
-      ? [...ofListeners(facts), ...ofArchive(status, facts, views), ...ofClients(facts, views)]
+      ? [
+          ...listenerWarnings(facts),
+          ...archiveWarnings(status, facts, views),
+          ...clientWarnings(facts, views),
+        ]
       : []),
   ];
 }
 
-/** The warnings of the leader, without those that repeat what this follower has reported to it. */
+/** The leader's warnings, except for duplicates of this follower's own warnings. */
 export function furtherOf(own: ClusterStatus, leader: ClusterStatus): StatusWarning[] {
   return (leader.warnings ?? []).filter(
     (each) => own.warnings?.some((original) => repeats(each, original, own.answeredBy)) !== true,
@@ -108,7 +111,7 @@ function repeats(forwarded: StatusWarning, original: StatusWarning, name: string
   );
 }
 
-/** The warnings of other servers, with `member-` before their codes, without those that `own` has already. */
+/** The warnings of other servers, with their codes prefixed by `member-`. Omits warnings that `own` already has. */
 export function forwardedFrom(
   others: readonly ClusterStatus[],
   own: ClusterStatus,
@@ -116,7 +119,8 @@ export function forwardedFrom(
   const { warnings: known = [] } = own;
   return others.flatMap((other) => {
     const differences = own.leader === own.answeredBy ? [...differencesOf(other, own)] : [];
-    // A slow follower also sends its figures by itself, because it may not respond in time.
+    // Duplicates arise because a slow follower also pushes its measurements to the leader, in case it does not respond
+    // in time.
     const isKnown = (original: StatusWarning): boolean =>
       known.some(
         (each) =>
@@ -129,7 +133,10 @@ export function forwardedFrom(
   });
 }
 
-/** Settings of a follower that differ from those of the leader, and should not. */
+/**
+ * Warns about settings that should be the same on a follower and the leader, but differ. Do not reword the messages:
+ * both servers generate them, possibly on different releases, and `repeats` compares the texts to drop the duplicate.
+ */
 export function* differencesOf(own: ClusterStatus, leader: ClusterStatus): Warnings {
   const both = `${own.answeredBy} and the leader ${leader.answeredBy}`;
   const limit = leader.storage?.retentionTotalBytes;
@@ -138,48 +145,51 @@ export function* differencesOf(own: ClusterStatus, leader: ClusterStatus): Warni
       "retention-differs",
       `${both} differ in retention-total-bytes, so another leader may delete more records.`,
       isTiered({ own, leader })
-        ? "Give all servers the same value. It counts cold records too, so a value that fits a disk deletes them."
-        : "Give all servers the same value.",
+        ? "Set the same value on all servers. The limit includes cold (archive-only) records, so sizing it to fit a disk will delete them."
+        : "Set the same value on all servers.",
     );
   }
   if ((own.archive === undefined) !== (leader.archive === undefined)) {
     yield warning(
       "archive-differs",
       `Only one of ${both} has an archive, so it is not written while the other one leads.`,
-      "Give all servers the same --archive.",
+      "Set the same --archive on all servers.",
     );
   }
 }
 
-function* ofMembers(status: ClusterStatus, { readiness, divergedIndex }: ServerFacts): Warnings {
+function* memberWarnings(
+  status: ClusterStatus,
+  { readiness, divergedIndex }: ServerFacts,
+): Warnings {
   const { answeredBy, leader, members, commitIndex } = status;
   if (divergedIndex !== undefined) {
     yield critical(
       "diverged",
-      `The committed entry ${divergedIndex} of ${answeredBy} differs from the leader's, so that server serves nothing. A disk was probably reverted to a snapshot, and acknowledged records may exist only on ${answeredBy} now.`,
-      `Stop ${answeredBy}, and save its records with proglog log export --all-topics on its data directory. Then replace it.`,
+      `Committed entry ${divergedIndex} on ${answeredBy} differs from the leader's copy, so ${answeredBy} is not serving requests. A disk was probably reverted to a snapshot, and acknowledged records may exist only on ${answeredBy} now.`,
+      `Stop ${answeredBy}, and save its records with proglog log export --all-topics on its data directory. Then replace the server.`,
     );
   } else if (leader === "" && members.length > 0) {
     yield critical(
       "no-leader",
-      `${answeredBy} knows no leader, so it cannot append records.`,
-      "An election takes about a second. If this persists, start servers until a majority of the voters runs and is connected.",
+      `${answeredBy} is not in contact with a leader, so it cannot append records.`,
+      "An election takes about a second. If this persists, start servers until a majority of the voters is running and connected.",
     );
   } else if (!readiness.ready) {
     yield warning(
       "not-ready",
       `${answeredBy} is not ready: ${readiness.reason}.`,
-      "Use another server meanwhile. If this persists, read the last lines of its log.",
+      "Use another server for now. If this persists, check the affected server's recent log messages.",
     );
   }
   if (leader !== answeredBy) return;
   for (const { name, role, silentMs = 0, matchedIndex = commitIndex } of members) {
     if (silentMs >= limits.memberSilentMs) {
-      const effect = role === "voter" ? ", so the cluster tolerates one failure less" : "";
+      const effect = role === "voter" ? ", so the cluster can tolerate one fewer failure" : "";
       yield warning(
         "member-silent",
-        `${name} has not answered the leader for ${duration(silentMs)}${effect}.`,
-        `Start it, or check its network. If it is lost for good, run proglog cluster remove ${name}.`,
+        `${name} has not responded to the leader for ${duration(silentMs)}${effect}.`,
+        `Start it, or check its network. If it is permanently lost, run proglog cluster remove ${name}.`,
       );
     } else if (commitIndex - matchedIndex > limits.memberBehindEntries) {
       yield warning(
@@ -191,37 +201,37 @@ function* ofMembers(status: ClusterStatus, { readiness, divergedIndex }: ServerF
   }
 }
 
-function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warnings {
+function* diskWarnings(status: ClusterStatus, facts: ServerFacts, views: Views): Warnings {
   const { answeredBy: name, damaged } = status;
   const { freeBytes, reserveBytes } = facts.space;
-  const free = `The disk of ${name} has ${size(freeBytes)} free.`;
+  const free = `The disk on ${name} has ${size(freeBytes)} free.`;
   const { reclaim } = facts;
-  const makeRoom = roomAdvice(views, { mayReclaim: mayReclaim(reclaim) });
+  const spaceAdvice = diskSpaceAdvice(views, { mayReclaim: mayReclaim(reclaim) });
   const held = heldText(facts.readings);
   if (freeBytes < reserveBytes) {
     const missing = size(reserveBytes - freeBytes, Math.ceil);
     yield critical(
       "disk-full",
-      `${free} Appends are rejected until it has ${size(reserveBytes)}. It needs ${missing} more. ${reclaimText(reclaim)}${held}`,
-      makeRoom,
+      `${free} Appends will be rejected until ${size(reserveBytes)} is free (${missing} more). ${reclaimText(reclaim)}${held}`,
+      spaceAdvice,
     );
   } else if (freeBytes < Math.max(limits.diskLowBytes, 2 * reserveBytes)) {
     const deleted = (reclaim?.bytes ?? 0) > 0 ? ` ${reclaimText(reclaim)}` : "";
     yield warning(
       "disk-low",
-      `${free} Below ${size(reserveBytes)}, appends are rejected.${deleted}${held}`,
-      makeRoom,
+      `${free} Appends will be rejected if free space drops below ${size(reserveBytes)}.${deleted}${held}`,
+      spaceAdvice,
     );
   }
   if (damaged) {
     yield warning(
       "repairing",
-      `${name} has lost entries that it had acknowledged, and does not vote until they are repaired.`,
+      `${name} has lost entries that it had acknowledged, and will not vote until they are repaired.`,
       "The repair is automatic. If this persists, look for replica.repair-failed in its log.",
     );
   }
   const { damagedFiles = [], orphanedFile } = facts.damage ?? {};
-  // The counter has only what the scrub found, and the list only what is not repaired yet.
+  // Take the larger number: the counter includes only damage found by the scrub, and the list only unrepaired damage.
   const ranges = Math.max(
     facts.readings.sum("log_scrub_damaged_ranges_total"),
     damagedFiles.length,
@@ -232,21 +242,21 @@ function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warni
     const before = isTiered(views) ? ` ${LAST_COPY_ADVICE}.` : "";
     yield critical(
       "damage",
-      `${name} has found ${counted(ranges, "damaged range")} on its disk since its start.${unrepaired}`,
-      `The disk has corrupted data, so replace it. proglog log verify lists the damage that is not repaired yet.${before}`,
+      `${name} has found ${counted(ranges, "damaged range")} on its disk since it started.${unrepaired}`,
+      `Replace the disk, because it has corrupted data. Run proglog log verify to list any unrepaired damage.${before}`,
     );
   }
   if (orphanedFile !== undefined) {
     yield critical(
       "damage-hides-records",
-      `${orphanedFile} on ${name} has intact records whose topic, partition or producer was created by a damaged entry. Merges and compaction are paused, so that these records are not deleted.`,
-      "Restore a backup from before the damage. Otherwise the pause ends when retention deletes that file.",
+      `${orphanedFile} on ${name} contains intact records whose topic, partition or producer was created by a damaged entry. Merges and compaction are paused, so that these records are not deleted.`,
+      "Restore a backup from before the damage. Otherwise, merges and compaction will resume once retention deletes that file.",
     );
   }
   if (facts.readings.sum("log_merge_proofs_failed_total") > 0) {
     yield critical(
       "merge-proof-failed",
-      `${name} has discarded a new segment or pack, because it lacked a live record. No record is lost.`,
+      `${name} discarded a newly written segment or archive object that was missing a live record. No records were lost.`,
       "The event log.merge-proof-failed or archive.merge-proof-failed names the first file and the offsets. Check the disk with proglog log verify; if that finds nothing, report a bug.",
     );
   }
@@ -259,38 +269,38 @@ function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warni
   }
 }
 
-function* ofSystem(name: string, { system = {} }: ServerFacts): Warnings {
+function* systemWarnings(name: string, { system = {} }: ServerFacts): Warnings {
   const { inodes, descriptors } = system;
-  // A small file system has few inodes from the start.
+  // Cap the threshold at 10 %, because a small file system has few inodes even when it is empty.
   if (inodes !== undefined && inodes.free < Math.min(limits.inodesLow, inodes.total / 10)) {
     yield (inodes.free === 0 ? critical : warning)(
       "inodes-low",
-      `The file system of ${name} has ${counted(inodes.free, "free inode")}. Without any, it cannot create segments, even if it has free space.`,
-      "Delete other files there, or raise --segment-bytes. df -i shows the inodes.",
+      `The file system on ${name} has ${counted(inodes.free, "free inode")}. Once inodes run out, the server cannot create segments, even if there is free space.`,
+      "Delete unrelated files from that file system, or raise --segment-bytes. Check inode usage with df -i.",
     );
   }
   if (descriptors && descriptors.free < limits.descriptorsLowFraction * descriptors.total) {
     yield (descriptors.free === 0 ? critical : warning)(
       "descriptors-low",
-      `${name} has ${descriptors.free} of its ${counted(descriptors.total, "file descriptor")} left. Without any, it cannot accept connections or open segments.`,
-      "Raise its limit of open files (ulimit -n, LimitNOFILE), or let clients reuse their connections.",
+      `${name} has ${descriptors.free} of its ${counted(descriptors.total, "file descriptor")} left. Once they run out, the server cannot accept connections or open segments.`,
+      "Raise its open file limit (ulimit -n, LimitNOFILE), or have clients reuse their connections.",
     );
   }
 }
 
-function* ofListeners({ withoutListener }: ServerFacts): Warnings {
+function* listenerWarnings({ withoutListener }: ServerFacts): Warnings {
   for (const flag of LISTENER_FLAGS) {
     const missing = withoutListener?.(flag) ?? [];
     if (missing.length === 0) continue;
     yield warning(
       "listeners-differ",
-      `Only some servers have --${flag}. It is missing on ${missing.join(", ")}, and its clients cannot work while such a server leads.`,
-      "Give all servers the same listeners.",
+      `Only some servers have --${flag}. It is missing on ${missing.join(", ")}, and clients of that port cannot work while such a server is the leader.`,
+      "Configure the same listeners on all servers.",
     );
   }
 }
 
-/** Whether records that are already deleted may still make room, without the deletion of others. */
+/** Whether reclaiming already deleted records may still free space, without deleting more records. */
 function mayReclaim(outlook: ReclaimOutlook | undefined): boolean {
   if (outlook === undefined) return true;
   const { bytes, obstacle } = outlook;
@@ -300,9 +310,9 @@ function mayReclaim(outlook: ReclaimOutlook | undefined): boolean {
 function reclaimText(outlook: ReclaimOutlook | undefined): string {
   if (outlook === undefined) return "The server is searching for deleted records to reclaim.";
   const { bytes, obstacle, missingBytes = 0 } = outlook;
-  if (bytes === 0) return "It has no deleted records to reclaim.";
+  if (bytes === 0) return "There are no deleted records to reclaim.";
   const deleted = `${size(bytes)} of deleted records`;
-  if (obstacle === undefined) return `The server reclaims ${deleted} as it needs the space.`;
+  if (obstacle === undefined) return `The server will reclaim ${deleted} when it needs the space.`;
   const reasons: Record<typeof obstacle, string> = {
     "no-room": `rewriting their segments needs ${size(missingBytes, Math.ceil)} more free space`,
     damaged: "their segments are damaged (see proglog log verify)",
@@ -313,34 +323,34 @@ function reclaimText(outlook: ReclaimOutlook | undefined): string {
   return `The server cannot reclaim ${deleted}, because ${reasons[obstacle]}.`;
 }
 
-function* ofLevel(status: ClusterStatus, { config, levelRefusal }: ServerFacts): Warnings {
+function* levelWarnings(status: ClusterStatus, { config, levelRejection }: ServerFacts): Warnings {
   const { answeredBy: name, leader, featureLevel = 0 } = status;
   if (featureLevel > config.featureLevelMax) {
     yield warning(
       "level-above-setting",
-      `The log has feature level ${featureLevel}, although ${name} has --feature-level-max ${config.featureLevelMax}. Releases below that level cannot open it.`,
-      "The setting only prevents a raise. Remove it, or restore a backup from before the raise.",
+      `The log is at feature level ${featureLevel}, although ${name} is running with --feature-level-max ${config.featureLevelMax}. Releases that do not support level ${featureLevel} cannot open the log.`,
+      "The setting only prevents the level from being raised. Remove it, or restore a backup from before the level was raised.",
     );
   }
-  if (levelRefusal === undefined || leader !== name) return;
+  if (levelRejection === undefined || leader !== name) return;
   const cost =
     featureLevel < SPARSE_LEVEL
-      ? "removed records, idle producers or unsorted small batches keep costing files, space and time"
-      : "backlogs of small batches stay slow to read, idle producers keep costing space, and produce() can lose its idempotence";
+      ? "removed records, idle producers or unsorted small batches continue to waste files, disk space and time"
+      : "backlogs of small batches remain slow to read, idle producers continue to take up space, and produce() may not be idempotent";
   yield warning(
     "level-too-low",
-    `The log stays at feature level ${featureLevel}, so ${cost}.`,
-    `${levelRefusal.replace(/^./, (first) => first.toUpperCase())}.`,
+    `The log is being held at feature level ${featureLevel}, so ${cost}.`,
+    `${levelRejection.replace(/^./, (first) => first.toUpperCase())}.`,
   );
 }
 
-function* ofTiering({ answeredBy: name, storage }: ClusterStatus, views: Views): Warnings {
+function* tieringWarnings({ answeredBy: name, storage }: ClusterStatus, views: Views): Warnings {
   const { limitBytes = 0, localBytes = 0, lostSegments = 0 } = storage?.tiering ?? {};
   if (lostSegments > 0) {
     yield critical(
       "cold-records-lost",
-      `The archive has lost records of ${counted(lostSegments, "cold segment")} of ${name}.`,
-      `proglog archive verify names the object. Put it back from a copy or an earlier version of the bucket. Otherwise run proglog archive give-up. If it names none, a restore has passed that pack: this warning then stays until the log begins after it. ${KEEP_DISKS}`,
+      `The archive has lost records from ${counted(lostSegments, "cold segment")} that ${name} does not store locally.`,
+      `Run proglog archive verify to identify the lost object, and restore it from a copy or an earlier version of the bucket. If you cannot, run proglog archive give-up. If verify does not report an object, an earlier restore skipped it, and this warning will remain until the start of the log moves past the lost records. ${KEEP_DISKS}`,
     );
   }
   if (isAboveLimit(views.own)) {
@@ -352,7 +362,10 @@ function* ofTiering({ answeredBy: name, storage }: ClusterStatus, views: Views):
   }
 }
 
-function* ofProgress(status: ClusterStatus, { readings, ofLeader }: ServerFacts): Warnings {
+function* progressWarnings(
+  status: ClusterStatus,
+  { readings, leaderStatus }: ServerFacts,
+): Warnings {
   const { answeredBy: name, leader, commitIndex, lastIndex, members } = status;
   const stalledMs = readings.sum("commit_stalled_seconds") * 1_000;
   if (leader === name && stalledMs >= limits.commitStalledMs && lastIndex > commitIndex) {
@@ -361,50 +374,56 @@ function* ofProgress(status: ClusterStatus, { readings, ofLeader }: ServerFacts)
       .map((member) => member.name);
     yield critical(
       "commit-stalled",
-      `The leader ${name} has committed nothing for ${duration(stalledMs)}, and waits for ${awaited.join(", ") || "its own disk"}.`,
-      "Unless another warning names a slow or silent server, check that large packets pass between the servers (MTU).",
+      `The leader ${name} has not committed any entries for ${duration(stalledMs)}, and is waiting for ${awaited.join(", ") || "its own disk"}.`,
+      "Unless another warning names a slow or unresponsive server, check that large packets can pass between the servers (MTU).",
     );
   }
   const { elections } = readings.recent();
-  // A follower passes on the leader's warning instead.
-  const isTold = ofLeader?.warnings?.some(({ code }) => code === "elections-frequent") === true;
+  // If the leader has the same warning, a follower relays it instead of adding its own.
+  const isTold = leaderStatus?.warnings?.some(({ code }) => code === "elections-frequent") === true;
   if (elections >= limits.frequentElections && !isTold) {
     yield warning(
       "elections-frequent",
-      `${name} has seen ${elections} elections in the last minutes, and appends wait during each.`,
-      "Unless servers were restarted, check their processors and the network. If these cannot be improved, raise --election-timeout.",
+      `${name} has seen ${elections} elections in the last few minutes, and each election delays appends.`,
+      "Unless servers were restarted, check their CPU load and the network. If these cannot be improved, raise --election-timeout.",
     );
   }
 }
 
-function* ofSpeed(name: string, leads: boolean, { readings, followers }: ServerFacts): Warnings {
-  const { appends, slowAppends, refusedAppends } = readings.recent();
-  if (refusedAppends > 0) {
+function* speedWarnings(
+  name: string,
+  leads: boolean,
+  { readings, followers }: ServerFacts,
+): Warnings {
+  const { appends, slowAppends, rejectedAppends } = readings.recent();
+  if (rejectedAppends > 0) {
     yield warning(
       "appends-refused",
-      `${name} has rejected ${counted(refusedAppends, "append")} in the last minutes, because a disk or a table is full, or too many wait.`,
-      "Check the free space of all servers, or append more slowly. No acknowledged record is lost.",
+      `${name} has rejected ${counted(rejectedAppends, "append")} in the last few minutes, because a disk is full, too many appends are queued, or another resource limit was reached.`,
+      "Check the free space on all servers, or reduce the append rate. No acknowledged records were lost.",
     );
   }
-  const causes = [...ofSlowness(name, speedOf(readings), "")];
+  const causes = [...slownessWarnings(name, speedOf(readings), "")];
   yield* causes;
   if (causes.length === 0 && isOften(slowAppends, appends)) {
     yield warning(
       "appends-slow",
-      `${slowAppends} of the last ${counted(appends, "append")} at ${name} took longer than ${limits.slowAppendMs} ms.`,
-      "Check the disks and the processors of all servers, and the network between them.",
+      `${slowAppends} of the last ${counted(appends, "append")} on ${name} took longer than ${limits.slowAppendMs} ms.`,
+      "Check the disks and the CPU load of all servers, and the network between them.",
     );
   }
-  if (leads)
-    for (const [other, speed] of followers ?? []) yield* ofSlowness(other, speed, "member-");
+  if (leads) {
+    for (const [other, speed] of followers ?? []) yield* slownessWarnings(other, speed, "member-");
+  }
 }
 
-function* ofSlowness(name: string, speed: Speed, prefix: string): Warnings {
+/** These messages must not change: a follower of any release compares them with its own (`repeats`). */
+export function* slownessWarnings(name: string, speed: Speed, prefix: string): Warnings {
   const { fsyncs, slowFsyncs, blocks, blockedMs, writeWaitMs } = speed;
   const texts: Record<Slowness, [message: string, advice: string]> = {
     "disk-hangs": [
       `A write of ${name} has waited ${duration(writeWaitMs)} for the disk.`,
-      "Check the disk and the kernel's log of that machine.",
+      "Check the disk and the kernel log on that machine.",
     ],
     "fsync-slow": [
       `${slowFsyncs} of the last ${counted(fsyncs, "fsync")} of ${name} took longer than ${limits.slowFsyncMs} ms.`,
@@ -416,26 +435,26 @@ function* ofSlowness(name: string, speed: Speed, prefix: string): Warnings {
     ],
     "entries-stalled": [
       `${name} has stopped leading in the last minutes, because its heartbeats were answered, but entries did not pass.`,
-      "Check that large packets pass between it and the other servers (MTU), and that their disks respond.",
+      "Check that large packets can pass between it and the other servers (MTU), and that their disks respond.",
     ],
   };
   for (const code of slownessOf(speed)) yield warning(prefix + code, ...texts[code]);
 }
 
-function* ofLimits(name: string, { reached }: ServerFacts): Warnings {
+function* limitWarnings(name: string, { reached }: ServerFacts): Warnings {
   for (const { limit, count, isDrop, subject } of reached) {
     const what = isDrop
-      ? `dropped ${counted(count, "item")} in the last hours`
-      : `rejected ${counted(count, "request")} in the last minutes`;
+      ? `dropped ${counted(count, "item")} in recent hours`
+      : `rejected ${counted(count, "request")} in the last few minutes`;
     yield warning(
       "limit-reached",
-      `${name} has ${what} at the limit ${limit}, most recently of the client ${subject}.`,
-      `${remedyFor(limit)} The event limit.reached in its log has the details.`,
+      `${name} has ${what} because the ${limit} limit was reached, most recently for client ${subject}.`,
+      `${remedyFor(limit)} For details, see the limit.reached event in the server's log.`,
     );
   }
 }
 
-function* ofFiles(name: string, { readings, nowMs }: ServerFacts): Warnings {
+function* fileWarnings(name: string, { readings, nowMs }: ServerFacts): Warnings {
   for (const { labels, value } of readings.series("tls_certificate_not_after_timestamp_seconds")) {
     const leftMs = value * 1_000 - nowMs;
     if (leftMs >= limits.certificateWarningMs) continue;
@@ -443,8 +462,8 @@ function* ofFiles(name: string, { readings, nowMs }: ServerFacts): Warnings {
     const isAuthority = labels["kind"] === "authority";
     const own =
       labels["kind"] === "intermediate" ? "An intermediate certificate" : "The certificate";
-    const what = `${isAuthority ? "An authority" : own} in --${role}-tls-${isAuthority ? "ca" : "cert"}-file of ${name}`;
-    const advice = "Replace the file. The server loads it without a restart.";
+    const what = `${isAuthority ? "A CA certificate" : own} in --${role}-tls-${isAuthority ? "ca" : "cert"}-file on ${name}`;
+    const advice = "Replace the file. The server will reload it without a restart.";
     yield leftMs > 0
       ? warning("certificate-expires", `${what} expires in ${duration(leftMs)}.`, advice)
       : critical("certificate-expired", `${what} has expired.`, advice);
@@ -456,55 +475,62 @@ function* ofFiles(name: string, { readings, nowMs }: ServerFacts): Warnings {
       "certificate-untrusted",
       server === name
         ? `${name} cannot verify its own certificate for connections between servers, so it may be unable to rejoin after a restart.`
-        : `${name} rejects the certificate of ${server}, so the two cannot reconnect.`,
-      "Before you restart any server, fix the certificate or the CA files. The event peer_tls.untrusted has the reason.",
+        : `${name} does not trust the certificate of ${server}, so the two servers cannot reconnect.`,
+      "Before you restart any server, fix the certificate or the CA files. See the peer_tls.untrusted log event for the reason.",
     );
   }
   for (const [files, what] of Object.entries(RELOADED)) {
     if (readings.sum(`${files}_reload_failed`) === 0) continue;
     yield (files.endsWith("_tls") ? critical : warning)(
       "reload-failed",
-      `${name} has rejected a change of its ${what}, and uses the previous version.`,
+      `${name} has rejected a change to its ${what} and is still using the previous version.`,
       `The event ${files}.refused in its log names the file and the reason. The server cannot restart until that is fixed.`,
     );
   }
 }
 
-/** A browser presents its certificate for the requests of any page. */
-function* ofOrigins(name: string, { config }: ServerFacts): Warnings {
+/**
+ * Allowing every origin is unsafe with client certificates, because a browser presents its certificate on requests from
+ * any page.
+ */
+function* originWarnings(name: string, { config }: ServerFacts): Warnings {
   if (config.serverTlsCaFile === "" || !config.httpAllowOrigin.includes("*")) return;
   yield warning(
     "any-origin",
-    `${name} allows web pages of every origin, so any page in a browser with a client certificate can act as that client.`,
-    "Replace * in --http-allow-origin by the origins of your pages.",
+    `${name} allows web pages from any origin, so any page in a browser with a client certificate can act as that client.`,
+    "Replace * in --http-allow-origin with the origins of your pages.",
   );
 }
 
-function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts, views: Views): Warnings {
+function* archiveWarnings(
+  { archive }: ClusterStatus,
+  { config }: ServerFacts,
+  views: Views,
+): Warnings {
   if (archive === undefined) return;
   const { state, lagMs, problem } = archive;
   const reason = problem === null ? "." : `: ${problem.replace(/\.?$/, ".")}`;
   const keepDisks = isTiered(views) ? ` ${KEEP_DISKS}` : "";
-  // The status has only the text of the problem. This is the form in which the leader reports its findings.
+  // The status carries the problem only as text, so match the message with which the leader reports a frozen pack.
   if (/^packs\/\S+ in the archive .* is frozen[,:]/.test(problem ?? "")) {
     yield critical(
       "archive-frozen",
-      `The store has frozen a part of the archive${reason}`,
-      "Until then, reads and restores that need it fail. Do not delete it.",
+      `The object store has moved part of the archive to an offline storage class${reason}`,
+      "Reads and restores that need this object will fail while it is frozen. Do not delete it.",
     );
   } else if (state === "stopped") {
     yield critical(
       "archive-stopped",
-      `The archive has a problem that retries do not solve${reason}`,
+      `The archive has a problem that retrying will not fix${reason}`,
       isTiered(views)
-        ? "Correct the cause, but keep the location and its objects: they are the only copy of the older records. Until then, no segment leaves the disks."
-        : "Correct the cause. Until then, new records may have no copy outside of the cluster.",
+        ? "Fix the cause, but keep the archive location and its objects: they are the only copy of the older records. Until then, segments will not be evicted from local disks."
+        : "Fix the cause. Until then, new records may not be backed up outside the cluster.",
     );
   } else if (state === "retrying") {
     yield warning(
       "archive-failing",
       `The leader has a problem with the archive${reason}`,
-      "The leader retries. If this persists, check the store and its credentials.",
+      "The leader will keep retrying. If this persists, check the object store and its credentials.",
     );
   } else if (state === "archiving" && problem !== null) {
     yield critical(
@@ -515,26 +541,28 @@ function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts, views: 
   } else if (lagMs !== null && lagMs > config.archiveInterval + limits.archiveLateMs) {
     yield warning(
       "archive-behind",
-      `The archive lacks the records of the last ${duration(lagMs)}.`,
-      "If it does not catch up, the connection to the store is slower than the appends.",
+      `The archive is missing records from the last ${duration(lagMs)}.`,
+      "If it does not catch up, the connection to the store is too slow for the append rate.",
     );
   }
 }
 
-/** These tables shrink only by eviction, so a warning about their size would never end. `ofLimits` reports evictions. */
+/**
+ * These tables shrink only by eviction, so a warning about their size would never clear. `limitWarnings` reports evictions.
+ */
 const EVICTING_TABLES: ReadonlySet<string> = new Set<SharedTable>([
   "producers",
   "transactional_ids",
 ]);
 
 /** Only the leader has these gauges. */
-function* ofClients({ readings }: ServerFacts, views: Views): Warnings {
+function* clientWarnings({ readings }: ServerFacts, views: Views): Warnings {
   for (const { labels, value } of readings.series("table_used_ratio")) {
     const table = labels["table"] ?? "";
     if (value < baseLimits.tableNearlyFullRatio || EVICTING_TABLES.has(table)) continue;
     yield warning(
       "table-nearly-full",
-      `${Math.floor(value * 100)} % of the table ${table} is in use. When it is full, the requests of its largest user are rejected.`,
+      `The internal ${table} table is ${Math.floor(value * 100)}% full. Once it fills up, requests from its heaviest user will be rejected.`,
       remedyFor(table as SharedTable),
     );
   }
@@ -542,53 +570,51 @@ function* ofClients({ readings }: ServerFacts, views: Views): Warnings {
   if (openMs > limits.transactionLongMs) {
     yield warning(
       "transaction-open",
-      `A transaction has been open for ${duration(openMs)}, and holds back the readers of its partitions.`,
-      "proglog transaction list shows it. If its producer is gone, end it with proglog transaction abort.",
+      `A transaction has been open for ${duration(openMs)} and is blocking readers of its partitions.`,
+      "Find the transaction with proglog transaction list. If its producer is gone, run proglog transaction abort.",
     );
   }
   const dueMs = readings.sum("compaction_oldest_due_seconds") * 1_000;
   if (dueMs > limits.compactionLateMs) {
     yield warning(
       "compaction-behind",
-      `A partition has waited ${duration(dueMs)} for compaction, and keeps growing.`,
-      "Search the leader's log for compaction.stopped and compaction.cancelled. Without those, raise --compaction-bytes-per-second.",
+      `A partition has been waiting ${duration(dueMs)} for compaction and is still growing.`,
+      "Search the leader's log for compaction.stopped and compaction.cancelled. If neither appears, raise --compaction-bytes-per-second.",
     );
   }
   if (readings.sum("consumer_state_damaged") > 0) {
     const first = isTiered(views)
-      ? "A server that joined after the loss of a pack lacks state that the older ones have: first make one of those the leader with proglog cluster transfer-leader. "
+      ? "A server that joined after an archive object was lost is missing state that the older servers have: first make an older server the leader with proglog cluster transfer-leader. "
       : "";
     yield critical(
       "consumer-state-damaged",
-      `The state of consumers in the topic ${CONSUMERS_TOPIC} cannot be read, so no consumer gets records.`,
-      `${first}If no other server repairs it, restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force. All consumers then begin as new groups, and the dead letters of those that do not return can expire. Before that, remove the limits of topics with retention.unfinished=keep, which forget their groups too.`,
+      `The consumer state in the topic ${CONSUMERS_TOPIC} cannot be read, so consumers are not receiving records.`,
+      `${first}If the state cannot be repaired from another server, restore a backup or run proglog topic delete ${CONSUMERS_TOPIC} --force. After the deletion, all consumers will start as new groups, and dead letters may expire if their group does not reconnect. Topics with retention.unfinished=keep will also stop retaining records for their groups, so remove their retention limits first.`,
     );
   }
   const deferred = readings.sum("compaction_deferred_topics");
   if (deferred > 0) {
     yield warning(
       "compaction-deferred",
-      `${deferred === 1 ? "A topic is" : `${deferred} topics are`} behind max.compaction.lag.ms, because rounds copy much more than clients append.`,
-      "The leader's log names each in compaction.deferred. Raise that setting, or --compaction-extra-bytes-per-hour.",
+      `${deferred === 1 ? "A topic is" : `${deferred} topics are`} not being compacted within max.compaction.lag.ms, because compaction is copying much more data than clients are appending.`,
+      "To find the topics, search the leader's log for compaction.deferred. Raise max.compaction.lag.ms or --compaction-extra-bytes-per-hour.",
     );
   }
-  yield* ofGroups(readings);
+  yield* groupWarnings(readings);
 }
 
-function* ofGroups(readings: ServerFacts["readings"]): Warnings {
+function* groupWarnings(readings: ServerFacts["readings"]): Warnings {
   const ages = readings.series("consumer_group_oldest_age_seconds");
   const stuck = worstGroup(ages, limits.consumerStuckMs / 1_000);
   if (stuck !== undefined) {
     yield warning(
       "consumer-stuck",
-      `The group ${stuck.group} has not finished a record of ${stuck.topic} for ${duration(stuck.value * 1_000)}.${stuck.others}`,
-      "proglog group describe shows the error: correct the handler, or skip the record.",
+      `The group ${stuck.group} has been stuck on a record from ${stuck.topic} for ${duration(stuck.value * 1_000)}.${stuck.others}`,
+      "Run proglog group describe to see the error, then fix the handler or skip the record.",
     );
   }
-  const [age, postponed] = [
-    byGroup(ages),
-    byGroup(readings.series("consumer_group_postponed_lanes")),
-  ];
+  const age = byGroup(ages);
+  const postponed = byGroup(readings.series("consumer_group_postponed_lanes"));
   const failing = readings
     .series("consumer_group_waiting_lanes")
     .filter(({ labels }) => age(labels) * 1_000 >= limits.keysStuckMs)
@@ -598,7 +624,7 @@ function* ofGroups(readings: ServerFacts["readings"]): Warnings {
     yield warning(
       "keys-stuck",
       `The group ${keys.group} has ${counted(keys.value, "stuck key")} in ${keys.topic}.${keys.others}`,
-      "Later records of these keys wait. proglog group describe shows the errors.",
+      "Later records with these keys are blocked. Run proglog group describe to see the errors.",
     );
   }
   const waits = readings.series("consumer_group_waits");
@@ -609,16 +635,16 @@ function* ofGroups(readings: ServerFacts["readings"]): Warnings {
   if (slow !== undefined) {
     yield warning(
       "handler-slow",
-      `A handler of the group ${slow.group} has not returned from a record of ${slow.topic} for a long time.${slow.others}`,
-      "proglog group describe shows the record. If the handler hangs, give it a time limit, or skip the record.",
+      `A handler in the group ${slow.group} has been processing a record from ${slow.topic} for a long time.${slow.others}`,
+      "proglog group describe shows the record. If the handler is hanging, add a timeout or skip the record.",
     );
   }
   const dead = worstGroup(readings.series("consumer_group_dead_records"), 0);
   if (dead !== undefined) {
     yield warning(
       "dead-letters",
-      `The group ${dead.group} has ${counted(dead.value, "dead letter")} of ${dead.topic}.${dead.others}`,
-      "Read them, correct the cause, and send them again with proglog group redrive.",
+      `The group ${dead.group} has ${counted(dead.value, "dead letter")} from ${dead.topic}.${dead.others}`,
+      "Inspect the dead letters, fix the cause, then redeliver them with proglog group redrive.",
     );
   }
 }
@@ -628,8 +654,10 @@ function heldText(readings: ServerFacts["readings"]): string {
   const [oldest] = readings.series("retention_held_seconds").toSorted((a, b) => b.value - a.value);
   if (oldest === undefined) return "";
   const { group, topic } = oldest.labels;
-  const cause = group ? `the group ${group} has not finished them` : "it has no group";
-  return ` The topic ${topic} keeps records beyond its retention, the oldest for ${duration(1_000 * oldest.value)}, because ${cause}.`;
+  const cause = group
+    ? `the group ${group} has not finished processing them`
+    : "it does not have a consumer group";
+  return ` The topic ${topic} is keeping records past its retention limit (the oldest for ${duration(1_000 * oldest.value)}) because ${cause}.`;
 }
 
 type Samples = ReturnType<ServerFacts["readings"]["series"]>;
@@ -642,7 +670,7 @@ function byGroup(samples: Samples): (labels: Labels) => number {
   return (labels) => values.get(keyOf(labels)) ?? 0;
 }
 
-/** The group with the largest value above a limit, and a sentence if it is not the only one. */
+/** The group with the largest value above `limit`. `others` is a sentence to append if more groups exceed the limit. */
 function worstGroup(samples: Samples, limit: number) {
   const above = samples.filter(({ value }) => value > limit);
   const [worst, next] = above.sort((a, b) => b.value - a.value);
@@ -671,7 +699,7 @@ function duration(ms: number): string {
   return counted(Math.floor(ms / 1_000), "second");
 }
 
-/** An amount that the operator must provide is rounded up. */
+/** Formats a size, rounded down by default. Callers round up an amount that the operator must provide. */
 function size(bytes: number, round: (value: number) => number = Math.floor): string {
   if (bytes < 2 ** 20) return `${round(bytes / 2 ** 10)} KiB`;
   return bytes >= 2 ** 30

@@ -17,7 +17,7 @@ import { memoryPlan } from "#memory";
 import { acquireThread, grantLeases, startThread } from "#threads";
 import * as limits from "../limits.ts";
 import { errorOf } from "./messages.ts";
-import type { Answer, Request } from "./messages.ts";
+import type { JobResponse, Request } from "./messages.ts";
 import { threadProgram } from "./program.ts";
 
 export interface ThreadPoolOptions {
@@ -30,14 +30,14 @@ export interface ThreadPoolOptions {
 }
 
 /**
- * The threads for a server's background work. A thread starts when a job finds none idle, and ends when it has been
- * idle for a while, so an idle server has none.
+ * The threads for a server's background work. A thread starts when a job finds no idle thread, and exits when it has
+ * been idle for a while, so an idle server has none.
  *
  * There is no queue: a job goes immediately to the thread with the fewest jobs, which runs other jobs while one waits
  * for the network. Each caller limits the jobs that it has in flight, because it also holds their memory.
  *
- * If no thread can start, as under a limit of processes, jobs run on the event loop. Appends are then slower, but
- * retention and the archive continue.
+ * If no thread can start, for example because of a process limit, jobs run on the event loop. Appends are then slower,
+ * but retention and the archive continue.
  */
 export class ThreadPool implements JobRunner {
   readonly #observer: Observer;
@@ -101,7 +101,7 @@ class Thread implements JobRunner {
   readonly #onEnd: (error: unknown) => void;
   /** Undefined if the thread could not start. */
   readonly #worker: Promise<Worker | undefined>;
-  readonly #callers = new Map<number, (answer: Answer | undefined) => void>();
+  readonly #callers = new Map<number, (response: JobResponse | undefined) => void>();
   /** The ids of the sessions that have sent a job, and have not ended. */
   readonly #sessions = new Map<JobSession, number>();
   #lastId = 0;
@@ -136,7 +136,9 @@ class Thread implements JobRunner {
       void this.end(new Error(`the thread has exited with code ${code}`));
     });
     await once(worker, "message", { signal: exit.signal });
-    return worker.on("message", (answer: Answer) => this.#callers.get(answer.id)?.(answer));
+    return worker.on("message", (response: JobResponse) =>
+      this.#callers.get(response.id)?.(response),
+    );
   }
 
   async run<Input, Output>(
@@ -148,8 +150,9 @@ class Thread implements JobRunner {
     this.jobCount += 1;
     const worker = await this.#worker;
     try {
-      if (worker !== undefined && !this.#ended)
+      if (worker !== undefined && !this.#ended) {
         return (await this.#send(worker, job.name, input, options)) as Output;
+      }
       if (options.session && this.#sessions.has(options.session)) throw threadEnded(job.name);
       // The input has not been transferred to the thread yet, so the job can still run on the event loop.
       return await sameThread.run(job, input, options);
@@ -187,13 +190,15 @@ class Thread implements JobRunner {
     worker.postMessage({ id, sessionId, name, input } satisfies Request, transfer);
     worker.ref();
     const release = onAbort(signal, () => worker.postMessage({ id } satisfies Request));
-    const answer = await new Promise<Answer | undefined>((done) => this.#callers.set(id, done));
+    const response = await new Promise<JobResponse | undefined>((done) =>
+      this.#callers.set(id, done),
+    );
     release();
     this.#callers.delete(id);
-    if (answer === undefined) throw threadEnded(name);
-    if (answer.failure === undefined) return answer.output;
-    const error = errorOf(answer.failure);
-    // The job knows only that it was aborted, and not why.
+    if (response === undefined) throw threadEnded(name);
+    if (response.failure === undefined) return response.output;
+    const error = errorOf(response.failure);
+    // The job does not know the abort reason, so take it from the caller's signal.
     const isAbort = error.name === "AbortError" || hasCode(error, "CANCELLED");
     throw isAbort && signal?.aborted === true ? abortError(signal) : error;
   }
@@ -212,5 +217,5 @@ class Thread implements JobRunner {
 }
 
 function threadEnded(jobName: string): ProglogError {
-  return new ProglogError("UNAVAILABLE", `the thread that ran ${jobName} has ended`);
+  return new ProglogError("UNAVAILABLE", `the thread that ran ${jobName} has exited`);
 }

@@ -3,7 +3,7 @@ import { assert, JobSession } from "#base";
 import type { Job } from "#base";
 import { delegateScheduling, requestLeases } from "#threads";
 import { failureOf } from "./messages.ts";
-import type { Answer, Request } from "./messages.ts";
+import type { JobResponse, Request } from "./messages.ts";
 
 /** Runs the jobs that the pool sends to this thread. The first message says that the thread is ready. */
 export function serve(jobs: readonly Job<never, unknown>[]): void {
@@ -20,7 +20,7 @@ export function serve(jobs: readonly Job<never, unknown>[]): void {
     return session;
   };
 
-  const answer = async ({ id, sessionId, input }: Request, name: string): Promise<void> => {
+  const respond = async ({ id, sessionId, input }: Request, name: string): Promise<void> => {
     const abort = new AbortController();
     running.set(id, abort);
     try {
@@ -28,16 +28,16 @@ export function serve(jobs: readonly Job<never, unknown>[]): void {
       assert(job !== undefined, `the job ${name} is not in the list of jobs`);
       const session = sessionId === undefined ? undefined : sessionOf(sessionId);
       const output = await job.run(input as never, abort.signal, session);
-      port.postMessage({ id, output } satisfies Answer, [...addBuffers(output, new Set())]);
+      port.postMessage({ id, output } satisfies JobResponse, [...addBuffers(output, new Set())]);
     } catch (caught) {
-      port.postMessage({ id, failure: failureOf(caught) } satisfies Answer);
+      port.postMessage({ id, failure: failureOf(caught) } satisfies JobResponse);
     } finally {
       running.delete(id);
     }
   };
   port.on("message", (request: Request) => {
     const { id, name } = request;
-    if (name !== undefined) return void answer(request, name);
+    if (name !== undefined) return void respond(request, name);
     running.get(id)?.abort();
     sessions.get(id)?.end();
     sessions.delete(id);
@@ -45,7 +45,7 @@ export function serve(jobs: readonly Job<never, unknown>[]): void {
   port.postMessage(undefined);
 }
 
-/** Finds the buffers to transfer. Small ones may be Node's pool, which other `Buffer`s use too, so they are copied. */
+/** Finds the buffers to transfer. A small buffer may be Node's shared `Buffer` pool, so it is copied instead. */
 function addBuffers(value: unknown, found: Set<ArrayBuffer>): Set<ArrayBuffer> {
   const buffer = ArrayBuffer.isView(value) ? value.buffer : value;
   if (buffer instanceof ArrayBuffer) {
@@ -56,5 +56,5 @@ function addBuffers(value: unknown, found: Set<ArrayBuffer>): Set<ArrayBuffer> {
   return found;
 }
 
-/** Newer versions of Node add a few bytes for alignment. */
+/** The maximum size of Node's `Buffer` pool. Newer versions of Node add a few bytes for alignment. */
 const POOL_BYTES_MAX = Buffer.poolSize + 64;

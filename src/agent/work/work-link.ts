@@ -1,10 +1,11 @@
 /**
- * Calls of workers between a follower and the leader. They share a connection with Raft's entries, which drops
- * messages if too many bytes wait. So few calls run at a time, and the follower fetches a long response in chunks.
+ * Forwards worker calls from a follower to the leader. They share a connection with Raft's entries, which drops
+ * messages if too many bytes are queued. So only a few calls run at a time, and the follower fetches a long response in
+ * chunks.
  *
- * `work`: the subject after its length u16, then a WorkRequest. The reply: 0 and a WorkResponse, or 1 · ticket u32 ·
- * length u32. `workPiece`: ticket u32 · position u32. The reply has the bytes from there on.
- * `schedule`: the subject, then a ScheduleRequest. The reply: a ScheduleResponse.
+ * `work`: the subject, prefixed with its length as a u16, then a WorkRequest. The reply: 0 and a WorkResponse, or 1 ·
+ * ticket u32 · length u32. `workPiece`: ticket u32 · position u32. The reply has the bytes from there on. `schedule`:
+ * the subject, then a ScheduleRequest. The reply: a ScheduleResponse.
  */
 import {
   decodeScheduleRequest,
@@ -35,25 +36,26 @@ import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 
 const WHOLE = 0;
-const IN_PIECES = 1;
+const CHUNKED = 1;
 
 function busy(): ProglogError {
-  const message = "too many calls of workers wait for the leader: retry later, or call the leader";
+  const message =
+    "too many worker calls are waiting for the leader: retry later, or call the leader";
   return limitError("consumer_calls", message, { notAppended: true });
 }
 
-/** The leader, and a signal that is aborted soon after another one is known. */
+/** The leader, and a signal that is aborted soon after a different leader is known. */
 export interface WorkLeader {
   readonly member: ConfigurationMember;
   readonly replaced: AbortSignal;
 }
 
-/** The follower's side. */
+/** The follower's side of forwarded worker calls. */
 export class WorkSender {
   readonly #calls: Pick<PeerCalls, "call">;
   readonly #observer: Observer;
   readonly #requests = new Semaphore(limits.forwardedWorkCallsMax);
-  readonly #pieces = new Semaphore(limits.forwardedWorkPiecesMax);
+  readonly #chunkSlots = new Semaphore(limits.forwardedWorkChunksMax);
 
   constructor(calls: Pick<PeerCalls, "call">, observer: Observer) {
     this.#observer = observer;
@@ -61,8 +63,8 @@ export class WorkSender {
   }
 
   /**
-   * `leaderNow` is called when the call has got a slot, and throws if it should not be sent any more. A call that was
-   * sent is not cancelled with its client, because only its response names the leases to release.
+   * `leaderNow` is called when the call gets a slot, and throws if the call should no longer be sent. A call that was
+   * sent is not cancelled when its client cancels, because only its response names the leases to release.
    */
   async send(
     request: WorkRequest,
@@ -116,21 +118,21 @@ export class WorkSender {
   }
 
   #fetch(leader: WorkLeader, reply: Buffer, subject: string): Promise<Buffer> {
-    return this.#pieces.run(async () => {
+    return this.#chunkSlots.run(async () => {
       const ticket = reply.readUInt32LE(1);
       const length = reply.readUInt32LE(5);
-      const pieces: Buffer[] = [];
-      for (let at = 0; at < length; at += limits.forwardedWorkPieceBytes) {
+      const chunks: Buffer[] = [];
+      for (let at = 0; at < length; at += limits.forwardedWorkChunkBytes) {
         const asked = Buffer.alloc(8);
         asked.writeUInt32LE(ticket, 0);
         asked.writeUInt32LE(at, 4);
         // The call itself was carried out, so an error must not have `notAppended`.
-        const piece = await this.#call(leader, "workPiece", asked).catch((caught: unknown) => {
+        const chunk = await this.#call(leader, "workPiece", asked).catch((caught: unknown) => {
           throw new ProglogError("UNAVAILABLE", ProglogError.from(caught).message);
         });
-        pieces.push(piece);
+        chunks.push(chunk);
       }
-      return Buffer.concat(pieces);
+      return Buffer.concat(chunks);
     }, subject);
   }
 
@@ -141,31 +143,30 @@ export class WorkSender {
       return asBuffer(await this.#calls.call(member, method, payload, options));
     } catch (caught) {
       if (!signal.aborted || ProglogError.from(caught).code !== "CANCELLED") throw caught;
-      throw new ProglogError(
-        "UNAVAILABLE",
-        `${member.name} lost the leadership before it answered`,
-      );
+      throw new ProglogError("UNAVAILABLE", `${member.name} lost leadership before it responded`);
     }
   }
 }
 
-interface KeptAnswer {
+interface KeptResponse {
   readonly bytes: Buffer;
   readonly cancelExpiry: () => void;
 }
 
-/** The leader's side. A forwarded call never waits for a lease, and is never forwarded again. */
+/**
+ * The leader's side of forwarded worker calls. A forwarded call never waits for a lease, and is never forwarded again.
+ */
 export class WorkReceiver {
   readonly #local: WorkControl;
   readonly #clock: Clock;
   /** Responses that wait to be fetched, by follower and then by ticket, oldest first. */
-  readonly #kept = new Map<number, Map<number, KeptAnswer>>();
+  readonly #kept = new Map<number, Map<number, KeptResponse>>();
   #ticket = 0;
 
   constructor(calls: Pick<PeerCalls, "handle">, local: WorkControl, clock: Clock) {
     this.#local = local;
     this.#clock = clock;
-    calls.handle("work", (payload, { replicaId }) => this.#answer(asBuffer(payload), replicaId));
+    calls.handle("work", (payload, { replicaId }) => this.#respond(asBuffer(payload), replicaId));
     calls.handle("schedule", async (payload) => {
       const { subject, message } = partsOf(asBuffer(payload));
       return encodeScheduleResponse(
@@ -173,17 +174,17 @@ export class WorkReceiver {
       );
     });
     calls.handle("workPiece", (payload, { replicaId }) =>
-      this.#piece(asBuffer(payload), replicaId),
+      this.#chunk(asBuffer(payload), replicaId),
     );
   }
 
   close(): void {
-    for (const [from, answers] of this.#kept) {
-      for (const ticket of answers.keys()) this.#drop(from, ticket);
+    for (const [from, responses] of this.#kept) {
+      for (const ticket of responses.keys()) this.#drop(from, ticket);
     }
   }
 
-  async #answer(payload: Buffer, from: number): Promise<Uint8Array> {
+  async #respond(payload: Buffer, from: number): Promise<Uint8Array> {
     const { subject, message } = partsOf(payload);
     const request = decodeWorkRequest(message, workBudget());
     const caller = { subject, heldMs: isPoll(request) ? request.waitMs : undefined };
@@ -192,7 +193,7 @@ export class WorkReceiver {
     if (bytes.length <= limits.forwardedWorkCallBytes) {
       return Buffer.concat([Buffer.of(WHOLE), bytes]);
     }
-    const reply = Buffer.alloc(9, IN_PIECES);
+    const reply = Buffer.alloc(9, CHUNKED);
     reply.writeUInt32LE(this.#keep(from, bytes), 1);
     reply.writeUInt32LE(bytes.length, 5);
     return reply;
@@ -200,42 +201,46 @@ export class WorkReceiver {
 
   #keep(from: number, bytes: Buffer): number {
     const ticket = (this.#ticket = (this.#ticket + 1) >>> 0);
-    const answers = this.#kept.get(from) ?? new Map<number, KeptAnswer>();
+    const responses = this.#kept.get(from) ?? new Map<number, KeptResponse>();
     let keptBytes = bytes.length;
-    for (const answer of answers.values()) keptBytes += answer.bytes.length;
+    for (const response of responses.values()) keptBytes += response.bytes.length;
     if (keptBytes > limits.forwardedWorkKeptBytesMax) {
       throw limitError(
         "read_memory",
-        "too many large records wait for this server: repeat the call, or call the leader",
+        "too many large records are waiting to be sent to this server: retry the call, or call the leader",
       );
     }
     const cancelExpiry = this.#clock.after(baseLimits.forwardTimeoutMs, () =>
       this.#drop(from, ticket),
     );
-    this.#kept.set(from, answers.set(ticket, { bytes, cancelExpiry }));
-    // A follower has at most `forwardedWorkCallsMax` calls in flight, so beyond that it has abandoned the oldest.
-    const [oldest = ticket] = answers.keys();
-    if (answers.size > limits.forwardedWorkCallsMax) this.#drop(from, oldest);
+    this.#kept.set(from, responses.set(ticket, { bytes, cancelExpiry }));
+    // A follower has at most `forwardedWorkCallsMax` calls in flight, so if more responses are kept, it must have
+    // abandoned the oldest.
+    const [oldest = ticket] = responses.keys();
+    if (responses.size > limits.forwardedWorkCallsMax) this.#drop(from, oldest);
     return ticket;
   }
 
-  #piece(asked: Buffer, from: number): Uint8Array {
+  #chunk(asked: Buffer, from: number): Uint8Array {
     const ticket = asked.readUInt32LE(0);
     const start = asked.readUInt32LE(4);
     const bytes = this.#kept.get(from)?.get(ticket)?.bytes;
     if (bytes === undefined) {
-      throw new ProglogError("UNAVAILABLE", "the leader no longer has the answer: repeat the call");
+      throw new ProglogError(
+        "UNAVAILABLE",
+        "the leader no longer has the response: retry the call",
+      );
     }
-    const end = start + limits.forwardedWorkPieceBytes;
+    const end = start + limits.forwardedWorkChunkBytes;
     if (end >= bytes.length) this.#drop(from, ticket);
     return bytes.subarray(start, end);
   }
 
   #drop(from: number, ticket: number): void {
-    const answers = this.#kept.get(from);
-    answers?.get(ticket)?.cancelExpiry();
-    answers?.delete(ticket);
-    if (answers?.size === 0) this.#kept.delete(from);
+    const responses = this.#kept.get(from);
+    responses?.get(ticket)?.cancelExpiry();
+    responses?.delete(ticket);
+    if (responses?.size === 0) this.#kept.delete(from);
   }
 }
 

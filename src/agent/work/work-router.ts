@@ -31,7 +31,7 @@ import type { WorkLeader } from "./work-link.ts";
 export interface WorkRouterDeps {
   readonly replica: Pick<Replica, "decides" | "leader" | "onChange"> & {
     readonly appends: Pick<Replica["appends"], "notLeader">;
-    readonly levels: Pick<Replica["levels"], "refusal">;
+    readonly levels: Pick<Replica["levels"], "rejection">;
   };
   readonly topics: Pick<Topics, "named" | "partition">;
   readonly calls: Pick<PeerCalls, "call" | "handle">;
@@ -72,7 +72,7 @@ export class WorkRouter implements WorkControl {
   async work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse> {
     const { replica, appendDrain, clock } = this.#deps;
     const { subject, signal } = caller;
-    // The leader does not see the wait of a forwarded call.
+    // Validate on the follower too, because the leader resets `waitMs` of a forwarded call and so cannot check it.
     if (!replica.decides) checkWorkRequest(request);
     const endMs = clock.monotonic() + (isPoll(request) ? request.waitMs : 0);
     this.#polls.endRepeated(request, subject);
@@ -86,9 +86,11 @@ export class WorkRouter implements WorkControl {
         if (decides) {
           poll?.leave(false);
           poll = undefined;
-        } else if (isPoll(request)) poll ??= this.#polls.enter(request, subject);
-        const refusal = decides ? undefined : appendDrain.enter();
-        if (refusal !== undefined) throw refusal;
+        } else if (isPoll(request)) {
+          poll ??= this.#polls.enter(request, subject);
+        }
+        const rejection = decides ? undefined : appendDrain.enter();
+        if (rejection !== undefined) throw rejection;
         try {
           if (decides) return await this.#local().work(asked, caller);
           const response = await this.#forward(
@@ -125,8 +127,8 @@ export class WorkRouter implements WorkControl {
     const { subject, signal } = caller;
     let failsAtMs: number | undefined;
     for (;;) {
-      const refusal = appendDrain.enter();
-      if (refusal !== undefined) throw refusal;
+      const rejection = appendDrain.enter();
+      if (rejection !== undefined) throw rejection;
       try {
         if (replica.decides) return await this.#local(DELAYS_LEVEL).schedule(request, caller);
         return await this.#forward(DELAYS_LEVEL, signal, (leaderNow) =>
@@ -144,7 +146,7 @@ export class WorkRouter implements WorkControl {
     }
   }
 
-  /** The leader may have records for the polls that wait here, although their topics have not grown. */
+  /** Resends held polls. Used when the leader may have records for them even though their topics have not grown. */
   repeatPolls(): void {
     this.#polls.changed();
   }
@@ -158,8 +160,8 @@ export class WorkRouter implements WorkControl {
   #local(level: number = CONSUMERS_LEVEL): WorkControl {
     const { replica, topics, consumers } = this.#deps;
     if (!replica.decides) throw replica.appends.notLeader();
-    const refusal = replica.levels.refusal(level);
-    if (refusal !== undefined) throw refusal;
+    const rejection = replica.levels.rejection(level);
+    if (rejection !== undefined) throw rejection;
     if (!isInternalName(CONSUMERS_TOPIC, topics)) throw nameTaken();
     return consumers;
   }
@@ -175,8 +177,9 @@ export class WorkRouter implements WorkControl {
       return await send(() => {
         signal?.throwIfAborted();
         this.#followLeader();
-        if (this.#leader === undefined || replica.leader === undefined)
+        if (this.#leader === undefined || replica.leader === undefined) {
           throw replica.appends.notLeader();
+        }
         leaderName = this.#leader.member.name;
         return this.#leader;
       });
@@ -193,11 +196,11 @@ export class WorkRouter implements WorkControl {
     const { decides } = replica;
     const member = decides ? undefined : replica.leader;
     if (member === undefined && !decides) return;
-    const former = this.#leader;
-    if (member?.replicaId === former?.member.replicaId) return;
+    const previous = this.#leader;
+    if (member?.replicaId === previous?.member.replicaId) return;
     // Abort calls to the previous leader after a grace period. After a transfer it still responds, but if it is
     // partitioned, the calls would hang for seconds.
-    if (former !== undefined) clock.after(replicaLimits.leaderWaitMs, former.replace);
+    if (previous !== undefined) clock.after(replicaLimits.leaderWaitMs, previous.replace);
     const controller = new AbortController();
     setMaxListeners(0, controller.signal);
     this.#leader = member && {
@@ -209,7 +212,7 @@ export class WorkRouter implements WorkControl {
   }
 }
 
-/** Whether another leader could answer, and the call cannot report its results twice. */
+/** Whether the call may be retried: another leader could handle it, and a retry cannot report its results twice. */
 function mayRepeat({ results, requestId }: WorkRequest, caught: unknown): boolean {
   if (!(caught instanceof ProglogError) || caught.details["retryable"] === "false") return false;
   if (caught.code !== "NOT_LEADER" && caught.code !== "UNAVAILABLE") return false;
@@ -219,7 +222,7 @@ function mayRepeat({ results, requestId }: WorkRequest, caught: unknown): boolea
 function nameTaken(): ProglogError {
   return new ProglogError(
     "TOPIC_EXISTS",
-    `consumers store their state in the topic "${CONSUMERS_TOPIC}", but a user's topic has that name: ` +
+    `consumers store their state in the topic "${CONSUMERS_TOPIC}", but a user-created topic already has that name: ` +
       "copy its records to another topic with proglog export and import, then delete it",
     { details: { topic: CONSUMERS_TOPIC }, notAppended: true },
   );

@@ -1,6 +1,6 @@
 /** Codecs of ProduceBatches and ConsumeBatches. The batches are not decoded. */
 import { ElementBudget, invalid, type ProglogError } from "#base";
-import type { AppendAnswer, ElementLimit } from "#base";
+import type { AppendResponse, ElementLimit } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import {
   lengthDelimitedSize,
@@ -73,8 +73,8 @@ export function encodeProduceBatchRequest(request: ProduceBatchRequest): Buffer 
 }
 
 /**
- * The start of a ProduceBatchRequest, which the batch follows. Callers can write both into a buffer
- * of their own.
+ * Encodes the part of a ProduceBatchRequest that precedes the batch, so that callers can write this prefix and the
+ * batch into their own buffer.
  */
 export function encodeProduceBatchHead(
   target: RequestedTarget,
@@ -93,14 +93,14 @@ export function encodeProduceBatchHead(
   return writer.finish();
 }
 
-/** One message of ProduceBatches with several requests, or with several responses. */
+/** Combines several requests, or several responses, into one ProduceBatches message. */
 export function encodeSeveral(messages: readonly Uint8Array[]): Buffer {
   return repeated(messages, SEVERAL_FIELD);
 }
 
 /**
- * The requests in a message of `encodeSeveral`, as views; undefined for a single request. Throws
- * `INVALID_ARGUMENT`.
+ * Splits a message from `encodeSeveral` into views of its requests. Returns undefined if the message is a single
+ * request. Throws `INVALID_ARGUMENT`.
  */
 export function splitProduceBatchRequest(message: Buffer): Buffer[] | undefined {
   const reader = new ProtoReader(message);
@@ -117,10 +117,10 @@ export function splitProduceBatchRequest(message: Buffer): Buffer[] | undefined 
 }
 
 function misplacedSeveral(): ProglogError {
-  return invalid('"several" must be the only field of a whole message of ProduceBatches');
+  return invalid('"several" must be the only field of a top-level ProduceBatches message');
 }
 
-/** The same response with `accepts_several`. */
+/** Returns a copy of the response with `accepts_several` set. */
 export function acceptingSeveral(response: Buffer): Buffer {
   const writer = new ProtoWriter(response.length + varintFieldSize(ACCEPTS_SEVERAL_FIELD, 1));
   writer.raw(response);
@@ -128,23 +128,23 @@ export function acceptingSeveral(response: Buffer): Buffer {
   return writer.finish();
 }
 
-/** A message from the server of ProduceBatches. */
-export interface BatchAnswers {
-  readonly answers: readonly CountedAnswer[];
+/** A message that the server sends on a ProduceBatches stream. */
+export interface BatchResponses {
+  readonly responses: readonly CountedResponse[];
   readonly acceptsSeveral: boolean;
 }
 
-export function decodeBatchAnswers(bytes: Uint8Array): BatchAnswers {
-  const answers: CountedAnswer[] = [];
+export function decodeBatchResponses(bytes: Uint8Array): BatchResponses {
+  const responses: CountedResponse[] = [];
   let acceptsSeveral = false;
   const reader = new ProtoReader(bytes);
   while (reader.next()) {
-    if (reader.field === SEVERAL_FIELD) answers.push(decodeProduceBatchResponse(reader.bytes()));
+    if (reader.field === SEVERAL_FIELD) responses.push(decodeProduceBatchResponse(reader.bytes()));
     else if (reader.field === ACCEPTS_SEVERAL_FIELD) acceptsSeveral = reader.bool();
     else reader.skip();
   }
-  if (answers.length === 0) answers.push(decodeProduceBatchResponse(bytes));
-  return { answers, acceptsSeveral };
+  if (responses.length === 0) responses.push(decodeProduceBatchResponse(bytes));
+  return { responses, acceptsSeveral };
 }
 
 /** The requests in a ProduceAllRequest; batches are views. Throws `INVALID_ARGUMENT`. */
@@ -156,11 +156,11 @@ export function encodeProduceAllRequest(requests: readonly ProduceBatchRequest[]
   return repeated(requests.map(encodeProduceBatchRequest));
 }
 
-export function encodeProduceAllResponse(answers: readonly BatchAnswer[]): Buffer {
-  return repeated(answers.map((answer) => encodeProduceBatchResponse(answer)));
+export function encodeProduceAllResponse(responses: readonly BatchResponse[]): Buffer {
+  return repeated(responses.map((response) => encodeProduceBatchResponse(response)));
 }
 
-export function decodeProduceAllResponse(bytes: Uint8Array): BatchAnswer[] {
+export function decodeProduceAllResponse(bytes: Uint8Array): BatchResponse[] {
   return decodeRepeated(bytes, decodeProduceBatchResponse);
 }
 
@@ -172,12 +172,14 @@ function decodeRepeated<T>(bytes: Uint8Array, decodeOne: (message: Uint8Array) =
     if (reader.field === 1) {
       budget.spend();
       messages.push(decodeOne(reader.bytes()));
-    } else reader.skip();
+    } else {
+      reader.skip();
+    }
   }
   return messages;
 }
 
-/** Messages in a repeated field. */
+/** Encodes the messages as one repeated field. */
 function repeated(messages: readonly Uint8Array[], field = 1): Buffer {
   const size = messages.reduce((sum, { length }) => sum + lengthDelimitedSize(field, length), 0);
   const writer = new ProtoWriter(size);
@@ -185,19 +187,19 @@ function repeated(messages: readonly Uint8Array[], field = 1): Buffer {
   return writer.finish();
 }
 
-/** Without a timestamp, because each record of a batch has its own. */
-export type BatchAnswer = Omit<AppendAnswer, "timestampMs">;
+/** The result of appending a batch. It has no timestamp, because each record in a batch has its own. */
+export type BatchResponse = Omit<AppendResponse, "timestampMs">;
 
-export interface CountedAnswer extends BatchAnswer {
-  /** The topic's number of partitions, if the server has stated it. */
+export interface CountedResponse extends BatchResponse {
+  /** The topic's number of partitions, if the server reported it. */
   readonly partitionCount?: number;
 }
 
 export function encodeProduceBatchResponse(
-  answer: BatchAnswer,
+  response: BatchResponse,
   partitionCount: number = 0,
 ): Buffer {
-  const { baseOffset, recordCount, term, duplicate, topicEpoch = 0 } = answer;
+  const { baseOffset, recordCount, term, duplicate, topicEpoch = 0 } = response;
   const writer = new ProtoWriter(
     varintFieldSize(1, baseOffset) +
       varintFieldSize(2, recordCount) +
@@ -215,7 +217,7 @@ export function encodeProduceBatchResponse(
   return writer.finish();
 }
 
-export function decodeProduceBatchResponse(bytes: Uint8Array): CountedAnswer {
+export function decodeProduceBatchResponse(bytes: Uint8Array): CountedResponse {
   let partitionCount = 0;
   let baseOffset = 0;
   let recordCount = 0;
@@ -232,8 +234,9 @@ export function decodeProduceBatchResponse(bytes: Uint8Array): CountedAnswer {
     else if (reader.field === PARTITION_COUNT_FIELD) partitionCount = reader.uint32();
     else reader.skip();
   }
-  if (partitionCount > 0)
+  if (partitionCount > 0) {
     return { baseOffset, recordCount, term, duplicate, topicEpoch, partitionCount };
+  }
   return topicEpoch === undefined
     ? { baseOffset, recordCount, term, duplicate }
     : { baseOffset, recordCount, term, duplicate, topicEpoch };
@@ -243,7 +246,7 @@ export interface ConsumeBatchResponse {
   /** One or more whole RecordBatches in sequence; a view of the message. */
   readonly batches: Uint8Array;
   readonly highWatermark: number;
-  /** Undefined for `default`. */
+  /** Undefined for the topic `default`. */
   readonly topicEpoch?: number | undefined;
   /** Default: 0. */
   readonly partition?: number;

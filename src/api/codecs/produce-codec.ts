@@ -1,6 +1,6 @@
 /** Codecs of Produce and ProduceStream: one append per message. */
 import { BatchBuilder, ElementBudget, invalid, ProglogError, tooManyHeaders } from "#base";
-import type { AppendAnswer, ElementLimit, ProducerStamp, RecordInput } from "#base";
+import type { AppendResponse, ElementLimit, ProducerStamp, RecordInput } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import {
@@ -25,14 +25,20 @@ export interface ProduceRequest extends RequestedTarget {
   readonly record: RecordInput;
   readonly expectedOffset: number | undefined;
   readonly stamp: ProducerStamp | undefined;
-  /** Only when decoded: `records` as a stamped batch, with 0 for missing timestamps. `record` is then empty. */
+  /**
+   * Set only by the decoder: `records` as a batch with the producer's stamp, with 0 for missing timestamps. `record` is
+   * then empty.
+   */
   readonly batch?: Uint8Array;
 }
 
 /** Servers up to 0.5.0 also return this message for a request that uses `records`. */
 export const NO_RECORD_MESSAGE = "the request has no record";
 
-/** Shared, because decoding is synchronous and a new buffer costs as much as many records. */
+/**
+ * All requests share this builder, because allocating a buffer costs as much as packing many records. Sharing is safe
+ * because decoding is synchronous.
+ */
 const PACKER = new BatchBuilder({ bytesMax: baseLimits.recordBytesMax });
 const RECORDS_TAG = (13 << 3) | 2;
 const SEQUENCE_MAX = 0x7fffffff;
@@ -80,7 +86,7 @@ export function decodeProduceRequest(bytes: Uint8Array): ProduceRequest {
   return { record: asInput(record), log, partition, create, partitionCount, expectedOffset, stamp };
 }
 
-/** Each record is packed immediately, because decoded headers take a hundred times their size. */
+/** Each record is packed immediately, because decoded headers take a hundred times their wire size. */
 function packRecord(reader: ProtoReader, into: BatchBuilder): void {
   const record = emptyRecord();
   readRecord(reader, record, new ElementBudget(HEADERS));
@@ -164,39 +170,39 @@ function measureStamp(stamp: ProducerStamp): number {
   );
 }
 
-export function encodeProduceResponse(answer: AppendAnswer): Buffer {
-  const writer = new ProtoWriter(produceResponseSize(answer));
-  writeProduceResponse(writer, answer);
+export function encodeProduceResponse(response: AppendResponse): Buffer {
+  const writer = new ProtoWriter(produceResponseSize(response));
+  writeProduceResponse(writer, response);
   return writer.finish();
 }
 
-export function produceResponseSize(answer: AppendAnswer): number {
-  const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0 } = answer;
+export function produceResponseSize(response: AppendResponse): number {
+  const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0 } = response;
   return (
     varintFieldSize(1, baseOffset) +
     varintFieldSize(10, term) +
     varintFieldSize(11, timestampMs) +
     varintFieldSize(12, Number(duplicate)) +
-    varintFieldSize(13, Number(answer.replacedTimestamps === true)) +
+    varintFieldSize(13, Number(response.replacedTimestamps === true)) +
     varintFieldSize(TOPIC_EPOCH_FIELD, topicEpoch)
   );
 }
 
-export function writeProduceResponse(writer: ProtoWriter, answer: AppendAnswer): void {
-  const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0 } = answer;
+export function writeProduceResponse(writer: ProtoWriter, response: AppendResponse): void {
+  const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0 } = response;
   writer.varintField(1, baseOffset);
   writer.varintField(10, term);
   writer.varintField(11, timestampMs);
   writer.varintField(12, Number(duplicate));
-  writer.varintField(13, Number(answer.replacedTimestamps === true));
+  writer.varintField(13, Number(response.replacedTimestamps === true));
   writer.varintField(TOPIC_EPOCH_FIELD, topicEpoch);
 }
 
-export function decodeProduceResponse(bytes: Uint8Array): AppendAnswer {
+export function decodeProduceResponse(bytes: Uint8Array): AppendResponse {
   return readProduceResponse(new ProtoReader(bytes));
 }
 
-export function readProduceResponse(reader: ProtoReader): AppendAnswer {
+export function readProduceResponse(reader: ProtoReader): AppendResponse {
   let baseOffset = 0;
   let term = 0;
   let timestampMs = 0;

@@ -1,7 +1,7 @@
-/** Codecs of ProduceGroups: several requests of Produce in one message, and their results. */
+/** Codecs of ProduceGroups: several Produce requests in one message, and their results. */
 import { Metadata } from "@grpc/grpc-js";
 import { ElementBudget, invalid } from "#base";
-import type { AppendAnswer, AppendOutcome, ElementLimit, ProglogError } from "#base";
+import type { AppendResponse, AppendOutcome, ElementLimit, ProglogError } from "#base";
 import { fromServiceError, NOT_APPENDED_HEADER, STATUS_DETAILS_HEADER } from "./error-details.ts";
 import type { ServiceStatus } from "./error-details.ts";
 import * as limits from "./limits.ts";
@@ -38,8 +38,8 @@ export function decodeProduceGroup(bytes: Uint8Array): Group<Uint8Array> {
   return decodeParts(bytes, (reader) => reader.bytes());
 }
 
-/** The result of a request: its answer, or the status of its error. */
-export type ProduceResult = AppendAnswer | ServiceStatus;
+/** The result of a request: its response, or the status of its error. */
+export type ProduceResult = AppendResponse | ServiceStatus;
 
 export function encodeProduceGroupResult({ id, parts }: Group<ProduceResult>): Buffer {
   let size = varintFieldSize(1, id);
@@ -63,11 +63,14 @@ function decodeParts<Part>(
   const budget = new ElementBudget(PARTS);
   const reader = new ProtoReader(bytes);
   while (reader.next()) {
-    if (reader.field === 1) id = reader.safeUint64("id");
-    else if (reader.field === 2) {
+    if (reader.field === 1) {
+      id = reader.safeUint64("id");
+    } else if (reader.field === 2) {
       budget.spend();
       parts.push(readPart(reader));
-    } else reader.skip();
+    } else {
+      reader.skip();
+    }
   }
   return { id, parts };
 }

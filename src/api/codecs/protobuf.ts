@@ -1,7 +1,7 @@
 /**
  * Reads and writes the wire format of protobuf, optimized for records on their way through the
  * server. Numbers are JavaScript numbers. Only 64-bit numbers above 2^53−1 are bigints, because a
- * rounded offset would be that of another record.
+ * rounded offset would refer to a different record.
  *
  * Source: https://protobuf.dev/programming-guides/encoding/
  */
@@ -15,9 +15,9 @@ export const FIXED32 = 5;
 
 /** Up to this size, copying in a loop is faster than `subarray` and `set`. */
 const LOOP_COPY_BYTES_MAX = 64;
-/** Up to this length, a loop over a text is faster than a call of `Buffer`. */
+/** Up to this length, encoding a string in a loop is faster than a native `Buffer` call. */
 const LOOP_TEXT_CHARS_MAX = 16;
-/** Up to this size, joining the characters of ASCII is faster than a call of `Buffer`. */
+/** Up to this size, concatenating ASCII characters is faster than a native `Buffer` call. */
 const JOINED_TEXT_BYTES_MAX = 8;
 const TWO_TO_28 = 0x10000000;
 /** If the bits from 28 up reach this value, the number is above 2^53−1. */
@@ -62,10 +62,10 @@ export class ProtoReader {
     if (this.#at === this.#end) return false;
     this.#readVarint();
     // A tag has 32 bits, and field 0 does not exist.
-    if (this.#upper > 15) throw malformed("a tag above 32 bits");
+    if (this.#upper > 15) throw malformed("a tag exceeds 32 bits");
     this.field = (this.#upper << 25) | (this.#low >>> 3);
     this.wireType = this.#low & 7;
-    if (this.field === 0) throw malformed("field 0");
+    if (this.field === 0) throw malformed("field 0 is not a valid field number");
     return true;
   }
 
@@ -142,7 +142,7 @@ export class ProtoReader {
   validText(): string {
     const start = this.#at;
     const text = this.text();
-    // Invalid bytes always become U+FFFD, so only a text with it needs the check, which is slow for short ones.
+    // Invalid bytes always become U+FFFD, so other strings can skip `isUtf8`, which is slow for short input.
     if (!text.includes("\uFFFD")) return text;
     this.#at = start;
     if (isUtf8(this.bytes())) return text;
@@ -180,7 +180,7 @@ export class ProtoReader {
         return;
       default:
         // Groups (wire types 3 and 4) exist only in proto2.
-        throw malformed(`wire type ${this.wireType}`);
+        throw malformed(`unsupported wire type ${this.wireType}`);
     }
   }
 
@@ -188,7 +188,7 @@ export class ProtoReader {
   #enter(): number {
     this.#expect(LENGTH_DELIMITED);
     this.#readVarint();
-    if (this.#upper !== 0) throw malformed("a length beyond the end of the message");
+    if (this.#upper !== 0) throw malformed("a field extends beyond the end of the message");
     const start = this.#at;
     this.#advance(this.#low);
     return start;
@@ -196,17 +196,17 @@ export class ProtoReader {
 
   #expect(wireType: number): void {
     if (this.wireType !== wireType) {
-      throw malformed(`field ${this.field} has wire type ${this.wireType}`);
+      throw malformed(`field ${this.field} has unexpected wire type ${this.wireType}`);
     }
   }
 
   #advance(bytes: number): void {
-    if (bytes > this.#end - this.#at) throw malformed("it ends within a field");
+    if (bytes > this.#end - this.#at) throw malformed("a field is truncated");
     this.#at += bytes;
   }
 
   #byte(): number {
-    if (this.#at === this.#end) throw malformed("it ends within a number");
+    if (this.#at === this.#end) throw malformed("a varint is truncated");
     return this.#bytes[this.#at++] as number;
   }
 
@@ -225,14 +225,14 @@ export class ProtoReader {
   #readUpper(): number {
     let upper = 0;
     let scale = 1;
-    // Bytes five to ten. Of the tenth byte only one bit fits into 64.
+    // Bytes five to ten. Only one bit of the tenth byte fits into a 64-bit number.
     for (let position = 5; position <= 10; position++) {
       const byte = this.#byte();
       upper += (position === 10 ? byte & 1 : byte & 127) * scale;
       if (byte <= 127) return upper;
       scale *= 128;
     }
-    throw malformed("a number longer than ten bytes");
+    throw malformed("a varint is longer than ten bytes");
   }
 }
 
@@ -263,17 +263,17 @@ export function varintFieldSize(field: number, value: number): number {
   return value === 0 ? 0 : varintSize(tagOf(field, 0)) + int64Size(value);
 }
 
-/** The same for a varint field with presence; 0 if it is absent. */
+/** The size of a varint field with explicit presence, including its tag; 0 if it is absent. */
 export function presentFieldSize(field: number, value: number | undefined): number {
   return value === undefined ? 0 : varintSize(tagOf(field, 0)) + int64Size(value);
 }
 
-/** The size of a text in UTF-8. */
+/** The size of a string in UTF-8 bytes. */
 export function textSize(text: string): number {
   return text.length > LOOP_TEXT_CHARS_MAX ? Buffer.byteLength(text) : utf8Length(text);
 }
 
-/** Writes into a buffer whose size was computed before. */
+/** Writes into a buffer whose size was computed in advance. */
 export class ProtoWriter {
   readonly bytes: Buffer;
   #at = 0;
@@ -282,7 +282,7 @@ export class ProtoWriter {
     this.bytes = Buffer.allocUnsafe(length);
   }
 
-  /** Returns the bytes. All of them must be written. */
+  /** Returns the buffer, which must be completely filled. */
   finish(): Buffer {
     assert(this.#at === this.bytes.length, "the computed size is that of the written message");
     return this.bytes;
@@ -364,7 +364,7 @@ export class ProtoWriter {
   }
 }
 
-/** A message whose fields are all bytes, texts or messages. Empty ones are written too. */
+/** Encodes a message whose fields are all bytes, strings or messages. Empty fields are written too. */
 export function encodeFields(...fields: (readonly [number, Uint8Array])[]): Buffer {
   let size = 0;
   for (const [field, bytes] of fields) size += lengthDelimitedSize(field, bytes.length);

@@ -21,7 +21,7 @@ import {
   isList,
   parseJson,
   quote,
-  refuseUnknownFields,
+  rejectUnknownFields,
 } from "./json.ts";
 import type { JsonObject } from "./json.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -45,11 +45,11 @@ const HEADER_FIELDS: ReadonlySet<string> = new Set(["key", "value", "value_base6
 /** UTF-8 cannot encode an unpaired surrogate: it would be stored as U+FFFD. */
 const LONE_SURROGATE = /\p{Surrogate}/u;
 const OPEN_LIST = 0x5b;
-const MARK = Buffer.from("\ufeff");
+const BYTE_ORDER_MARK = Buffer.from("\ufeff");
 
 /**
  * Reads a record from one line; undefined if the line is blank. `path` is the start of the error
- * message. `isErased` is set for a line of `erasedRecordToJson`.
+ * message. `isErased` is set for a line written by `erasedRecordToJson`.
  */
 export function readRecordLine(
   line: Uint8Array,
@@ -60,7 +60,7 @@ export function readRecordLine(
   const start = startOfRecord(bytes, 0);
   if (start === bytes.length) return undefined;
   if (bytes[start] === OPEN_LIST) {
-    throw invalid(`${path} is a list: each line must be one record, as a JSON object`);
+    throw invalid(`${path} is an array: each line must be one record, as a JSON object`);
   }
   const marksMax = limits.jsonMarksMax * (headersMax / baseLimits.recordHeadersMax);
   const json = parseJson(bytes.subarray(start), limits.jsonDepthMax, path, marksMax);
@@ -68,7 +68,7 @@ export function readRecordLine(
   if (fieldOf(object, "erased") !== true || object["value"] !== null) {
     return readRecord(object, path, headersMax);
   }
-  refuseUnknownFields(object, ERASED_FIELDS, path);
+  rejectUnknownFields(object, ERASED_FIELDS, path);
   return { value: null, timestampMs: readTimestamp(object, path), isErased: true };
 }
 
@@ -87,15 +87,15 @@ export function erasedRecordToJson({
 export function startOfRecord(bytes: Buffer, at: number): number {
   for (;;) {
     while (at < bytes.length && isJsonSpace(bytes[at] as number)) at += 1;
-    if (!bytes.subarray(at, at + MARK.length).equals(MARK)) return at;
-    at += MARK.length;
+    if (!bytes.subarray(at, at + BYTE_ORDER_MARK.length).equals(BYTE_ORDER_MARK)) return at;
+    at += BYTE_ORDER_MARK.length;
   }
 }
 
 /** Reads a record. Unknown fields are rejected. Throws `INVALID_ARGUMENT`. */
 export function readRecord(value: unknown, path: string, headersMax?: number): RecordInput {
   const object = asObject(value, path);
-  refuseUnknownFields(object, RECORD, path);
+  rejectUnknownFields(object, RECORD, path);
   return readRecordFields(object, path, headersMax);
 }
 
@@ -107,7 +107,7 @@ export function readRecordFields(
 ): RecordInput {
   const value = readBytes(object, "value", path);
   if (value === undefined) throw invalid(`${path} has neither "value" nor "value_base64"`);
-  if (fieldOf(object, "offset") === undefined) refuseDestination(object, path);
+  if (fieldOf(object, "offset") === undefined) rejectDestination(object, path);
   return {
     value,
     key: readBytes(object, "key", path),
@@ -116,20 +116,20 @@ export function readRecordFields(
   };
 }
 
-/** In a new record, these fields would look as if they chose where it is appended. */
-function refuseDestination(object: JsonObject, path: string): void {
+/** Rejects `topic` and `partition` in a new record, because they would seem to select its destination but do not. */
+function rejectDestination(object: JsonObject, path: string): void {
   for (const name of ["topic", "partition"]) {
     if (fieldOf(object, name) === undefined) continue;
     throw invalid(
-      `${path} has the field "${name}", but a record cannot choose its ${name}: give it for all records, as a query parameter or an option`,
+      `${path} contains the field "${name}", which cannot be set per record: set it for all records with a query parameter or an option`,
     );
   }
 }
 
 /**
- * The timestamp of a record. Batches of other clients may have negative ones, such as Kafka's −1
- * for "none". So a record that was read (it has an offset) may have one, and its copy gets the time
- * of its append. A new record may not.
+ * Reads a record's timestamp. Batches from other clients may have negative timestamps, such as Kafka's −1
+ * for "none". So in a record that was read from a log (it has an offset), a negative timestamp is replaced by the
+ * append time. In a new record, it is rejected.
  */
 function readTimestamp(object: JsonObject, path: string): number | undefined {
   const timestamp = fieldOf(object, "timestamp_ms");
@@ -155,10 +155,10 @@ function readBytes(object: JsonObject, name: string, path: string): Uint8Array |
 
 function readText(text: unknown, field: string): Uint8Array {
   if (typeof text !== "string") {
-    const remedy = typeof text === "object" ? "; write JSON as a string" : "";
-    throw invalid(`${field} is a string or null, not ${describe(text)}${remedy}`);
+    const remedy = typeof text === "object" ? "; serialize JSON values to a string first" : "";
+    throw invalid(`${field} must be a string or null, not ${describe(text)}${remedy}`);
   }
-  refuseLoneSurrogates(text, field);
+  rejectLoneSurrogates(text, field);
   return Buffer.from(text);
 }
 
@@ -166,7 +166,7 @@ function readHeaders(value: unknown, path: string, headersMax: number): RecordHe
   if (value === undefined) return undefined;
   if (typeof value !== "object" || value === null) {
     throw invalid(
-      `${path}: "headers" must be an object, or a list of objects with "key" and "value", not ${describe(value)}`,
+      `${path}: "headers" must be an object, or an array of objects with "key" and "value", not ${describe(value)}`,
     );
   }
   if ((isList(value) ? value : Object.keys(value)).length > headersMax) {
@@ -175,7 +175,7 @@ function readHeaders(value: unknown, path: string, headersMax: number): RecordHe
   if (!isList(value)) {
     return Object.entries(value as JsonObject).map(([key, text]) => {
       const field = `${path}: the header ${quote(key)}`;
-      refuseLoneSurrogates(key, field);
+      rejectLoneSurrogates(key, field);
       return { key, value: text === null ? null : readText(text, field) };
     });
   }
@@ -183,7 +183,7 @@ function readHeaders(value: unknown, path: string, headersMax: number): RecordHe
     const entry: unknown = value.at(index);
     const name = `${path}: headers[${index}]`;
     const header = asObject(entry, name);
-    refuseUnknownFields(header, HEADER_FIELDS, name);
+    rejectUnknownFields(header, HEADER_FIELDS, name);
     const key = readHeaderKey(header, name);
     const bytes = readBytes(header, "value", name);
     if (bytes === undefined) throw invalid(`${name} has neither "value" nor "value_base64"`);
@@ -196,13 +196,15 @@ export function readHeaderKey(header: JsonObject, path: string): string {
   const key = fieldOf(header, "key");
   const field = `${path}: "key"`;
   if (typeof key !== "string") throw invalid(`${field} must be a string, not ${describe(key)}`);
-  refuseLoneSurrogates(key, field);
+  rejectLoneSurrogates(key, field);
   return key;
 }
 
-function refuseLoneSurrogates(text: string, field: string): void {
+function rejectLoneSurrogates(text: string, field: string): void {
   if (!LONE_SURROGATE.test(text)) return;
-  throw invalid(`${field} has an unpaired surrogate: the text was cut within a character`);
+  throw invalid(
+    `${field} contains an unpaired surrogate: the text was cut in the middle of a character`,
+  );
 }
 
 /** A record as one line of JSON, without the line end. With `source`, it has `topic` and `partition`. */
@@ -219,14 +221,14 @@ export function recordToJson(
   return `${json}}`;
 }
 
-/** The JSON of a record up to its key. */
+/** Returns the part of a record's JSON that precedes the key. */
 export function startOfJson(
   offset: number,
   timestampMs: number,
   source: TopicPartition | undefined,
 ): string {
   const start = `{"offset":${offset},"timestamp_ms":${timestampMs}`;
-  // JSON escapes none of the characters that the name of a topic can have.
+  // A topic name cannot contain characters that need escaping in JSON.
   return source === undefined
     ? start
     : `${start},"topic":"${source.topic}","partition":${source.partition}`;

@@ -7,7 +7,9 @@ import { codecOf } from "./messages/codec.ts";
 const CHANGES = {
   max: baseLimits.scheduleChangesMax,
   error: () =>
-    rejected(`a call can have ${baseLimits.scheduleChangesMax} changes: use several calls`),
+    rejected(
+      `a call can contain at most ${baseLimits.scheduleChangesMax} changes: use several calls`,
+    ),
 };
 
 const REQUEST = codecOf("ScheduleRequest", {
@@ -34,9 +36,11 @@ export function encodeChange(change: ScheduleChange): Buffer {
 
 /** Replaces a 0.4.0 leader's rejection of `SKIP_SUFFIX` with advice to upgrade. Returns other errors unchanged. */
 export function explainOverlap(error: ProglogError): ProglogError {
-  if (error.code !== "INVALID_ARGUMENT" || !error.message.includes(`${SKIP_SUFFIX}" is invalid`))
+  if (error.code !== "INVALID_ARGUMENT" || !error.message.includes(`${SKIP_SUFFIX}" is invalid`)) {
     return error;
-  const message = "overlap needs a version of proglog after 0.4.0: upgrade all servers first";
+  }
+  const message =
+    "the overlap option requires a proglog version newer than 0.4.0: upgrade all servers first";
   return new ProglogError(error.code, message, { cause: error, notAppended: true });
 }
 
@@ -45,7 +49,7 @@ export function encodeScheduleRequest(
   { topic, create }: Omit<ScheduleRequest, "changes">,
   changes: readonly Uint8Array[],
 ): Buffer {
-  // The encoder takes the bytes of an embedded message instead of the message.
+  // The encoder also accepts embedded messages that are already encoded, so the cast is safe.
   return REQUEST.encode({ topic, create, changes: changes as readonly ScheduleChange[] });
 }
 

@@ -5,7 +5,7 @@ import * as baseLimits from "../../base/limits.ts";
 import { codecOf } from "./messages/codec.ts";
 import type { Decoder, Encoder } from "./messages/codec.ts";
 import { numberOfWord, wordAt } from "./messages/plan.ts";
-import type { ConversionOf } from "./messages/plan.ts";
+import type { ConversionOf } from "./messages/plan-types.ts";
 
 /** Indexed by the protobuf enum value. */
 const EDGES = ["start", "end"] as const;
@@ -38,7 +38,7 @@ const FOUND: ConversionOf<"SearchResponse.records"> = {
 };
 
 const STOPPED_BY: ConversionOf<"SearchResponse.stopped_by"> = {
-  // A later version can have more limits.
+  // A newer server may report a limit that this version does not know, so an unknown value is not an error.
   fromWire: (number, field) => wordAt(number, field) as SearchLimit | undefined,
   toWire: numberOfWord,
 };
@@ -68,10 +68,12 @@ export function encodeSearchRequest(request: SearchRequest): Buffer {
 export function decodeSearchRequest(bytes: Uint8Array): SearchRequest {
   // The size limit bounds the request's lists, whose lengths `searchQueryOf` checks only after decoding.
   if (bytes.length > baseLimits.searchRequestBytesMax) {
-    throw invalid(`a search request has at most ${baseLimits.searchRequestBytesMax} bytes`);
+    throw invalid(`a search request must not exceed ${baseLimits.searchRequestBytesMax} bytes`);
   }
   const { allPartitions, partition, ...request } = REQUEST.decode(bytes);
-  if (allPartitions && partition !== 0) throw invalid("give partition or all_partitions, not both");
+  if (allPartitions && partition !== 0) {
+    throw invalid("set either partition or all_partitions, not both");
+  }
   return {
     ...request,
     ...searchQueryOf(request),

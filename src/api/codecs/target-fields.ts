@@ -5,11 +5,11 @@ import { lengthDelimitedSize, varintFieldSize } from "./protobuf.ts";
 
 /** The topic and partition of a request. */
 export interface RequestedTopic {
-  /** The topic's name; empty: `default`. */
+  /** The topic's name. An empty string means `default`. */
   readonly log: string;
   /** Default: 0. */
   readonly partition?: number | undefined;
-  /** Only the topic with this epoch, not a later one with the same name. */
+  /** The topic must have exactly this epoch, which excludes a recreated topic with the same name. */
   readonly topicEpoch?: number | undefined;
   /** The topic must have this epoch or a later one. `minOffset` applies only to this epoch. */
   readonly topicEpochMin?: number | undefined;
@@ -28,7 +28,7 @@ const CREATE_FIELD = 21;
 const EPOCH_FIELD = 22;
 const EPOCH_MIN_FIELD = 23;
 export const PARTITION_COUNT_FIELD = 24;
-/** In responses. */
+/** The field number of `topic_epoch` in responses. */
 export const TOPIC_EPOCH_FIELD = 20;
 
 /** A key that is equal for all targets that refer to the same partition. */
@@ -44,15 +44,21 @@ export function noTarget(): MutableTarget {
 
 /** Reads the current field if it is a target field, and returns whether it was. */
 export function readTarget(reader: ProtoReader, into: MutableTarget): boolean {
-  if (reader.field === LOG_FIELD) into.log = reader.text();
-  else if (reader.field === PARTITION_FIELD) into.partition = reader.uint32();
-  else if (reader.field === CREATE_FIELD) into.create = reader.bool();
-  else if (reader.field === EPOCH_FIELD) into.topicEpoch = reader.safeUint64("topic_epoch");
-  else if (reader.field === EPOCH_MIN_FIELD) {
+  if (reader.field === LOG_FIELD) {
+    into.log = reader.text();
+  } else if (reader.field === PARTITION_FIELD) {
+    into.partition = reader.uint32();
+  } else if (reader.field === CREATE_FIELD) {
+    into.create = reader.bool();
+  } else if (reader.field === EPOCH_FIELD) {
+    into.topicEpoch = reader.safeUint64("topic_epoch");
+  } else if (reader.field === EPOCH_MIN_FIELD) {
     into.topicEpochMin = reader.safeUint64("topic_epoch_min");
   } else if (reader.field === PARTITION_COUNT_FIELD) {
     into.partitionCount = reader.uint32() || undefined;
-  } else return false;
+  } else {
+    return false;
+  }
   return true;
 }
 

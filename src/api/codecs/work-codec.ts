@@ -1,4 +1,4 @@
-/** What the codecs of `log.v1.Work` need besides the shapes: limits, and conversions of single fields. */
+/** The codecs of `log.v1.Work`, with their list limits and field conversions. */
 import { changeOfOutput, checkChange, hasWorkLimits, invalid, ProglogError } from "#base";
 import type { ConsumerOrder, ScheduleChange, WorkOutcome, WorkOutput, WorkRequest } from "#base";
 import * as baseLimits from "../../base/limits.ts";
@@ -6,7 +6,7 @@ import { messageOf } from "./error-details.ts";
 import { codecOf } from "./messages/codec.ts";
 import type { Decoder, Encoder } from "./messages/codec.ts";
 import { numberOfWord, wordAt } from "./messages/plan.ts";
-import type { ConversionOf, ListLimit, ListLimits } from "./messages/plan.ts";
+import type { ConversionOf, ListLimit, ListLimits } from "./messages/plan-types.ts";
 import { isErrorCode } from "./status.ts";
 
 /**
@@ -18,22 +18,22 @@ const ORDER_BEFORE_LIMITS = 100;
 /** A `WorkRequest` with only that order: `settings` (8) with two bytes, which are `order` (4) and its value. */
 const BEFORE_LIMITS = Uint8Array.of((8 << 3) | 2, 2, 4 << 3, ORDER_BEFORE_LIMITS);
 
-function inCall(max: number, what: string): ListLimit {
+function requestLimit(max: number, what: string): ListLimit {
   return { max, error: () => invalid(`the call has too many ${what}: at most ${max} are allowed`) };
 }
 
-function inAnswer(max: number, what: string): ListLimit {
-  return { max, error: () => invalid(`the answer has more than ${max} ${what}`) };
+function responseLimit(max: number, what: string): ListLimit {
+  return { max, error: () => invalid(`the response has more than ${max} ${what}`) };
 }
 
-/** For protobuf and for JSON. */
+/** The list limits of `Work`, which apply to both protobuf and JSON. */
 export const WORK_LIST_LIMITS: ListLimits & { readonly "Offsets.offsets": ListLimit } = {
-  "WorkRequest.results": inCall(baseLimits.workResultsMax, "results"),
-  "WorkResult.outputs": { ...inCall(baseLimits.workOutputsMax, "outputs"), isTotal: true },
-  "Offsets.offsets": inCall(baseLimits.topicPartitionsMax, "offsets to begin at"),
-  "WorkResponse.leases": inAnswer(baseLimits.workLeasesMax, "leases"),
-  "WorkResponse.refused": inAnswer(baseLimits.workResultsMax, "refusals"),
-  "Lease.records": inAnswer(baseLimits.runRecordsMax, "records in a lease"),
+  "WorkRequest.results": requestLimit(baseLimits.workResultsMax, "results"),
+  "WorkResult.outputs": { ...requestLimit(baseLimits.workOutputsMax, "outputs"), isTotal: true },
+  "Offsets.offsets": requestLimit(baseLimits.topicPartitionsMax, "start offsets"),
+  "WorkResponse.leases": responseLimit(baseLimits.workLeasesMax, "leases"),
+  "WorkResponse.refused": responseLimit(baseLimits.workResultsMax, "rejected results"),
+  "Lease.records": responseLimit(baseLimits.runRecordsMax, "records in a lease"),
 };
 
 const START: ConversionOf<"WorkSettings.from"> = {
@@ -45,7 +45,9 @@ const START: ConversionOf<"WorkSettings.from"> = {
       return value === 0 ? "start" : "end";
     }
     const time = new Date(value);
-    if (Number.isNaN(time.getTime())) throw invalid(`from_timestamp_ms is no time: ${value}`);
+    if (Number.isNaN(time.getTime())) {
+      throw invalid(`from_timestamp_ms is not a valid timestamp: ${value}`);
+    }
     return time;
   },
   toWire(from) {
@@ -78,7 +80,7 @@ const OUTCOME: ConversionOf<"WorkResult.outcome"> = {
   fromWire(number, field) {
     const outcome = wordAt(number, field) as WorkOutcome | undefined;
     if (outcome !== undefined) return outcome;
-    throw invalid(`a result has the outcome ${number}: set one from 1 (done) to 5 (extend)`);
+    throw invalid(`unknown outcome ${number} in a result: use a value from 1 (done) to 5 (extend)`);
   },
   toWire: numberOfWord,
 };
@@ -90,7 +92,7 @@ const OUTPUT: ConversionOf<"WorkResult.outputs"> = {
       return { topic, partition, record };
     }
     if (record === undefined && partition === undefined) return delayedOutput(topic, delayed);
-    throw invalid('a delayed output has its record and its partition in "delayed"');
+    throw invalid('a delayed output must specify its record and partition inside "delayed"');
   },
   toWire: (output) =>
     output.delay === undefined
@@ -102,14 +104,14 @@ const OUTPUT: ConversionOf<"WorkResult.outputs"> = {
 export function delayedOutput(topic: string, change: ScheduleChange): WorkOutput {
   checkChange(change);
   const { record = { value: null }, partition, cron, dedupeId } = change;
-  if ((cron ?? dedupeId) !== undefined) throw invalid("an output takes neither cron nor dedupe_id");
+  if ((cron ?? dedupeId) !== undefined) throw invalid("an output cannot have cron or dedupe_id");
   return { topic, partition, record, delay: change };
 }
 
-const REFUSAL: ConversionOf<"WorkResponse.refused"> = {
+const REJECTION: ConversionOf<"WorkResponse.refused"> = {
   fromWire: ({ lease, code, message, details }) => ({
     lease,
-    // A later version can have more codes.
+    // A newer server may send an error code that this version does not know.
     error: new ProglogError(isErrorCode(code) ? code : "INTERNAL", message, { details }),
   }),
   toWire({ lease, error }) {
@@ -133,12 +135,12 @@ const REQUEST = codecOf("WorkRequest", {
 const RESPONSE = codecOf("WorkResponse", {
   isLenient: true,
   limits: WORK_LIST_LIMITS,
-  conversions: { "WorkResponse.refused": REFUSAL },
+  conversions: { "WorkResponse.refused": REJECTION },
 });
 
 export function encodeWorkRequest(request: WorkRequest): Buffer {
   const bytes = REQUEST.encode(request);
-  // Protobuf merges messages that follow each other.
+  // Protobuf merges concatenated messages, so the placeholder order can be prepended.
   return hasWorkLimits(request) ? Buffer.concat([BEFORE_LIMITS, bytes]) : bytes;
 }
 

@@ -1,4 +1,4 @@
-/** One row for each method of `cluster.v1.Cluster`: what the proto file does not say. */
+/** One row for each method of `cluster.v1.Cluster`, with the properties that the proto file cannot express. */
 import { checkConsumerName, checkPendingCall, checkTopicNames, invalid } from "#base";
 import type { ControlMethods } from "#base";
 import { letterRangesMax, waitedJobsPerCallMax, workWaitMsMax } from "../../base/limits.ts";
@@ -17,19 +17,19 @@ export type ControlRequest<Name extends ControlMethodName> = ControlMethods[Name
 export type ControlResponse<Name extends ControlMethodName> = ControlMethods[Name]["response"];
 
 interface Creator {
-  /** The subject whose first use creates the topic. It is not encoded, so clients cannot set it. */
+  /** The authenticated subject whose request auto-creates the topic. It is not encoded, so clients cannot set it. */
   readonly creator?: string | undefined;
 }
 
 export interface Method<Name extends ControlMethodName> {
   /**
-   * What the method is about: the called `server`, the `cluster`, consumer `groups`, the `topic` in the
+   * The resource that the method acts on: the called `server`, the `cluster`, consumer `groups`, the `topic` in the
    * field `name`, or the `records` or the retention of the topic in the field `log`.
    */
   readonly scope: Name extends ServerMethodName
     ? "server"
     : "cluster" | "groups" | "topic" | "records";
-  /** An operation of `service/access/permissions.ts`. */
+  /** The required permission, as defined in `service/access/permissions.ts`. */
   readonly permission:
     | "connect"
     | "list"
@@ -49,7 +49,7 @@ export interface Method<Name extends ControlMethodName> {
    * Applications call the method for individual records, so it is not logged. The value says how large its response can
    * be.
    */
-  readonly ofPrograms?: "small" | "large";
+  readonly applicationCall?: "small" | "large";
   /** The call blocks for up to the request's `waitMs`, so no other operation may wait for the call. */
   readonly longPoll?: true;
   /**
@@ -76,23 +76,27 @@ export interface Method<Name extends ControlMethodName> {
   readonly anyOrigin?: true;
 }
 
-const OF_CLUSTER = { scope: "cluster", permission: "administerCluster", changes: true } as const;
-const OF_TOPIC = { scope: "topic", permission: "administerTopic", changes: true } as const;
-const OF_RECORDS = { scope: "records", permission: "administerTopic", changes: true } as const;
+const CLUSTER_METHOD = {
+  scope: "cluster",
+  permission: "administerCluster",
+  changes: true,
+} as const;
+const TOPIC_METHOD = { scope: "topic", permission: "administerTopic", changes: true } as const;
+const RECORDS_METHOD = { scope: "records", permission: "administerTopic", changes: true } as const;
 const READS_GROUPS = { scope: "groups", permission: "describeGroup", changes: false } as const;
-const OF_GROUP = { scope: "groups", permission: "changeGroup", changes: true } as const;
-const OF_PENDING = { scope: "records", slow: true, errors: [404, 429] } as const;
+const GROUP_METHOD = { scope: "groups", permission: "changeGroup", changes: true } as const;
+const PENDING_METHOD = { scope: "records", slow: true, errors: [404, 429] } as const;
 const READS_PENDING = {
-  ...OF_PENDING,
+  ...PENDING_METHOD,
   permission: "consume",
   changes: false,
-  ofPrograms: "large",
+  applicationCall: "large",
 } as const;
 const CHANGES_PENDING = {
-  ...OF_PENDING,
+  ...PENDING_METHOD,
   permission: "produce",
   changes: true,
-  ofPrograms: "small",
+  applicationCall: "small",
   anyOrigin: true,
 } as const;
 const READS_JOBS = {
@@ -100,52 +104,58 @@ const READS_JOBS = {
   permission: "consume",
   changes: false,
   yieldsToTransfer: true,
-  ofPrograms: "small",
+  applicationCall: "small",
   errors: [404, 429],
 } as const;
-const OF_SERVER = { scope: "server", changes: false } as const;
+const SERVER_METHOD = { scope: "server", changes: false } as const;
 
 export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
-  GetServerStatus: { ...OF_SERVER, permission: "monitor", http: "GET /v1/status" },
+  GetServerStatus: { ...SERVER_METHOD, permission: "monitor", http: "GET /v1/status" },
   GetPermissions: {
-    ...OF_SERVER,
+    ...SERVER_METHOD,
     permission: "connect",
     checked: withTopicNames,
     http: "GET /v1/permissions",
   },
-  GetTopicTotals: { ...OF_SERVER, permission: "list", http: "GET /v1/topics/totals" },
+  GetTopicTotals: { ...SERVER_METHOD, permission: "list", http: "GET /v1/topics/totals" },
   // The registry checks the permission for each subject, and has routes of its own.
-  CallSchemaRegistry: { ...OF_SERVER, permission: "list", changes: true },
+  CallSchemaRegistry: { ...SERVER_METHOD, permission: "list", changes: true },
 
-  GetStatus: { ...OF_CLUSTER, changes: false },
-  TransferLeadership: OF_CLUSTER,
-  AddMember: OF_CLUSTER,
-  RemoveMember: OF_CLUSTER,
-  GiveUpRecords: { ...OF_CLUSTER, slow: true },
+  GetStatus: { ...CLUSTER_METHOD, changes: false },
+  TransferLeadership: CLUSTER_METHOD,
+  AddMember: CLUSTER_METHOD,
+  RemoveMember: CLUSTER_METHOD,
+  GiveUpRecords: { ...CLUSTER_METHOD, slow: true },
 
-  // These two routes accept more than their messages, and have their own handlers in `http/topic-routes.ts`.
-  CreateTopic: { ...OF_TOPIC, http: "POST /v1/topics" },
-  SetTopic: { ...OF_TOPIC, http: "POST /v1/topics/change" },
+  // These two routes accept more than their protobuf messages do, so they have their own handlers in
+  // `http/topic-routes.ts`.
+  CreateTopic: { ...TOPIC_METHOD, http: "POST /v1/topics" },
+  SetTopic: { ...TOPIC_METHOD, http: "POST /v1/topics/change" },
   DeleteTopic: {
-    ...OF_TOPIC,
+    ...TOPIC_METHOD,
     // Deletion is the only remedy for a damaged internal topic.
     allowsInternal: true,
     http: "POST /v1/topics/delete",
     echo: "deleted",
     errors: [404],
   },
-  TruncateTopic: { ...OF_TOPIC, http: "POST /v1/topics/truncate", echo: "topic", errors: [404] },
+  TruncateTopic: {
+    ...TOPIC_METHOD,
+    http: "POST /v1/topics/truncate",
+    echo: "topic",
+    errors: [404],
+  },
 
-  SetRetention: OF_RECORDS,
-  DeleteBefore: OF_RECORDS,
+  SetRetention: RECORDS_METHOD,
+  DeleteBefore: RECORDS_METHOD,
   EraseRecords: {
-    ...OF_RECORDS,
+    ...RECORDS_METHOD,
     slow: true,
     checked: (request) => ({ ...request, to: request.to || request.from + 1 }),
   },
-  // A method of its own, because an older server would ignore a key in `EraseRecords`, and erase offset 0.
+  // A separate method, because an older server would ignore a key in `EraseRecords`, and erase offset 0.
   EraseKey: {
-    ...OF_RECORDS,
+    ...RECORDS_METHOD,
     slow: true,
     http: "POST /v1/topics/erase",
     echo: "topic",
@@ -158,7 +168,7 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     http: "GET /v1/topics/delayed",
     errors: [404],
   },
-  // A method of its own, because an older leader would ignore `after` and `schedules` in `ListDelayed`.
+  // A separate method, because an older leader would ignore `after` and `schedules` in `ListDelayed`.
   ListPending: { ...READS_PENDING, http: "GET /v1/topics/pending/list" },
   GetPending: { ...READS_PENDING, checked: withValidId, http: "GET /v1/topics/pending" },
   Reschedule: {
@@ -183,28 +193,33 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
   ListReaders: { ...READS_GROUPS, checked: withTopicNames, http: "GET /v1/topics/readers" },
   DescribeGroup: { ...READS_GROUPS, http: "GET /v1/groups/describe", errors: [404] },
   ResetGroup: {
-    ...OF_GROUP,
+    ...GROUP_METHOD,
     checked: withPositionOrOrder,
     http: "POST /v1/groups/reset",
     errors: [404, 409, 429],
     anyOrigin: true,
   },
   DeleteGroup: {
-    ...OF_GROUP,
+    ...GROUP_METHOD,
     http: "POST /v1/groups/delete",
     echo: "deleted",
     errors: [404, 409, 429],
     anyOrigin: true,
   },
   RedriveGroup: {
-    ...OF_GROUP,
+    ...GROUP_METHOD,
     http: "POST /v1/groups/redrive",
     errors: [404, 429],
     anyOrigin: true,
   },
-  SkipRecord: { ...OF_GROUP, http: "POST /v1/groups/skip", errors: [404, 429], anyOrigin: true },
+  SkipRecord: {
+    ...GROUP_METHOD,
+    http: "POST /v1/groups/skip",
+    errors: [404, 429],
+    anyOrigin: true,
+  },
   ChangeGroup: {
-    ...OF_GROUP,
+    ...GROUP_METHOD,
     checked: withValidChanges,
     http: "POST /v1/groups/change",
     errors: [404, 409, 429],
@@ -232,12 +247,12 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     http: "GET /v1/transactions",
     errors: [404],
   },
-  AbortTransaction: { ...OF_CLUSTER, http: "POST /v1/transactions/abort" },
+  AbortTransaction: { ...CLUSTER_METHOD, http: "POST /v1/transactions/abort" },
 };
 
 export const METHOD_NAMES = Object.keys(METHODS) as readonly ControlMethodName[];
 
-/** A record with a value for each method. */
+/** Builds an object that maps each method name to a value. */
 export function mapMethods<Value>(
   valueOf: (name: ControlMethodName) => Value,
 ): Record<ControlMethodName, Value> {
@@ -255,7 +270,7 @@ export function topicFieldOf(name: ControlMethodName): "name" | "log" | undefine
   return scope === "topic" ? "name" : scope === "records" ? "log" : undefined;
 }
 
-/** A request that a server has decoded, after the checks of its row. Throws `INVALID_ARGUMENT`. */
+/** Validates a decoded request with its method's `checked` function. Throws `INVALID_ARGUMENT`. */
 export function checkedRequest<Name extends ControlMethodName>(
   name: Name,
   decoded: object,
@@ -278,16 +293,17 @@ function withValidId(request: ControlRequest<"TryCancel">): ControlRequest<"TryC
 function withValidJobs(request: ControlRequest<"WaitForJobs">): ControlRequest<"WaitForJobs"> {
   const { group, jobs = [], waitMs = 0 } = request;
   checkConsumerName(group);
-  if (waitMs > workWaitMsMax)
+  if (waitMs > workWaitMsMax) {
     throw invalid(`"wait_ms" must be at most ${workWaitMsMax}, not ${waitMs}`);
+  }
   if (jobs.length > 0 && jobs.length <= waitedJobsPerCallMax) return request;
-  throw invalid(`"jobs" must have from 1 to ${waitedJobsPerCallMax} positions, not ${jobs.length}`);
+  throw invalid(`"jobs" must contain 1 to ${waitedJobsPerCallMax} positions, not ${jobs.length}`);
 }
 
 function withPositionOrOrder(request: ControlRequest<"ResetGroup">): ControlRequest<"ResetGroup"> {
   if (request.to !== undefined || request.order !== undefined) return request;
   const text =
-    '"to" must be start, end, an offset or a time such as 2026-01-31T12:00:00Z, not absent';
+    '"to" is missing: specify start, end, an offset or a time such as 2026-01-31T12:00:00Z';
   throw invalid(text);
 }
 
@@ -295,7 +311,9 @@ function withValidChanges(request: ControlRequest<"ChangeGroup">): ControlReques
   const { paused, retry, retryAll = false, redrive = [], discard = [] } = request;
   const ranges = [...redrive, ...discard];
   if (paused === undefined && retry === undefined && !retryAll && ranges.length === 0) {
-    throw invalid("the request has no change: state paused, retry, retry_all, redrive or discard");
+    throw invalid(
+      "the request does not specify any changes: set paused, retry, retry_all, redrive or discard",
+    );
   }
   if (Math.max(redrive.length, discard.length) > letterRangesMax) {
     throw invalid(

@@ -11,8 +11,9 @@ const POWERS: readonly number[] = makePowers();
 
 function makePowers(): number[] {
   const powers: number[] = [];
-  for (let power = 1 << (31 - 8); powers.length < 32; power = times(power, power))
+  for (let power = 1 << (31 - 8); powers.length < 32; power = times(power, power)) {
     powers.push(power);
+  }
   return powers;
 }
 
@@ -27,8 +28,8 @@ function times(a: number, b: number): number {
 }
 
 /**
- * The CRC-32 of two parts in a row, from the checksum of each. Given the checksum of both as `second`, it returns
- * that of the second part.
+ * Combines the CRC-32s of two parts into the CRC-32 of their concatenation. If `second` is the checksum of the
+ * concatenation instead, the result is the checksum of the second part.
  */
 export function crc32Concat(first: number, second: number, secondBytes: number): number {
   let moved = first;
@@ -56,10 +57,10 @@ export function withFolding(crc32: Crc32): Crc32 {
     while (bytes.length - at >= CRC32_FOLD_BYTES_MIN) {
       const folder = Folder.shared;
       if (folder === undefined) break;
-      const piece = bytes.subarray(at, at + FOLD_BYTES_MAX);
-      folder.fold(FOR_CRC32, ~crc, piece);
+      const chunk = bytes.subarray(at, at + FOLD_BYTES_MAX);
+      folder.fold(FOR_CRC32, ~crc, chunk);
       crc = crc32(folder.result, ZERO_REGISTER);
-      at += piece.length;
+      at += chunk.length;
     }
     // Node 20 can return 0 for an empty array, regardless of the previous checksum.
     return at === bytes.length ? crc : crc32(at === 0 ? bytes : bytes.subarray(at), crc);

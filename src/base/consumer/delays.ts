@@ -3,19 +3,20 @@
  * until the leader *releases* it into its topic.
  */
 import { ProglogError, rejected } from "../errors.ts";
+import { describeValue } from "../input/describe-value.ts";
+import type { Delay } from "../field-types.ts";
 import type { ScheduleChange, ScheduleRequest } from "../gen/messages.ts";
 import * as limits from "../limits.ts";
 import { checkRecord, recordBytes } from "../records/batch-write.ts";
 import { checkNotInternal, checkTopicName, DEFAULT_TOPIC } from "../topic.ts";
 import { utf8Length } from "../utf8.ts";
 
-/** The scheduling fields that a handler's output can also have. */
-export type Delay = Pick<ScheduleChange, "id" | "delayMs" | "atMs" | "cancel">;
-
 /** The checks that need neither a clock nor the topic. Throws `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`. */
 export function checkSchedule({ topic, changes }: ScheduleRequest): void {
   if (topic === DEFAULT_TOPIC) {
-    throw rejected(`the topic "${DEFAULT_TOPIC}" has no delays and no dedupeId: use another topic`);
+    throw rejected(
+      `the topic "${DEFAULT_TOPIC}" does not support delays or dedupeId: use another topic`,
+    );
   }
   checkTopicName(topic);
   checkNotInternal(topic);
@@ -33,13 +34,14 @@ export function checkPendingCall(
 ): void {
   checkText("id", id ?? "");
   const { delayMs, atMs } = time ?? { delayMs: 0 };
-  if ((delayMs === undefined) === (atMs === undefined))
-    throw rejected("a new time needs either delayMs or at");
+  if ((delayMs === undefined) === (atMs === undefined)) {
+    throw rejected("to reschedule a record, specify either delayMs or at");
+  }
   const changes = [{ id, record: { value: null }, delayMs, atMs }];
   checkSchedule({ topic: topic || DEFAULT_TOPIC, changes });
 }
 
-/** The change that the output of a handler asks for. */
+/** Converts a handler's delayed output to a `ScheduleChange`. */
 export function changeOfOutput(
   { record, partition }: Pick<ScheduleChange, "record" | "partition">,
   { id, delayMs, atMs, cancel }: Delay,
@@ -57,27 +59,33 @@ export function checkChange(change: ScheduleChange): void {
   checkWhole("delayMs", delayMs, 0, limits.recordDelayMsMax);
   checkWhole("at, in milliseconds since 1970,", atMs, 1, limits.dateMsMax);
   checkWhole("dedupeMs", dedupeMs, 1, limits.dedupeMsMax);
-  if (timeZone !== undefined && cron === undefined) throw rejected("timeZone needs cron");
-  if (change.overlap !== undefined && (change.overlap !== "skip" || cron === undefined))
-    throw rejected('overlap can only be "skip", and needs cron');
-  if (dedupeMs !== undefined && dedupeId === undefined) throw rejected("dedupeMs needs dedupeId");
+  if (timeZone !== undefined && cron === undefined) throw rejected("timeZone requires cron");
+  if (change.overlap !== undefined && (change.overlap !== "skip" || cron === undefined)) {
+    throw rejected('overlap must be "skip" and can only be used with cron');
+  }
+  if (dedupeMs !== undefined && dedupeId === undefined)
+    throw rejected("dedupeMs requires dedupeId");
   const times = [delayMs, atMs, cron].filter((each) => each !== undefined).length;
   if (change.cancel === true) {
     if (id !== undefined && times === 0 && (record ?? dedupeId) === undefined) return;
-    throw rejected("cancel needs an id, and takes no record, time or dedupeId");
+    throw rejected("cancel requires an id and cannot be combined with a record, time or dedupeId");
   }
-  if (record === undefined) throw rejected("a change needs a record, or cancel");
-  if (times > 1) throw rejected("delayMs, at and cron exclude each other: set one of them");
+  if (record === undefined)
+    throw rejected("each schedule change must either include a record or set cancel");
+  if (times > 1) {
+    throw rejected("delayMs, at and cron are mutually exclusive: set only one of them");
+  }
   if (times === 0 && id !== undefined) {
-    throw rejected("id needs delayMs, at or cron: to drop repetitions, use dedupeId");
+    throw rejected("id requires delayMs, at or cron: to drop duplicates, use dedupeId");
   }
   if (times === 0 && dedupeId === undefined) throw rejected("set delayMs, at, cron or dedupeId");
   if (cron !== undefined && id === undefined) {
-    throw rejected("cron needs an id, by which the schedule is replaced and cancelled");
+    throw rejected("cron requires an id, so that the schedule can be replaced or cancelled");
   }
-  const [bytes, headers] = [recordBytes(record), record.headers?.length ?? 0];
+  const bytes = recordBytes(record);
+  const headers = record.headers?.length ?? 0;
   if (bytes > limits.delayedRecordBytesMax || headers > limits.delayedHeadersMax) {
-    const message = `a record with a delay or a dedupeId can have ${limits.delayedRecordBytesMax} bytes and ${limits.delayedHeadersMax} headers, not ${bytes} and ${headers}`;
+    const message = `a record with a delay or a dedupeId is limited to ${limits.delayedRecordBytesMax} bytes and ${limits.delayedHeadersMax} headers, but this record is ${bytes} bytes with a header count of ${headers}`;
     throw new ProglogError("RECORD_TOO_LARGE", message, { notAppended: true });
   }
   checkRecord(record);
@@ -88,11 +96,15 @@ function checkText(name: string, text: unknown): void {
   if (text === undefined) return;
   const isText = typeof text === "string" && text !== "" && !/\p{Surrogate}/u.test(text);
   if (isText && utf8Length(text) <= limits.scheduleTextBytesMax) return;
-  throw rejected(`${name} must be a string of 1 to ${limits.scheduleTextBytesMax} bytes in UTF-8`);
+  const given = typeof text === "string" ? "" : `, not ${describeValue(text)}`;
+  throw rejected(
+    `${name} must be a string of 1 to ${limits.scheduleTextBytesMax} bytes in UTF-8${given}`,
+  );
 }
 
 function checkWhole(name: string, value: number | undefined, min: number, max: number): void {
   if (value === undefined || (Number.isInteger(value) && value >= min && value <= max)) return;
-  const given = typeof value === "number" ? value : `a value of the type ${typeof value}`;
-  throw rejected(`${name} must be a whole number from ${min} to ${max}, not ${given}`);
+  throw rejected(
+    `${name} must be a whole number from ${min} to ${max}, not ${describeValue(value)}`,
+  );
 }

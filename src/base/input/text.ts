@@ -1,7 +1,7 @@
 /**
- * Decodes text from users. It may be UTF-8 with or without a byte-order mark, or UTF-16 with one
- * (the Unicode Standard, section 23.8). Anything else is refused with the reason, because a guess
- * could store or apply something different from what an editor shows.
+ * Decodes user-supplied text: UTF-8 with or without a byte-order mark, or UTF-16 with one (the Unicode Standard,
+ * section 23.8). Anything else is rejected, because a guess could store or apply something different from what an
+ * editor shows.
  */
 import { concatBytes } from "../bytes.ts";
 import { ProglogError } from "../errors.ts";
@@ -16,13 +16,13 @@ const START_BYTES = 4;
 const SNIFFED_BYTES = 64;
 const NEWLINE = 0x0a;
 const RETURN = 0x0d;
-/** Node's types declare only the value. */
+/** Node's types declare `TextDecoder` only as a value, not as a type. */
 type Decoder = InstanceType<typeof TextDecoder>;
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 
 /**
- * Converts a text in chunks to UTF-8 without a byte-order mark. UTF-8 chunks are returned unchanged
+ * Converts chunked text to UTF-8 without a byte-order mark. UTF-8 chunks are returned unchanged
  * and unchecked, because lines may contain any bytes. `push` and `end` throw for UTF-16 without a
  * mark, UTF-32, and invalid UTF-16.
  */
@@ -43,7 +43,7 @@ export class TextBytes {
   push(chunk: Uint8Array): Uint8Array {
     if (this.#start === undefined) return this.#utf8(chunk, true);
     const start = this.#start.length === 0 ? chunk : concatBytes([this.#start, chunk]);
-    // A short line is returned at once, because an interactive user may type nothing else for now.
+    // A short line is returned immediately, because an interactive user may not type more for a while.
     const isLine = start.includes(NEWLINE) && !start.includes(0);
     if (start.length < START_BYTES && !isLine) {
       this.#start = start.slice();
@@ -65,13 +65,13 @@ export class TextBytes {
     const isLittle = a === 0xff && b === 0xfe;
     const isBig = a === 0xfe && b === 0xff;
     if ((isLittle && c === 0 && d === 0) || (a === 0 && b === 0 && c === 0xfe && d === 0xff)) {
-      throw this.#refused("is UTF-32");
+      throw this.#encodingError("is UTF-32");
     }
     if (isLittle || isBig) {
       const encoding = isLittle ? "utf-16le" : "utf-16be";
       this.#utf16 = new TextDecoder(encoding, { fatal: true });
     } else if (isUnmarkedUtf16(start)) {
-      throw this.#refused("is UTF-16 without a byte-order mark");
+      throw this.#encodingError("is UTF-16 without a byte-order mark");
     }
     return this.#utf8(start, true);
   }
@@ -81,14 +81,14 @@ export class TextBytes {
     try {
       return new TextEncoder().encode(this.#utf16.decode(chunk, { stream }));
     } catch (cause) {
-      throw this.#refused(
+      throw this.#encodingError(
         "starts with the byte-order mark of UTF-16, but is not valid UTF-16",
         cause,
       );
     }
   }
 
-  #refused(what: string, cause?: unknown): ProglogError {
+  #encodingError(what: string, cause?: unknown): ProglogError {
     return new ProglogError(this.#code, `${this.#name} ${what}: save it as UTF-8`, { cause });
   }
 }

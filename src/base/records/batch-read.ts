@@ -29,7 +29,7 @@ export interface DecodedRecord {
 }
 
 export interface ReadBatchOptions {
-  /** If undefined, compressed batches are refused with `UNSUPPORTED_COMPRESSION`. */
+  /** If undefined, compressed batches are rejected with `UNSUPPORTED_COMPRESSION`. */
   readonly inflate?: Inflate | undefined;
 }
 
@@ -99,7 +99,7 @@ export class RecordCursor {
   }
 
   /** Opens a batch whose records are passed to `continueIn`. */
-  openInPieces(header: BatchHeader): void {
+  openInChunks(header: BatchHeader): void {
     this.continueIn(NO_BYTES);
     this.#begin(header);
   }
@@ -179,8 +179,9 @@ export class RecordCursor {
   next(): boolean {
     const reader = this.#reader;
     if (this.#ordinal >= this.#recordCount) {
-      if (reader.at !== reader.end)
+      if (reader.at !== reader.end) {
         throw corrupt("a batch has additional bytes after its last record");
+      }
       return false;
     }
     if (reader.at === reader.end) {

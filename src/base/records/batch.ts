@@ -40,7 +40,7 @@ export const BATCH_ATTRIBUTES = {
   control: 0x20,
   /** The bits that clients may set. */
   knownMask: 0x3f,
-  /** Only in an emptied batch, which no client gets: a compacted copy has its surviving records. */
+  /** Set only on emptied batches, which clients never see: the surviving records are in a compacted copy. */
   compacted: 0x2000,
   /** Set by the log: records of the batch were erased. Kafka does not define this bit. */
   erased: 0x4000,
@@ -79,16 +79,13 @@ export interface BatchHeader {
  */
 export type Inflate = (bytes: Uint8Array, bytesMax: number, codec: number) => Uint8Array;
 
-export interface InflateInPiecesOptions {
+export interface InflateInChunksOptions {
   /** One of `BATCH_CODEC`. Default: gzip. */
   readonly codec?: number | undefined;
   /** Rejects with `BATCH_TOO_LARGE` if the result is larger. */
   readonly bytesMax: number;
-  /**
-   * Called with each piece in order, in separate turns of the event loop. An exception ends the
-   * decompression.
-   */
-  readonly take: (piece: Uint8Array) => void;
+  /** Called with each chunk in order, in separate event loop turns. Throwing stops the decompression. */
+  readonly take: (chunk: Uint8Array) => void;
   /** Subjects are served round robin if blocks have to wait. */
   readonly subject?: string | undefined;
 }
@@ -97,7 +94,7 @@ export interface InflateInPiecesOptions {
  * Decompresses the records of a batch without blocking the event loop. Resolves after the last call
  * of `take`.
  */
-export type InflateInPieces = (block: Uint8Array, options: InflateInPiecesOptions) => Promise<void>;
+export type InflateInChunks = (block: Uint8Array, options: InflateInChunksOptions) => Promise<void>;
 
 /** How the records of a batch are compressed: one of `BATCH_CODEC`, or a higher number. */
 export function batchCodec(batch: Uint8Array): number {
@@ -136,8 +133,8 @@ export function batchLimitOf(recordBytesMax: number): number {
 /** The advice at the end of a size error. Empty if no setting allows this many bytes. */
 export function sizeAdvice(bytes: number, clientSetting?: string): string {
   if (bytes > largeRecordBytesMax) return "";
-  const ofClient = clientSetting === undefined ? "" : `, and ${clientSetting}`;
-  return `; for more, raise max.message.bytes of a topic other than "default"${ofClient}`;
+  const clientAdvice = clientSetting === undefined ? "" : `, and ${clientSetting}`;
+  return `; for more, raise max.message.bytes of a topic other than "default"${clientAdvice}`;
 }
 
 export function batchTooLarge(bytes: number, bytesMax: number): ProglogError {
@@ -158,7 +155,7 @@ export function recordTooLarge(bytes: number, recordBytesMax: number): ProglogEr
   );
 }
 
-/** A decoder that stops at the limit does not know `count`. */
+/** `count` is optional, because a decoder that stops at the limit does not know the total. */
 export function tooManyHeaders(count?: number): ProglogError {
   return invalid(
     `a record has ${count ?? "too many"} headers; at most ${recordHeadersMax} are allowed`,
@@ -244,19 +241,18 @@ export function isIncompleteBatch(batch: Uint8Array): boolean {
 }
 
 /**
- * A batch without its records, which were removed. The offsets, the number of records, the
- * producer's stamp and the bits of transactions stay, because the state of a log depends on them. In
- * place of the checksum, it has the size that the batch had when it was appended: `formerBytes`.
+ * Strips a batch down to its header. The offsets, record count, producer stamp and transaction bits are kept, because
+ * the log's state depends on them. The checksum field is reused for the batch's original size, `originalBytes`.
  */
 export function emptyBatch(
   batch: Uint8Array,
-  formerBytes: number = batch.length,
+  originalBytes: number = batch.length,
   isCompacted = false,
 ): Uint8Array {
   if (isEmptiedBatch(batch)) return batch;
   const emptied = new Uint8Array(batch.subarray(0, BATCH_OVERHEAD_BYTES));
   putInt32(emptied, 8, BATCH_OVERHEAD_BYTES - BATCH_PREFIX_BYTES);
-  putInt32(emptied, CRC_AT, formerBytes);
+  putInt32(emptied, CRC_AT, originalBytes);
   const { transactional, control } = BATCH_ATTRIBUTES;
   emptied[BATCH_CRC_START] = isCompacted ? BATCH_ATTRIBUTES.compacted >>> 8 : 0;
   emptied[ATTRIBUTES_LOW_BYTE] = (batch[ATTRIBUTES_LOW_BYTE] as number) & (transactional | control);
@@ -264,7 +260,7 @@ export function emptyBatch(
   return emptied;
 }
 
-/** Whether the records of a batch are removed. A gap batch has none either, but is not removed. */
+/** Whether `emptyBatch` removed the batch's records. False for a gap batch, although it has no records either. */
 export function isEmptiedBatch(batch: Uint8Array): boolean {
   return batch.length === BATCH_OVERHEAD_BYTES && !hasErasedRecords(batch);
 }
@@ -276,7 +272,7 @@ export function isCompactedAway(batch: Uint8Array): boolean {
 }
 
 /** The size of a batch before its records were removed. */
-export function formerBatchBytes(batch: Uint8Array): number {
+export function originalBatchBytes(batch: Uint8Array): number {
   return isEmptiedBatch(batch) ? getUint32(batch, CRC_AT) : batch.length;
 }
 

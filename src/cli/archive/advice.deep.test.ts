@@ -69,8 +69,9 @@ describe("the commands that messages suggest", () => {
     const { servers, agent, dataDir, restoredValues } = await setUp(t);
     const env = { PROGLOG_ADDRESS: agent.rpcAddress };
     const backup = servers.path("Ada's backup");
-    for (const destination of [`${backup}.tar`, backup])
+    for (const destination of [`${backup}.tar`, backup]) {
       await succeeds(advisedIn(await succeeds(["backup", destination], env)));
+    }
     const heads = (): string[] =>
       fs.readdirSync(backup).flatMap((name) => (name.startsWith("head") ? join(backup, name) : []));
     const restore = ["restore", backup, "--data-dir", dataDir];
@@ -94,7 +95,8 @@ describe("the commands that messages suggest", () => {
   test("back up into a new destination after the loss of an earlier pack", async (t) => {
     const { servers, agent, dataDir, restoredValues } = await setUp(t);
     const env = { PROGLOG_ADDRESS: agent.rpcAddress };
-    const [old, next] = [servers.path("old"), servers.path("next")];
+    const old = servers.path("old");
+    const next = servers.path("next");
     for (const value of ["three", "four", "five"]) {
       await append(agent, value);
       await succeeds(["backup", old], env);
@@ -109,7 +111,8 @@ describe("the commands that messages suggest", () => {
 
   test("write the head of a tar file again, in a directory", async (t) => {
     const { servers, agent, dataDir, restoredValues } = await setUp(t);
-    const [tar, unpacked] = [servers.path("a.tar"), servers.path("unpacked")];
+    const tar = servers.path("a.tar");
+    const unpacked = servers.path("unpacked");
     await succeeds(["backup", tar], { PROGLOG_ADDRESS: agent.rpcAddress });
     const bytes = fs.readFileSync(tar);
     const at = bytes.lastIndexOf("PLAH");
@@ -137,11 +140,13 @@ describe("the commands that messages suggest", () => {
       fs.truncateSync(join(backup, key), 10);
       return key;
     };
-    const [page, pack] = [damage("pages", 0), damage("packs", -2)];
+    const page = damage("pages", 0);
+    const pack = damage("packs", -2);
     const failure = await failureOf(["archive", "status", backup]);
     assert.match(failure, new RegExp(`${page} .* is damaged.* move head and each head.NUMBER out`));
-    for (const name of fs.readdirSync(backup))
+    for (const name of fs.readdirSync(backup)) {
       if (name.startsWith("head")) fs.renameSync(join(backup, name), join(folder, name));
+    }
     const { code, stdout, stderr } = await runCli(advisedIn(failure));
     assert.equal(code, 0, stderr);
     assert.ok(stderr.includes(`${pack} is damaged, so the new head leaves it out`), stderr);
@@ -168,7 +173,7 @@ describe("the commands that messages suggest", () => {
       return servers.start("a", { archive, archiveRestore: true }).then(() => "", String);
     };
     const refusal = await refusalFor("Ada's archive", await serverOf(orders(60)));
-    assert.match(refusal, /the first upload to .* is not a whole copy/);
+    assert.match(refusal, /the first upload to .* is not a complete copy/);
     await succeeds(advisedIn(refusal, servers.path("new")));
 
     // The only pack ends before the log start, and the entries before it are deleted.
@@ -177,7 +182,10 @@ describe("the commands that messages suggest", () => {
     program.moveLogStart();
     const purged = await serverOf(orders(60, program));
     await purged.clean();
-    assert.match(await refusalFor("purged", purged), /If that is lost, use another location/);
+    assert.match(
+      await refusalFor("purged", purged),
+      /If that server is lost, use another location/,
+    );
   });
 
   test("of a server have its S3 settings, also those of its variables", async (t) => {
@@ -219,8 +227,9 @@ describe("the commands that messages suggest", () => {
     const files = fs.readdirSync(join(copy, "tail"), { recursive: true, withFileTypes: true });
     for (const path of files.flatMap((file) =>
       file.isFile() ? join(file.parentPath, file.name) : [],
-    ))
+    )) {
       if (fs.readFileSync(path).includes("two")) fs.rmSync(path);
+    }
     const failure = await failureOf(["restore", copy, "--data-dir", dataDir]);
     await succeeds(advisedIn(failure, dataDir));
     assert.deepEqual(await restoredValues(), ["one"]);
@@ -245,7 +254,7 @@ describe("the commands that messages suggest", () => {
     const refusal = await servers.start("c", { archiveRestore: true }).then(() => "", String);
     await succeeds(["backup", servers.path("backup")], { PROGLOG_ADDRESS: agent.rpcAddress });
     const ofBackup = servers.start("c", { archive: servers.path("backup"), archiveRestore: true });
-    await assert.rejects(ofBackup, /has backups, .* Use another location/);
+    await assert.rejects(ofBackup, /contains backups, .* Use another location/);
     await Promise.all([agent.close(), b.close()]);
     await succeeds(advisedIn(refusal, dataDir));
     const restored = await servers.start("new");

@@ -10,7 +10,7 @@ import { KafkaClient } from "../../../test/support/kafka-client.ts";
 import { makeFolder } from "../../../test/support/program.ts";
 import { isRoot, skipUnless } from "../../../test/support/require.ts";
 import { runCli, succeeds } from "../../../test/support/server.ts";
-import { refuse, reply, startMockS3 } from "../../storage/archive/testing/mock-s3.ts";
+import { errorReply, reply, startMockS3 } from "../../storage/archive/testing/mock-s3.ts";
 import { PRODUCE } from "../../protocols/kafka/messages/index.ts";
 import { startTestServer, type TestServer, type TestServerOptions } from "#clients/test-server";
 import type { Host } from "../host.ts";
@@ -154,7 +154,7 @@ describe("backup and restore", () => {
     );
     await fails(1, /after its last entry/, ...restore, "--to", "2999-01-01");
     await fails(1, /after its last entry/, ...restore, "--to-index", "9999");
-    await fails(2, /Give a time like/, ...restore, "--to", "yesterday");
+    await fails(2, /Expected a time like/, ...restore, "--to", "yesterday");
     await fails(2, /cannot be used with/, ...restore, "--to-index", "1", "--take-over");
     await fails(1, /has backups/, ...restore, "--take-over");
     assert.equal((await json(...restore, "--to", String(time)))["index"], index);
@@ -199,8 +199,9 @@ describe("backup and restore", () => {
     const { server, at, env, run, json } = await setUp(t, { compactionInterval: 10 });
     const client = server.client();
     await run("topic", "create", "prices");
-    for (const value of ["a1", "b1", "a2", "c1", "c2"])
+    for (const value of ["a1", "b1", "a2", "c1", "c2"]) {
       await client.topic("prices").produce({ key: value.charAt(0), value });
+    }
     const { index: before } = await json("backup", at("backup"));
     await run("topic", "set", "prices", "--compact", "--set", "max.compaction.lag.ms=1");
     const isCompacted = async (): Promise<boolean> =>
@@ -300,8 +301,9 @@ describe("backup and restore", () => {
       /restore/,
     );
     fs.writeFileSync(path, whole);
-    for (const head of fs.readdirSync(at("backup")))
+    for (const head of fs.readdirSync(at("backup"))) {
       if (head.startsWith("head")) fs.rmSync(at(`backup/${head}`));
+    }
     await fails(1, /--rebuild/, ...restore);
     await fails(1, /--rebuild/, "backup", at("backup"));
     assert.equal((await json("archive", "verify", "--rebuild", at("backup")))["rebuilt"], true);
@@ -341,7 +343,7 @@ describe("backup and restore", () => {
     const s3 = await startMockS3(t);
     const empty = "<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>";
     s3.replyWith(
-      refuse(503, "SlowDown"),
+      errorReply(503, "SlowDown"),
       reply(200, empty),
       reply(200, empty),
       reply(200, "", { etag: '"1"' }),
@@ -355,20 +357,24 @@ describe("backup and restore", () => {
 
   test("standard output gets only the tar file, and a reader that leaves is a failure", async (t) => {
     const { at, env, run, fails } = await setUp(t);
-    const [stdout, stderr] = [collector(), collector()];
+    const stdout = collector();
+    const stderr = collector();
     assert.equal(await runWith(["backup", "-"], { stdout, stderr, env }), 0);
     assert.match(stderr.chunks.join(""), /^the backup has everything/);
     const tar = Buffer.concat(stdout.chunks);
     fs.writeFileSync(at("a.tar"), tar);
     await run("archive", "verify", at("a.tar"));
     fs.writeFileSync(at("a.tar"), tar.subarray(0, -1024));
-    await fails(1, /is cut/, "restore", at("a.tar"), "--data-dir", at("data"));
+    await fails(1, /is truncated/, "restore", at("a.tar"), "--data-dir", at("data"));
 
     const gone = Object.assign(new Error("write EPIPE"), { code: "EPIPE" });
     const closed = new Writable({ write: (_chunk, _encoding, done) => done(gone) });
     assert.equal(await runWith(["backup", "-"], { stdout: closed, stderr, env }), 74);
     assert.equal(await runWith(["backup", "-"], { stdout: collector(true), stderr, env }), 1);
-    assert.match(stderr.chunks.join(""), /closed before the end.*\n.*not written to a terminal/);
+    assert.match(
+      stderr.chunks.join(""),
+      /closed before the end.*\n.*cannot write a tar file to a terminal/,
+    );
   });
 
   test("only a terminal gets a progress bar, which is removed at the end", async (t) => {
@@ -377,9 +383,11 @@ describe("backup and restore", () => {
       ["backup", at("backup")],
       ["archive", "verify", at("backup")],
     ]) {
-      const [terminal, pipe] = [collector(true), collector()];
-      for (const stderr of [terminal, pipe])
+      const terminal = collector(true);
+      const pipe = collector();
+      for (const stderr of [terminal, pipe]) {
         await runWith(args, { stdout: collector(), stderr, env });
+      }
       assert.match(terminal.chunks.join(""), /\[[#-]{20}\] +\d+ % /);
       assert.deepEqual([String(terminal.chunks.at(-1)), pipe.chunks], ["\r\u001b[K", []]);
     }

@@ -55,12 +55,14 @@ export function defineErase(parent: Command, run: Run): void {
 function checkChoice(command: Command): void {
   const { key, keyBase64, partition = ALL_PARTITIONS } = command.opts<EraseOptions>();
   const hasKey = (key ?? keyBase64) !== undefined;
-  if (hasKey === command.args.length > 0) command.error("error: give either an offset or --key");
-  if (hasKey && partition !== ALL_PARTITIONS)
-    command.error("error: a key is erased in all partitions: leave out --partition");
+  if (hasKey === command.args.length > 0) command.error("error: specify either an offset or --key");
+  if (hasKey && partition !== ALL_PARTITIONS) {
+    command.error("error: a key is erased in all partitions: remove --partition");
+  }
   // An unset shell variable must not look like a successful erasure.
-  if (key === "")
+  if (key === "") {
     command.error('error: --key is empty. To erase the empty key, use --key-base64 ""');
+  }
 }
 
 async function eraseRange(
@@ -78,13 +80,14 @@ async function eraseRange(
   context.print({ topic, partition, from, to, ...erased }, line);
   await noticeOfKafkaGroups(context, options);
   if (context.json) return;
-  if (mayRevive)
+  if (mayRevive) {
     context.terminal.say(
-      `a table of ${topic} now shows the former value of the key, if it has one: --key erases all of them`,
+      `a table of ${topic} now shows the previous value of the key, if it has one: --key erases all of them`,
     );
+  }
   if (tombstones === undefined) return;
   context.terminal.say(
-    `appended ${counted(tombstones, "tombstone")}, so that no former value is current again. A tombstone has the key: --key erases that too`,
+    `appended ${counted(tombstones, "tombstone")}, so that no earlier value becomes current again. A tombstone has the key: --key erases that too`,
   );
 }
 
@@ -103,14 +106,15 @@ async function eraseKey(
     `${topic}: erased ${counted(records, "record")} and ${counted(deadLetters, "dead letter")}${removed}`,
   );
   // A forgotten flag must not look like a successful erasure.
-  if (options.topic === undefined && records + deadLetters + removedRecords === 0)
+  if (options.topic === undefined && records + deadLetters + removedRecords === 0) {
     context.terminal.warn(`only the topic ${topic} was searched: name another one with --topic`);
+  }
   if (records > 0) await noticeOfKafkaGroups(context, options);
   if (incomplete.length === 0) return;
   for (const problem of incomplete) context.terminal.warn(problem);
   throw new ProglogError(
     "UNAVAILABLE",
-    "the erasure may be incomplete: remove the cause, and run the command again",
+    "the erasure may be incomplete: fix the cause, and run the command again",
   );
 }
 
@@ -132,7 +136,7 @@ async function noticeOfKafkaGroups(context: OperatorContext, options: EraseOptio
       `Kafka groups read ${topic} (${namesInWords(groups)}), and get erased records with a null key and value. To skip those, run: proglog topic set ${topic} --set ${ERASED_RECORDS}=skip`,
     );
   } catch (error) {
-    // The erasure is done, even if the server is older, or the client may not list groups.
+    // The erasure has succeeded, so ignore errors from an older server or a missing permission to list groups.
     if (!signal.aborted && !(error instanceof ProglogError)) throw error;
   }
 }

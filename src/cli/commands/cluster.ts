@@ -105,13 +105,13 @@ export function define(command: Command, run: Run): void {
     "delete the records of one partition below an offset, on all servers",
     async (context, options, word) => {
       const offset = Number(word);
-      const { topic, partition, lowest: former } = await findPartition(context, options);
+      const { topic, partition, lowest: previousLowest } = await findPartition(context, options);
       const { lowest } = await context.ask("DeleteBefore", {
         log: options.topic,
         offset,
         partition,
       });
-      const from = former === undefined ? undefined : Math.min(former, offset);
+      const from = previousLowest === undefined ? undefined : Math.min(previousLowest, offset);
       // Scripts read this line, so the details go to standard error.
       const line = `records below ${word} are deleted; the lowest offset is ${lowest}`;
       context.print({ topic, partition, from, to: offset, lowest }, line);
@@ -154,8 +154,9 @@ function showStatus({ out, terminal }: Context, status: ClusterStatus): void {
   out.line(
     `default has ${offsetsInWords(lowest, next)}, committed index ${commitIndex} of ${lastIndex}`,
   );
-  if (status.featureLevel !== undefined)
+  if (status.featureLevel !== undefined) {
     out.line(`the log has feature level ${status.featureLevel}`);
+  }
   out.line(retentionLine(status.retention));
   if (status.storage !== undefined) out.line(storageLine(status.storage));
   if (status.storage?.tiering !== undefined) out.line(tieringLine(status.storage.tiering));

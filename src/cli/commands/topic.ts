@@ -17,7 +17,7 @@ import {
   unfinishedSetting,
 } from "#base";
 import type { TopicSettings } from "#clients/node";
-import { connectTo, topicName, wholeNumber } from "../client-options.ts";
+import { byteSize, connectTo, topicName, wholeNumber } from "../client-options.ts";
 import { heldInTopic, printWithHeld } from "../open-transactions.ts";
 import { retentionBytesOption, retentionOption, subcommandsOf } from "../operator.ts";
 import type { OperatorContext, RetentionOptions } from "../operator.ts";
@@ -43,8 +43,10 @@ interface TopicOptions extends PendingOptions, RetentionOptions {
   readonly force?: boolean;
 }
 
+const SIZE_SETTINGS: readonly string[] = ["retention.bytes", "max.message.bytes", "segment.bytes"];
+
 const NOTHING_TO_SET =
-  "there is nothing to change: give --partitions, --retention, --retention-bytes, --keep-unfinished, --compact or --set";
+  "there is nothing to change: specify --partitions, --retention, --retention-bytes, --keep-unfinished, --compact or --set";
 
 export function define(command: Command, run: Run): void {
   command.addHelpText(
@@ -108,8 +110,9 @@ export function define(command: Command, run: Run): void {
       // errors.
       const topic = await findTopic(client, name, signal).catch(() => undefined);
       if (isInternalName(name, { named: () => topic }) && options.force !== true) {
-        if (sourceIdOfDelayed(name) !== undefined)
+        if (sourceIdOfDelayed(name) !== undefined) {
           throw invalid(`${name} has all delayed records of a topic: delete them with --force`);
+        }
         const message =
           name === SCHEMAS_TOPIC
             ? `${name} has all schemas, without which records cannot be decoded, and other schemas would get their ids: delete it with --force`
@@ -177,7 +180,7 @@ export function define(command: Command, run: Run): void {
     });
     if (reclaimableBytes + reclaimedBytes > 0) {
       out.line(
-        `removed records: ${reclaimedBytes} bytes were given back, ${reclaimableBytes} are still on the disk`,
+        `removed records: ${reclaimedBytes} bytes were reclaimed, ${reclaimableBytes} are still on the disk`,
       );
     }
     if (pendingErasures > 0) {
@@ -212,8 +215,12 @@ function addSettings(command: Command, partitions: string): void {
 
 function pair(text: string, before: TopicSettings = {}): TopicSettings {
   const at = text.indexOf("=");
-  if (at < 1) throw new InvalidArgumentError("Give a setting as name=value.");
-  return { ...before, [text.slice(0, at)]: text.slice(at + 1) };
+  if (at < 1) throw new InvalidArgumentError("Expected a setting as name=value.");
+  const name = text.slice(0, at);
+  const value = text.slice(at + 1);
+  // Like Kafka, the server accepts only plain numbers, so units are converted here.
+  const hasUnit = SIZE_SETTINGS.includes(name) && /^[\d.]+ ?[a-z]+$/i.test(value);
+  return { ...before, [name]: hasUnit ? String(byteSize(value)) : value };
 }
 
 /**
@@ -235,7 +242,7 @@ function settingsOf(options: TopicOptions, present: TopicSettings): TopicSetting
   if (options.compact !== true) return given;
   const policy = given["cleanup.policy"];
   if (policy !== undefined && !hasCompactPolicy(given)) {
-    throw invalid(`--compact contradicts cleanup.policy=${policy}: leave one of them out`);
+    throw invalid(`--compact contradicts cleanup.policy=${policy}: remove one of them`);
   }
   // Set explicitly, because a leader of release 0.2.0 would not add this setting.
   const enabled = { [COMPACTION_ENABLED]: "true" };
@@ -261,7 +268,7 @@ function givenSettings({
   };
 }
 
-/** The flags have 0 for no limit, and the settings -1. */
+/** Converts a retention flag to a topic setting. No limit is 0 in flags, but -1 in settings. */
 function limitOf(value: number): string {
   return value === 0 ? "-1" : String(value);
 }

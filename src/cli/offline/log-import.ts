@@ -36,7 +36,7 @@ export async function importLog(
   const { dataDir, address, topic = DEFAULT_TOPIC, partition } = options;
   if ((dataDir === undefined) === (address === undefined)) {
     throw misconfigured(
-      "the target of the import is missing or not unique: set either --data-dir of a stopped server, or --address of a running one",
+      "the import needs exactly one target: set either --data-dir of a stopped server, or --address of a running one",
     );
   }
   const isTopic = topic !== DEFAULT_TOPIC;
@@ -103,7 +103,9 @@ async function sendAll(
       if (target.topic !== DEFAULT_TOPIC && isOversized(record)) {
         const recordLimit = recordLimitOf((await sink.topic(target.topic))?.settings);
         await sink.sendBatch(oversizedBatch(record, `record ${read} of the input`, recordLimit));
-      } else await sink.send(record);
+      } else {
+        await sink.send(record);
+      }
       sent += 1;
       progress.show(() => `${sent} records`);
     }

@@ -32,7 +32,8 @@ const SETTINGS = {
 
 /** `kept` has two readable records, and `default` has the second of two. `before` is a copy from before the merge. */
 async function makeLog(t: TestContext, level = SPARSE_LEVEL) {
-  const [dataDir, before] = [join(makeFolder(t), "data"), join(makeFolder(t), "before")];
+  const dataDir = join(makeFolder(t), "data");
+  const before = join(makeFolder(t), "before");
   await using log = await openLog(dataDir, { ...OPTIONS, reclaimBytesPerSecond: 0 });
   const rig = rigOf(realLogOf(log.engine), level);
   await log.append([{ value: "removed" }]);
@@ -90,8 +91,9 @@ test("the commands complete an interrupted merge in memory, and change no file",
     .map((name) => name.slice(0, -4));
   renameSync(join(folder, `${first}.log`), join(folder, `${first}-${end}.merge`));
   renameSync(join(folder, `${end}.side`), join(folder, `${end}.side.1-${Number(end)}.tmp`));
-  for (const name of readdirSync(before).filter((each) => each < end || each === `${end}.side`))
+  for (const name of readdirSync(before).filter((each) => each < end || each === `${end}.side`)) {
     copyFileSync(join(before, name), join(folder, name));
+  }
   const names = readdirSync(folder);
   await checkCommands(dataDir);
   assert.deepEqual(readdirSync(folder), names);
@@ -107,7 +109,7 @@ test("verify takes no record for lost whose removal a follower has yet to get, o
     const follower = await openLog(dataDir, OPTIONS);
     const log = realLogOf(follower.engine);
     const piece = isLost
-      ? await log.truncation.beginPiece(1)
+      ? await log.truncation.beginSparseSnapshot(1)
       : ((await pieceOf(from, log, 1)) ?? assert.fail());
     if (isLost) {
       await piece.write([
@@ -115,7 +117,7 @@ test("verify takes no record for lost whose removal a follower has yet to get, o
       ]);
       await piece.finish(marker);
     }
-    await log.truncation.installPiece(piece).finally(() => piece.drop());
+    await log.truncation.installSparseSnapshot(piece).finally(() => piece.drop());
     await follower.close();
     const { code, stdout } = await runCli(["log", "verify", dataDir]);
     assert.equal(code, 0, stdout);

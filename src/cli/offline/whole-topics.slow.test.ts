@@ -43,7 +43,9 @@ async function exported(...args: string[]): Promise<string> {
 
 /** `runCli` would decode the output as text. */
 async function runWithBytes(args: string[]): Promise<Buffer> {
-  const [stdin, stdout, stderr] = [new PassThrough(), new PassThrough(), new PassThrough()];
+  const stdin = new PassThrough();
+  const stdout = new PassThrough();
+  const stderr = new PassThrough();
   const bytes = buffer(stdout);
   const onEndSignal = () => () => undefined;
   const host = { stdin, stdout, stderr, env: {}, pid: 1, onEndSignal, exit: () => undefined };
@@ -165,7 +167,10 @@ test("an incomplete export is an error, and --skip continues the import", async 
     [lines.toSpliced(3, 1).join(""), /lacks 1 partition/],
     [lines.toSpliced(1, 1).join(""), /a record outside of a partition/],
     [one + one, /several exports/],
-    ['{"export":"topic","name":"a","partitions":0,"settings":{}}', /line 1 is not as log export/],
+    [
+      '{"export":"topic","name":"a","partitions":0,"settings":{}}',
+      /line 1 is not valid log export output/,
+    ],
   ] as const) {
     const { code, stderr } = await imported(input, "--data-dir", copy);
     assert.equal(code, 1);
@@ -249,7 +254,8 @@ test("a live export fails without an end if a topic is created again", async (t)
       Promise.resolve(replaced).then(() => done(), done);
     },
   });
-  const [stdin, stderr] = [new PassThrough(), new PassThrough()];
+  const stdin = new PassThrough();
+  const stderr = new PassThrough();
   const onEndSignal = () => () => undefined;
   const host = { stdin, stdout, stderr, env: {}, pid: 1, onEndSignal, exit: () => undefined };
   assert.notEqual(await main(["log", "export", "--all-topics", "-a", rpcAddress], host), 0);

@@ -17,7 +17,7 @@ const LANE_HEADINGS = [
   "key",
   "last error",
 ];
-/** The lanes of a topic in the table. `--json` has more. */
+/** The maximum number of lanes shown per topic. `--json` shows more. */
 const LANES_SHOWN_MAX = 20;
 /** Stands for a value that does not exist. */
 export const NONE = "-";
@@ -39,7 +39,7 @@ export function groupText(details: GroupDetails, address?: string): string {
       ...[topic, String(partition), shown(committed), String(end), shown(lag)],
       member ?? NONE,
     ]);
-    // Workers have no partitions of their own.
+    // Only Kafka groups get the member column, because workers are not assigned partitions.
     const columns = PARTITION_HEADINGS.length + (kind === "kafka" ? 1 : 0);
     const all = [[...PARTITION_HEADINGS, "member"], ...rows];
     parts.push(table(all.map((row) => row.slice(0, columns))));
@@ -123,7 +123,7 @@ function adviceFor(name: string, group: GroupTopic, command: CommandLine): strin
   const { topic, order, workers, lagRecords, deadTopic, deadRecords, lanes } = group;
   const advice: string[][] = [];
   if (group.paused === true) {
-    advice.push(["End the pause:", command("group resume", `--topic ${topic}`, name)]);
+    advice.push(["Resume the group:", command("group resume", `--topic ${topic}`, name)]);
   }
   if (workers.length === 0 && lagRecords > 0) {
     advice.push([`No worker has asked for records of ${topic} recently. Start one.`]);
@@ -145,11 +145,11 @@ function adviceFor(name: string, group: GroupTopic, command: CommandLine): strin
         "consume",
         `--topic ${source} --partition ${partition} --from ${offset} --limit 1 --json`,
       ),
-      "Correct the handler, or make the record a dead letter now:",
+      "Fix the handler, or move the record to the dead-letter queue now:",
       command("group skip", `--topic ${topic} ${lane}`, name),
       ...(stuck.waitMs > 0
         ? [
-            "If the cause is corrected, end the wait:",
+            "If the cause is fixed, retry now:",
             command("group retry", `--topic ${topic} ${lane}`, name),
           ]
         : []),
@@ -167,7 +167,7 @@ function adviceFor(name: string, group: GroupTopic, command: CommandLine): strin
       ...(offsets.length > 0
         ? [`These offsets are already redriven or discarded: ${namesInWords(offsets)}.`]
         : []),
-      "When the cause is corrected, redrive the dead letters, or some of them with --offset:",
+      "When the cause is fixed, redrive the dead letters, or some of them with --offset:",
       command("group redrive", `--topic ${topic}`, name),
     ]);
   }
@@ -193,7 +193,7 @@ function commandLine(verb: string, options: string, argument: string | undefined
     : `  proglog ${verb} ${argument} ${options}`;
 }
 
-/** In the largest unit of which there are at least two. */
+/** Formats a duration in the largest unit that gives a value of at least 2. */
 export function duration(ms: number): string {
   const seconds = Math.ceil(ms / 1_000);
   if (seconds < 120) return `${seconds}s`;

@@ -53,13 +53,14 @@ function retentionInWords(topic: TopicInfo): string {
   return [age, size, forEver, kept, STATES[state]].filter((part) => part !== "").join(", ");
 }
 
-/** Why a topic with the policy `compact` has no rounds or late ones, and what to do; undefined for all others. */
+/** Explains why compaction is stopped or late on a compacted topic, and what to do. Undefined if nothing is wrong. */
 function compactionProblem(topic: TopicInfo): string | undefined {
   const compaction = compactionOf(storedSettings(topic));
   if (compaction.state === "invalid") return `compaction is stopped: ${compaction.problem}`;
   const untilMs = deferredUntilOf(topic);
-  if (untilMs !== undefined)
+  if (untilMs !== undefined) {
     return `compaction is behind max.compaction.lag.ms until ${new Date(untilMs).toISOString()}, because rounds copy much more than clients append: the servers' --compaction-extra-bytes-per-hour allows more`;
+  }
   if (compaction.state !== "disabled") return undefined;
   return `compaction is not enabled: proglog topic set ${topic.name} --compact starts it`;
 }

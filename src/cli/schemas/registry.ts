@@ -5,7 +5,7 @@ import type { OperatorContext } from "../operator.ts";
 import type { Context } from "../run.ts";
 
 /** Resolves with the JSON of the response. Default method: GET. */
-export type Registry = <Answer>(path: string, method?: string, body?: object) => Promise<Answer>;
+export type Registry = <Result>(path: string, method?: string, body?: object) => Promise<Result>;
 
 export const USER_VARIABLE = "PROGLOG_REGISTRY_USER_INFO";
 
@@ -30,7 +30,7 @@ export function otherRegistry(context: Context, url: string, timeoutMs: number):
     const signal = AbortSignal.any([context.signal, AbortSignal.timeout(Math.ceil(timeoutMs))]);
     try {
       const { status, body } = await fetch(address, { headers, signal, redirect: "manual" });
-      const bytes = await readWhole(body ?? [], "the answer");
+      const bytes = await readWhole(body ?? [], "the response");
       return registryJson({ status, body: bytes.toString() }) as never;
     } catch (caught) {
       context.signal.throwIfAborted();
@@ -48,8 +48,9 @@ export async function readWhole(
   let bytes = 0;
   for await (const chunk of chunks) {
     bytes += chunk.length;
-    if (bytes > limits.schemaInputBytesMax)
+    if (bytes > limits.schemaInputBytesMax) {
       throw invalid(`${name} has more than ${limits.schemaInputBytesMax} bytes`);
+    }
     all.push(chunk);
   }
   return Buffer.concat(all);

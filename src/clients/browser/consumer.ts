@@ -32,7 +32,7 @@ export function openConsumer(
   options: ConsumerOptions,
 ): Consumer {
   const encoder = new TextEncoder();
-  // This client uses the global timers. If a test fakes them, a test server would wait for the worker in vain, so the
+  // This client uses the global timers. If a test fakes them, a test server would wait for the worker forever, so the
   // worker uses that server's timers.
   const { server } = endpoint.testLink;
   const ports: WorkerPorts = {
@@ -41,7 +41,7 @@ export function openConsumer(
     nextTurn: server?.nextTurn,
     testServer: () => endpoint.testLink.server,
     random: systemRandom,
-    // A page knows neither its host nor its process.
+    // A web page has no host name or process id to put into the name.
     workerName: () => nextWorkerName("browser"),
     warn,
     inBytes: (record) => {
@@ -68,12 +68,12 @@ async function work(
 }
 
 function writersOf(endpoint: Endpoint): JsonWriters {
-  const ofChange = changeWriters(endpoint);
+  const scheduleWriters = changeWriters(endpoint);
   return {
     "WorkSettings.attempt_limit": (count) => (count === Infinity ? '"unlimited"' : String(count)),
     "WorkResult.outputs": (output) => {
       const change = changeOfOutput(output, output.delay ?? {});
-      const members = membersToJson("ScheduleChange", change, ofChange);
+      const members = membersToJson("ScheduleChange", change, scheduleWriters);
       return `{"topic":${JSON.stringify(output.topic)},${members}}`;
     },
   };
@@ -82,8 +82,8 @@ function writersOf(endpoint: Endpoint): JsonWriters {
 const READERS: JsonReaders = {
   "WorkResponse.leases": leaseFromJson,
   "WorkResponse.refused": (json) => {
-    const refusal = asObject(json);
-    return { lease: String(refusal["lease"]), error: errorOfBody(refusal) };
+    const rejection = asObject(json);
+    return { lease: String(rejection["lease"]), error: errorOfBody(rejection) };
   },
 };
 

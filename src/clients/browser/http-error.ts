@@ -7,10 +7,10 @@ import {
   ProglogError,
 } from "#base";
 
-/** The header of an error that occurred before the append was proposed. */
+/** This header marks an error that occurred before the append was proposed. */
 const NOT_APPENDED = "proglog-not-appended";
 
-/** The closest error code for a response of a proxy or another server. */
+/** The closest error code for each HTTP status, for responses from a proxy or a non-proglog server. */
 const BY_STATUS: Readonly<Record<number, ErrorCode>> = {
   400: "INVALID_ARGUMENT",
   401: "UNAUTHENTICATED",
@@ -31,7 +31,7 @@ export async function errorOfResponse(response: Response): Promise<ProglogError>
     return errorOfBody(JSON.parse(text), notAppended);
   } catch {
     const code = BY_STATUS[response.status] ?? "INTERNAL";
-    const message = `the server answered with HTTP status ${response.status}`;
+    const message = `the server responded with HTTP status ${response.status}`;
     return new ProglogError(code, message, { notAppended });
   }
 }
@@ -47,7 +47,7 @@ export function errorOfBody(body: unknown, notAppended = false): ProglogError {
 }
 
 /**
- * Converts an error of `fetch`: the caller's signal, or a server at `url` that cannot be reached.
+ * Converts a `fetch` error, which means that the caller aborted or that the server at `url` is unreachable.
  */
 export function errorOfFetch(
   caught: unknown,
@@ -59,7 +59,7 @@ export function errorOfFetch(
   const { location } = globalThis as { readonly location?: { readonly origin: string } };
   // A browser does not report whether the origin was rejected or the server is not running.
   const page = location === undefined ? "" : ` with --http-allow-origin ${location.origin}`;
-  const message = `the server at ${url} cannot be reached: ${reasonOf(caught)}. Check that it runs there${page}`;
+  const message = `the server at ${url} cannot be reached: ${reasonOf(caught)}. Check that it is running at that address${page}`;
   return new ProglogError("UNAVAILABLE", message, { cause: caught });
 }
 

@@ -1,9 +1,12 @@
 import {
   ALL_PARTITIONS,
+  checkArray,
+  checkScalar,
   checkTopicName,
   type ClosableStream,
   DEFAULT_TOPIC,
   endByError,
+  invalid,
   type JobPosition,
   offsetOutOfRange,
   ProglogError,
@@ -39,6 +42,7 @@ import {
   type WaitForJobOptions,
   withScheduleFields,
   type SignalOptions,
+  startTimeMs,
   streamOf,
   type StreamOptions,
   type Table,
@@ -173,6 +177,9 @@ export function connect(
     if (problem !== undefined) endpoint.warnings.once(`${problem}. The option is ignored.`);
     return new HttpLog(endpoint, options);
   }
+  if (Array.isArray(first) && first.length > 0) {
+    throw invalid("the URL must be a string, not an array: this client connects to one server");
+  }
   const own = (first ?? {}) as AnyBrowserOptions;
   const problem = unusableOption(own, OPTIONS);
   if (problem !== undefined) throw new ProglogError("INVALID_ARGUMENT", problem);
@@ -187,10 +194,10 @@ export function connect(
 export class HttpLog extends Admin {
   readonly #endpoint: Endpoint;
   readonly #partition: TopicPartition;
-  /** The query parameters that select the topic; empty: `default`. */
+  /** The query parameters that select the topic. Empty for `default`. */
   readonly #topic: string;
   readonly #create: boolean;
-  /** The partition, if the page has named one. */
+  /** The partition, if the caller selected one. */
   readonly #selected: number | undefined;
 
   /** @private Use `connect`. */
@@ -200,7 +207,7 @@ export class HttpLog extends Admin {
     const { topic = DEFAULT_TOPIC, partition, create = false } = selection ?? {};
     this.#endpoint = endpoint;
     this.#partition = { topic, partition: partition ?? 0 };
-    // Without `partition`, the server uses partition 0 and says if there are others.
+    // Without `partition`, the server uses partition 0 and reports in a header if the topic has more.
     const named = partition === undefined ? "" : `&partition=${partition}`;
     this.#topic = selection === undefined ? "" : `&topic=${topic}${named}`;
     this.#create = create;
@@ -215,6 +222,7 @@ export class HttpLog extends Admin {
     checkTopicName(name);
     this.#endpoint.warnings.ofOptions("topic()", options, TOPIC_OPTIONS);
     const { partition = this.#endpoint.defaultPartition, create = false } = options;
+    checkScalar("partition", 'a number or "all"', partition);
     return partition === ALL_PARTITIONS
       ? new HttpWholeTopic(this.#endpoint, name, create)
       : new HttpLog(this.#endpoint, {}, { topic: name, partition, create });
@@ -255,8 +263,8 @@ export class HttpLog extends Admin {
     const { expectedOffset, signal } = options;
     const condition = expectedOffset === undefined ? {} : { expected_offset: expectedOffset };
     const body = JSON.stringify({ ...recordToJson(record, this.#endpoint.warnings), ...condition });
-    const answer = this.#append(body, signal).then(([offset]) => ({ offset: offset as number }));
-    return withScheduleFields(options, answer);
+    const appended = this.#append(body, signal).then(([offset]) => ({ offset: offset as number }));
+    return withScheduleFields(options, appended);
   }
 
   /** Cancels the delayed record or schedule with this id, unless it is already released. */
@@ -281,7 +289,7 @@ export class HttpLog extends Admin {
   }
 
   /**
-   * Returns what has become of a record in a worker group, by the position that `produce()` returned. Delayed and
+   * Returns the state of a record in a worker group, given the position that `produce()` returned. Delayed and
    * deduplicated appends return no position.
    */
   jobState(group: string, position: JobPosition, options: SignalOptions = {}): Promise<JobStatus> {
@@ -311,6 +319,7 @@ export class HttpLog extends Admin {
     options: SignalOptions = {},
   ): Promise<readonly number[]> {
     this.#endpoint.warnings.ofAppendOptions("produceAll()", options, { signal: true });
+    checkArray("the records", records);
     const json = records.map((record) => recordToJson(record, this.#endpoint.warnings));
     return this.#append(JSON.stringify({ records: json }), options.signal);
   }
@@ -324,7 +333,8 @@ export class HttpLog extends Admin {
    * const record = await client.topic("orders").read(0);
    * ```
    */
-  read(offset: number, options: ReadOptions = {}): Promise<ReadRecord> {
+  async read(offset: number, options: ReadOptions = {}): Promise<ReadRecord> {
+    checkScalar("an offset", "a number", offset);
     const path = `/v1/records?offset=${offset}&limit=1${this.#topic}${this.#readQuery(options)}`;
     return this.#endpoint.get(path, options.signal, async (response) => {
       const text = await response.text();
@@ -391,7 +401,7 @@ export class HttpLog extends Admin {
       try {
         for await (const json of this.#endpoint.events(path(), signal, onId)) {
           const record = recordFromJson(json, this.#partition);
-          // A topic can have offsets without a record.
+          // Named topics can have offset gaps, but `default` cannot.
           if (record.offset < next || (this.#topic === "" && record.offset !== next)) {
             const message = `the server sent offset ${record.offset} instead of ${next}`;
             throw new ProglogError("INTERNAL", message);
@@ -401,7 +411,8 @@ export class HttpLog extends Admin {
           left -= 1;
           reconnects.progressed();
           yield record;
-          // After a gap, the server would wait for more records than the range has.
+          // Stop here: after an offset gap, the requested limit exceeds the records in the range, so the server would
+          // keep waiting.
           if (--asked > 0 && next >= logEnd) return;
         }
         if (next >= logEnd || left <= 0) return;
@@ -458,8 +469,9 @@ export class HttpLog extends Admin {
   servers({ signal }: SignalOptions = {}): Promise<ServerListings> {
     return this.#endpoint.get("/v1/servers", signal, async (response) => {
       const { servers, cluster_id: clusterId, term } = await bodyOf(response);
-      if (!Array.isArray(servers))
+      if (!Array.isArray(servers)) {
         throw new ProglogError("INTERNAL", "the server's response has no list of servers");
+      }
       return {
         clusterId: String(clusterId),
         term: Number(term),
@@ -478,9 +490,10 @@ export class HttpLog extends Admin {
   async #resolve(options: RecordsOptions): Promise<Range> {
     const { from = "start", follow = false, minOffset, signal } = options;
     const isNamed = this.#topic !== "";
-    if (typeof from === "number" && follow && !isNamed)
+    if (typeof from === "number" && follow && !isNamed) {
       return { start: from, end: Infinity, heldBack: [], topicEpoch: 0 };
-    const timestampMs = from instanceof Date ? from.getTime() : undefined;
+    }
+    const timestampMs = startTimeMs(from);
     const json = await this.#offsets({ timestampMs, signal });
     const topicEpoch = Number(json["topic_epoch"] ?? 0);
     const known: KnownOffsets = {

@@ -1,4 +1,5 @@
 import {
+  checkRecordShape,
   type DecodedRecord,
   located,
   type ProducerRecord,
@@ -40,6 +41,7 @@ export function textOf(bytes: Uint8Array | null): string {
 
 /** Converts a record to the body of a request. */
 export function recordToJson(record: HttpRecordInput, warnings: Warnings): Json {
+  checkRecordShape(record);
   warnings.ofFields(record, "log.topic");
   const { value, key, headers, timestampMs } = record;
   return {
@@ -50,7 +52,7 @@ export function recordToJson(record: HttpRecordInput, warnings: Warnings): Json 
   };
 }
 
-/** Always a list, which servers of 0.2.0 accept too. */
+/** Always encodes the headers as a list, because 0.2.0 servers also accept that form. */
 function headersToJson(headers: NonNullable<HttpRecordInput["headers"]>): Json[] {
   const toJson = (key: string, value: Bytes | null): Json => ({
     key,

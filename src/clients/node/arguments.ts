@@ -1,11 +1,18 @@
 import type { RequestedTarget } from "#api/codecs";
-import { checkRecord, encodeTexts, invalid, type ProducerRecord, type RecordInput } from "#base";
-import { checkName } from "#clients/core";
+import {
+  checkRecord,
+  describeValue,
+  encodeTexts,
+  invalid,
+  type ProducerRecord,
+  type RecordInput,
+} from "#base";
+import { checkName, invalidPosition } from "#clients/core";
 import { notSent } from "./not-sent.ts";
 import type { ConnectOptions, RecordsOptions } from "./options.ts";
 import { warnOfIgnoredFields } from "./warnings.ts";
 
-/** The record to append, as bytes. Throws `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`. */
+/** Validates a record for an append, and returns it as bytes. Throws `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`. */
 export function checkAppend(
   input: ProducerRecord,
   expectedOffset: number | undefined,
@@ -29,12 +36,13 @@ export function inBytes(record: ProducerRecord): RecordInput {
   return encodeTexts(record, utf8);
 }
 
-/** Throws `INVALID_ARGUMENT` unless the value is a safe integer from 0 on. */
+/** Throws `INVALID_ARGUMENT` unless the value is a non-negative safe integer. */
 export function checkOffset(offset: number, name = "an offset"): void {
   if (Number.isSafeInteger(offset) && offset >= 0) return;
   const given: unknown = offset;
-  const shown = typeof given === "string" ? `the string ${JSON.stringify(given)}` : String(given);
-  throw invalid(`${name} must be a whole number from 0 on, not ${shown}`);
+  const shown =
+    typeof given === "string" ? `the string ${JSON.stringify(given)}` : describeValue(given);
+  throw invalid(`${name} must be a non-negative integer, not ${shown}`);
 }
 
 /** Returns a valid target. Throws `INVALID_ARGUMENT`. */
@@ -45,7 +53,7 @@ export function checkTarget<T extends RequestedTarget>(target: T): T {
   return target;
 }
 
-/** The topic of a client's own methods; empty: `default`. Throws `INVALID_ARGUMENT`. */
+/** The topic that a client's own methods use. An empty string means `default`. Throws `INVALID_ARGUMENT`. */
 export function ownTopic({ topic, log }: ConnectOptions): string {
   if (topic === undefined || log === undefined || topic === log) return topic ?? log ?? "";
   throw invalid(
@@ -55,18 +63,19 @@ export function ownTopic({ topic, log }: ConnectOptions): string {
 
 /** Throws `INVALID_ARGUMENT` for invalid options of a range. */
 export function checkRecords({ from, limit, minOffset, onIncomplete }: RecordsOptions): void {
-  if (onIncomplete !== undefined && typeof onIncomplete !== "function")
+  if (onIncomplete !== undefined && typeof onIncomplete !== "function") {
     throw invalid('"onIncomplete" must be a function');
+  }
   if (minOffset !== undefined) checkOffset(minOffset, "minOffset");
-  if (limit !== undefined && !(limit >= 0))
-    throw invalid(`"limit" must be a number from 0 on, not ${limit}`);
-  if (typeof from === "number") checkOffset(from, "from");
-  else if (from instanceof Date && Number.isNaN(from.getTime()))
+  if (limit !== undefined && !(limit >= 0)) {
+    throw invalid(`"limit" must be a non-negative number, not ${describeValue(limit)}`);
+  }
+  if (typeof from === "number") {
+    checkOffset(from, "from");
+  } else if (from instanceof Date && Number.isNaN(from.getTime())) {
     throw invalid('"from" is an invalid Date');
-  else if (typeof from === "string" && !WORDS.includes(from)) {
-    throw invalid(
-      `"from" must be "start", "end", an offset or a Date, not ${JSON.stringify(from)}`,
-    );
+  } else if (typeof from === "string" && !WORDS.includes(from)) {
+    throw invalidPosition(from);
   }
 }
 

@@ -1,5 +1,5 @@
 import {
-  type BatchAnswer,
+  type BatchResponse,
   type LogMethodName,
   partitionKey,
   type RequestedTopic,
@@ -7,6 +7,7 @@ import {
 import {
   ALL_PARTITIONS,
   checkSignal,
+  describeValue,
   ProglogError,
   type RecordHeader,
   Semaphore,
@@ -34,13 +35,16 @@ import {
 import { PartitionCounts } from "./topics/partition-counts.ts";
 import { UnnamedPartitions } from "./topics/unnamed-partitions.ts";
 
-/** What all topics of a client share. */
+/** The connection, settings and state that all topics of a client share. */
 export class Calls {
   readonly connection: Connection;
-  /** For calls that name a topic and no partition. Undefined: 0, with a warning if there are more. */
+  /**
+   * Applies to calls that name a topic but no partition. If undefined, they use partition 0, and the client warns if
+   * the topic has more partitions.
+   */
   readonly defaultPartition: typeof ALL_PARTITIONS | undefined;
   readonly timeoutMs: number;
-  /** For a call that can read a whole topic. */
+  /** The timeout of calls that may have to read a whole topic. */
   readonly slowTimeoutMs: number;
   readonly recordBytesMax: number;
   readonly retry: RetryPolicy;
@@ -52,14 +56,14 @@ export class Calls {
   readonly buffering: Set<{ close(): Promise<void> }> = new Set();
   readonly counts: PartitionCounts;
   readonly unnamed: UnnamedPartitions;
-  /** Separate limits, so that unanswered appends do not delay reads. */
+  /** Appends and reads have separate concurrency limits, so that pending appends do not delay reads. */
   readonly appends: Semaphore = new Semaphore(limits.clientCallsMax);
   readonly reads: Semaphore = new Semaphore(limits.clientCallsMax);
   readonly budget: RetryBudget = new RetryBudget();
   readonly address: string;
   readonly #testLink: TestLink;
   readonly #writesTraces: boolean;
-  /** The ends of the partitions that this client has written to. */
+  /** The offset after this client's last append to each partition, for read-your-writes consistency. */
   readonly #ownEnds = new Map<string, OwnEnd>();
   /** The most recently used partition in `#ownEnds`. */
   #newest: (RequestedTopic & { readonly key: string }) | undefined;
@@ -88,12 +92,12 @@ export class Calls {
       options.timeoutMs === undefined ? apiLimits.erasureTimeoutMs : this.timeoutMs;
   }
 
-  /** The headers for records that are appended now, if any. */
+  /** The trace headers for records that are appended now, if any. */
   traceHeaders(): readonly RecordHeader[] | undefined {
     return this.#writesTraces ? activeTraceHeaders() : undefined;
   }
 
-  /** A call that only reads. */
+  /** Makes a read-only unary call, with retries. */
   read<T>(
     name: LogMethodName,
     request: Buffer,
@@ -105,7 +109,7 @@ export class Calls {
     );
   }
 
-  /** Repeats a call that only reads. */
+  /** Runs a read-only call, and retries it after retryable errors. */
   reading<T>(signal: AbortSignal | undefined, call: (timeoutMs: number) => Promise<T>): Promise<T> {
     return this.attempts({ signal, isRepeatable: isRetryable, slots: this.reads }, call);
   }
@@ -116,9 +120,10 @@ export class Calls {
   ): Promise<T> {
     checkSignal(signal);
     const deadlineMs = performance.now() + totalMs;
-    const [policy, budget] = [this.retry, this.budget];
-    // A call that may be repeated has a shorter time limit for each attempt, so that an
-    // unresponsive server does not use up the whole time.
+    const policy = this.retry;
+    const budget = this.budget;
+    // A read-only call has a shorter timeout for each attempt, so that an unresponsive server does not use up the
+    // overall timeout.
     const attemptMsMax = isRepeatable === isRetryable ? limits.attemptTimeoutMs : Infinity;
     const attempt = (): Promise<T> => {
       const timeoutMs = Math.min(deadlineMs - performance.now(), attemptMsMax);
@@ -132,9 +137,9 @@ export class Calls {
 
   acknowledged(
     target: RequestedTopic,
-    answer: Pick<BatchAnswer, "baseOffset" | "recordCount" | "topicEpoch">,
+    response: Pick<BatchResponse, "baseOffset" | "recordCount" | "topicEpoch">,
   ): void {
-    const { baseOffset, recordCount, topicEpoch } = answer;
+    const { baseOffset, recordCount, topicEpoch } = response;
     this.#followReset();
     this.counts.sawEpoch(target.log, topicEpoch);
     const key = this.#use(target);
@@ -184,7 +189,7 @@ const NOTHING_WRITTEN: OwnEnd = { next: 0 };
 
 function checkTimeout(timeoutMs: number | undefined): void {
   if (timeoutMs === undefined || (typeof timeoutMs === "number" && timeoutMs >= 0)) return;
-  const message = `timeoutMs must be a number of milliseconds from 0 on, not ${String(timeoutMs)}`;
+  const message = `timeoutMs must be a non-negative number of milliseconds, not ${describeValue(timeoutMs)}`;
   throw new ProglogError("INVALID_ARGUMENT", message);
 }
 

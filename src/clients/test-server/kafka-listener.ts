@@ -1,7 +1,7 @@
 import { isIP } from "node:net";
 import { networkInterfaces } from "node:os";
 import { type KafkaListener, parseAddress } from "#agent";
-import { formatAddress, misconfigured } from "#base";
+import { describeValue, formatAddress, misconfigured } from "#base";
 
 const ALL_IPV4 = "0.0.0.0";
 
@@ -13,11 +13,12 @@ export function kafkaListenerOf(
   const host = typeof given === "string" ? parseAddress(formatAddress(given, 1))?.host : undefined;
   if (host === undefined || (host.includes(":") && isIP(host) === 0)) {
     throw misconfigured(
-      `"host" must be a host name or an IP address without a port, not ${JSON.stringify(given)}`,
+      `"host" must be a host name or an IP address without a port, not ${describeValue(given)}`,
     );
   }
   if (host !== ALL_IPV4 && host !== "::") {
-    // A name such as host.docker.internal has different addresses in a container and outside.
+    // For a host name, listen on all interfaces: a name such as host.docker.internal resolves differently inside and
+    // outside a container.
     const isOneAddress = isIP(host) !== 0 || host === "localhost";
     return { host: isOneAddress ? host : ALL_IPV4, advertisedHost: host };
   }
@@ -29,7 +30,7 @@ export function kafkaListenerOf(
   if (own === undefined) {
     throw misconfigured(
       `"host" is ${host}, but this machine has no IPv4 address besides loopback: ` +
-        "set it to the name or address under which the container reaches this machine",
+        "set it to the name or address at which the container reaches this machine",
     );
   }
   return { host, advertisedHost: own.address };

@@ -31,13 +31,14 @@ export class SelfScheduling {
     if (atMs <= this.#clock.now()) this.#overdue += 1;
   }
 
-  /** Call it after each point of time. Throws if the server would reach `endMs` only by waiting for it. */
+  /** Call this after each step of `advance`. Throws if the clock would reach `endMs` only at real-time speed. */
   check(endMs: number): void {
     const topic = this.#topic;
     this.#topic = undefined;
     this.#overdue = 0;
     if (topic === undefined) return;
-    const [skippedMs, nowMs] = [this.#clock.skippedMs(), this.#clock.monotonic()];
+    const skippedMs = this.#clock.skippedMs();
+    const nowMs = this.#clock.monotonic();
     if (
       this.#creep === undefined ||
       Math.abs(skippedMs - this.#creep.skippedMs) > limits.creepToleranceMs
@@ -45,12 +46,16 @@ export class SelfScheduling {
       this.#creep = { skippedMs, sinceMs: nowMs, steps: 0 };
     }
     this.#creep.steps += 1;
-    if (this.#creep.steps < limits.creepStepsMin || nowMs - this.#creep.sinceMs < this.#patienceMs)
+    if (
+      this.#creep.steps < limits.creepStepsMin ||
+      nowMs - this.#creep.sinceMs < this.#patienceMs
+    ) {
       return;
+    }
     if (endMs - this.#clock.now() <= this.#patienceMs) return;
     throw new ProglogError(
       "DEADLINE_EXCEEDED",
-      `advance() cannot reach its end. ${causeIn(topic)}`,
+      `advance() cannot reach its target time. ${causeIn(topic)}`,
     );
   }
 }

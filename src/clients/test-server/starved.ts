@@ -16,10 +16,11 @@ export function* starvedConsumers(
   for (const { topic, group, lacksOnError } of workers) {
     if (lacksOnError !== true) continue;
     const subject = `a worker of the group "${group}"`;
-    if (isMissing(topics, topic)) yield missingTopic(`${subject} waits for`, topics, topic);
+    if (isMissing(topics, topic))
+      yield missingTopic(`${subject} is waiting for the topic`, topics, topic);
     const activity = groups.find((each) => each.topic === topic && each.group === group);
     if (activity?.hasPausedRecords !== true) continue;
-    const message = `${subject} cannot get the records of "${topic}", because its group is paused. If the test expects that, pass onError`;
+    const message = `${subject} cannot receive records from "${topic}" because its group is paused. If the test expects that, pass onError`;
     yield new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
   }
   for (const { group, topics: subscribed } of kafka.subscriptions()) {
@@ -29,7 +30,7 @@ export function* starvedConsumers(
       const meant = intendedTopic(topics, kafka, group, topic);
       if (meant === undefined) continue;
       yield misspeltTopic(
-        `${subject} "${topic}", which was auto-created and has never had a record`,
+        `${subject} "${topic}", which was auto-created and has never received a record`,
         topic,
         meant,
       );
@@ -67,7 +68,10 @@ function misspeltTopic(problem: string, topic: string, meant: string): ProglogEr
   return new ProglogError("UNKNOWN_LOG", message);
 }
 
-/** Like `isMissing`, but a dead-letter topic also needs its group, or a misspelt name would have no dead letters. */
+/**
+ * Like `isMissing`, but for a dead-letter topic the group must exist too. Otherwise a misspelt group name would look
+ * like a group without dead letters.
+ */
 export function isUnreadable({ topics, consumers }: Controls, name: string): boolean {
   if (topics.named(name) !== undefined) return false;
   const [topic] = sourcesOf(name);
@@ -88,7 +92,10 @@ export function missingTopic(subject: string, topics: Topics, topic: string): Pr
   return new ProglogError("UNKNOWN_LOG", message);
 }
 
-/** A long list is cut, so the name that is most similar to `wanted` comes first. */
+/**
+ * Lists the topics for an error message. A long list is truncated, so the name that is most similar to `wanted` comes
+ * first.
+ */
 export function describeTopics(topics: Topics, wanted: string): string {
   const names = namesOf(topics).sort();
   const ordered = new Set([nearest(wanted, names) ?? [], names].flat());
@@ -97,8 +104,9 @@ export function describeTopics(topics: Topics, wanted: string): string {
 }
 
 /**
- * kafkajs creates the topics that it subscribes to, even misspelt ones. Healthy applications have unused topics too,
- * so a name is suspect only if it resembles that of an explicitly created topic whose records the group does not read.
+ * Returns the topic that a subscription probably meant. kafkajs creates the topics that it subscribes to, even misspelt
+ * ones. Healthy applications have unused topics too, so a name is suspect only if it resembles that of an explicitly
+ * created topic whose records the group does not read.
  */
 function intendedTopic(
   topics: Topics,
@@ -117,7 +125,10 @@ function intendedTopic(
   return correctionOf(topic, others);
 }
 
-/** Names that differ only in digits, such as "orders-1" and "orders-2", are not typos of each other. */
+/**
+ * Returns the name of which `topic` may be a typo. Names that differ only in digits, such as "orders-1" and "orders-2",
+ * are not typos of each other.
+ */
 function correctionOf(topic: string, names: readonly string[]): string | undefined {
   const stem = topic.replaceAll(/\d/g, "");
   const others = names.filter((name) => name.replaceAll(/\d/g, "") !== stem);

@@ -1,6 +1,7 @@
 import { types } from "node:util";
 import type { Agent, AgentConfig } from "#agent";
 import {
+  describeValue,
   foregroundClock,
   invalid,
   linkTestServer,
@@ -121,7 +122,7 @@ export interface TestRecordsOptions {
    */
   readonly count?: number | undefined;
   /**
-   * How long to wait for them.
+   * How long to wait for `count` records.
    * @defaultValue 10,000
    */
   readonly timeoutMs?: number | undefined;
@@ -242,9 +243,9 @@ export interface TestServer extends AsyncDisposable {
    */
   reset(): Promise<void>;
   /**
-   * Crashes the leader. Its connections break, so in-flight calls can fail as in a real crash. Resolves
-   * once another replica leads and the former leader has rejoined as a follower. It also waits up to 3 s for
-   * Kafka consumers without a commit, which could otherwise skip the next records.
+   * Crashes the leader. Its connections break, so in-flight calls can fail as in a real crash. Resolves once another
+   * replica leads and the previous leader has rejoined as a follower. It also waits up to 3 s for Kafka consumers
+   * without a commit, which could otherwise skip the next records.
    *
    * @throws `CONFIGURATION` without `replicas: 3`.
    * @example
@@ -285,19 +286,21 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
   const topics = checkTopics(options.topics ?? []);
   if (topics.length > 0 && settings?.bootstrap === false) {
     throw misconfigured(
-      '"topics" needs a server that creates its own cluster: remove "bootstrap" from the settings',
+      '"topics" requires a server that creates its own cluster: remove "bootstrap" from the settings',
     );
   }
   checkReplicas(count, settings);
   const { failOnError = false, strict = failOnError, fakeDate = false, now } = options;
   for (const [name, value] of Object.entries({ failOnError, strict, fakeDate })) {
-    if (typeof value !== "boolean")
-      throw invalid(`"${name}" must be true or false, not ${JSON.stringify(value)}`);
+    if (typeof value !== "boolean") {
+      throw invalid(`"${name}" must be true or false, not ${describeValue(value)}`);
+    }
   }
-  if (failOnError && !strict)
+  if (failOnError && !strict) {
     throw invalid('"failOnError" implies "strict": remove "strict: false"');
+  }
   if (now !== undefined && !(types.isDate(now) && now.getTime() >= 0)) {
-    throw invalid(`"now" must be a valid Date from 1970 on, not ${String(now)}`);
+    throw invalid(`"now" must be a valid Date in 1970 or later, not ${String(now)}`);
   }
   const defaults: Partial<AgentConfig> = {
     ...(dataDir !== undefined && { dataDir }),
@@ -305,12 +308,12 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
     rpcPort: 0,
     httpPort: "auto",
     console: true,
-    // To the agent 0 means no port, and to `listen` a free one.
+    // Callers expect 0 to mean a free port, as in `listen`, but to the agent it means disabled.
     kafkaPort: kafkaPort === undefined || kafkaPort === 0 ? "auto" : kafkaPort,
     kafkaCreateTopics: true,
     kafkaGroupDelay: 0,
     kafkaSessionTimeoutMin: 100,
-    // Flink's sink asks for an hour.
+    // Flink's Kafka sink requests a transaction timeout of one hour.
     kafkaTransactionTimeoutMax: 3_600_000,
     // With the default of 10 s, a test that waits for a compaction round exceeds the timeout of most runners.
     compactionInterval: 250,
@@ -344,10 +347,10 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
 
 function checkReplicas(count: unknown, settings: Partial<AgentConfig> = {}): void {
   if (count === 1) return;
-  if (count !== 3) throw invalid(`"replicas" must be 1 or 3, not ${JSON.stringify(count)}`);
+  if (count !== 3) throw invalid(`"replicas" must be 1 or 3, not ${describeValue(count)}`);
   if ((settings.kafkaExternalPort ?? 0) !== 0) {
     throw misconfigured(
-      '"kafkaExternalPort" needs an address for each replica, and the settings have one: remove it, or "replicas"',
+      '"kafkaExternalPort" cannot be combined with "replicas", because each replica would need its own address: remove one of the two options',
     );
   }
   const { bootstrap = true, bootstrapExpect = 0, startJoinAddrs = [] } = settings;
@@ -396,7 +399,7 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
   const reset = async (): Promise<void> => {
     if (config.dataDir !== undefined || config.archive) {
       throw misconfigured(
-        'reset() deletes all data, so it refuses a server with "dataDir" or "archive": remove that option',
+        'reset() deletes all data, so it is not allowed on a server with "dataDir" or "archive": remove that option',
       );
     }
     const unseen = failures.takeUnseen();
@@ -409,7 +412,7 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
       waits.forgetHandlers();
       for (const worker of workers) worker.resume();
     }
-    // A group that begins at the end must exist before the test produces.
+    // Wait for the workers, because a group that starts at the end of its topic must exist before the test produces.
     if (workers.length > 0) await waits.workersStarted();
     if (unseen !== undefined) throw unseen;
   };
@@ -437,7 +440,7 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
     kafka: first.kafkaAddress ?? "",
     client,
     advance: async (ms, options) => {
-      checkMs("the time of advance()", ms, limits.advanceMsMax);
+      checkMs("the duration passed to advance()", ms, limits.advanceMsMax);
       const request = waitRequestOf("advance()", options);
       await inOrder(() => waits.advance(ms, request));
     },
@@ -486,8 +489,9 @@ function timeoutOf(
   options: IdleOptions = {},
   others: Readonly<Record<string, true>> = {},
 ): number {
-  if (typeof options !== "object")
+  if (typeof options !== "object") {
     throw invalid(`the options of ${call} must be an object, such as { timeoutMs: 1000 }`);
+  }
   const problem = unknownOptions(call, options, { timeoutMs: true, ...others });
   if (problem !== undefined) throw invalid(problem);
   const { timeoutMs = limits.idleTimeoutMs } = options;
@@ -497,5 +501,7 @@ function timeoutOf(
 
 function checkMs(name: string, ms: unknown, max: number): void {
   if (typeof ms === "number" && ms >= 0 && ms <= max) return;
-  throw invalid(`${name} must be a number of milliseconds from 0 to ${max}, not ${String(ms)}`);
+  throw invalid(
+    `${name} must be a number of milliseconds from 0 to ${max}, not ${describeValue(ms)}`,
+  );
 }

@@ -35,13 +35,14 @@ export function checkTopics(given: unknown): TestTopic[] {
     const topic = (typeof each === "object" && each !== null ? each : { name: each }) as TestTopic;
     const problem = unknownOptions("a topic", topic, FIELDS);
     if (problem !== undefined) throw invalid(problem);
-    if (typeof topic.name !== "string") throw invalid('each of "topics" needs a name');
+    if (typeof topic.name !== "string") throw invalid('each entry in "topics" must have a name');
     checkTopicName(topic.name);
     checkNotInternal(topic.name);
-    if (names.has(topic.name)) throw invalid(`"topics" has "${topic.name}" more than once`);
+    if (names.has(topic.name)) throw invalid(`"topics" lists "${topic.name}" more than once`);
     names.add(topic.name);
-    if (typeof (topic.partitions ?? 1) !== "number")
-      throw invalid(`the partitions of the topic "${topic.name}" must be a number`);
+    if (typeof (topic.partitions ?? 1) !== "number") {
+      throw invalid(`the partition count of the topic "${topic.name}" must be a number`);
+    }
     if (topic.partitions !== undefined) checkPartitionCount(topic.partitions);
     for (const [name, value] of Object.entries(topic.settings ?? {})) {
       if (typeof value === "string") continue;
@@ -51,7 +52,7 @@ export function checkTopics(given: unknown): TestTopic[] {
   });
 }
 
-/** A topic that the data directory already has keeps its records, and gets the partitions and settings. */
+/** Creates the topics. A topic that already exists keeps its records, and gets the given partitions and settings. */
 export async function createTopics(agent: Agent, topics: readonly TestTopic[]): Promise<void> {
   for (const { name, partitions, settings } of topics) {
     await agent.whenReady;

@@ -35,8 +35,8 @@ export interface GossipStatus {
 }
 
 /**
- * The core of cluster membership, without clock and I/O. After each call, the driver takes
- * `ready()` and does the resulting work.
+ * The membership state machine, which has no clock or I/O. After each call, the driver fetches the resulting work from
+ * `ready()` and performs it.
  */
 export class Gossip {
   readonly #context: GossipContext;
@@ -58,7 +58,7 @@ export class Gossip {
     const times = options.clocks ?? { time: 1, eventTime: 1, queryTime: 1 };
     this.#serf = new Serf(context, this.#sender, times, {
       tags: () => this.#tags,
-      call: (to, name, ms, answered) => this.#prober.call(to, name, ms, answered),
+      call: (to, name, ms, onAck) => this.#prober.call(to, name, ms, onAck),
     });
     const meta = this.#encodeTags(options.tags);
     this.#states = new MemberStates(context, this.#sender, this.#serf, meta);
@@ -75,7 +75,7 @@ export class Gossip {
         for (const message of input.messages) this.#packet(message, input.from);
         return;
       case "stream":
-        this.#context.outbox.reply({ stream: input.stream, message: this.#answer(input.message) });
+        this.#context.outbox.reply({ stream: input.stream, message: this.#replyTo(input.message) });
         return;
       case "stream-reply":
         this.#streams.take(input.stream)?.replied(input.message);
@@ -95,12 +95,12 @@ export class Gossip {
     this.#context.schedule.advance(ticks);
   }
 
-  /** The number of ticks in which only inputs can change the state; at least 1. */
+  /** The number of ticks until the next scheduled task; at least 1. Until then, only inputs can change the state. */
   get ticksUntilDue(): number {
     return this.#context.schedule.ticksUntilDue;
   }
 
-  /** Returns the work since the last call. */
+  /** Returns the work that has accumulated since the last call. */
   ready(): Ready {
     return this.#context.outbox.take();
   }
@@ -172,7 +172,7 @@ export class Gossip {
     return this.#serf.query(options);
   }
 
-  /** Answers a query of another member, once. Throws `DEADLINE_EXCEEDED` or `INVALID_ARGUMENT`. */
+  /** Responds to another member's query, at most once. Throws `DEADLINE_EXCEEDED` or `INVALID_ARGUMENT`. */
   respond(query: IncomingQuery, payload: Uint8Array): void {
     this.#serf.queries.respond(query, payload);
   }
@@ -209,7 +209,7 @@ export class Gossip {
     const failed = this.#serf.roster.with("failed");
     const target = failed[below(random, failed.length)];
     if (target === undefined) return;
-    // Together, all members contact each failed one about once per interval.
+    // With this probability, the cluster as a whole contacts each failed member about once per interval.
     const alive = Math.max(1, this.#serf.roster.with("alive", "leaving").length);
     if (!chance(random, failed.length / alive)) return;
     const ignore = (): void => undefined;
@@ -246,10 +246,10 @@ export class Gossip {
   }
 
   /** The reply on a stream that a peer opened. */
-  #answer(message: StreamMessage): StreamMessage | undefined {
+  #replyTo(message: StreamMessage): StreamMessage | undefined {
     switch (message.kind) {
       case "push-pull":
-        return this.#pushPuller.answer(message);
+        return this.#pushPuller.respond(message);
       case "ping": {
         const { name, sequence } = message;
         if (name !== "" && name !== this.#context.name) return undefined;
@@ -269,7 +269,7 @@ export class Gossip {
     const meta = this.#context.codec.encodeTags(tags);
     if (meta.length > limits.gossipMetaBytesMax) {
       const sentence =
-        `the encoded tags have ${meta.length} bytes; the limit is ${limits.gossipMetaBytesMax}. ` +
+        `the encoded tags are ${meta.length} bytes; the limit is ${limits.gossipMetaBytesMax}. ` +
         "They include all advertised addresses: use shorter host names, or fewer tags";
       throw new ProglogError("INVALID_ARGUMENT", sentence);
     }
@@ -279,6 +279,6 @@ export class Gossip {
 
 function checkName(name: string): void {
   if (isMemberName(name)) return;
-  const sentence = `a member name must have 1 to ${limits.gossipNameCharsMax} characters, not ${name.length}`;
+  const sentence = `a member name must be 1 to ${limits.gossipNameCharsMax} characters long, not ${name.length}`;
   throw new ProglogError("INVALID_ARGUMENT", sentence);
 }

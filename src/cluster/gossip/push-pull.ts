@@ -5,7 +5,7 @@ import type { Serf } from "./serf.ts";
 import type { MemberStates } from "./states.ts";
 import type { Streams } from "./streams.ts";
 
-/** Above this number of members, the interval grows with each doubling. */
+/** Above this number of members, the push/pull interval grows each time the cluster doubles in size. */
 const SCALE_MEMBERS = 32;
 
 export interface ExchangeEnd {
@@ -48,9 +48,9 @@ export class PushPuller {
     return this.#exchange(to, true, ignoreOld, end);
   }
 
-  /** Answers a peer's push. Like memberlist, it answers even if it refuses the peer's state. */
-  answer(push: PushPull): PushPull {
-    // The answer is the state before the merge, so that the peer does not receive its own data.
+  /** Responds to a peer's push. As in memberlist, a response is sent even if the peer's state is rejected. */
+  respond(push: PushPull): PushPull {
+    // Respond with the state from before the merge, so that the peer does not receive its own data.
     const local = this.#local(false);
     this.#merge(push, push.join, false);
     return local;
@@ -72,11 +72,15 @@ export class PushPuller {
     const timeoutMs = this.#context.profile.streamTimeoutMs;
     return this.#streams.open(to, this.#local(join), timeoutMs, {
       replied: (message) => {
-        if (message.kind === "error") end.failed(message.text);
-        else if (message.kind !== "push-pull") {
-          end.failed(`the peer answered with "${message.kind}" instead of its state`);
-        } else if (this.#merge(message, join, ignoreOld)) end.done(message.members.length);
-        else end.failed("the peer's protocol versions are not compatible");
+        if (message.kind === "error") {
+          end.failed(message.text);
+        } else if (message.kind !== "push-pull") {
+          end.failed(`the peer responded with "${message.kind}" instead of its state`);
+        } else if (this.#merge(message, join, ignoreOld)) {
+          end.done(message.members.length);
+        } else {
+          end.failed("the peer's protocol versions are not compatible");
+        }
       },
       failed: (text) => end.failed(text),
     });

@@ -35,7 +35,7 @@ export class Sender {
     return limits.gossipPacketBytes - COMPOUND_BYTES - this.#packetOverheadBytes;
   }
 
-  /** Sends a message with pending broadcasts. */
+  /** Sends a message, and piggybacks pending broadcasts on its packet. */
   send(to: Address, name: string, message: PacketMessage): void {
     const first = this.#context.codec.encodePacket(message);
     this.#sendParts(to, name, [first, ...this.#nextBroadcasts(first.length + PART_BYTES)]);
@@ -81,8 +81,9 @@ export class Sender {
     const { profile, members } = this.#context;
     if (QUEUE_NAMES.every((name) => this.queues[name].length === 0)) return;
     const receivers = members.deal(profile.gossipFanout, (member) => this.#receivesGossip(member));
-    for (const { address, name } of receivers)
+    for (const { address, name } of receivers) {
       this.#sendParts(address, name, this.#nextBroadcasts(0));
+    }
   }
 
   /**

@@ -123,7 +123,7 @@ describe("membership", () => {
       assert.equal(other.membership.members().length, 1);
     }
     assert.equal(one.membership.members().length, 1);
-    const key = { code: "CONFIGURATION", message: /beyond loopback a key/ };
+    const key = { code: "CONFIGURATION", message: /a key is required on non-loopback addresses/ };
     await assert.rejects(startMember(t, "open", { host: "0.0.0.0" }), key);
   });
 
@@ -241,7 +241,8 @@ describe("membership", () => {
     const one = await startMember(t, "one", { observer });
     const sender = createSocket("udp4");
     const started = Date.now();
-    const [ip, versions] = [Uint8Array.of(127, 0, 0, 1), VERSIONS];
+    const ip = Uint8Array.of(127, 0, 0, 1);
+    const versions = VERSIONS;
     for (let n = 0; n < 600; n++) {
       const name = `forged-${n}`;
       const claim = { kind: "alive", name, address: { ip, port: 1 }, versions } as const;

@@ -6,7 +6,7 @@ import type {
   KeyOperation,
   KeyReport,
   KeyResponse,
-  QueryAnswer,
+  QueryReply,
   QueryOptions,
 } from "#cluster/gossip";
 import type { GossipKeys } from "./dependencies.ts";
@@ -14,70 +14,71 @@ import { Inbox } from "./inbox.ts";
 
 type QueryEvent = Extract<GossipEvent, { kind: "query-ack" | "query-response" | "query-done" }>;
 
-/** Answers that wait for their reader. Their number is bounded, because each member sends at most two for a query. */
-type Answers = Inbox<QueryAnswer>;
+/** Unread responses. The queue is bounded, because each member sends at most an ack and a response per query. */
+type Replies = Inbox<QueryReply>;
 
 /** The running queries of this member, by their numbers in the core. */
 export class RunningQueries {
-  readonly #running = new Map<number, Answers>();
-  /** Answers that arrived during `begin`, before the number of the query was known. */
+  readonly #running = new Map<number, Replies>();
+  /** Responses that arrived during `begin`, before the number of the query was known. */
   #early: QueryEvent[] | undefined;
 
-  /** Starts a query at once. Its answers are kept until they are read. */
-  run(begin: () => number, signal?: AbortSignal): AsyncIterable<QueryAnswer> {
+  /** Starts a query immediately. Its responses are buffered until they are read. */
+  run(begin: () => number, signal?: AbortSignal): AsyncIterable<QueryReply> {
     const early: QueryEvent[] = (this.#early = []);
     try {
       const query = begin();
-      const answers = new Inbox<QueryAnswer>();
-      this.#running.set(query, answers);
+      const replies = new Inbox<QueryReply>();
+      this.#running.set(query, replies);
       for (const event of early) this.take(event);
-      return this.#read(query, answers, signal);
+      return this.#read(query, replies, signal);
     } finally {
       this.#early = undefined;
     }
   }
 
   take(event: QueryEvent): void {
-    const answers = this.#running.get(event.query);
-    if (answers === undefined) {
+    const replies = this.#running.get(event.query);
+    if (replies === undefined) {
       this.#early?.push(event);
       return;
     }
-    if (event.kind === "query-ack") answers.push({ kind: "ack", from: event.from });
-    else if (event.kind === "query-response") {
-      answers.push({ kind: "response", from: event.from, payload: event.payload });
+    if (event.kind === "query-ack") {
+      replies.push({ kind: "ack", from: event.from });
+    } else if (event.kind === "query-response") {
+      replies.push({ kind: "response", from: event.from, payload: event.payload });
     } else {
-      answers.end();
+      replies.end();
       this.#running.delete(event.query);
     }
   }
 
   close(): void {
-    for (const answers of this.#running.values()) answers.end();
+    for (const replies of this.#running.values()) replies.end();
     this.#running.clear();
   }
 
   async *#read(
     query: number,
-    answers: Answers,
+    replies: Replies,
     signal: AbortSignal | undefined,
-  ): AsyncGenerator<QueryAnswer, void, undefined> {
+  ): AsyncGenerator<QueryReply, void, undefined> {
     try {
-      for await (const some of answers.read(signal)) yield* some;
+      for await (const some of replies.read(signal)) yield* some;
     } finally {
       this.#running.delete(query);
     }
   }
 }
 
-export type AnswerTo = (query: QueryOptions, signal?: AbortSignal) => AsyncIterable<QueryAnswer>;
+export type RunQuery = (query: QueryOptions, signal?: AbortSignal) => AsyncIterable<QueryReply>;
 
 /** Changes the keys of all members with queries, which each member executes on its own keys. */
 export class KeyQueries {
   readonly #codec: Codec;
-  readonly #query: AnswerTo;
+  readonly #query: RunQuery;
 
-  constructor(codec: Codec, query: AnswerTo) {
+  constructor(codec: Codec, query: RunQuery) {
     this.#codec = codec;
     this.#query = query;
   }
@@ -96,21 +97,20 @@ export class KeyQueries {
     const primaryKeys = new Map<string, number>();
     let answered = 0;
     let failed = 0;
-    for await (const answer of this.#query({ name: keyQueryName(operation), payload }, signal)) {
-      if (answer.kind === "ack") continue;
-      const said = this.#codec.decodeSerf(answer.payload);
+    for await (const reply of this.#query({ name: keyQueryName(operation), payload }, signal)) {
+      if (reply.kind === "ack") continue;
+      const said = this.#codec.decodeSerf(reply.payload);
       answered += 1;
       if (said?.kind !== "key-response") {
         failed += 1;
-        messages.set(answer.from, "its answer has an unknown format");
+        messages.set(reply.from, "the member's response has an unknown format");
         continue;
       }
       if (!said.ok) failed += 1;
-      if (said.text !== "") messages.set(answer.from, said.text);
+      if (said.text !== "") messages.set(reply.from, said.text);
       for (const held of said.keys) keys.set(held, (keys.get(held) ?? 0) + 1);
       const { primaryKey } = said;
       if (primaryKey !== "") primaryKeys.set(primaryKey, (primaryKeys.get(primaryKey) ?? 0) + 1);
-      // All members have answered.
       if (answered >= membersCount) break;
     }
     return { asked: membersCount, answered, failed, messages, keys, primaryKeys };
@@ -124,12 +124,13 @@ export function changeKeys(
   key: Uint8Array,
 ): KeyResponse {
   const none = { kind: "key-response", keys: [], primaryKey: "", text: "" } as const;
-  if (keys.isEmpty)
+  if (keys.isEmpty) {
     return {
       ...none,
       ok: false,
       text: "this member has no gossip keys, because its gossip is not encrypted",
     };
+  }
   try {
     if (operation === "list") {
       const held = keys.list();

@@ -61,7 +61,7 @@ export function campaign(core: Core, kind: CampaignKind): void {
       if (to !== from) {
         core.send({ kind: "requestPreVote", from, to, term: next, lastIndex, lastTerm });
       } else {
-        core.sendAfterAppend(answer("requestPreVoteResponse", from, to, next, false));
+        core.sendAfterAppend(voteResponse("requestPreVoteResponse", from, to, next, false));
       }
     } else if (to !== from) {
       const transfer = kind === "transfer";
@@ -69,12 +69,12 @@ export function campaign(core: Core, kind: CampaignKind): void {
       core.sendAfterAppend({ kind: "requestVote", from, to, term, ...last, transfer });
     } else {
       // The candidate's own vote counts only when it is durable.
-      core.sendAfterAppend(answer("requestVoteResponse", from, to, term, false));
+      core.sendAfterAppend(voteResponse("requestVoteResponse", from, to, term, false));
     }
   }
 }
 
-function answer<K extends "requestVoteResponse" | "requestPreVoteResponse">(
+function voteResponse<K extends "requestVoteResponse" | "requestPreVoteResponse">(
   kind: K,
   from: ReplicaId,
   to: ReplicaId,
@@ -87,17 +87,19 @@ function answer<K extends "requestVoteResponse" | "requestPreVoteResponse">(
 /** The response carries the current term, so that an outdated candidate can adopt it. */
 export function rejectVote(core: Core, message: RequestVote | RequestPreVote): void {
   const kind = `${message.kind}Response` as const;
-  core.sendAfterAppend(answer(kind, core.id, message.from, core.term, true));
+  core.sendAfterAppend(voteResponse(kind, core.id, message.from, core.term, true));
 }
 
 /**
  * Learners vote too: the candidate may have a newer configuration in which they are voters (thesis
  * 4.2.2).
  */
-export function answerVote(core: Core, message: RequestVote): StepResult {
+export function handleVoteRequest(core: Core, message: RequestVote): StepResult {
   const free = core.vote === message.from || (core.vote === 0 && core.leader === 0);
   if (free && isElectable(core, message)) {
-    core.sendAfterAppend(answer("requestVoteResponse", core.id, message.from, message.term, false));
+    core.sendAfterAppend(
+      voteResponse("requestVoteResponse", core.id, message.from, message.term, false),
+    );
     core.electionElapsedTicks = 0;
     core.vote = message.from;
   } else {
@@ -110,13 +112,19 @@ export function answerVote(core: Core, message: RequestVote): StepResult {
  * A grant carries the candidate's planned term. It records no vote and resets no timer (thesis
  * 9.6).
  */
-export function answerPreVote(core: Core, message: RequestPreVote): StepResult {
+export function handlePreVoteRequest(core: Core, message: RequestPreVote): StepResult {
   const free =
     message.term > core.term ||
     core.vote === message.from ||
     (core.vote === 0 && core.leader === 0);
   if (free && isElectable(core, message)) {
-    const grant = answer("requestPreVoteResponse", core.id, message.from, message.term, false);
+    const grant = voteResponse(
+      "requestPreVoteResponse",
+      core.id,
+      message.from,
+      message.term,
+      false,
+    );
     core.sendAfterAppend(grant);
   } else {
     rejectVote(core, message);
@@ -126,7 +134,7 @@ export function answerPreVote(core: Core, message: RequestPreVote): StepResult {
 
 function isElectable(core: Core, message: RequestVote | RequestPreVote): boolean {
   if (core.damage !== undefined) return false;
-  // A diverged log does not show which entries a candidate must have.
+  // A diverged replica does not vote, because its log does not show which entries a candidate must have.
   if (core.divergedIndex > 0) return false;
   return core.log.isUpToDate({ index: message.lastIndex, term: message.lastTerm });
 }
@@ -140,7 +148,8 @@ export function isLeaseHeld(core: Core, message: RequestVote | RequestPreVote): 
   if (message.kind === "requestVote" && message.transfer) return false;
   if (message.kind === "requestPreVote" && isStoringVote(core)) return true;
   if (!core.settings.checkQuorum || core.leader === 0) return false;
-  // A leader always holds the lease. Its timer counts to the next quorum check, which a stretched timeout delays.
+  // A leader always holds the lease. Its timer cannot be compared as below, because it runs until the next quorum
+  // check, which the adaptive timeout can delay.
   if (core.role.name === "leader") return true;
   return core.electionElapsedTicks < core.settings.electionTimeoutTicks;
 }

@@ -2,7 +2,7 @@
 import { ENTRY_TYPE, withFields } from "#base";
 import type { Core } from "./core.ts";
 import type { ConfigurationChange, NewEntry } from "./entry.ts";
-import type { RefusalReason } from "./event.ts";
+import type { RejectionReason } from "./event.ts";
 import { bytesOf } from "./log/raft-log.ts";
 import {
   decodeConfigurationEntry,
@@ -28,19 +28,19 @@ export function proposeAsLeader(
   if (!core.membership.has(core.id)) return { kind: "refused", reason: "notMember" };
   if (role.transferTarget !== 0) return { kind: "refused", reason: "transferring" };
   const bytes = bytesOf(proposals);
-  // The first proposal and empty ones are always accepted; otherwise the limit could block a
-  // leader.
+  // A proposal is always accepted if it is empty or nothing is uncommitted. Otherwise the limit could block the leader
+  // forever.
   const waits = role.uncommittedBytes;
   if (waits > 0 && bytes > 0 && waits + bytes > core.settings.uncommittedBytesMax) {
     return { kind: "refused", reason: "uncommittedLimit" };
   }
   const next = core.log.lastIndex + 1;
-  let refusal: RefusalReason | undefined;
+  let rejection: RejectionReason | undefined;
   const allowed = proposals.map((proposal, at) => {
     if (proposal.type !== ENTRY_TYPE.configuration) return proposal;
     const checked = checkChange(core, role, decodeConfigurationEntry(proposal.payload));
     if (typeof checked === "string") {
-      refusal = checked;
+      rejection = checked;
       return withFields(proposal, { type: ENTRY_TYPE.noop, payload: NOTHING });
     }
     role.pendingConfigurationIndex = next + at;
@@ -49,12 +49,12 @@ export function proposeAsLeader(
   role.uncommittedBytes += bytesOf(allowed);
   const index = core.appendOwn(allowed);
   broadcastAppend(core, role);
-  if (refusal !== undefined) return { kind: "refused", reason: refusal };
+  if (rejection !== undefined) return { kind: "refused", reason: rejection };
   return { kind: "appended", index, term: core.term };
 }
 
 /**
- * One change at a time, and only on top of an applied configuration. A new leader treats its whole
+ * Allows one configuration change at a time, and only on top of an applied configuration. A new leader treats its whole
  * log as pending, so it also accepts no change before the first commit of its term, which could be
  * counted with an outdated configuration (Ongaro's correction of 2015).
  */
@@ -62,7 +62,7 @@ function checkChange(
   core: Core,
   role: LeaderState,
   change: ConfigurationChange,
-): ConfigurationChange | RefusalReason {
+): ConfigurationChange | RejectionReason {
   if (!core.settings.validateConfigurationChanges) return change;
   const { configuration } = core.membership;
   if (role.pendingConfigurationIndex > core.log.applied) return "unappliedChange";

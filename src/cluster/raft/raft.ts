@@ -22,7 +22,7 @@ import { sendAppend } from "./replication.ts";
 import type { ProposeResult, ReadIndexResult, StepResult } from "./result.ts";
 import { stepMessage } from "./step.ts";
 import { patienceTicksOf } from "./timing.ts";
-import { reasonToRefuse } from "./validate.ts";
+import { reasonToReject } from "./validate.ts";
 
 /**
  * One replica of one log, as a deterministic state machine: inputs are method arguments, outputs
@@ -85,7 +85,10 @@ export class Raft {
     return this.#core.configurationIndex;
   }
 
-  /** Above 0: the index of a committed entry that a leader's log contradicts. The replica then neither appends, commits nor votes. */
+  /**
+   * The index of a committed entry that a leader's log contradicts; 0 if there is none. A diverged replica does not
+   * append, commit or vote.
+   */
   get divergedIndex(): number {
     return this.#core.divergedIndex;
   }
@@ -138,12 +141,10 @@ export class Raft {
     return role.name === "leader" ? role.progress : new Map();
   }
 
-  /**
-   * Handles a message from a link, which has verified `from`. A refused message changes nothing.
-   */
+  /** Handles a message from a link, which has verified `from`. A rejected message changes nothing. */
   step(message: Message): StepResult {
-    const reason = reasonToRefuse(this.#core, message);
-    if (reason !== undefined) return this.#core.refuse(message.kind, message.from, reason);
+    const reason = reasonToReject(this.#core, message);
+    if (reason !== undefined) return this.#core.reject(message.kind, message.from, reason);
     return stepMessage(this.#core, message);
   }
 
@@ -186,7 +187,7 @@ export class Raft {
     return this.#propose("propose", proposals);
   }
 
-  /** If the leader refuses the change, it appends a no-op entry instead. */
+  /** If the leader rejects the change, it appends a no-op entry instead. */
   proposeConfiguration(change: ConfigurationChange): ProposeResult {
     const payload = encodeConfigurationEntry(change);
     const proposal = this.#core.withoutRecords(ENTRY_TYPE.configuration, payload);
@@ -200,7 +201,7 @@ export class Raft {
     if (role.name === "leader") result = proposeAsLeader(core, role, proposals);
     else if (role.name === "follower") result = follower.forwardProposals(core, proposals);
     else result = { kind: "refused", reason: "noLeader" };
-    if (result.kind === "refused") core.refuse(what, core.id, result.reason);
+    if (result.kind === "refused") core.reject(what, core.id, result.reason);
     return result;
   }
 
@@ -242,10 +243,10 @@ export class Raft {
     const core = this.#core;
     if (core.role.name === "leader") return leader.startTransfer(core, core.role, target);
     if (core.role.name === "follower") return follower.forwardTransfer(core, target);
-    return core.refuse("transferLeadership", core.id, "noLeader");
+    return core.reject("transferLeadership", core.id, "noLeader");
   }
 
-  /** A follower clears its leader; the term stays. */
+  /** Makes a follower forget its leader, without changing the term. */
   forgetLeader(): StepResult {
     return this.role === "follower" ? follower.forgetLeader(this.#core) : ACCEPTED;
   }
@@ -272,7 +273,7 @@ export class Raft {
   /** Storage has loaded entries that it had reported as `unavailable`. */
   reportEntriesAvailable(): void {
     const core = this.#core;
-    core.log.storageAnswers();
+    core.log.markEntriesAvailable();
     if (core.role.name !== "leader") return;
     for (const id of core.role.progress.keys()) {
       if (id !== core.id) while (sendAppend(core, core.role, id, false));
@@ -280,8 +281,8 @@ export class Raft {
   }
 
   /**
-   * The driver has restored the missing entries of a damaged log. The damage ends when the leader
-   * confirms it too.
+   * The driver has restored the missing entries of a damaged log. The replica counts as damaged until the leader has
+   * also confirmed its recovery.
    */
   reportRepaired(): void {
     noteRepaired(this.#core);
@@ -316,7 +317,7 @@ export class Raft {
     return this.#core.log.term(index);
   }
 
-  /** For conformance tests: applies until the next change of role or term. */
+  /** Overrides the randomized election timeout until the role or term changes. For conformance tests only. */
   setElectionTimeout(ticks: number): void {
     this.#core.randomizedTimeoutTicks = ticks;
   }

@@ -11,9 +11,9 @@ import type { LeaderState } from "./role.ts";
 
 export function requestRead(core: Core, role: LeaderState, request: ReadRequest): StepResult {
   if (role.reads.count >= limits.raftReadsMax) {
-    return core.refuse("readIndex", request.from, "readsLimit");
+    return core.reject("readIndex", request.from, "readsLimit");
   }
-  // Before the first commit of the term, the commit index may be older than the previous leader's.
+  // Before the first commit of the term, the commit index may lag behind the previous leader's, so the read must wait.
   if (!core.committedInTerm) role.reads.addEarly(request);
   else startRead(core, role, request);
   return ACCEPTED;
@@ -21,13 +21,13 @@ export function requestRead(core: Core, role: LeaderState, request: ReadRequest)
 
 function startRead(core: Core, role: LeaderState, request: ReadRequest): void {
   if (core.settings.reads === "lease") {
-    answerRead(core, request, core.log.committed);
+    respondToRead(core, request, core.log.committed);
     return;
   }
   role.reads.add(request, core.log.committed);
   if (core.membership.isSole && core.membership.isVoter(core.id)) {
     role.reads.beginRound();
-    answerConfirmed(core, role);
+    respondToConfirmedReads(core, role);
   } else if (role.reads.wantsRound) {
     broadcastHeartbeat(core, role);
   }
@@ -39,15 +39,15 @@ export function startEarlyReads(core: Core, role: LeaderState): void {
   for (const request of role.reads.takeEarly()) startRead(core, role, request);
 }
 
-/** Answers the reads that a quorum has confirmed. Reads that arrived later get a new round. */
-export function answerConfirmed(core: Core, role: LeaderState): void {
+/** Responds to the reads that a quorum has confirmed. Reads that arrived later get a new round. */
+export function respondToConfirmedReads(core: Core, role: LeaderState): void {
   for (const read of role.reads.takeConfirmed(core.membership, core.id)) {
-    answerRead(core, read, read.index);
+    respondToRead(core, read, read.index);
   }
   if (role.reads.wantsRound) broadcastHeartbeat(core, role);
 }
 
-function answerRead(core: Core, { readId, from }: ReadRequest, index: number): void {
+function respondToRead(core: Core, { readId, from }: ReadRequest, index: number): void {
   if (from === core.id) {
     core.readStates.push({ readId, index });
   } else {

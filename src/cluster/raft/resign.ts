@@ -8,9 +8,12 @@ import * as limits from "./limits.ts";
 import { bytesOf } from "./log/raft-log.ts";
 import { isQuorumActive } from "./replication.ts";
 import type { LeaderState } from "./role.ts";
-import { noteAnswer, timeoutTicksOf } from "./timing.ts";
+import { noteResponseTime, timeoutTicksOf } from "./timing.ts";
 
-/** Called on each tick, so that appends and acknowledgements pay nothing for the measurement. */
+/**
+ * Measures commit latency and stalls. It runs on each tick, so that appends and acknowledgements pay nothing for the
+ * measurement.
+ */
 export function watchCommits(core: Core, { commits }: LeaderState): void {
   for (const [id, ticks] of commits.hungTicks) {
     if (ticks > 1) commits.hungTicks.set(id, ticks - 1);
@@ -20,7 +23,7 @@ export function watchCommits(core: Core, { commits }: LeaderState): void {
   if (committed < commits.timedIndex) {
     commits.timedTicks += 1;
   } else {
-    if (commits.timedIndex > commits.measuredIndex) noteAnswer(core, commits.timedTicks);
+    if (commits.timedIndex > commits.measuredIndex) noteResponseTime(core, commits.timedTicks);
     commits.measuredIndex = commits.timedIndex;
     commits.timedIndex = lastIndex;
     commits.timedTicks = 0;
@@ -36,7 +39,7 @@ export function watchCommits(core: Core, { commits }: LeaderState): void {
 /**
  * Whether the other voters have committed entries that this leader is still writing, in a fraction of the time that its
  * write has taken so far. The commit index alone would mislead: followers acknowledge a large group of entries in
- * parts, and the leader's storage as a whole.
+ * parts, whereas the leader's storage acknowledges it as a whole.
  */
 export function isStorageBehind(core: Core, { commits }: LeaderState): boolean {
   return (
@@ -47,9 +50,9 @@ export function isStorageBehind(core: Core, { commits }: LeaderState): boolean {
 }
 
 /**
- * Whether a quorum of other voters responds to heartbeats, but acknowledges no entries. Neither the latest commits, nor
- * the leader's own disk, nor the size of the entry explain the wait. The leader's disk is the only indicator when
- * shared storage becomes slow for all voters at once.
+ * Whether a quorum of other voters responds to heartbeats but acknowledges no entries, for longer than recent commit
+ * latency, the leader's own disk or the entry's size can explain. The leader's disk matters because it is the only
+ * indicator when shared storage slows down for all voters simultaneously.
  */
 export function isCommitStalled(core: Core, role: LeaderState): boolean {
   const { commitTimeoutTicks } = core.settings;
@@ -59,7 +62,7 @@ export function isCommitStalled(core: Core, role: LeaderState): boolean {
   const bytes = typeof next === "string" ? 0 : bytesOf(next);
   const explainedTicks = Math.max(
     limits.resignAfterTimeouts * timeoutTicksOf(core),
-    limits.timeoutPerAnswer * storingTicks,
+    limits.timeoutPerResponseTime * storingTicks,
     commitTimeoutTicks * (bytes / limits.commitTimeoutBytes),
   );
   return stalledTicks >= explainedTicks && areOthersQuorum(core, role);

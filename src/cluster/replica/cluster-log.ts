@@ -12,7 +12,7 @@ import {
   withFields,
 } from "#base";
 import type {
-  AppendAnswer,
+  AppendResponse,
   AppendedBatch,
   AppendOptions,
   AppendOrigin,
@@ -32,7 +32,7 @@ import type {
 } from "#base";
 import { partitionNamed, topicNamed, topicWithId } from "#storage/log";
 import type { PartitionId, TopicTable } from "#storage/log";
-import { leaderTarget, refuseEarly } from "./appends/checks.ts";
+import { leaderTarget, rejectEarly } from "./appends/checks.ts";
 import { LeaderWait } from "./forward/leader-wait.ts";
 import { ForwardedAppends } from "./forward/receiver.ts";
 import type { ResumeTrace } from "./forward/receiver.ts";
@@ -44,11 +44,11 @@ import type { Replica } from "./replica.ts";
 import type { RetentionRule } from "./retention.ts";
 import type { ReplicaTransactions } from "./transactions/replica-transactions.ts";
 
-/** Controls whether this server accepts appends, and counts the unanswered ones. */
+/** Controls whether this server accepts appends, and counts the pending ones. */
 export interface AppendGate {
   /**
-   * Returns the reason to refuse an append. If undefined, the append is accepted and counted until
-   * `leave`. `count`: the number of appends, by default one.
+   * Returns the reason to reject an append. If undefined, the append is accepted and counted until `leave`. `count`:
+   * the number of appends, by default one.
    */
   enter(count?: number): ProglogError | undefined;
   leave(count?: number): void;
@@ -66,24 +66,24 @@ export interface ClusterLogOptions {
    */
   readonly trace?: ((call: Span) => Span | undefined) | undefined;
   readonly resumeTrace?: ResumeTrace | undefined;
-  /** See `Topics.readRefusal`. Default: reads are always answered. */
-  readonly readRefusal?: (() => ProglogError | undefined) | undefined;
+  /** See `Topics.readRejection`. Default: reads are never rejected. */
+  readonly readRejection?: (() => ProglogError | undefined) | undefined;
   /** Default: `setImmediate`. */
   readonly schedule?: ((task: () => void) => void) | undefined;
 }
 
 /**
- * The topics of the cluster for the clients of this server: `Topics` of the services. Appends are
- * forwarded to the leader; reads are served locally. Both are measured. The services may not import
- * the replica, so this also gives them the few members of its parts that `Topics` has.
+ * Implements the services' `Topics` interface, through which this server's clients use the cluster's topics. Appends
+ * are forwarded to the leader; reads are served locally. Both are measured. The services may not import the replica, so
+ * this class also exposes the few replica members that `Topics` declares.
  *
  * An append that fails because of an election is retried for a short time (`LeaderWait`).
  */
 export class ClusterLog {
-  /** Changes are not forwarded, because only the leader has connections of transactional producers. */
+  /** Transaction requests are never forwarded, because transactional producers connect only to the leader. */
   readonly transactions: ReplicaTransactions;
-  readonly readRefusal: () => ProglogError | undefined;
-  /** Answers the appends that other servers have forwarded. */
+  readonly readRejection: () => ProglogError | undefined;
+  /** Handles the appends that other servers have forwarded. */
   readonly forwarded: ForwardedAppends;
   readonly #replica: Replica;
   readonly #gate: AppendGate;
@@ -103,7 +103,7 @@ export class ClusterLog {
     } = options;
     this.#replica = replica;
     this.#gate = gate;
-    this.readRefusal = options.readRefusal ?? (() => undefined);
+    this.readRejection = options.readRejection ?? (() => undefined);
     this.#clock = clock;
     this.#observer = observer;
     this.#trace = options.trace ?? (() => undefined);
@@ -115,8 +115,8 @@ export class ClusterLog {
       resumeTrace: options.resumeTrace,
     });
     this.transactions = replica.transactions.through((propose) => (asked, call) => {
-      const refusal = gate.enter();
-      if (refusal !== undefined) return Promise.reject(refuseEarly(refusal, {}));
+      const rejection = gate.enter();
+      if (rejection !== undefined) return Promise.reject(rejectEarly(rejection, {}));
       return propose(asked, call).finally(() => gate.leave());
     });
     this.#wait = new LeaderWait(replica, clock);
@@ -130,7 +130,7 @@ export class ClusterLog {
     return this.#replica.appends.isChanging(topic);
   }
 
-  append(record: RecordInput, options: AppendOptions = {}): Promise<AppendAnswer> {
+  append(record: RecordInput, options: AppendOptions = {}): Promise<AppendResponse> {
     return this.#append(bytesOf(record), options, (traced) => this.#attempt(record, traced));
   }
 
@@ -142,8 +142,8 @@ export class ClusterLog {
     records: readonly RecordInput[],
     options: Pick<AppendOptions, "to" | "origin">,
   ): Promise<readonly AppendOutcome[]> {
-    const refusal = this.#enter(options, records.length);
-    if (refusal !== undefined) return records.map(() => refusal);
+    const rejection = this.#enter(options, records.length);
+    if (rejection !== undefined) return records.map(() => rejection);
     const startedAt = this.#clock.monotonic();
     const forward = (record: RecordInput): Promise<AppendOutcome> =>
       this.#withLeader(options, () => this.#attempt(record, options)).catch(problemOf);
@@ -163,7 +163,7 @@ export class ClusterLog {
     return outcomes;
   }
 
-  appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
+  appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendResponse> {
     return this.#append(batch.length, options, (traced) =>
       traced.adoptsProducer !== true &&
       traced.transaction === undefined &&
@@ -181,10 +181,10 @@ export class ClusterLog {
     batches: readonly TargetedBatch[],
     options: AppendAllOptions = {},
   ): Promise<readonly AppendedBatch[]> {
-    const refusal = this.#replica.levels.topicsRefusal ?? this.#gate.enter();
-    if (refusal !== undefined) {
-      this.#countFailure(refusal);
-      return Promise.reject(refuseEarly(refusal, {}));
+    const rejection = this.#replica.levels.topicsRejection ?? this.#gate.enter();
+    if (rejection !== undefined) {
+      this.#countFailure(rejection);
+      return Promise.reject(rejectEarly(rejection, {}));
     }
     const startedAt = this.#clock.monotonic();
     // The server's own state is never forwarded, because this leader decided it. On the next leader, it would displace
@@ -217,7 +217,7 @@ export class ClusterLog {
     return topicWithId(this.#replica.topicTable, id);
   }
 
-  /** The committed topics besides `default`. */
+  /** The committed topics other than `default`. */
   get listed(): TopicTable {
     return this.#replica.topicTable;
   }
@@ -255,7 +255,7 @@ export class ClusterLog {
   }
 
   get takesLargeRecords(): boolean {
-    return this.#replica.levels.refusal(LARGE_RECORDS_LEVEL) === undefined;
+    return this.#replica.levels.rejection(LARGE_RECORDS_LEVEL) === undefined;
   }
 
   get isPlacementAlwaysChecked(): boolean {
@@ -276,8 +276,8 @@ export class ClusterLog {
     origin?: AppendOrigin,
   ): Promise<ProducerIdentity> {
     const options = { signal, origin };
-    const refusal = this.#gate.enter();
-    if (refusal !== undefined) return Promise.reject(refusal);
+    const rejection = this.#gate.enter();
+    if (rejection !== undefined) return Promise.reject(rejection);
     const created = this.#withLeader(options, () =>
       this.#forwarder.isNeeded(options)
         ? this.#forwarder.createProducer(name, signal, origin)
@@ -287,47 +287,47 @@ export class ClusterLog {
   }
 
   /** A forwarded append has no field for `assignsTimes`, so this server assigns the timestamps. */
-  #forwardBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
+  #forwardBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendResponse> {
     if (options.assignsTimes !== true) return this.#forwarder.appendBatch(batch, options);
     const timestampMs = this.#clock.now();
-    // A copy, because the next attempt may be decided here.
+    // Copy the batch, because this server may lead by the next attempt and then needs the original.
     const timed = withDefaultTime(new Uint8Array(batch), timestampMs);
-    return this.#forwarder.appendBatch(timed, options).then((answer) => {
+    return this.#forwarder.appendBatch(timed, options).then((response) => {
       const settings = options.to && this.named(options.to.topic)?.settings;
       const isLeadersTime =
-        answer.duplicate || (settings !== undefined && hasAppendTimes(settings));
-      return isLeadersTime ? answer : withFields(answer, { timestampMs });
+        response.duplicate || (settings !== undefined && hasAppendTimes(settings));
+      return isLeadersTime ? response : withFields(response, { timestampMs });
     });
   }
 
-  #attempt(record: RecordInput, options: AppendOptions): Promise<AppendAnswer> {
+  #attempt(record: RecordInput, options: AppendOptions): Promise<AppendResponse> {
     return this.#forwarder.isNeeded(options)
       ? this.#forwarder.append(record, options)
       : this.#replica.appends.append(record, options);
   }
 
-  /** Lets appends pass the gate, or returns the reason to refuse them. */
+  /** Lets appends pass the gate, or returns the reason to reject them. */
   #enter(options: AppendOptions, count: number): ProglogError | undefined {
     // A leader of an older version could not read the forwarded append.
-    const tooEarly = leaderTarget(options.to) && this.#replica.levels.topicsRefusal;
-    const refusal = tooEarly ?? this.#gate.enter(count);
-    if (refusal === undefined) return undefined;
-    this.#countFailure(refusal, count);
-    return refuseEarly(refusal, options);
+    const tooEarly = leaderTarget(options.to) && this.#replica.levels.topicsRejection;
+    const rejection = tooEarly ?? this.#gate.enter(count);
+    if (rejection === undefined) return undefined;
+    this.#countFailure(rejection, count);
+    return rejectEarly(rejection, options);
   }
 
   #append(
     bytes: number,
     options: AppendOptions,
-    attempt: (options: AppendOptions) => Promise<AppendAnswer>,
-  ): Promise<AppendAnswer> {
-    const refusal = this.#enter(options, 1);
-    if (refusal !== undefined) return Promise.reject(refusal);
+    attempt: (options: AppendOptions) => Promise<AppendResponse>,
+  ): Promise<AppendResponse> {
+    const rejection = this.#enter(options, 1);
+    if (rejection !== undefined) return Promise.reject(rejection);
     const startedAt = this.#clock.monotonic();
     const span = options.span && this.#trace(options.span);
     const traced = span === undefined ? options : withFields(options, { span });
-    const answer = this.#withLeader(traced, () => attempt(traced));
-    answer.then(
+    const response = this.#withLeader(traced, () => attempt(traced));
+    response.then(
       ({ recordCount, duplicate }) => {
         this.#gate.leave();
         span?.end();
@@ -341,7 +341,7 @@ export class ClusterLog {
         this.#countFailure(error);
       },
     );
-    return answer;
+    return response;
   }
 
   #countAppended(records: number, bytes: number): void {

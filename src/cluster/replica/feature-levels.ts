@@ -2,7 +2,7 @@ import { PLACEMENT_LEVEL, TOPICS_LEVEL } from "#base";
 import type { ConfigurationMember, ProglogError } from "#base";
 import type { Log } from "#storage/log";
 import type { Appends } from "./appends/appends.ts";
-import { levelRefusal } from "./appends/topic-rules.ts";
+import { levelRejection } from "./appends/topic-rules.ts";
 import type { OlderServer, OlderServers } from "./appends/topic-rules.ts";
 
 export interface FeatureLevelsDeps {
@@ -12,7 +12,7 @@ export interface FeatureLevelsDeps {
   readonly leader: () => ConfigurationMember | undefined;
 }
 
-/** Which features a cluster can use while its servers have different versions. */
+/** Decides which features a mixed-version cluster can use. */
 export class FeatureLevels {
   readonly #deps: FeatureLevelsDeps;
   #wanted = 0;
@@ -26,12 +26,14 @@ export class FeatureLevels {
     return this.#deps.log.control.featureLevel;
   }
 
-  /** Why the log cannot be raised to a feature level yet; undefined if it can, or has it. */
-  refusal(level: number): ProglogError | undefined {
-    return levelRefusal(level, this.#deps);
+  /**
+   * The error that prevents raising the log to a feature level; undefined if the level is allowed or already reached.
+   */
+  rejection(level: number): ProglogError | undefined {
+    return levelRejection(level, this.#deps);
   }
 
-  /** The highest level that `raise` was asked for since the start. Work waits while the log is below it. */
+  /** The highest level passed to `raise` since startup. Background work waits while the log is below this level. */
   get wanted(): number {
     return this.#wanted;
   }
@@ -39,21 +41,21 @@ export class FeatureLevels {
   /**
    * Raises the log to a level for background work. That prevents a downgrade to older releases, so call this only when
    * there is such work, and again in each pass. Resolves with true when the level is committed, and with false if this
-   * replica does not lead or the level is refused. Rejects like an append.
+   * replica does not lead or the level is rejected. Rejects like an append.
    */
   async raise(level: number): Promise<boolean> {
     const { log, appends } = this.#deps;
     this.#wanted = Math.max(this.#wanted, level);
     if (this.current >= level && log.commitIndex >= log.lastIndex) return true;
-    if (!appends.isLeading || this.refusal(level) !== undefined) return false;
+    if (!appends.isLeading || this.rejection(level) !== undefined) return false;
     // If the log has the level, this appends nothing, and waits for the commit of its entry.
     await appends.propose({ kind: "level", level }, {});
     return true;
   }
 
   /** Why this cluster cannot have topics yet; undefined if it can. */
-  get topicsRefusal(): ProglogError | undefined {
-    return this.refusal(TOPICS_LEVEL);
+  get topicsRejection(): ProglogError | undefined {
+    return this.rejection(TOPICS_LEVEL);
   }
 
   /** Whether the leader is known, and has said that it checks `partitionCount` of appends. */

@@ -6,11 +6,11 @@ import * as logLimits from "../../storage/log/limits.ts";
 import type { Appends } from "./appends/appends.ts";
 import type { FeatureLevels } from "./feature-levels.ts";
 
-/** An archive, as far as it concerns erasures. */
+/** The archive operations that the forgetter needs. */
 export interface ErasingArchive {
   /** Returns a predicate that is true for an erasure once no pack contains its content. */
   finishedErasures(): (erasure: KnownErasure) => boolean;
-  /** Begins the work on all erasures now. */
+  /** Starts work on all pending erasures immediately. */
   hurryErasures(): void;
 }
 
@@ -18,7 +18,7 @@ export interface ForgetterDeps {
   readonly log: Pick<Log, "committedTopics">;
   readonly partitions: Partitions;
   readonly appends: Pick<Appends, "isLeading" | "propose">;
-  readonly levels: Pick<FeatureLevels, "raise" | "refusal">;
+  readonly levels: Pick<FeatureLevels, "raise" | "rejection">;
   readonly clock: Clock;
   readonly observer: Observer;
 }
@@ -31,15 +31,16 @@ interface Outcome {
 }
 
 /**
- * Appends the entries that forget erased ranges, on the leader. `storage/log/topics/forgetting.ts` explains them.
+ * On the leader, appends the entries that drop ("forget") ranges from the table of erased ranges. See
+ * `storage/log/topics/forgetting.ts`.
  *
- * It forgets late, because a backup can apply only the ranges that it still finds. And it forgets many at once,
- * because each server then rewrites the segments that have removed batches among them.
+ * Ranges are dropped late, because a backup can apply only those that are still in the table. They are dropped in bulk,
+ * because each server then rewrites the segments that contain removed batches in those ranges.
  */
 export class Forgetter {
   /** Set this if the log has a continuous archive. */
   archive: ErasingArchive | undefined;
-  /** From this number of ranges on, the table counts as crowded. */
+  /** The erasure table counts as crowded once it has this many ranges. */
   crowdedRanges: number = logLimits.erasedRangesMax / 2;
   readonly #deps: ForgetterDeps;
   readonly #loop: BackgroundLoop;
@@ -70,17 +71,22 @@ export class Forgetter {
   }
 
   /**
-   * Runs a check that throws `RESOURCE_EXHAUSTED` if there is no room for more ranges. Before it passes that
-   * error on, it forgets what it can, and waits for the archive if that would free more.
+   * Runs `check`, which throws `RESOURCE_EXHAUSTED` if the erasure table is full. Before rethrowing that error, drops
+   * as many ranges as possible, and waits for the archive if that would free more.
    */
-  async makeRoom(check: () => void): Promise<void> {
+  async ensureCapacity(check: () => void): Promise<void> {
     const { clock } = this.#deps;
     const untilMs = clock.monotonic() + logLimits.forgettingWaitMsMax;
     let last: Outcome | undefined;
-    for (let refusal = refusalOf(check); refusal !== undefined; refusal = refusalOf(check)) {
+    for (
+      let rejection = rejectionOf(check);
+      rejection !== undefined;
+      rejection = rejectionOf(check)
+    ) {
       const isLate = clock.monotonic() >= untilMs || this.#loop.signal.aborted;
-      if (last !== undefined && (isLate || (last.forgotten === 0 && last.waitsFor !== "archive")))
-        throw withReason(refusal, last, this.#deps.levels.refusal(SPARSE_LEVEL));
+      if (last !== undefined && (isLate || (last.forgotten === 0 && last.waitsFor !== "archive"))) {
+        throw withReason(rejection, last, this.#deps.levels.rejection(SPARSE_LEVEL));
+      }
       if (last?.forgotten === 0) await this.#loop.pause(logLimits.forgettingBusyPauseMs);
       last = await this.#loop.run(() => this.#pass(1));
     }
@@ -113,8 +119,9 @@ export class Forgetter {
       ? await goneErasures(committedTopics.table, (id) => partitions.recordsOf(id))
       : [];
     if (gone.length < countMin) return { forgotten: 0, waiting: 0 };
-    if (!(await levels.raise(SPARSE_LEVEL)))
+    if (!(await levels.raise(SPARSE_LEVEL))) {
       return { forgotten: 0, waiting: gone.length, waitsFor: "level" };
+    }
     const finished = gone.filter(this.archive?.finishedErasures() ?? (() => true));
     if (finished.length < gone.length) this.archive?.hurryErasures();
     const due = finished.length < countMin ? [] : finished;
@@ -127,7 +134,7 @@ export class Forgetter {
   }
 }
 
-function refusalOf(check: () => void): ProglogError | undefined {
+function rejectionOf(check: () => void): ProglogError | undefined {
   try {
     check();
     return undefined;
@@ -138,16 +145,16 @@ function refusalOf(check: () => void): ProglogError | undefined {
 }
 
 function withReason(
-  refusal: ProglogError,
+  rejection: ProglogError,
   { waiting, waitsFor }: Outcome,
-  levelRefusal: ProglogError | undefined,
+  levelRejection: ProglogError | undefined,
 ): ProglogError {
-  if (waitsFor === undefined) return refusal;
+  if (waitsFor === undefined) return rejection;
   const until =
     waitsFor === "archive"
-      ? "the archive has erased them: see its status"
-      : `the log has feature level ${SPARSE_LEVEL} (${levelRefusal?.message ?? "this server no longer leads"})`;
-  const { code, details, notAppended } = refusal;
-  const message = `${refusal.message}. The records of ${waiting} ranges are removed, but these count until ${until}`;
+      ? "the archive has erased them; check the archive status"
+      : `the log reaches feature level ${SPARSE_LEVEL} (${levelRejection?.message ?? "this server is no longer the leader"})`;
+  const { code, details, notAppended } = rejection;
+  const message = `${rejection.message}. The records in ${waiting} ranges have been removed, but those ranges count toward the limit until ${until}`;
   return new ProglogError(code, message, { details, notAppended });
 }

@@ -45,8 +45,8 @@ export class Members {
    */
   async addLearner(member: ConfigurationMember): Promise<void> {
     if (this.#all().some(({ replicaId }) => replicaId === member.replicaId)) return;
-    for (const old of this.#namesakes(member)) this.#refuseAlive(old);
-    this.#refuseTooMany(member);
+    for (const old of this.#namesakes(member)) this.#rejectAlive(old);
+    this.#rejectTooMany(member);
     await this.#change([{ kind: "addLearner", member }]);
   }
 
@@ -58,7 +58,7 @@ export class Members {
     const isComplete = !this.#learners.mayBeIncomplete || (await this.#learners.ping(replicaId));
     const { learners } = this.#consensus.configuration;
     const member = learners.find((learner) => learner.replicaId === replicaId);
-    if (member === undefined) throw refused(`replica ${replicaId} is not a learner`);
+    if (member === undefined) throw configurationError(`replica ${replicaId} is not a learner`);
     if (!this.keepsPace(replicaId)) {
       throw new ProglogError(
         "UNAVAILABLE",
@@ -72,7 +72,7 @@ export class Members {
       );
     }
     const old = this.#namesakes(member);
-    for (const namesake of old) this.#refuseAlive(namesake);
+    for (const namesake of old) this.#rejectAlive(namesake);
     await this.#change([
       { kind: "addVoter", member },
       ...old.map((namesake) => ({ kind: "remove", member: namesake }) as const),
@@ -96,9 +96,8 @@ export class Members {
   }
 
   /**
-   * Whether a learner has everything that was committed a short time ago, and may become a voter.
-   * The current commit index is no usable limit: during constant appends, a distant learner is
-   * always slightly behind.
+   * Whether a learner has everything that was committed a short time ago, and may become a voter. The current commit
+   * index would be too strict a threshold: during constant appends, a distant learner is always slightly behind.
    */
   keepsPace(replicaId: ReplicaId): boolean {
     const matched = this.matched(replicaId);
@@ -110,7 +109,7 @@ export class Members {
     return this.#consensus.heard.silentMs(replicaId);
   }
 
-  /** Time during which this leader has listened to a replica without a message. */
+  /** How long this replica has received no message from `replicaId`, counting only its time as leader. */
   missedMs(replicaId: ReplicaId): number {
     return this.#consensus.heard.missedMs(replicaId);
   }
@@ -171,30 +170,32 @@ export class Members {
   /**
    * A joint configuration may list every member twice, and every replica must be able to store it.
    */
-  #refuseTooMany(added: ConfigurationMember): void {
+  #rejectTooMany(added: ConfigurationMember): void {
     const voters = [...this.#all(), added];
     const joint = { voters, votersOutgoing: voters, learners: [], learnersNext: [] };
     const { length } = encodeConfiguration(withFields(joint, { autoLeave: false }));
     if (voters.length > raftLimits.raftMembersMax) {
-      throw refused(`${voters.length} members are more than a cluster can have`);
+      throw configurationError(
+        `a cluster cannot have ${voters.length} members; the limit is ${raftLimits.raftMembersMax}`,
+      );
     }
     if (length <= logLimits.configurationBytesMax) return;
-    throw refused(
-      `the list of ${voters.length} members takes more than ${logLimits.configurationBytesMax / 2} bytes: use shorter names`,
+    throw configurationError(
+      `the list of ${voters.length} members exceeds ${logLimits.configurationBytesMax / 2} bytes: use shorter names`,
     );
   }
 
-  #refuseAlive({ replicaId, name }: ConfigurationMember): void {
+  #rejectAlive({ replicaId, name }: ConfigurationMember): void {
     const missedMs = this.missedMs(replicaId);
     if (missedMs >= limits.replacedSilentMs) return;
-    // Contains no changing number, so that repeated refusals have the same text.
-    throw refused(
-      `another replica with the name ${name} may still be running; it is replaced after the leader has ` +
-        `received no message from it for ${limits.replacedSilentMs / 1_000} s`,
+    // The message omits the elapsed time, so that repeated rejections have the same text.
+    throw configurationError(
+      `another replica with the name ${name} may still be running; it will be replaced once the leader has ` +
+        `not heard from it for ${limits.replacedSilentMs / 1_000} s`,
     );
   }
 }
 
-function refused(message: string): ProglogError {
+function configurationError(message: string): ProglogError {
   return new ProglogError("CONFIGURATION", message);
 }

@@ -5,6 +5,7 @@ import {
   Deferred,
   ProglogError,
   sameThread,
+  shutdownError,
   silentObserver,
   systemClock,
   systemRandom,
@@ -40,11 +41,11 @@ import { ReplicaTransactions } from "./transactions/replica-transactions.ts";
  * here does not become public API.
  */
 export class Replica implements AsyncDisposable {
-  /** This replica in the log's configuration. */
+  /** This replica's id in the Raft configuration. */
   readonly replicaId: ReplicaId;
-  /** What the log reports about itself. Only the parts of the replica change it. */
+  /** A view of the log for queries. Only the replica's own components modify the log. */
   readonly log: Pick<Log, "committedTopics" | "entries" | "records" | "retention" | "tiering">;
-  /** The input from other replicas and from operators, and the position of this replica. */
+  /** Accepts input from other replicas and from operators, and reports this replica's Raft state. */
   readonly consensus: Pick<
     Consensus,
     | "begin"
@@ -138,9 +139,9 @@ export class Replica implements AsyncDisposable {
       producers,
       propose: (asked, call) => appends.changeTransaction(asked, call),
     });
-    const levelRefusal = (): ProglogError | undefined => levels.refusal(COMPACTION_LEVEL);
+    const levelRejection = (): ProglogError | undefined => levels.rejection(COMPACTION_LEVEL);
     const compaction = (this.compaction = new Compaction(
-      { log, consensus, appends, levelRefusal, clock, random, observer, schedule, jobs },
+      { log, consensus, appends, levelRejection, clock, random, observer, schedule, jobs },
       options.compaction,
     ));
     this.retention = new Retention({
@@ -260,7 +261,7 @@ export class Replica implements AsyncDisposable {
     );
   }
 
-  /** The committed topics besides `default`. */
+  /** The committed topics other than `default`. */
   get topicTable(): TopicTable {
     return this.#options.log.committedTopics.table;
   }
@@ -274,9 +275,9 @@ export class Replica implements AsyncDisposable {
   }
 
   /**
-   * Resolves when this replica has everything that was committed before the call (ReadIndex).
-   * Rejects with `UNAVAILABLE` if no leader confirms it in time. Resolves at once if the replica is
-   * alone. See `ReadRounds.barrier` for `onConfirmed`.
+   * Resolves when this replica has everything that was committed before the call (ReadIndex). Rejects with
+   * `UNAVAILABLE` if no leader confirms it in time. Resolves immediately if the replica is alone. See
+   * `ReadRounds.barrier` for `onConfirmed`.
    */
   readBarrier(signal?: AbortSignal, onConfirmed?: () => void): Promise<void> {
     if (signal?.aborted === true) return Promise.reject(abortError(signal));
@@ -325,12 +326,12 @@ export class Replica implements AsyncDisposable {
     return { clusterId: own.clusterId, term: consensus.term, servers: [...servers.values()] };
   }
 
-  /** Refuses new appends, answers the accepted ones, and removes all listeners. */
+  /** Rejects new appends, completes the accepted ones, and removes all listeners. */
   async close(): Promise<void> {
     this.retention.stop();
     this.forgetter.stop();
     this.#producerExpiry.stop();
-    const closed = new ProglogError("UNAVAILABLE", "the server is stopping");
+    const closed = shutdownError();
     const compacted = this.compaction.close();
     await this.appends.close();
     await compacted;
@@ -364,7 +365,8 @@ export class Replica implements AsyncDisposable {
       logFailed: (error) => this.#logFailed(error),
       received: (message) => this.peerEntries.take(message),
       holdsAppends: () => this.repair.holdsAppends,
-      fetchPiece: (leader, from, to, bytes) => this.peerEntries.ask(leader, from, to, bytes),
+      fetchSparseSnapshot: (leader, from, to, bytes) =>
+        this.peerEntries.ask(leader, from, to, bytes),
     });
     this.retention.start();
     this.forgetter.start();
@@ -380,7 +382,7 @@ export class Replica implements AsyncDisposable {
    */
   #reportIfRepaired(): void {
     if (!this.#consensus.damaged || this.repair.isNeeded()) return;
-    // The entry that moved the log start may have been among the lost ones.
+    // Reapply the log start, because the entry that moved it may have been among the lost ones.
     this.#consensus.trim();
     this.#consensus.repaired();
   }
@@ -432,7 +434,7 @@ export class Replica implements AsyncDisposable {
   #confirmed(reads: readonly ReadState[]): void {
     for (const read of reads) {
       this.appends.confirmed(read.readId);
-      this.#reads.answered(read);
+      this.#reads.confirmed(read);
     }
   }
 

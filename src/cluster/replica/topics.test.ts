@@ -13,7 +13,7 @@ import {
 } from "#base";
 import type { AppendedBatch, AppendOptions, ProducerStamp } from "#base";
 import { recordsAt } from "./records-at.ts";
-import { inflateInPieces } from "#storage/compression";
+import { inflateInChunks } from "#storage/compression";
 import { ENTRY_TYPE } from "#storage/log";
 import type { Replica } from "./replica.ts";
 import { bytesOf, rejects } from "./testing/harness.ts";
@@ -200,8 +200,9 @@ test("a near miss of a setting with an effect is rejected, and other names are s
       "retention-ms",
       "Retention.ms",
       "retentionMs",
-    ])
+    ]) {
       await assert.rejects(create({ [name]: "1" }), /did you mean retention\.ms\?/, name);
+    }
     await assert.rejects(create({ "retention.byte": "1" }), /did you mean retention\.bytes\?/);
     await assert.rejects(create({ "cleanup.polcy": "compact" }), /did you mean cleanup\.policy/);
     await assert.rejects(create({ "segment.ms": "1h" }), /segment\.ms .* number of milliseconds/);
@@ -278,7 +279,7 @@ test("topics take batches with all codecs of Kafka as they came; default only pl
       const withGarbage = [{ to: { topic: "orders", partition: 0 }, batch: garbage }];
       await rejects(replica.appends.appendAll(withGarbage), "CORRUPT_BATCH", true);
     },
-    { inflate: inflateInPieces },
+    { inflate: inflateInChunks },
   ));
 
 test("a repeated batch is recognised if it has another codec", () =>
@@ -299,7 +300,7 @@ test("a repeated batch is recognised if it has another codec", () =>
       assert.equal((await replica.appends.appendBatch(batch("a", "lz4"), target)).duplicate, true);
       await rejects(replica.appends.appendBatch(batch("b", "lz4"), target), "SEQUENCE_GAP", true);
     },
-    { inflate: inflateInPieces },
+    { inflate: inflateInChunks },
   ));
 
 const offsetsIn = (appended: readonly AppendedBatch[]): number[] =>

@@ -33,12 +33,12 @@ const LISTS = {
 } as const;
 
 interface Row extends GroupLane {
-  /** The topic that has the record, and a name for its position. */
+  /** The topic that stores the record, and an id derived from the record's position. */
   readonly topic: string;
   readonly id: string;
 }
 
-/** By the id of a record; null if it has no key, or cannot be read. */
+/** Record keys by row id. A key is null if the record has none or cannot be read. */
 type Keys = ReadonlyMap<string, string | null>;
 
 /** A group's description can lack keys, and does not preserve binary keys, so each record is read, once. */
@@ -73,8 +73,8 @@ function positionOf({ redriven, partition, offset }: Row): string {
 }
 
 /**
- * The list that shows a lane. A short attempt does not move it to the running list, so that the rows of a busy group
- * keep their positions.
+ * Chooses the list for a lane (the unfinished records of one key). A brief attempt does not move the lane to the
+ * running list, so that the rows of a busy group do not jump around.
  */
 function listOf(lane: GroupLane): GroupLaneState | undefined {
   const state = laneStateOf(lane);
@@ -91,8 +91,9 @@ export function stuckKeysIn(topic: GroupTopic): number {
 function factsOf(row: Row, list: GroupLaneState): string {
   const { failures, expiries, ageMs, worker, waitMs } = row;
   const attempts = failures + expiries;
-  if (list === "running")
+  if (list === "running") {
     return `Running for ${formatAge(runningMsOf(row))} · attempt ${formatCount(attempts + 1)}`;
+  }
   if (list === "postponed") return waitMs > 0 ? `Due in ${formatAge(waitMs)}` : "Due";
   const next = worker !== null ? "running" : waitMs > 0 ? `next in ${formatAge(waitMs)}` : "due";
   return `${plural(attempts, "attempt")} in ${formatAge(ageMs)} · ${next}`;
@@ -173,10 +174,11 @@ function skip(
     action: "Skip record",
     text: (
       <>
-        <strong>{positionOf(row)}</strong> moves to the dead-letter queue, and later records with{" "}
-        {key ? <code class="literal">{key}</code> : "its key"} continue. You can redrive it later.
+        <strong>{positionOf(row)}</strong> will move to the dead-letter queue, and later records
+        with {key ? <code class="literal">{key}</code> : "its key"} will be unblocked. You can
+        redrive it later.
         {worker !== null &&
-          " A handler that ignores its signal keeps running, but its result is dropped."}
+          " A handler that ignores its abort signal will keep running, but its result will be discarded."}
       </>
     ),
     run: async (signal) => {
@@ -193,7 +195,8 @@ function retry(props: ListProps, row: Row): Control {
     title: "Retry this record now?",
     text: (
       <>
-        <strong>{positionOf(row)}</strong> goes to the next free worker. A failure uses an attempt.
+        <strong>{positionOf(row)}</strong> will go to the next free worker. A failure counts toward
+        the attempt limit.
       </>
     ),
   };
@@ -209,7 +212,7 @@ function retryAll(props: ListProps): Control {
       <>
         This immediately retries {plural(stuckKeysOf(props.topic), "failing record")}
         {postponedLanes > 0 && <strong> and {plural(postponedLanes, "postponed record")}</strong>}.
-        Each failure uses an attempt.
+        Each failure counts toward the attempt limit.
       </>
     ),
   };

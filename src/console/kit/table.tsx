@@ -18,7 +18,7 @@ export interface Column<Row> {
   readonly isNumber?: boolean;
   /** The column is left out on a screen of this kind, and on smaller ones. */
   readonly hiddenOn?: "phone" | "tablet";
-  /** The order that a click on the title chooses. */
+  /** The sort key that is selected when the user clicks the column's title. */
   readonly sort?: string;
 }
 
@@ -52,7 +52,7 @@ export interface TableProps<Row> {
   readonly rows: readonly Row[] | undefined;
   /** Rows with a link need a stable key, so that the focus stays with its row. Default: the position. */
   readonly keyOf?: (row: Row) => string | number;
-  /** The order that the rows have. */
+  /** The current sort order of the rows. */
   readonly sorting?: Sorting;
 }
 
@@ -117,7 +117,7 @@ function Heading({ title, sort, sorting, class: style }: HeadingProps): VNode {
   );
 }
 
-/** One page of a list that is in memory, and the footer that turns the pages. */
+/** One page of a list that is in memory, and the footer with the paging controls. */
 export function usePages<Row>(
   rows: readonly Row[],
   pageRows: number,
@@ -135,7 +135,8 @@ export function usePageRange(
   const [wanted, setPage] = useState(0);
   const lastPage = Math.max(0, Math.ceil(count / pageRows) - 1);
   const page = Math.min(wanted, lastPage);
-  const [from, to] = [page * pageRows, Math.min(count, (page + 1) * pageRows)];
+  const from = page * pageRows;
+  const to = Math.min(count, (page + 1) * pageRows);
   const pager = lastPage > 0 && (
     <Pager
       onPrevious={page > 0 ? () => setPage(page - 1) : undefined}

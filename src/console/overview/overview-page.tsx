@@ -30,8 +30,9 @@ const PERCENTILES = ["p99", "median"];
 
 export function OverviewPage(): VNode {
   const { permissions, monitored } = useSession();
-  if (permissions.data?.monitor === false)
+  if (permissions.data?.monitor === false) {
     return <Unmonitored subject={permissions.data.subject} />;
+  }
   const status = monitored.data?.status;
   const isUnused = status?.topics === 1 && status.activity.appendedRecords === 0;
   return (
@@ -86,7 +87,7 @@ function Health({ status: { warnings } }: { readonly status: ServerStatus }): VN
   );
 }
 
-const OF_GROUPS: ReadonlySet<string> = new Set([
+const GROUP_WARNING_CODES: ReadonlySet<string> = new Set([
   "consumer-stuck",
   "keys-stuck",
   "handler-slow",
@@ -115,7 +116,7 @@ function Warnings({ status }: { readonly status: ServerStatus }): VNode {
             </strong>
             <p class="muted">{withCommands(withControls(printable(advice)))}</p>
           </div>
-          {OF_GROUPS.has(code) && (
+          {GROUP_WARNING_CODES.has(code) && (
             <a class="button small not-on-phone" href={hrefOf("/groups")}>
               Show groups
             </a>

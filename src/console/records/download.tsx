@@ -32,7 +32,7 @@ async function download(topic: string, items: readonly Item[]): Promise<void> {
   const bytes = oldestFirst.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
   if (bytes > limits.downloadBytesMax) {
     throw invalid(
-      `these records have more than ${formatBytes(limits.downloadBytesMax)}: show fewer, or use proglog log export`,
+      `these records exceed the download limit of ${formatBytes(limits.downloadBytesMax)}: show fewer, or use proglog log export`,
     );
   }
   const lines: string[] = [];
@@ -49,7 +49,7 @@ async function download(topic: string, items: readonly Item[]): Promise<void> {
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), limits.actionTimeoutMs);
   const gone = oldestFirst.length - lines.length;
-  const rest = gone > 0 ? `, without ${plural(gone, "erased or deleted record")}` : "";
+  const rest = gone > 0 ? `, excluding ${plural(gone, "erased or deleted record")}` : "";
   toast(`Downloaded ${plural(lines.length, "record")}${rest}.`);
 }
 
@@ -68,7 +68,7 @@ export function DownloadButton(props: {
     <Button
       small
       icon="download"
-      label="Download the shown records as JSON lines"
+      label="Download the displayed records as JSON lines"
       disabled={isBusy}
       onClick={start}
     />

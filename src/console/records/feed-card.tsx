@@ -1,4 +1,4 @@
-/** The list of one view, with the bar that says what it shows. */
+/** The record list of one view, with its status bar. */
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { SEARCH_FIELDS } from "#base";
@@ -31,7 +31,7 @@ interface FeedCardProps extends Appendable {
   readonly topic: TopicInfo;
   /** Constant for the lifetime of the card: a different view mounts a new card. */
   readonly view: View;
-  /** Replaces the card by one with the newest records. */
+  /** Replaces the card with one that shows the newest records. */
   readonly onNewest: () => void;
 }
 
@@ -116,8 +116,9 @@ export function FeedCard({ topic, view, onAppendAgain, onNewest }: FeedCardProps
   // Pauses live updates, so that rows do not move while the user points at them, reads them, or tabs through them.
   const hold = (): void => setLive(false);
   // The server has rejected the view itself, so there is nothing to pause or to continue.
-  if (state.error?.retryable === false && count === 0 && state.searched === 0)
+  if (state.error?.retryable === false && count === 0 && state.searched === 0) {
     return <Problem error={state.error} />;
+  }
   return (
     <>
       <Problem error={error} />
@@ -215,7 +216,7 @@ function StatusBar(props: StatusBarProps): VNode {
       skipped > 0 &&
       `Showing a sample: ${plural(skipped, "record")} skipped since the last update`,
     !isLive && arrived > 0 && plural(arrived, "new record"),
-    deleted > 0 && `${formatCount(deleted)} deleted by retention meanwhile`,
+    deleted > 0 && `${formatCount(deleted)} deleted by retention in the meantime`,
     state.isHeldBack && "An open transaction is blocking newer records",
   ].filter(Boolean);
   const mode = modeOf(state, { isSearching, isUp, isLive });
@@ -317,8 +318,8 @@ function Nothing({
       title="No records yet"
       text={
         mayProduce
-          ? "Append one, and it appears here immediately."
-          : "They appear here when a client appends them."
+          ? "Append a record and it will appear here immediately."
+          : "Records will appear here once a client appends them."
       }
     >
       {mayProduce && <Snippets of={appendExamples(topic.name)} />}

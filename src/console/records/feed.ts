@@ -37,11 +37,11 @@ export interface FeedState {
   /** `searched` counts all offsets searched so far, and `skipped` those that the last poll skipped. */
   readonly searched: number;
   readonly skipped: number;
-  /** Records that retention has deleted before they were loaded. */
+  /** The number of records that retention deleted before they were loaded. */
   readonly deleted: number;
   /** Rows were dropped at one end, so `searched` covers more than the list. */
   readonly hasDropped: boolean;
-  /** Committed records lie behind an open transaction, so the list cannot have them yet. */
+  /** An open transaction blocks later committed records, so the list cannot show them yet. */
   readonly isHeldBack: boolean;
 }
 
@@ -64,7 +64,7 @@ export class RecordFeed {
   onChange: (state: FeedState) => void = () => undefined;
   readonly #options: FeedOptions;
   #running: AbortController | undefined;
-  #hasAnswer = false;
+  #hasResponse = false;
   #hasDropped = false;
   #gaps = 0;
 
@@ -112,7 +112,7 @@ export class RecordFeed {
     this.#change({ loading: undefined, error: undefined });
   }
 
-  /** Adds the newest of the records that have arrived. The others become a gap. */
+  /** Adds up to one page of the newest records. Any older records that arrived since the last call become a gap. */
   async follow(signal: AbortSignal): Promise<void> {
     const { head } = this.state;
     if (head === undefined) return;
@@ -137,7 +137,7 @@ export class RecordFeed {
     const page = await this.#ask({ from: gap.from, to: gap.to, newestFirst, limit }, signal);
     const { from, to, end, remaining: size } = page;
     const state = this.state;
-    // The start is looked up anew, because retention may move it.
+    // An `older` gap keeps the symbolic bound "start", because retention may advance the log start.
     const rest =
       size === 0 ? [] : [{ ...gap, from: gap.kind === "older" ? "start" : from, to, size }];
     const added = [...page.records.map(itemOf), ...(rest as Gap[])];
@@ -145,9 +145,9 @@ export class RecordFeed {
       item !== gap ? [item] : newestFirst ? added : added.toReversed(),
     );
     let head = gap.kind === "newer" && size === 0 ? end : state.head;
-    if (!this.#hasAnswer && this.#options.anchor === undefined) head = end;
-    else if (!this.#hasAnswer) items.unshift(newerGap(end));
-    this.#hasAnswer = true;
+    if (!this.#hasResponse && this.#options.anchor === undefined) head = end;
+    else if (!this.#hasResponse) items.unshift(newerGap(end));
+    this.#hasResponse = true;
     if (items.length > limits.recordRowsMax && gap.kind === "older") {
       items = this.#withoutNewest(items, head);
       head = undefined;
@@ -171,7 +171,7 @@ export class RecordFeed {
         ...range,
         decode: true,
         recordBytesMax: limits.rowBytes,
-        // The page also works while the cluster has no leader.
+        // Allow stale reads, so that the page works even while the cluster has no leader.
         consistency: "stale",
         signal: AbortSignal.any([signal, AbortSignal.timeout(limits.actionTimeoutMs)]),
       })
@@ -195,8 +195,9 @@ export class RecordFeed {
     this.#hasDropped = true;
     const to: number[] = [];
     for (const item of items.slice(count)) {
-      for (const [at, offset] of this.#offsetsOf(item, "to"))
+      for (const [at, offset] of this.#offsetsOf(item, "to")) {
         to[at] = Math.max(to[at] ?? 0, offset);
+      }
     }
     const older = { kind: "older", id: "older", from: "start", size: undefined } as const;
     return [

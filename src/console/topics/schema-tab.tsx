@@ -70,7 +70,7 @@ export function Schemas({ topic }: { readonly topic: TopicInfo }): VNode {
   return (
     <>
       <Problem error={error} />
-      <Refusals topic={topic.name} />
+      <Rejections topic={topic.name} />
       {data?.map((each) => (
         <Versions key={each.name} {...each} isValidated={validated.includes(each.part)} />
       ))}
@@ -79,7 +79,7 @@ export function Schemas({ topic }: { readonly topic: TopicInfo }): VNode {
           <Empty
             icon="topics"
             title="This topic has no schema"
-            text="If a client registers one, it appears here."
+            text="The schema will appear here once a client registers it."
           >
             <Snippets of={schemaExamples(topic.name)} />
           </Empty>
@@ -89,7 +89,7 @@ export function Schemas({ topic }: { readonly topic: TopicInfo }): VNode {
   );
 }
 
-const REFUSAL_COLUMNS: readonly Column<Refusal>[] = [
+const REJECTION_COLUMNS: readonly Column<Refusal>[] = [
   { title: "Reason", cell: ({ reason }) => <span class="refusal">{sentence(reason)}</span> },
   countColumn("Count", ({ count }) => count, { width: "xs" }),
   {
@@ -100,16 +100,17 @@ const REFUSAL_COLUMNS: readonly Column<Refusal>[] = [
   },
 ];
 
-function Refusals({ topic }: { readonly topic: string }): VNode | null {
+function Rejections({ topic }: { readonly topic: string }): VNode | null {
   const { data, error } = usePoll(topic, (signal) => log.refusals(topic, { signal }));
-  // A leader of an earlier release has no such list.
-  if (!data?.refusals.length)
+  // A leader running an older release does not support this call, so `UNKNOWN_METHOD` is not shown as an error.
+  if (!data?.refusals.length) {
     return error?.code === "UNKNOWN_METHOD" ? null : <Problem error={error} />;
+  }
   return (
     <Card title="Rejected records" note="Recent validation errors on the current leader">
       <Table
         label="Rejected records"
-        columns={REFUSAL_COLUMNS}
+        columns={REJECTION_COLUMNS}
         rows={data.refusals}
         keyOf={({ reason }) => reason}
       />

@@ -104,7 +104,7 @@ export function TopicsPage(): VNode {
   );
   const data = useLatest(polled.data);
   const names = data?.topics.map(({ name }) => name) ?? [];
-  // Only the leader knows the groups, so the list does not wait for them.
+  // Only the leader knows the groups, so they are polled separately and do not hold up the topic list.
   const readers = usePoll(names.join() || undefined, (signal) =>
     log.topicReaders(names, { signal }),
   );
@@ -158,7 +158,7 @@ export function TopicsPage(): VNode {
               title="No topics"
               text={
                 hidden > 0
-                  ? `The list hides ${plural(hidden, "internal topic")}.`
+                  ? `${plural(hidden, "internal topic")} hidden.`
                   : filter === ""
                     ? "You do not have access to any topic."
                     : `No name contains “${printable(filter)}”.`
@@ -207,12 +207,13 @@ function Readers({
 }): VNode {
   const { data, error } = polled;
   const problem = data === undefined ? error?.message : data.problem;
-  if (problem !== undefined)
+  if (problem !== undefined) {
     return (
       <span class="faint" title={problem}>
         Unknown
       </span>
     );
+  }
   if (data === undefined) return <Skeleton />;
   const all = data.readers.filter((each) => each.topic === topic);
   if (all.length === 0) return <None />;
@@ -234,7 +235,7 @@ function Readers({
         <a
           class="chip more"
           href={hrefOf("/topic/groups", { topic })}
-          title={`All groups of ${topic}`}
+          title={`All groups that read ${topic}`}
         >
           +{formatCount(others)}
           {data.incomplete.includes(topic) && "…"}

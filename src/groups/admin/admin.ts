@@ -8,7 +8,13 @@ import type { CallAccess, ConsumerControl, ConsumerTable, Topics } from "#server
 import { ConsumerSource } from "./consumer-source.ts";
 import { unknownGroup } from "./errors.ts";
 import { ELEMENT_BYTES } from "./group-source.ts";
-import type { Answered, Asked, GroupCommand, GroupCommands, GroupSource } from "./group-source.ts";
+import type {
+  CommandResponse,
+  CommandRequest,
+  GroupCommand,
+  GroupCommands,
+  GroupSource,
+} from "./group-source.ts";
 import { KafkaSource } from "./kafka-source.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as coordinatorLimits from "../kafka/driver/limits.ts";
@@ -22,14 +28,14 @@ export interface GroupAdminOptions {
   readonly kafka: GroupService;
   readonly consumers: ConsumerControl;
   readonly fence: RemovalFence;
-  /** By topic. */
+  /** The retention holds, keyed by topic name. */
   readonly holds: () => ReadonlyMap<string, RetentionHold>;
   readonly decodeAssignment: DecodeAssignment;
-  /** Whether this server checks permissions. If so, a command without `access` gets no content of records. */
+  /** Whether this server checks permissions. If so, a command without `access` gets no record contents. */
   readonly hasGate: boolean;
 }
 
-/** The part of a command's time that the searches of a reset may take. The rest is for the commit. */
+/** The fraction of a command's timeout that a reset may spend on timestamp searches. The rest is for the commit. */
 const SEARCH_TIME_FRACTION = 0.8;
 
 /** A candidate for a page of the list. */
@@ -41,20 +47,20 @@ interface Listed {
   readonly summary: GroupSummary | undefined;
 }
 
-/** The groups of both kinds, for one command. */
+/** Native consumer groups and Kafka groups, as seen by one command. */
 interface Sources {
   readonly all: readonly GroupSource[];
-  /** Why the groups of consumers are missing from `all`. */
+  /** The error that explains why native consumer groups are missing from `all`. */
   readonly damage: ProglogError | undefined;
   /** Whether this server has remained the leader since it read the groups. Otherwise, they are incomplete. */
   readonly areCurrent: () => boolean;
 }
 
 /**
- * Answers the commands of operators about the groups of consumers and of Kafka's clients, on the leader.
- * They reject with `UNKNOWN_GROUP`, with `GROUP_IN_USE` if a change needs a group without members, and with
- * `NOT_LEADER` if nothing was changed because another server leads. With `access`, they reject with
- * `PERMISSION_DENIED` for a group that the client may not use, and a list has only the others.
+ * Handles admin commands for native consumer groups and Kafka groups on the leader. A command rejects with
+ * `UNKNOWN_GROUP`, with `GROUP_IN_USE` if the change requires a group without members, and with `NOT_LEADER` if nothing
+ * was changed because another server is the leader. With `access`, a group that the client may not use causes
+ * `PERMISSION_DENIED`, and is omitted from lists.
  */
 export class GroupAdmin {
   readonly #options: GroupAdminOptions;
@@ -63,7 +69,7 @@ export class GroupAdmin {
     this.#options = options;
   }
 
-  list(query: Asked<"list">, access?: CallAccess): Promise<Answered<"list">> {
+  list(query: CommandRequest<"list">, access?: CallAccess): Promise<CommandResponse<"list">> {
     const { sort = "name", limit } = query;
     return this.#withSources(access, async ({ all, damage, areCurrent }) => {
       const count = Math.min(limit || limits.groupsListedMax, limits.groupsListedMax);
@@ -84,13 +90,17 @@ export class GroupAdmin {
       let taken = 0;
       for (const { name, source, summary: sorted } of found) {
         bytes += ELEMENT_BYTES + Buffer.byteLength(name);
-        if (groups.length === count || (bytes > limits.groupAnswerBytesMax && groups.length > 0))
+        if (
+          groups.length === count ||
+          (bytes > limits.groupResponseBytesMax && groups.length > 0)
+        ) {
           break;
+        }
         taken += 1;
         const summary = sorted ?? (await source.summary(name));
         if (summary !== undefined) groups.push(summary);
       }
-      // If groups were deleted meanwhile, there may be more behind the last one that was found.
+      // If groups were deleted meanwhile, there may be more groups after the last one that was found.
       const more = taken < found.length || (found.length > count && groups.length > 0);
       if (!areCurrent()) throw notCoordinating();
       return {
@@ -103,12 +113,12 @@ export class GroupAdmin {
   }
 
   async readers(
-    { topics: names = [] }: Asked<"readers">,
+    { topics: names = [] }: CommandRequest<"readers">,
     access?: CallAccess,
-  ): Promise<Answered<"readers">> {
+  ): Promise<CommandResponse<"readers">> {
     return this.#withSources(access, async ({ all, damage, areCurrent }) => {
       const topics = [...new Set(names)].flatMap((name) => this.#options.topics.named(name) ?? []);
-      const answer = await listReaders(all, topics);
+      const response = await listReaders(all, topics);
       if (!areCurrent()) throw notCoordinating();
       const isVisible = ({ topic, group }: RetentionHold): boolean =>
         access?.allowsToSee({ topics: [[topic]], owner: "", isTaken: true }) !== false &&
@@ -117,19 +127,19 @@ export class GroupAdmin {
         .flatMap(({ name }) => this.#options.holds().get(name) ?? [])
         .filter(isVisible);
       return {
-        ...answer,
+        ...response,
         ...(holds.length > 0 && { holds }),
         ...(damage && { problem: damage.message }),
       };
     });
   }
 
-  /** Passes a command about one group to the source that has its name. */
+  /** Passes a single-group command to the source that holds the group. */
   async ask<Name extends GroupCommand>(
     command: Name,
-    request: Asked<Name>,
+    request: CommandRequest<Name>,
     access: CallAccess | undefined,
-  ): Promise<Answered<Name>> {
+  ): Promise<CommandResponse<Name>> {
     const { group, topic }: { group: string; topic?: string | undefined } = request;
     if (topic) access?.check(topic);
     return this.#withSources(access, ({ all, damage, areCurrent }) => {
@@ -138,19 +148,19 @@ export class GroupAdmin {
       if (source !== undefined) return source[command](request);
       const isListed = (name: string): boolean =>
         all.some((each) => each.has(name) && each.isListed(name));
-      const refusal = access?.groupRefusal(group, undefined);
-      throw refusal ?? damage ?? unknownGroup(group, namesIn(all), isListed);
+      const rejection = access?.groupRejection(group, undefined);
+      throw rejection ?? damage ?? unknownGroup(group, namesIn(all), isListed);
     });
   }
 
-  async #withSources<Answer>(
+  async #withSources<Result>(
     access: CallAccess | undefined,
-    work: (sources: Sources) => Promise<Answer>,
-  ): Promise<Answer> {
+    work: (sources: Sources) => Promise<Result>,
+  ): Promise<Result> {
     const { topics, kafka, consumers, fence, decodeAssignment, hasGate } = this.#options;
-    // A server that forwards the command times out, and offsets must not change after it has reported that.
+    // Searches must end before a forwarding server times out, so that offsets do not change after it reports a timeout.
     const searchEndMs = performance.now() + baseLimits.controlTimeoutMs * SEARCH_TIME_FRACTION;
-    // A former leader does not have the latest commits.
+    // Confirm leadership first, because a deposed leader may lack the latest commits.
     await topics.readBarrier();
     const { table, damage } = await consumersOf(consumers);
     const reading = access?.withPermission(OPERATIONS.consume);
@@ -170,7 +180,7 @@ export class GroupAdmin {
   }
 }
 
-/** The groups of consumers, or why they cannot be read. Kafka's groups do not depend on them. */
+/** Returns the native groups, or the reason why they are unreadable. Kafka groups remain usable either way. */
 async function consumersOf(
   consumers: ConsumerControl,
 ): Promise<{ table?: ConsumerTable; damage?: ProglogError }> {

@@ -10,8 +10,13 @@ import type {
   LanePosition,
 } from "#server/service";
 import { notReading, severalTopics, unknownGroup, unsuitable } from "./errors.ts";
-import { AnswerBudget } from "./group-source.ts";
-import type { Answered, Asked, CommandContext, GroupSource } from "./group-source.ts";
+import { ResponseBudget } from "./group-source.ts";
+import type {
+  CommandResponse,
+  CommandRequest,
+  CommandContext,
+  GroupSource,
+} from "./group-source.ts";
 import * as coordinatorLimits from "../kafka/driver/limits.ts";
 import * as limits from "./limits.ts";
 import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
@@ -19,8 +24,8 @@ import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
 type LaneKeys = ReadonlyMap<GroupLane, string | undefined>;
 
 /**
- * The groups of consumers. Each topic of a name is a group of its own, so a client sees and changes those
- * for whose topic it has the permission. Another client cannot hide them by using the same name.
+ * Native consumer groups. Each pair of group name and topic is a separate group, so a client can see and change the
+ * groups on the topics for which it has permission. Another client cannot hide them by using the same name.
  */
 export class ConsumerSource implements GroupSource {
   readonly kind = "consumer";
@@ -79,7 +84,9 @@ export class ConsumerSource implements GroupSource {
     return Promise.resolve(new Map(topics.map(({ name }) => [name, lagIn(name)])));
   }
 
-  async describe({ group: name }: Asked<"describe">): Promise<Answered<"describe">> {
+  async describe({
+    group: name,
+  }: CommandRequest<"describe">): Promise<CommandResponse<"describe">> {
     const permitted = this.#permittedTopics(name);
     const lanesMax = Math.ceil(limits.groupLanesShownMax / permitted.length);
     const groups: ConsumerDescription[] = [];
@@ -92,8 +99,8 @@ export class ConsumerSource implements GroupSource {
     const keys = await this.#laneKeysOf(groups);
     const all = groups.flatMap((group) => group.partitions);
     const first = all.slice(0, limits.groupPartitionsShownMax);
-    const partitions = new AnswerBudget().take(first, ({ topic, problem }) => [topic, problem]);
-    const budget = new AnswerBudget();
+    const partitions = new ResponseBudget().take(first, ({ topic, problem }) => [topic, problem]);
+    const budget = new ResponseBudget();
     const topics = budget
       .take(groups, ({ topic, deadTopic, waits = [] }) => [
         topic,
@@ -115,19 +122,22 @@ export class ConsumerSource implements GroupSource {
     };
   }
 
-  async reset(request: Asked<"reset">): Promise<Answered<"reset">> {
+  async reset(request: CommandRequest<"reset">): Promise<CommandResponse<"reset">> {
     const key = this.#keyOf(request);
     return this.#command.fence.pinning(key.topic, () => this.#reset(key, request));
   }
 
-  async #reset(key: ConsumerKey, request: Asked<"reset">): Promise<Answered<"reset">> {
+  async #reset(
+    key: ConsumerKey,
+    request: CommandRequest<"reset">,
+  ): Promise<CommandResponse<"reset">> {
     const { group, topic } = key;
     const { partition, to, order } = request;
     if (to === "none") {
       if (partition !== undefined || order !== undefined) {
         throw unsuitable(
           group,
-          "can only be deleted for a whole topic: give no partition and no order",
+          "can only be deleted for a whole topic: omit the partition and the ordering mode",
         );
       }
       await this.#table.delete(key);
@@ -136,7 +146,7 @@ export class ConsumerSource implements GroupSource {
     if (to === undefined && partition !== undefined) {
       throw unsuitable(
         group,
-        "has one order for all partitions: give no partition, or a position too",
+        "uses the same ordering mode for all partitions: omit the partition, or also specify a position",
       );
     }
     const { topics } = this.#command;
@@ -162,28 +172,29 @@ export class ConsumerSource implements GroupSource {
     };
   }
 
-  async delete({ group }: Asked<"delete">): Promise<Answered<"delete">> {
+  async delete({ group }: CommandRequest<"delete">): Promise<CommandResponse<"delete">> {
     await this.#table.delete(this.#keyOf({ group }));
     return {};
   }
 
-  async redrive(request: Asked<"redrive">): Promise<Answered<"redrive">> {
+  async redrive(request: CommandRequest<"redrive">): Promise<CommandResponse<"redrive">> {
     const key = this.#keyOf(request);
-    // The client's workers get the records of that topic, which may be another client's.
+    // A redrive delivers the dead-letter topic's records to this client's workers, so check access: the topic may
+    // belong to another client.
     const deadTopic = this.#deadTopicOf(key);
     this.#command.access?.check(deadTopic);
     const records = await this.#command.fence.pinning(deadTopic, () => this.#table.redrive(key));
     return { topic: key.topic, records };
   }
 
-  async skip(request: Asked<"skip">): Promise<Answered<"skip">> {
+  async skip(request: CommandRequest<"skip">): Promise<CommandResponse<"skip">> {
     const key = this.#keyOf(request);
     const deadTopic = this.#deadTopicOf(key);
     await this.#table.skip(key, this.#positionOf(key, request));
     return { deadTopic };
   }
 
-  async change(request: Asked<"change">): Promise<Answered<"change">> {
+  async change(request: CommandRequest<"change">): Promise<CommandResponse<"change">> {
     const key = this.#keyOf(request);
     const { retry, redrive = [], discard = [] } = request;
     if (redrive.length + discard.length > 0) this.#command.access?.check(this.#deadTopicOf(key));
@@ -213,7 +224,7 @@ export class ConsumerSource implements GroupSource {
     return { topic, partition: partition ?? this.#partitionOfLane(key, topic, offset), offset };
   }
 
-  /** Throws unless only one partition can be meant. */
+  /** Infers the partition of the stuck key at `offset`. Throws unless exactly one partition matches. */
   #partitionOfLane(key: ConsumerKey, topic: string, offset: number): number {
     const count = this.#command.topics.named(topic)?.partitionCount ?? 1;
     if (count === 1) return 0;
@@ -226,7 +237,7 @@ export class ConsumerSource implements GroupSource {
     const where = lane === undefined ? "none" : "several";
     throw unsuitable(
       key.group,
-      `has a stuck key at offset ${offset} in ${where} of the ${count} partitions of ${topic}: see proglog group describe, and name one with --partition`,
+      `has a stuck key at offset ${offset} in ${where} of the ${count} partitions of ${topic}: see proglog group describe, and specify the partition with --partition`,
     );
   }
 
@@ -236,8 +247,8 @@ export class ConsumerSource implements GroupSource {
     return deadTopic;
   }
 
-  /** The one group that a command means. Throws unless the client may use it. */
-  #keyOf({ group, topic }: Asked<"redrive">): ConsumerKey {
+  /** Resolves a command to a single group and topic. Throws unless the client may use that group. */
+  #keyOf({ group, topic }: CommandRequest<"redrive">): ConsumerKey {
     const permitted = this.#permittedTopics(group);
     if (!topic && permitted.length > 1) throw severalTopics(group, permitted);
     const found = topic ? permitted.find((each) => each === topic) : permitted[0];
@@ -249,8 +260,8 @@ export class ConsumerSource implements GroupSource {
   #permittedTopics(name: string): readonly string[] {
     const visible = this.#visibleTopics(name);
     const decisive = visible.length > 0 ? visible : [...this.#table.topicsOf(name)];
-    const refusal = this.#command.access?.groupRefusal(name, claimsOf(decisive));
-    if (refusal !== undefined) throw refusal;
+    const rejection = this.#command.access?.groupRejection(name, claimsOf(decisive));
+    if (rejection !== undefined) throw rejection;
     if (visible.length === 0) throw unknownGroup(name);
     return visible;
   }
@@ -280,7 +291,7 @@ function sum<Item>(items: readonly Item[], valueOf: (item: Item) => number): num
   return items.reduce((total, item) => total + valueOf(item), 0);
 }
 
-function topicOf(group: ConsumerDescription, keys: LaneKeys, budget: AnswerBudget): GroupTopic {
+function topicOf(group: ConsumerDescription, keys: LaneKeys, budget: ResponseBudget): GroupTopic {
   const { paused, postponedLanes, waits } = group;
   const settled = budget.take(group.settled, () => []);
   const named = group.lanes.map((lane): GroupLane => {

@@ -1,9 +1,9 @@
-/** The groups that read some topics. The work depends on these topics, and not on how many others there are. */
+/** Lists the groups that read the given topics. The cost does not depend on the number of other topics. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Firsts } from "#base";
 import type { TopicReader, TopicReaders, TopicState } from "#base";
 import { byText } from "#groups/kafka/core";
-import { AnswerBudget } from "./group-source.ts";
+import { ResponseBudget } from "./group-source.ts";
 import type { GroupSource } from "./group-source.ts";
 import * as coordinatorLimits from "../kafka/driver/limits.ts";
 import * as limits from "./limits.ts";
@@ -20,7 +20,7 @@ export async function listReaders(
 ): Promise<TopicReaders> {
   const found: Reader[] = [];
   const incomplete: string[] = [];
-  const budget = new AnswerBudget();
+  const budget = new ResponseBudget();
   // Permission checks are cached, because their cost grows with the number of a group's topics.
   const listed = new Map<string, boolean>();
   const isListed = (source: GroupSource, group: string): boolean => {
@@ -49,11 +49,12 @@ export async function listReaders(
   return { readers: await withLags(found), incomplete };
 }
 
-/** Asks once for each group, because a Kafka group has one assignment for all its topics. */
+/** Computes the lags once per group, because a Kafka group has one assignment for all its topics. */
 async function withLags(found: readonly Reader[]): Promise<TopicReader[]> {
   const topicsOf = new Map<string, TopicState[]>();
-  for (const { group, topic } of found)
+  for (const { group, topic } of found) {
     topicsOf.set(group, [...(topicsOf.get(group) ?? []), topic]);
+  }
   const lagsOf = new Map<string, ReadonlyMap<string, number>>();
   const readers: TopicReader[] = [];
   for (const { topic, group, source } of found) {

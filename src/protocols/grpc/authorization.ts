@@ -16,9 +16,9 @@ export function authorizing(gate: Gate, connections: GrpcConnections): Intercept
     const { beginning } = connections;
     const permission = permissionOfMethod(path);
     const access = gate.accessOf(beginning?.caller, permission, path);
-    // Headers name no topic or group, so the handlers check those.
-    const refusal = access.refusalAtStart();
-    if (refusal !== undefined) return new RefusedCall(call, refusal);
+    // Topics and groups are not in the headers, so the handlers check the permissions for them.
+    const rejection = access.rejectionAtStart();
+    if (rejection !== undefined) return new RejectedCall(call, rejection);
     if (beginning !== undefined) beginning.access = access;
     if (beginning === undefined || permission === undefined || permission.scope === "none") {
       return call;
@@ -30,7 +30,7 @@ export function authorizing(gate: Gate, connections: GrpcConnections): Intercept
   };
 }
 
-/** The request has arrived, or its answer is ready. */
+/** When the permission is rechecked: after the request has arrived, or when its response is ready. */
 type Stage = "asked" | "answered";
 
 /** Converts the code to the enum of grpc-js, which has the same values. */
@@ -39,30 +39,30 @@ function statusOf(error: ProglogError): Status {
   return withFields(rest, { code: status[status[code] as keyof typeof status] });
 }
 
-/** Rejects the call at once, without calling its handler. */
-class RefusedCall extends InterceptedCall {
-  readonly #refusal: ProglogError;
+/** Rejects the call immediately, without calling its handler. */
+class RejectedCall extends InterceptedCall {
+  readonly #rejection: ProglogError;
 
-  constructor(next: Next, refusal: ProglogError) {
+  constructor(next: Next, rejection: ProglogError) {
     super(next);
-    this.#refusal = refusal;
+    this.#rejection = rejection;
   }
 
   override start(): void {
     super.start(undefined);
-    super.sendStatus(statusOf(this.#refusal));
+    super.sendStatus(statusOf(this.#rejection));
   }
 }
 
 /**
- * A call with one request. Its permission may be revoked before the request has arrived, or before
- * the record that it waits for is there. After an append the answer is sent in any case.
+ * A unary call whose permission is rechecked, because it may be revoked while the call waits for its request or for a
+ * record. The response to an append is always sent.
  */
 class RecheckedCall extends InterceptedCall {
   readonly #access: CallAccess;
   /** True for methods that append no records, including operators' changes. */
   readonly #appendsNothing: boolean;
-  #isRefused = false;
+  #isRejected = false;
 
   constructor(next: Next, access: CallAccess, appendsNothing: boolean) {
     super(next);
@@ -71,30 +71,30 @@ class RecheckedCall extends InterceptedCall {
   }
 
   override onReceiveMessage(message: unknown): void {
-    if (!this.#refuses("asked")) super.onReceiveMessage(message);
+    if (!this.#rejectIfRevoked("asked")) super.onReceiveMessage(message);
   }
 
   override onReceiveHalfClose(): void {
-    if (!this.#isRefused) super.onReceiveHalfClose();
+    if (!this.#isRejected) super.onReceiveHalfClose();
   }
 
   override sendMessage(message: Buffer, callback: () => void): void {
-    if (this.#appendsNothing && this.#refuses("answered")) return;
+    if (this.#appendsNothing && this.#rejectIfRevoked("answered")) return;
     super.sendMessage(message, callback);
   }
 
   override sendStatus(sent: Status): void {
-    if (!this.#isRefused) super.sendStatus(sent);
+    if (!this.#isRejected) super.sendStatus(sent);
   }
 
-  #refuses(stage: Stage): boolean {
-    const refusal = this.#access.refusalAfterWait();
-    if (refusal === undefined) return false;
-    this.#isRefused = true;
-    // When the answer is ready, the request has been carried out. An operator's request may have
-    // changed something, so `notAppended` must not be set.
-    const { code, message } = refusal;
-    const reported = stage === "asked" ? refusal : new ProglogError(code, message);
+  #rejectIfRevoked(stage: Stage): boolean {
+    const rejection = this.#access.rejectionAfterWait();
+    if (rejection === undefined) return false;
+    this.#isRejected = true;
+    // When the response is ready, the request has been carried out. An operator's request may have changed something,
+    // so `notAppended` must not be set.
+    const { code, message } = rejection;
+    const reported = stage === "asked" ? rejection : new ProglogError(code, message);
     super.sendStatus(statusOf(reported));
     return true;
   }

@@ -16,7 +16,7 @@ import type { BackupControl } from "#server/service";
 import { signalOf, statusWith } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
 import * as limits from "./limits.ts";
-import { inAnswerSlot, openCallOf, subjectOf } from "./open-call.ts";
+import { inResponseSlot, openCallOf, subjectOf } from "./open-call.ts";
 
 type Call = ServerDuplexStream<Buffer, Buffer>;
 
@@ -50,9 +50,9 @@ export class BackupService {
 
   async #serve(call: Call): Promise<void> {
     const subject = subjectOf(call);
-    const refusal = this.#stopped ?? this.#refusalOf(subject);
-    if (refusal !== undefined) {
-      call.emit("error", this.#statusOf(refusal, call));
+    const rejection = this.#stopped ?? this.#rejectionOf(subject);
+    if (rejection !== undefined) {
+      call.emit("error", this.#statusOf(rejection, call));
       return;
     }
     const ended = new AbortController();
@@ -72,7 +72,7 @@ export class BackupService {
     try {
       for await (const bytes of requestsOf(call, ended.signal)) {
         const request = decodeBackupRequest(bytes);
-        for await (const response of this.#answer(request, ended.signal)) {
+        for await (const response of this.#responsesTo(request, ended.signal)) {
           await send(call, response, ended.signal);
         }
       }
@@ -82,16 +82,16 @@ export class BackupService {
     }
   }
 
-  #refusalOf(subject: string): ProglogError | undefined {
+  #rejectionOf(subject: string): ProglogError | undefined {
     const { backupsMax, backupsPerSubjectMax } = limits;
     const isOwn = this.#running.of(subject) >= backupsPerSubjectMax;
     if (!isOwn && this.#running.total < backupsMax) return undefined;
-    const limit = isOwn ? `${backupsPerSubjectMax} backups of one client` : `${backupsMax} backups`;
-    const message = `this server runs at most ${limit} at a time. Try again when one has ended`;
+    const limit = isOwn ? `${backupsPerSubjectMax} backups per client` : `${backupsMax} backups`;
+    const message = `this server runs at most ${limit} at a time. Retry when one has finished`;
     return reported(this.#observer, limitError("backups", message), subject);
   }
 
-  async *#answer(request: BackupRequest, signal: AbortSignal): AsyncGenerator<BackupResponse> {
+  async *#responsesTo(request: BackupRequest, signal: AbortSignal): AsyncGenerator<BackupResponse> {
     const control = this.#control;
     if (request.kind === "barrier") {
       const state = await control.barrier(signal);
@@ -116,7 +116,7 @@ export class BackupService {
 function checkClient(level: number, clientLevelMax = 0): void {
   if (level < SPARSE_LEVEL || level <= clientLevelMax) return;
   throw unsupportedFormat(
-    `the log has feature level ${level}, which this "proglog backup" does not support: use the version of the server, or a newer one`,
+    `the log has feature level ${level}, which this "proglog backup" does not support: upgrade the CLI to the server's version or later`,
   );
 }
 
@@ -132,20 +132,20 @@ async function* requestsOf(call: Call, signal: AbortSignal): AsyncGenerator<Buff
   }
 }
 
-/** Resolves when the connection has taken the message, so a call holds one message at a time. */
+/** Resolves when the message has been written to the connection, so a call buffers only one message at a time. */
 async function send(call: Call, response: BackupResponse, signal: AbortSignal): Promise<void> {
   const open = openCallOf(call);
-  const message = await inAnswerSlot(
+  const message = await inResponseSlot(
     call,
     () => signal,
     () => {
       const bytes = encodeBackupResponse(response);
-      open?.holdAnswer(bytes.length);
+      open?.holdResponse(bytes.length);
       return Promise.resolve(bytes);
     },
   );
   signal.throwIfAborted();
   await unlessAborted(new Promise((sent) => call.write(message, sent)), signal);
   signal.throwIfAborted();
-  open?.holdAnswer(-message.length);
+  open?.holdResponse(-message.length);
 }

@@ -24,15 +24,15 @@ export class ClusterService {
 
   /** The implementation of `CLUSTER_METHODS` for `server.addService`. */
   handlers(): Handlers {
-    return mapMethods((name) => this.#answering(name));
+    return mapMethods((name) => this.#handlerFor(name));
   }
 
-  /** Rejects further changes. `GetStatus` is still answered. */
+  /** Rejects further changes. `GetStatus` is still served. */
   stop(error: ProglogError): void {
     this.#stopped = error;
   }
 
-  #answering<Name extends ControlMethodName>(name: Name): Handlers[Name] {
+  #handlerFor<Name extends ControlMethodName>(name: Name): Handlers[Name] {
     const { decodeRequest, encodeResponse } = CONTROL_METHODS[name];
     return unary(this.#statusOf, async (bytes, call) => {
       if (this.#stopped !== undefined && name !== "GetStatus") throw this.#stopped;

@@ -3,17 +3,17 @@ import type { GrpcConnections } from "./connections.ts";
 import { InterceptedCall } from "./intercepted-call.ts";
 import type { Interceptor, Next } from "./intercepted-call.ts";
 import * as limits from "./limits.ts";
-import { explainRefusals, limitMessages } from "./message-size.ts";
+import { explainRejections, limitMessages } from "./message-size.ts";
 import type { OpenCall } from "./open-call.ts";
 
 /**
- * Sends several messages of a stream in one write. grpc-js passes the next message to HTTP/2 only
- * after the previous one was sent, which costs a turn of the event loop and a system call for each.
- * Here the next message follows at once while fewer than `limits.streamWindowBytes` are unsent.
+ * Sends several messages of a stream in one write. grpc-js passes the next message to HTTP/2 only after the previous
+ * one was sent, which costs a turn of the event loop and a system call for each. Here the next message follows
+ * immediately while fewer than `limits.streamWindowBytes` are unsent.
  */
 class CoalescingCall extends InterceptedCall {
   readonly #open: OpenCall | undefined;
-  /** Bytes that were passed to HTTP/2 and are not sent. */
+  /** Bytes that were passed to HTTP/2 and have not been sent yet. */
   #bytes = 0;
   #held: (() => void) | undefined;
 
@@ -24,13 +24,13 @@ class CoalescingCall extends InterceptedCall {
 
   override sendMessage(message: Buffer, callback: () => void): void {
     const { length } = message;
-    // The handler counts a message until its callback is called. If the callback is called early,
-    // the message is counted here.
+    // The handler charges a message to the memory meter until its callback runs. If the callback runs before the
+    // message is sent, this class takes over the charge.
     let isAhead = false;
     this.#bytes += length;
     super.sendMessage(message, () => {
       this.#bytes -= length;
-      if (isAhead) this.#open?.holdAnswer(-length);
+      if (isAhead) this.#open?.holdResponse(-length);
       if (this.#held === undefined || this.#bytes >= limits.streamWindowBytes) return;
       const held = this.#held;
       this.#held = undefined;
@@ -39,9 +39,11 @@ class CoalescingCall extends InterceptedCall {
     // grpc-js sends one message at a time, so at most one callback is held back.
     if (this.#bytes < limits.streamWindowBytes) {
       isAhead = true;
-      this.#open?.holdAnswer(length);
+      this.#open?.holdResponse(length);
       callback();
-    } else this.#held = callback;
+    } else {
+      this.#held = callback;
+    }
   }
 }
 
@@ -51,11 +53,11 @@ const STREAMS = new Set(
     .map(({ path }) => path),
 );
 
-/** Coalesces the streams of `log.v1.Log`, and limits the messages of all calls. */
+/** Coalesces the writes of `log.v1.Log` streams, and limits the message size of all calls. */
 export function coalescing(connections: GrpcConnections): Interceptor {
   return (method, call) => {
     // Has an effect only if this is the first interceptor.
-    explainRefusals(call, method.path);
+    explainRejections(call, method.path);
     const limited = limitMessages(call, method.path);
     return STREAMS.has(method.path) ? new CoalescingCall(limited, connections.beginning) : limited;
   };

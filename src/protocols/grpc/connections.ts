@@ -27,7 +27,7 @@ export interface GrpcConnectionsOptions {
   readonly clock?: Clock | undefined;
   /** Counts the memory held for callers. Default: the meter of the process. */
   readonly meter?: Meter | undefined;
-  /** Answers requests that are not gRPC. Default: grpc-js rejects them. */
+  /** Handles non-gRPC requests. By default, grpc-js rejects them. */
   readonly http?: StreamReceiver | undefined;
 }
 
@@ -54,8 +54,8 @@ export class GrpcConnections {
   readonly #bySession = new WeakMap<Http2Session, GrpcConnection>();
   #accepting: GrpcConnection | undefined;
   #beginning: OpenCall | undefined;
-  /** The time of the last log line about a refused call. */
-  #refusedAtMs = -Infinity;
+  /** The time of the last log line about a rejected call. */
+  #rejectedAtMs = -Infinity;
   #injector: ConnectionInjector | undefined;
   #cancelTimer: (() => void) | undefined;
   #closed = false;
@@ -99,7 +99,7 @@ export class GrpcConnections {
     const caller = this.#gate?.callerOf(socket);
     const account = this.#meter.open((reason) => {
       reportLimit(this.#observer, "call_memory", connection.subject);
-      this.#refuse(connection, reason);
+      this.#reject(connection, reason);
     }, caller?.subject);
     const connection: GrpcConnection = new GrpcConnection(socket, caller, account);
     this.#connections.add(connection);
@@ -124,10 +124,7 @@ export class GrpcConnections {
     }
   }
 
-  /**
-   * Closes each connection once its calls that change something are answered. Resolves when all are
-   * closed.
-   */
+  /** Closes each connection once its mutating calls have finished. Resolves when all connections are closed. */
   async dismiss(): Promise<void> {
     const connections = [...this.#connections];
     const closed = connections.map(({ socket }) => new Promise((end) => socket.once("close", end)));
@@ -135,7 +132,7 @@ export class GrpcConnections {
     await Promise.all(closed);
   }
 
-  /** Closes every connection at once. */
+  /** Closes every connection immediately. */
   cut(): void {
     for (const { socket } of this.#connections) socket.destroy();
   }
@@ -146,9 +143,9 @@ export class GrpcConnections {
   }
 
   /**
-   * Wraps the stream listener of grpc-js. grpc-js answers an unknown method at once, even on a
-   * stream that the client has reset, and with text that a header must not contain. It then throws
-   * from an event handler, which would end the process.
+   * Wraps the stream listener of grpc-js. grpc-js responds to an unknown method immediately, even on a stream that the
+   * client has reset, and with text that a header must not contain. It then throws from an event handler, which would
+   * crash the process.
    */
   #wrapStreamListener(http2: Http2Server): void {
     const library = http2.listeners("stream") as StreamListener[];
@@ -159,7 +156,7 @@ export class GrpcConnections {
       flags: number,
       rawHeaders: readonly string[],
     ): void => {
-      refuseCompression(stream, headers);
+      rejectCompression(stream, headers);
       limitDeadline(headers);
       try {
         for (const listener of library) listener.call(http2, stream, headers, flags, rawHeaders);
@@ -178,8 +175,9 @@ export class GrpcConnections {
       if (!this.#begin(stream, headers, rawHeaders)) return;
       const call = this.#beginning;
       const logins = this.#gate?.logins;
-      if (call === undefined || logins === undefined) dispatch(stream, headers, flags, rawHeaders);
-      else {
+      if (call === undefined || logins === undefined) {
+        dispatch(stream, headers, flags, rawHeaders);
+      } else {
         const { socket, account } = call.connection;
         const login = logins.callerOf(socket, headers.authorization, account);
         this.#afterLogin(call, login, dispatch.bind(undefined, stream, headers, flags, rawHeaders));
@@ -188,7 +186,7 @@ export class GrpcConnections {
     http2.on("stream", guard);
   }
 
-  /** Interceptors cannot wait, so grpc-js gets a call only when its password is checked. */
+  /** Interceptors are synchronous, so a call is passed to grpc-js only after its password has been checked. */
   #afterLogin(call: OpenCall, login: Caller | Promise<Caller>, dispatch: () => void): void {
     const { stream } = call;
     if (login instanceof Promise) {
@@ -200,7 +198,7 @@ export class GrpcConnections {
     call.caller = login;
     this.#beginning = call;
     dispatch();
-    // A request without a message ends even while its stream is paused.
+    // A request without a message emits `end` even while paused, so repeat the event for grpc-js.
     if (stream.readableEnded) stream.emit("end");
   }
 
@@ -219,7 +217,7 @@ export class GrpcConnections {
     return session === undefined ? undefined : this.#bySession.get(session);
   }
 
-  /** Returns false if the call has already ended, or is refused. */
+  /** Returns false if the call has already ended, or is rejected. */
   #begin(
     stream: ServerHttp2Stream,
     headers: IncomingHttpHeaders,
@@ -240,8 +238,8 @@ export class GrpcConnections {
     stream.on("data", (chunk: Buffer) => call.received(chunk));
     // `close` is emitted once, and `once` would create two more functions for each call.
     stream.on("close", () => this.#end(call));
-    if (!call.isRefused) return true;
-    this.#logRefused(connection);
+    if (!call.isRejected) return true;
+    this.#logRejected(connection);
     // REFUSED_STREAM guarantees that nothing was processed, so the client may retry (RFC 9113,
     // section 8.7).
     stream.close(constants.NGHTTP2_REFUSED_STREAM);
@@ -249,23 +247,26 @@ export class GrpcConnections {
   }
 
   #end(call: OpenCall): void {
-    const { connection, stream, isAwaited, isRefused } = call;
+    const { connection, stream, isAwaited, isRejected } = call;
     call.end();
-    this.#ended(connection, isAwaited, stream.rstCode !== 0 && !isRefused);
+    this.#ended(connection, isAwaited, stream.rstCode !== 0 && !isRejected);
   }
 
   #ended(connection: GrpcConnection, isAwaited: boolean, isReset: boolean): void {
     if (!connection.end(isAwaited, isReset) || connection.account.isClosed) return;
     connection.account.close();
-    this.#refuse(connection, "the client reset too many calls");
+    this.#reject(connection, "the client reset too many calls");
   }
 
-  /** Refused calls never reach an interceptor, so metrics and access log do not contain them. */
-  #logRefused({ account, subject }: GrpcConnection): void {
+  /**
+   * Logs a call that was rejected for lack of memory. Such calls never reach an interceptor, so they are missing from
+   * the call metrics and the access log.
+   */
+  #logRejected({ account, subject }: GrpcConnection): void {
     if (!account.isClosed) reportLimit(this.#observer, "calls", subject);
     const nowMs = this.#clock.monotonic();
-    if (account.isClosed || nowMs - this.#refusedAtMs < limits.callsRefusedLogIntervalMs) return;
-    this.#refusedAtMs = nowMs;
+    if (account.isClosed || nowMs - this.#rejectedAtMs < limits.callsRejectedLogIntervalMs) return;
+    this.#rejectedAtMs = nowMs;
     const reason = "not enough memory for further calls on this connection";
     this.#observer.log("warn", "calls.refused", { reason, subject });
   }
@@ -276,13 +277,15 @@ export class GrpcConnections {
       const reason = connection.check();
       if (reason !== undefined && !connection.account.isClosed) {
         connection.account.close();
-        this.#refuse(connection, reason);
-      } else if (connection.isGone(nowMs)) connection.destroy();
+        this.#reject(connection, reason);
+      } else if (connection.isGone(nowMs)) {
+        connection.destroy();
+      }
     }
   }
 
   /** Closes the connection. Its account must be closed already. */
-  #refuse(connection: GrpcConnection, reason: string): void {
+  #reject(connection: GrpcConnection, reason: string): void {
     if (connection.socket.destroyed) return;
     this.#observer.count("connections_cut_total");
     this.#observer.log("warn", "connection.cut", { reason, subject: connection.subject });
@@ -302,19 +305,19 @@ export class GrpcConnections {
 type StreamListener = (this: Http2Server, ...event: StreamEvent) => void;
 
 /**
- * Makes grpc-js reject compressed messages. It would decompress a message as soon as it is
- * received: two kilobytes become two megabytes that no limit counts. grpc-js answers an unknown
- * encoding with `UNIMPLEMENTED`, so the header is replaced by one. Compressed record batches are
- * still accepted.
+ * Makes grpc-js reject compressed messages. It would decompress a message as soon as it is received: two kilobytes
+ * become two megabytes that no limit counts. grpc-js responds to an unknown encoding with `UNIMPLEMENTED`, so the
+ * header is replaced with an unknown encoding. Compressed record batches are still accepted.
  */
-function refuseCompression(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+function rejectCompression(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
   stream.respond = respondWithEncodings;
   const { "grpc-encoding": encoding = "identity" } = headers;
-  if (encoding !== "identity")
+  if (encoding !== "identity") {
     headers["grpc-encoding"] = "any: compress the record batch, not the message";
+  }
 }
 
-/** grpc-js advertises encodings that are rejected here, and clients would use them. */
+/** Overrides `grpc-accept-encoding`, because grpc-js advertises encodings that this server rejects. */
 function respondWithEncodings(
   this: ServerHttp2Stream,
   headers?: OutgoingHttpHeaders,
@@ -331,23 +334,21 @@ function respondWithEncodings(
 const MS_BY_UNIT: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000, m: 1 };
 
 /**
- * Removes a deadline that exceeds the range of a timer. grpc-js counts milliseconds in 32 bits, so
- * a deadline of 25 to 49 days would pass at once. The client still ends the call at its deadline.
+ * Removes a deadline that exceeds the range of a timer. grpc-js counts milliseconds in 32 bits, so a deadline of 25 to
+ * 49 days would expire immediately. The client still ends the call at its deadline.
  */
 function limitDeadline(headers: IncomingHttpHeaders): void {
   const { "grpc-timeout": timeout } = headers;
   if (typeof timeout !== "string") return;
   const [, count = "", unit = ""] = /^(\d+)([HMSm])$/.exec(timeout) ?? [];
-  if (Number(count) * (MS_BY_UNIT[unit] ?? 0) > baseLimits.timerMsMax)
+  if (Number(count) * (MS_BY_UNIT[unit] ?? 0) > baseLimits.timerMsMax) {
     delete headers["grpc-timeout"];
+  }
 }
 
 function ignore(): void {
   // grpc-js has its own listener.
 }
 
-/**
- * Errors of HTTP/2 for a closed stream or a header with invalid characters, which the client
- * caused.
- */
+/** The codes of HTTP/2 errors that a client can cause: a closed stream, or invalid characters in a header. */
 const LIBRARY_FAILURES = /^ERR_(HTTP2_|INVALID_CHAR$|INVALID_HTTP_TOKEN$)/;

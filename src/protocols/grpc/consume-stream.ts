@@ -1,6 +1,6 @@
 import type { ServerWritableStream } from "@grpc/grpc-js";
 import { decodeConsumeRequest, encodeConsumeResponseAt } from "#api/codecs";
-import { AnswerSlot, checkOffsets, isBehind, tailsOf } from "#server/service";
+import { ResponseSlot, checkOffsets, isBehind, tailsOf } from "#server/service";
 import type { RecordFormat, TailFormat, Tails, TailSink, TailStream } from "#server/service";
 import { lazySignalOf } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
@@ -58,14 +58,14 @@ export class CallSink implements TailSink {
   /** Bytes written since the call's buffer was last empty. */
   #bytes = 0;
   #listens = false;
-  #slot: AnswerSlot | undefined;
+  #slot: ResponseSlot | undefined;
 
   constructor(call: Call, statusOf: StatusOf) {
     this.#call = call;
     this.#statusOf = statusOf;
   }
 
-  /** Resumes the stream when there is room, and closes it with the call. */
+  /** Resumes the stream when the call has capacity, and closes it with the call. */
   follow(stream: Source): void {
     this.#stream = stream;
     this.#call.on("cancelled", () => {
@@ -74,39 +74,39 @@ export class CallSink implements TailSink {
     });
   }
 
-  hasRoom(): boolean {
+  hasCapacity(): boolean {
     if (this.#slot === undefined) {
       const open = openCallOf(this.#call);
       if (open === undefined) return true;
-      this.#slot = new AnswerSlot(open.connection.answers, () => this.#stream?.resume());
+      this.#slot = new ResponseSlot(open.connection.responseSlots, () => this.#stream?.resume());
     }
     return this.#slot.reserve();
   }
 
-  releaseRoom(): void {
+  releaseCapacity(): void {
     this.#slot?.release();
   }
 
   write(chunk: Buffer): boolean {
-    const hasRoom = this.send(chunk);
-    this.releaseRoom();
-    return hasRoom;
+    const hasCapacity = this.send(chunk);
+    this.releaseCapacity();
+    return hasCapacity;
   }
 
-  /** Like `write`, but the stream keeps the room that it has reserved. */
+  /** Like `write`, but the stream keeps the response slot that it has reserved. */
   protected send(chunk: Buffer): boolean {
     // The call's buffer limits the number of messages, not their bytes.
     if (this.#call.writableLength === 0) this.#bytes = 0;
     this.#bytes += chunk.length;
     const isFull = this.#bytes >= serviceLimits.streamBufferBytesMax;
     const isShort = this.#bytes <= SHORT_BYTES_MAX;
-    const hasRoom = isShort ? this.#call.write(chunk) : this.#writeCounted(chunk, isFull);
+    const hasCapacity = isShort ? this.#call.write(chunk) : this.#writeCounted(chunk, isFull);
     if (isFull) return false;
-    if (!hasRoom && !this.#listens) {
+    if (!hasCapacity && !this.#listens) {
       this.#listens = true;
       this.#call.on("drain", () => this.#stream?.resume());
     }
-    return hasRoom;
+    return hasCapacity;
   }
 
   end(): void {
@@ -120,9 +120,9 @@ export class CallSink implements TailSink {
   #writeCounted(chunk: Buffer, isFull: boolean): boolean {
     const open = openCallOf(this.#call);
     const { length } = chunk;
-    open?.holdAnswer(length);
+    open?.holdResponse(length);
     return this.#call.write(chunk, () => {
-      open?.holdAnswer(-length);
+      open?.holdResponse(-length);
       if (isFull) this.#stream?.resume();
     });
   }

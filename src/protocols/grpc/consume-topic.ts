@@ -38,7 +38,10 @@ export async function consumeTopic(tails: Tails, call: Call, statusOf: StatusOf)
   }
 }
 
-/** Puts the small chunks of many partitions into one message: a message costs a client as much as 100 records. */
+/**
+ * Puts the small chunks of many partitions into one message, because each message costs a client as much as 100
+ * records.
+ */
 class GatheringSink extends CallSink implements TopicSink {
   readonly #open: OpenCall | undefined;
   #parts: Buffer[] = [];
@@ -87,7 +90,7 @@ class GatheringSink extends CallSink implements TopicSink {
     this.#open?.hold(chunk.length);
     if (this.#bytes >= limits.topicMessageBytes) this.#flush();
     else this.#timer ??= setTimeout(() => this.#flush(), limits.topicMessageDelayMsMax);
-    this.releaseRoom();
+    this.releaseCapacity();
     return !this.#isFull;
   }
 

@@ -29,7 +29,7 @@ export class Health {
     this.setServing(serving, names);
   }
 
-  /** Default: all services. */
+  /** Sets the status of the named services, or of all services by default. */
   setServing(serving: boolean, names: readonly string[] = [...this.#statuses.keys()]): void {
     for (const name of names) this.#statuses.set(name, serving ? "SERVING" : "NOT_SERVING");
     for (const call of this.#watchers) this.#sendStatus(call);
@@ -45,22 +45,24 @@ export class Health {
   addToServer(server: Pick<Server, "addService">): void {
     // The definitions lack the codecs that only a client needs.
     server.addService(HEALTH_METHODS as unknown as ServiceDefinition, {
-      Check: (call: CheckCall, answer: sendUnaryData<HealthStatus>) => this.#check(call, answer),
+      Check: (call: CheckCall, respond: sendUnaryData<HealthStatus>) => this.#check(call, respond),
       Watch: (call: WatchCall) => this.#watch(call),
-      List: (_call: unknown, answer: sendUnaryData<ReadonlyMap<string, HealthStatus>>) =>
-        answer(null, this.#statuses),
+      List: (_call: unknown, respond: sendUnaryData<ReadonlyMap<string, HealthStatus>>) =>
+        respond(null, this.#statuses),
     });
   }
 
-  #check({ request: { service } }: CheckCall, answer: sendUnaryData<HealthStatus>): void {
+  #check({ request: { service } }: CheckCall, respond: sendUnaryData<HealthStatus>): void {
     const known = this.#statuses.get(service);
-    if (known !== undefined) answer(null, known);
-    else
-      answer({ code: status.NOT_FOUND, details: `Health status unknown for service ${service}` });
+    if (known !== undefined) {
+      respond(null, known);
+    } else {
+      respond({ code: status.NOT_FOUND, details: `Health status unknown for service ${service}` });
+    }
   }
 
   #watch(call: WatchCall): void {
-    // Clients without permissions can watch, for any length of time. Unknown names are not stored.
+    // Unauthorized clients can watch indefinitely, so an unknown service name is not kept in memory.
     if (!this.#statuses.has(call.request.service)) call.request = UNKNOWN;
     this.#sendStatus(call);
     if (this.#isClosed) {

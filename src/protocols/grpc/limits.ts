@@ -17,14 +17,14 @@ export const topicMessageDelayMsMax = 20;
 export const streamInFlightMax = 1_024;
 /** In-flight request bytes per stream. Large enough for the next group to fill while the previous one is written. */
 export const streamInFlightBytesMax: number = 8 * MiB;
-/** Unread data of a client (HTTP/2 window), per stream and per connection. */
+/** The HTTP/2 flow-control window for received data, per stream and per connection. */
 export const serverWindowBytes: number = 1 * MiB;
 /** Concurrent calls per connection (HTTP/2 `MAX_CONCURRENT_STREAMS`). */
 export const connectionStreamsMax = 10_000;
 /** After this number of new calls, a connection is not read until the next event loop turn. */
 export const connectionCallsPerTurn = 100;
 /** The minimum interval between log lines about rejected calls. */
-export const callsRefusedLogIntervalMs = 60_000;
+export const callsRejectedLogIntervalMs = 60_000;
 /**
  * If the server has sent nothing on a gRPC connection for this many checks (2 s), the connection may exceed its memory
  * limit by a few responses. It could otherwise deadlock: for example, the client may read stream A only after it has
@@ -33,7 +33,7 @@ export const callsRefusedLogIntervalMs = 60_000;
 export const stillChecksMin = 4;
 /** After this many checks without a call (10 s), a gRPC connection may be closed to admit a new connection. */
 export const unusedChecksMin = 20;
-/** The interval of checks of gRPC connections. */
+/** How often each gRPC connection is checked against its limits. */
 export const connectionCheckIntervalMs = 500;
 /** The waste (received bytes that belong to no call) that a gRPC connection is allowed per check interval. */
 export const wasteBytesPerCheck: number = 512 * KiB;
@@ -49,7 +49,7 @@ export const resetsPerCheck = 100;
 export const healthStreamsMax = 16;
 /** The health port's memory limit. It applies once to the calls themselves, and once to the data that they hold. */
 export const healthBytesMax: number = 16 * MiB;
-/** A health check request, which contains only a name. */
+/** The maximum size of a health check request, which contains only a service name. */
 export const healthMessageBytesMax = 4_096;
 /** Concurrent backups per server, and per subject. Each backup reads the disk at full speed. */
 export const backupsMax = 4;

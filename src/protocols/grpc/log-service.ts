@@ -50,7 +50,7 @@ import type { StatusOf, UnaryCall } from "./calls.ts";
 import { CONSUME_RESPONSES, consumeStream } from "./consume-stream.ts";
 import { consumeTopic } from "./consume-topic.ts";
 import * as baseLimits from "../../base/limits.ts";
-import { inAnswerSlot, openCallOf, subjectOf } from "./open-call.ts";
+import { inResponseSlot, openCallOf, subjectOf } from "./open-call.ts";
 import { InFlightBytes } from "./produce-call.ts";
 import type { DuplexCall } from "./produce-call.ts";
 import { ProduceGroupsCall } from "./produce-groups.ts";
@@ -58,7 +58,7 @@ import { ProduceStream } from "./produce-stream.ts";
 import { batchAppends, recordAppends } from "./produce.ts";
 import type { AppendMethod } from "./produce.ts";
 import { spanOf } from "./watched-call.ts";
-import { answerSchedule, answerWork, WorkStream } from "./work.ts";
+import { handleSchedule, handleWork, WorkStream } from "./work.ts";
 
 type ReadCall = ServerWritableStream<Buffer, Buffer>;
 type RequestStream = ProduceStream | ProduceGroupsCall | WorkStream;
@@ -113,7 +113,7 @@ export class LogService {
             access: openCallOf(call)?.access,
           });
         },
-        (answer) => records.encode(answer),
+        (response) => records.encode(response),
       ),
       ProduceStream: producing(records),
       ProduceBatches: producing(batches),
@@ -123,9 +123,9 @@ export class LogService {
         this.#checkOpen();
         const signal = lazySignalOf(call);
         const inSlot = (make: () => Promise<Buffer | undefined>): Promise<Buffer | undefined> =>
-          inAnswerSlot(call, signal, async () => {
-            const answer = await make();
-            return answer && counted(call, answer);
+          inResponseSlot(call, signal, async () => {
+            const response = await make();
+            return response && counted(call, response);
           });
         const access = openCallOf(call)?.access;
         const reader = { subject: subjectOf(call), span: spanOf(call), inSlot };
@@ -144,16 +144,16 @@ export class LogService {
       GetOffsets: unary(statusOf, (request, call) => this.#getOffsets(request, call)),
       GetServers: unary(statusOf, (request, call) => this.#getServers(request, call)),
       Search: unaryCounted(statusOf, (request, call) => this.#search(request, call)),
-      Schedule: unary(statusOf, (request, call) => answerSchedule(this.#work, request, call)),
-      Work: unaryCounted(statusOf, (request, call) => answerWork(this.#work, request, call)),
+      Schedule: unary(statusOf, (request, call) => handleSchedule(this.#work, request, call)),
+      Work: unaryCounted(statusOf, (request, call) => handleWork(this.#work, request, call)),
       WorkStream: (call: DuplexCall) =>
         this.#track(new WorkStream(call, { work: this.#work, statusOf, onClose })),
     };
   }
 
   /**
-   * Ends each stream of requests once those that have begun are answered, and rejects new calls.
-   * `GetServers` is still answered, so that clients find the other servers.
+   * Rejects new calls, and ends each request stream once its in-flight requests have their responses. `GetServers` is
+   * still served, so that clients can find the other servers.
    */
   stop(error: ProglogError): void {
     this.#stopped = error;
@@ -183,14 +183,14 @@ export class LogService {
     const signal = signalOf(call);
     const appended = await topics.appendAll(batches, { signal, span: spanOf(call), origin });
     const { term } = topics.servers();
-    const answers = appended.map(({ baseOffset, topicEpoch }, at) => {
+    const responses = appended.map(({ baseOffset, topicEpoch }, at) => {
       const { recordCount } = readBatchHeader((batches[at] as TargetedBatch).batch);
       return { baseOffset, recordCount, term, duplicate: false, topicEpoch };
     });
-    return encodeProduceAllResponse(answers);
+    return encodeProduceAllResponse(responses);
   }
 
-  /** The producer can write to all topics. */
+  /** Creates a producer id that is valid for all topics. */
   async #createProducer(bytes: Buffer, call: UnaryCall): Promise<Buffer> {
     const { topics } = this.#tails;
     const signal = lazySignalOf(call);
@@ -215,7 +215,7 @@ export class LogService {
     const request = decodeSearchRequest(bytes);
     holding?.access?.check(request.log);
     const caller = { subject: subjectOf(call), signal: signal(), holding, access: holding?.access };
-    return inAnswerSlot(call, signal, async () =>
+    return inResponseSlot(call, signal, async () =>
       counted(call, encodeSearchResponse(await searchRecords(this.#tails, request, caller))),
     );
   }

@@ -5,7 +5,7 @@ import { InterceptedCall, type Next, type Status } from "./intercepted-call.ts";
 import * as baseLimits from "../../base/limits.ts";
 
 /** The error text of grpc-js for a message that exceeds the limit. */
-const REFUSED = /^Received message larger than max \((\d+) vs/;
+const TOO_LARGE_PATTERN = /^Received message larger than max \((\d+) vs/;
 
 const { Produce, ProduceStream, ProduceGroups, ProduceBatches } = LOG_METHODS;
 const RECORDS: ReadonlySet<string> = new Set([
@@ -15,28 +15,28 @@ const RECORDS: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Returns the same error for a message that is too long to be received as for a received message
- * that is too large. grpc-js sends this status in its own call object, which only the first
- * interceptor gets; later ones do not see the status. `onRefused` is called with it.
+ * Replaces the status that grpc-js sends for an oversized message with proglog's own size error. grpc-js sends that
+ * status through its own call object, which only the first interceptor gets, so later interceptors never see it.
+ * `onRejected` receives the replacement status.
  */
-export function explainRefusals(
+export function explainRejections(
   call: Next,
   path: string,
-  onRefused?: (status: Status) => void,
+  onRejected?: (status: Status) => void,
 ): void {
   if (!RECORDS.has(path) && path !== ProduceBatches.path) return;
   const send = call.sendStatus.bind(call);
   call.sendStatus = (status) => {
-    const bytes = REFUSED.exec(status.details)?.[1];
+    const bytes = TOO_LARGE_PATTERN.exec(status.details)?.[1];
     if (bytes === undefined) {
       send(status);
       return;
     }
-    const refusal = withFields(toServiceError(tooLarge(path, bytes)), {
+    const rejection = withFields(toServiceError(tooLarge(path, bytes)), {
       code: grpcStatus.INVALID_ARGUMENT,
     });
-    onRefused?.(refusal);
-    send(refusal);
+    onRejected?.(rejection);
+    send(rejection);
   };
 }
 
@@ -45,13 +45,16 @@ function tooLarge(path: string, bytes: string): ProglogError {
   const bytesMax = isRecord ? baseLimits.largeRecordBytesMax : baseLimits.largeBatchBytesMax;
   return new ProglogError(
     isRecord ? "RECORD_TOO_LARGE" : "BATCH_TOO_LARGE",
-    `the message has ${bytes} bytes; a ${isRecord ? "record" : "batch"} may have at most ${bytesMax}`,
+    `the message is ${bytes} bytes, but the maximum ${isRecord ? "record" : "batch"} size is ${bytesMax}`,
     // In a stream, earlier messages may have been appended.
     { details: { bytes, bytesMax: String(bytesMax) }, notAppended: path === Produce.path },
   );
 }
 
-/** The methods with records. `Consume` is frequent, and its request has no lists that could be long. */
+/**
+ * The methods whose requests carry records. `Consume` also skips the size check, because it is frequent and its request
+ * has no lists that could be long.
+ */
 const MAY_BE_LARGE: ReadonlySet<string> = new Set(
   Object.entries(LOG_METHODS)
     .filter(([name]) => /^(Produce|Work|Consume$)/.test(name))

@@ -9,7 +9,7 @@ import type { AppendCaller, ReadStream } from "./produce.ts";
 
 export type DuplexCall = ServerDuplexStream<Buffer, Buffer>;
 
-/** The bytes of unanswered requests in all streams of a server. Each subject has a share of them. */
+/** The bytes of in-flight requests in all streams of a server. Each subject has a share of them. */
 export class InFlightBytes {
   readonly #bytes = new Quota(memoryPlan().grpcAppendingBytes);
   /** The streams that are paused until their subject has capacity again, by subject. */
@@ -47,7 +47,7 @@ export interface ProduceCallOptions {
   readonly statusOf: StatusOf;
 }
 
-/** The side of a stream that decides about the order of the answers, and about failures. */
+/** The part of an append stream that orders the responses and handles failures. */
 interface Receiver {
   /** Tells the log which appends belong together, so that none is appended after a failed one. */
   readonly stream?: ReadStream;
@@ -58,8 +58,8 @@ interface Receiver {
 }
 
 /**
- * The flow control and the end of a stream of appends. Reading pauses while too many messages are
- * unanswered, or while the client does not read its answers.
+ * Handles flow control and termination for an append stream. Reading pauses while too many messages await a response,
+ * or while the client does not read its responses.
  */
 export class ProduceCall {
   readonly caller: AppendCaller;
@@ -67,11 +67,11 @@ export class ProduceCall {
   readonly #call: DuplexCall;
   readonly #options: ProduceCallOptions;
   readonly #receiver: Receiver;
-  #unanswered = 0;
-  #unansweredBytes = 0;
+  #pendingCount = 0;
+  #pendingBytes = 0;
   #isReading = true;
   #peerReads = true;
-  /** `draining`: no more messages are read, and the received ones are still answered. */
+  /** `draining`: no more messages are read, and the received ones still get responses. */
   #state: "open" | "draining" | "closed" = "open";
 
   constructor(call: DuplexCall, options: ProduceCallOptions, receiver: Receiver) {
@@ -108,14 +108,14 @@ export class ProduceCall {
     return this.isOpen && this.#isReading;
   }
 
-  get unanswered(): number {
-    return this.#unanswered;
+  get pendingCount(): number {
+    return this.#pendingCount;
   }
 
-  /** Counts a message against this stream's limits until `answer`, and against the server's limit until `release`. */
+  /** Counts a message against this stream's limits until `respond`, and against the server's limit until `release`. */
   count(bytes: number): void {
-    this.#unanswered += 1;
-    this.#unansweredBytes += bytes;
+    this.#pendingCount += 1;
+    this.#pendingBytes += bytes;
     this.#options.inFlight.add(this.#subject, bytes);
   }
 
@@ -130,10 +130,10 @@ export class ProduceCall {
   }
 
   /** Sends one response for `count` requests, whose total size is `bytes`. */
-  answer(bytes: number, answer: Buffer, count = 1): void {
-    this.#unanswered -= count;
-    this.#unansweredBytes -= bytes;
-    if (!this.#call.write(answer)) this.#peerReads = false;
+  respond(bytes: number, response: Buffer, count = 1): void {
+    this.#pendingCount -= count;
+    this.#pendingBytes -= bytes;
+    if (!this.#call.write(response)) this.#peerReads = false;
   }
 
   /** Reads messages while there is memory for them. */
@@ -142,14 +142,13 @@ export class ProduceCall {
     const { inFlight } = this.#options;
     const isHeld = inFlight.isFullFor(this.#subject);
     if (isHeld) inFlight.hold(this.#subject, this);
-    // Reading resumes only after half of the limit is answered, so that it does not stop and start
-    // for each message.
+    // Reading resumes only below half of the limits, so that it does not stop and start for each message.
     const share = this.#isReading ? 1 : 0.5;
-    const hasRoom =
-      this.#unanswered < share * limits.streamInFlightMax &&
-      this.#unansweredBytes < share * limits.streamInFlightBytesMax &&
+    const hasCapacity =
+      this.#pendingCount < share * limits.streamInFlightMax &&
+      this.#pendingBytes < share * limits.streamInFlightBytesMax &&
       (this.caller.stream?.inflatedBytes ?? 0) < share * limits.streamInflatedBytesMax;
-    const isReading = hasRoom && this.#peerReads && !isHeld;
+    const isReading = hasCapacity && this.#peerReads && !isHeld;
     if (isReading === this.#isReading) return;
     this.#isReading = isReading;
     if (isReading) this.#call.resume();
@@ -162,7 +161,7 @@ export class ProduceCall {
     this.#call.pause();
   }
 
-  /** Ends the stream. `notAppended`: no message after the last answer is in the log. */
+  /** Ends the stream. `notAppended` guarantees that no request without a response was appended. */
   end(error: ProglogError | undefined, notAppended: boolean): void {
     if (this.isClosed) return;
     this.#close();

@@ -14,12 +14,11 @@ export interface ProduceGroupsOptions extends ProduceCallOptions {
 }
 
 /**
- * One stream of groups of appends. Every request is a separate append: it has no order relative to
- * the others, and its failure does not end the stream. A group is answered when all of its requests
- * are.
+ * A `ProduceGroups` stream. Every request is a separate append: it is unordered relative to the others, and its failure
+ * does not end the stream. A group's response is sent when all of its requests have settled.
  *
- * The stream ends only after every received group is answered. So when the stream ends, the client
- * knows that nothing else was appended.
+ * The stream ends only after every received group has its response, so the client then knows that nothing else was
+ * appended.
  */
 export class ProduceGroupsCall {
   readonly #grpcCall: DuplexCall;
@@ -33,17 +32,17 @@ export class ProduceGroupsCall {
     this.#options = options;
     this.#call = new ProduceCall(call, options, {
       onMessage: (message) => this.#receive(message),
-      onEnd: () => this.#endIfAnswered(),
+      onEnd: () => this.#endIfDrained(),
       onClose: () => options.onClose(this),
     });
   }
 
-  /** Stops reading groups. Received groups are still answered. */
+  /** Stops reading groups. Received groups still get responses. */
   stop(error: ProglogError): void {
     if (!this.#call.isOpen) return;
     this.#error = error;
     this.#call.stopReading();
-    this.#endIfAnswered();
+    this.#endIfDrained();
   }
 
   #receive(message: Buffer): void {
@@ -68,21 +67,21 @@ export class ProduceGroupsCall {
       const results = outcomes.map((outcome) =>
         outcome instanceof ProglogError ? statusOf(outcome, this.#grpcCall) : outcome,
       );
-      this.#answer(message.length, { id, parts: results });
+      this.#respond(message.length, { id, parts: results });
     });
     this.#call.readOrHold();
   }
 
-  #answer(bytes: number, result: Group<ProduceResult>): void {
+  #respond(bytes: number, result: Group<ProduceResult>): void {
     this.#call.release(bytes);
     if (this.#call.isClosed) return;
-    this.#call.answer(bytes, encodeProduceGroupResult(result));
+    this.#call.respond(bytes, encodeProduceGroupResult(result));
     if (this.#call.isOpen) this.#call.readOrHold();
-    else this.#endIfAnswered();
+    else this.#endIfDrained();
   }
 
-  #endIfAnswered(): void {
+  #endIfDrained(): void {
     // No other groups were read, so nothing else was appended.
-    if (this.#call.unanswered === 0) this.#call.end(this.#error, true);
+    if (this.#call.pendingCount === 0) this.#call.end(this.#error, true);
   }
 }

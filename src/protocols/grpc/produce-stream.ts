@@ -1,6 +1,6 @@
 import { acceptingSeveral, encodeSeveral, splitProduceBatchRequest } from "#api/codecs";
-import type { AppendAnswer, ProglogError } from "#base";
-import { failureOf, refusalOf } from "#server/service";
+import type { AppendResponse, ProglogError } from "#base";
+import { failureOf, rejectionOf } from "#server/service";
 import { ProduceCall } from "./produce-call.ts";
 import type { DuplexCall, ProduceCallOptions } from "./produce-call.ts";
 import type { AppendMethod } from "./produce.ts";
@@ -10,42 +10,41 @@ export interface ProduceStreamOptions extends ProduceCallOptions {
   readonly onClose: (stream: ProduceStream) => void;
 }
 
-/** One request of a stream, from its arrival to its answer. */
+/** One request of a stream, from its arrival to its response. */
 interface Slot {
   readonly bytes: number;
-  answer: AppendAnswer | undefined;
+  result: AppendResponse | undefined;
   error: ProglogError | undefined;
   next: Slot | undefined;
 }
 
 /**
- * One stream of appends. Requests are proposed as they arrive, and answered in order.
+ * One stream of appends. Requests are proposed as they arrive, and responses are sent in order.
  *
- * After a failure no further request is proposed. The stream ends only when all proposed requests
- * have an outcome, because only then is it known whether anything after the last answer is in the
- * log. It ends with the error of the first unanswered request. `notAppended` is set if that request
- * and all later ones were rejected.
+ * After a failure no further request is proposed. The stream ends only when all proposed requests have an outcome,
+ * because only then is it known whether anything after the last response is in the log. It ends with the error of the
+ * first request without a response. `notAppended` is set if that request and all later ones were rejected.
  *
  * Requests that share a message are treated exactly like those that do not.
  */
 export class ProduceStream {
   readonly #call: ProduceCall;
   readonly #appends: AppendMethod;
-  /** The unanswered requests, in order. */
+  /** A linked list of the requests that await a response, in arrival order. */
   #first: Slot | undefined;
   #last: Slot | undefined;
   #unsettled = 0;
-  #hasAnswered = false;
-  /** The client has sent several requests in a message, so it can read several answers in one. */
-  #joinsAnswers = false;
-  #willAnswer = false;
+  #hasResponded = false;
+  /** The client has sent several requests in a message, so it can read several responses in one message. */
+  #joinsResponses = false;
+  #willRespond = false;
 
   constructor(call: DuplexCall, options: ProduceStreamOptions) {
     this.#appends = options.appends;
     this.#call = new ProduceCall(call, options, {
       stream: { inflatedBytes: 0 },
       onMessage: (message) => this.#split(message),
-      onEnd: () => this.#answer(),
+      onEnd: () => this.#respond(),
       onClose: () => {
         this.#first = undefined;
         this.#last = undefined;
@@ -54,9 +53,9 @@ export class ProduceStream {
     });
   }
 
-  /** Stops proposing requests. Proposed ones are still answered. */
+  /** Stops proposing requests. Requests that were already proposed still get responses. */
   stop(error: ProglogError): void {
-    if (this.#call.isOpen) this.#refuse(error, 0);
+    if (this.#call.isOpen) this.#reject(error, 0);
   }
 
   #split(message: Buffer): void {
@@ -64,14 +63,14 @@ export class ProduceStream {
     try {
       if (this.#appends.hasSeveral === true) requests = splitProduceBatchRequest(message);
     } catch (caught) {
-      this.#refuse(refusalOf(caught), message.length);
+      this.#reject(rejectionOf(caught), message.length);
       return;
     }
     if (requests === undefined) {
       this.#receive(message);
       return;
     }
-    this.#joinsAnswers = true;
+    this.#joinsResponses = true;
     for (const request of requests) {
       this.#receive(request);
       if (this.#call.isReading) continue;
@@ -83,18 +82,18 @@ export class ProduceStream {
   }
 
   #receive(request: Buffer): void {
-    let proposed: Promise<AppendAnswer>;
+    let proposed: Promise<AppendResponse>;
     try {
       proposed = this.#appends.propose(request, this.#call.caller);
     } catch (caught) {
-      this.#refuse(failureOf(caught), request.length);
+      this.#reject(failureOf(caught), request.length);
       return;
     }
     const slot = this.#enter(request.length);
     this.#unsettled += 1;
     proposed.then(
-      (answer) => {
-        slot.answer = answer;
+      (result) => {
+        slot.result = result;
         this.#settle(slot);
       },
       (caught: unknown) => {
@@ -107,7 +106,7 @@ export class ProduceStream {
   }
 
   #enter(bytes: number): Slot {
-    const slot: Slot = { bytes, answer: undefined, error: undefined, next: undefined };
+    const slot: Slot = { bytes, result: undefined, error: undefined, next: undefined };
     if (this.#last === undefined) this.#first = slot;
     else this.#last.next = slot;
     this.#last = slot;
@@ -115,48 +114,48 @@ export class ProduceStream {
     return slot;
   }
 
-  /** Adds a request that was never proposed at its position in the order. */
-  #refuse(error: ProglogError, bytes: number): void {
+  /** Rejects a request without proposing it. Its error is queued behind the earlier requests. */
+  #reject(error: ProglogError, bytes: number): void {
     this.#enter(bytes).error = error;
     this.#call.release(bytes);
     this.#call.stopReading();
-    this.#answer();
+    this.#respond();
   }
 
   #settle(slot: Slot): void {
     this.#unsettled -= 1;
     this.#call.release(slot.bytes);
     if (slot !== this.#first && this.#unsettled > 0) return;
-    if (this.#joinsAnswers) this.#answerSoon();
-    else this.#answer();
+    if (this.#joinsResponses) this.#respondSoon();
+    else this.#respond();
   }
 
-  /** Answers after all requests of the same commit have their outcome. */
-  #answerSoon(): void {
-    if (this.#willAnswer) return;
-    this.#willAnswer = true;
+  /** Responds on the next tick, when all requests of the same commit have settled. */
+  #respondSoon(): void {
+    if (this.#willRespond) return;
+    this.#willRespond = true;
     process.nextTick(() => {
-      this.#willAnswer = false;
-      this.#answer();
+      this.#willRespond = false;
+      this.#respond();
     });
   }
 
-  /** Sends the answers that are next in order. Ends the stream if all requests have an outcome. */
-  #answer(): void {
+  /** Sends the responses that are next in order. Ends the stream if all requests have an outcome. */
+  #respond(): void {
     if (this.#call.isClosed) return;
     const joined: Buffer[] = [];
     let joinedBytes = 0;
-    while (this.#first?.answer !== undefined) {
-      const { answer, bytes, next } = this.#first;
+    while (this.#first?.result !== undefined) {
+      const { result, bytes, next } = this.#first;
       // Unlink the slot: a finished slot in V8's old generation would keep all later slots alive.
       this.#first.next = undefined;
       this.#first = next;
       if (next === undefined) this.#last = undefined;
-      if (this.#joinsAnswers) {
-        joined.push(this.#appends.encode(answer));
+      if (this.#joinsResponses) {
+        joined.push(this.#appends.encode(result));
         joinedBytes += bytes;
       } else {
-        this.#send(bytes, this.#appends.encode(answer), 1);
+        this.#send(bytes, this.#appends.encode(result), 1);
       }
     }
     if (joined.length > 0) this.#send(joinedBytes, encodeSeveral(joined), joined.length);
@@ -165,9 +164,9 @@ export class ProduceStream {
   }
 
   #send(requestBytes: number, message: Buffer, count: number): void {
-    const isOffer = this.#appends.hasSeveral === true && !this.#hasAnswered;
-    this.#hasAnswered = true;
-    this.#call.answer(requestBytes, isOffer ? acceptingSeveral(message) : message, count);
+    const isOffer = this.#appends.hasSeveral === true && !this.#hasResponded;
+    this.#hasResponded = true;
+    this.#call.respond(requestBytes, isOffer ? acceptingSeveral(message) : message, count);
   }
 
   #end(): void {

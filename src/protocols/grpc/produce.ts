@@ -5,32 +5,32 @@ import {
   encodeProduceResponse,
 } from "#api/codecs";
 import { BATCH_CODEC, batchCodec, claimedInflatedBytes, ProglogError } from "#base";
-import type { AppendAnswer, AppendOptions, AppendStream } from "#base";
-import { appendPacked, appendRecord, refusalOf, targetOf } from "#server/service";
+import type { AppendResponse, AppendOptions, AppendStream } from "#base";
+import { appendPacked, appendRecord, rejectionOf, targetOf } from "#server/service";
 import type { Access, RecordAppend, Topics } from "#server/service";
 import * as baseLimits from "../../base/limits.ts";
 
 /** A stream of appends, with the state of its reader. */
 export interface ReadStream extends AppendStream {
-  /** The decompressed size of its unanswered compressed batches, as their gzip trailers claim. */
+  /** The decompressed size of the stream's in-flight compressed batches, as their gzip trailers claim. */
   inflatedBytes: number;
 }
 
-/** The context of an append from its call. */
+/** The context that an append inherits from its gRPC call. */
 export interface AppendCaller extends Pick<AppendOptions, "span" | "origin"> {
   readonly stream?: ReadStream | undefined;
   readonly access?: Access;
 }
 
-/** One kind of append request: how to decode and propose it, and how to encode its answer. */
+/** One kind of append request: how to decode and propose it, and how to encode its response. */
 export interface AppendMethod {
   /**
    * Rejects or throws with `notAppended` if the request is invalid. There is no signal, because a
    * proposed append continues when its caller disconnects.
    */
-  propose(request: Buffer, caller: AppendCaller): Promise<AppendAnswer>;
-  encode(answer: AppendAnswer): Buffer;
-  /** Whether a message of a stream can have `several` requests or answers. */
+  propose(request: Buffer, caller: AppendCaller): Promise<AppendResponse>;
+  encode(result: AppendResponse): Buffer;
+  /** Whether a message of a stream can have `several` requests or responses. */
   readonly hasSeveral?: boolean;
 }
 
@@ -47,7 +47,7 @@ export function recordAppends(topics: Topics): AppendMethod {
   };
 }
 
-/** The append that a ProduceRequest asks for, or the reason to refuse it. */
+/** The append that a ProduceRequest asks for, or the reason to reject it. */
 export function recordAppendOf(
   request: Uint8Array,
   access: Access,
@@ -58,54 +58,54 @@ export function recordAppendOf(
     const { record, batch, expectedOffset, stamp } = decoded;
     return { record, batch, to: targetOf(decoded, access, topics), expectedOffset, stamp };
   } catch (caught) {
-    return refusalOf(caught);
+    return rejectionOf(caught);
   }
 }
 
 export function batchAppends(topics: Topics): AppendMethod {
   return {
     propose: (request, { stream, span, origin, access }) => {
-      const { decoded, to } = refusing(() => {
+      const { decoded, to } = rejecting(() => {
         const decoded = decodeProduceBatchRequest(request);
         return { decoded, to: targetOf(decoded, access, topics) };
       });
       const { batch, expectedOffset } = decoded;
       // This is a view of a buffer that grpc-js made for this message only, so the log may take
       // ownership.
-      const answer = topics.appendBatch(batch, { to, expectedOffset, stream, span, origin });
-      if (stream === undefined || batchCodec(batch) !== BATCH_CODEC.gzip) return answer;
-      return countingInflated(batch, stream, answer);
+      const result = topics.appendBatch(batch, { to, expectedOffset, stream, span, origin });
+      if (stream === undefined || batchCodec(batch) !== BATCH_CODEC.gzip) return result;
+      return countingInflated(batch, stream, result);
     },
-    encode: (answer) => {
-      const topic = answer.topicEpoch === undefined ? undefined : topics.withId(answer.topicEpoch);
-      return encodeProduceBatchResponse(answer, topic?.partitionCount);
+    encode: (result) => {
+      const topic = result.topicEpoch === undefined ? undefined : topics.withId(result.topicEpoch);
+      return encodeProduceBatchResponse(result, topic?.partitionCount);
     },
     hasSeveral: true,
   };
 }
 
 /**
- * Counts the batch while it is decompressed. Reading pauses at a limit; otherwise the log would
- * reject batches.
+ * Adds the batch's decompressed size to the stream's total until the append settles. Reading pauses when that total
+ * reaches its limit, so that the log does not have to reject batches.
  */
 async function countingInflated(
   batch: Uint8Array,
   stream: ReadStream,
-  answer: Promise<AppendAnswer>,
-): Promise<AppendAnswer> {
+  result: Promise<AppendResponse>,
+): Promise<AppendResponse> {
   const bytes = Math.min(claimedInflatedBytes(batch), baseLimits.inflatedBatchBytesMax);
   stream.inflatedBytes += bytes;
   try {
-    return await answer;
+    return await result;
   } finally {
     stream.inflatedBytes -= bytes;
   }
 }
 
-function refusing<T>(check: () => T): T {
+function rejecting<T>(check: () => T): T {
   try {
     return check();
   } catch (caught) {
-    throw refusalOf(caught);
+    throw rejectionOf(caught);
   }
 }

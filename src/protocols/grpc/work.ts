@@ -13,18 +13,18 @@ import type { StatusOf, UnaryCall } from "./calls.ts";
 import { openCallOf } from "./open-call.ts";
 import type { DuplexCall } from "./produce-call.ts";
 
-export function answerWork(work: WorkCalls, request: Buffer, call: UnaryCall): Promise<Buffer> {
+export function handleWork(work: WorkCalls, request: Buffer, call: UnaryCall): Promise<Buffer> {
   const open = openCallOf(call);
-  return work.answer(decodeWorkRequest(request, workBudget()), {
+  return work.respond(decodeWorkRequest(request, workBudget()), {
     access: open?.access,
     signal: lazySignalOf(call),
     holding: open,
-    answerSlots: open?.connection.answers,
+    responseSlots: open?.connection.responseSlots,
     encode: (response) => counted(call, encodeWorkResponse(response)),
   });
 }
 
-export async function answerSchedule(
+export async function handleSchedule(
   work: WorkCalls,
   request: Buffer,
   call: UnaryCall,
@@ -41,14 +41,14 @@ export interface WorkStreamOptions {
 }
 
 /**
- * Calls of `Work`, one after the other. The next request is read when the answer is sent, so a stream
- * holds as much memory as one call. An error ends the stream.
+ * A sequence of `Work` calls. The next request is read only after the previous response is sent, so a stream holds as
+ * much memory as one call. An error ends the stream.
  */
 export class WorkStream {
   readonly #call: DuplexCall;
   readonly #options: WorkStreamOptions;
   readonly #signal: () => AbortSignal;
-  #isAnswering = false;
+  #isResponding = false;
   /** Set when no further request is read. Without an error, the client has ended the stream. */
   #ending: { readonly error?: ProglogError } | undefined;
   #isClosed = false;
@@ -64,7 +64,7 @@ export class WorkStream {
     call.on("cancelled", () => this.#close());
   }
 
-  /** A request that has begun is still answered. */
+  /** Ends the stream. A request in progress still gets its response. */
   stop(error: ProglogError): void {
     this.#end({ error });
   }
@@ -72,42 +72,43 @@ export class WorkStream {
   async #serve(request: Buffer): Promise<void> {
     const call = this.#call;
     const open = openCallOf(call);
-    let [heldBytes, answerBytes] = [0, 0];
+    let heldBytes = 0;
+    let responseBytes = 0;
     const hold = (bytes: number): void => {
       heldBytes += bytes;
       open?.hold(bytes);
     };
-    this.#isAnswering = true;
+    this.#isResponding = true;
     call.pause();
     hold(request.length);
     open?.access?.beginRequest();
     try {
-      const answer = await this.#options.work.answer(decodeWorkRequest(request, workBudget()), {
+      const encoded = await this.#options.work.respond(decodeWorkRequest(request, workBudget()), {
         access: open?.access,
         signal: this.#signal,
         holding: { hold },
-        answerSlots: open?.connection.answers,
+        responseSlots: open?.connection.responseSlots,
         encode: (response) => {
           const bytes = encodeWorkResponse(response);
-          answerBytes = bytes.length;
-          open?.holdAnswer(answerBytes);
+          responseBytes = bytes.length;
+          open?.holdResponse(responseBytes);
           return bytes;
         },
       });
-      if (!this.#isClosed) await new Promise((resolve) => call.write(answer, resolve));
+      if (!this.#isClosed) await new Promise((resolve) => call.write(encoded, resolve));
     } catch (caught) {
       this.#ending = { error: failureOf(caught) };
     }
     open?.hold(-heldBytes);
-    open?.holdAnswer(-answerBytes);
-    this.#isAnswering = false;
+    open?.holdResponse(-responseBytes);
+    this.#isResponding = false;
     if (this.#ending === undefined) call.resume();
     else this.#end(this.#ending);
   }
 
   #end(ending: { readonly error?: ProglogError }): void {
     const { error } = (this.#ending ??= ending);
-    if (this.#isAnswering || this.#isClosed) return;
+    if (this.#isResponding || this.#isClosed) return;
     this.#close();
     if (error === undefined) this.#call.end();
     else this.#call.emit("error", this.#options.statusOf(error, this.#call));

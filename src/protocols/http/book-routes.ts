@@ -36,8 +36,8 @@ const RECORD_FIELDS: ReadonlySet<string> = new Set([
 const HEADER_FIELDS: ReadonlySet<string> = new Set(["key", "value"]);
 
 /**
- * `{"record":{"value":"…"}}` → `{"offset":0}`, with any content type. The book's server ignores
- * unknown fields, so they are only named, in `warnings`.
+ * `{"record":{"value":"…"}}` → `{"offset":0}`, with any content type. The book's server ignores unknown fields, so they
+ * are only reported in `warnings`.
  */
 export async function produceOne(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   readQuery(exchange.search, []);
@@ -48,7 +48,7 @@ export async function produceOne(context: GatewayContext, exchange: HttpExchange
   const { signal, origin, call } = exchange;
   const { baseOffset } = await context.topics.append(record, { signal, origin, span: call.span });
   if (warnings.length > 0) exchange.json(200, { offset: baseOffset, warnings });
-  else exchange.answer(200, JSON_TYPE, `{"offset":${baseOffset}}\n`);
+  else exchange.respond(200, JSON_TYPE, `{"offset":${baseOffset}}\n`);
 }
 
 /** `{"offset":0}`, or `?offset=0` → `{"record":{"value":"…","offset":0}}`. */
@@ -56,7 +56,7 @@ export async function consumeOne(context: GatewayContext, exchange: HttpExchange
   const inQuery = readQuery(exchange.search, ["offset"]).get("offset");
   const body = await exchange.readBody("RECORD_TOO_LARGE");
   if (inQuery !== undefined && body.length > 0) {
-    throw invalid("the offset is given in the query and in the body: give it once");
+    throw invalid("the offset is set in both the query and the body: remove one");
   }
   if (inQuery === undefined && body.length === 0) {
     throw invalid('the offset is missing: send the body {"offset":0}, or request /?offset=0');
@@ -75,7 +75,7 @@ export async function consumeOne(context: GatewayContext, exchange: HttpExchange
     { subject: exchange.subject, span },
   );
   exchange.throwIfRevoked();
-  exchange.answer(200, JSON_TYPE, json);
+  exchange.respond(200, JSON_TYPE, json);
 }
 
 function readBookRecord(json: unknown, warnings: string[]): RecordInput {
@@ -87,8 +87,9 @@ function readBookRecord(json: unknown, warnings: string[]): RecordInput {
   // misspelled name.
   if (Object.keys(record).length === 0) return { value: new Uint8Array() };
   const value = readBytes(record, "value", "");
-  if (value === undefined)
+  if (value === undefined) {
     throw invalid('"value" is missing: it must be the record\'s bytes as base64');
+  }
   const timestamp = fieldOf(record, "timestamp_ms") ?? fieldOf(record, "timestampMs");
   return {
     value,
@@ -103,7 +104,7 @@ function readBytes(object: JsonObject, name: string, path: string): Uint8Array |
   const text = fieldOf(object, name);
   if (text === undefined || text === null) return text;
   if (typeof text === "string") return decodeBase64(text, `${path}"${name}"`);
-  throw invalid(`${path}"${name}" must be bytes as base64, not ${describe(text)}`);
+  throw invalid(`${path}"${name}" must be a base64 string, not ${describe(text)}`);
 }
 
 function readHeaders(value: unknown, warnings: string[]): RecordHeader[] | undefined {

@@ -1,4 +1,4 @@
-/** `GET /v1/records?partition=all`: all partitions of a topic in one answer. */
+/** `GET /v1/records?partition=all`: all partitions of a topic in one response. */
 import { asWholeNumber, quote } from "#api/codecs";
 import { invalid, offsetOutOfRange, withFields } from "#base";
 import { endOfRead, inPartition, isBehind } from "#server/service";
@@ -6,12 +6,12 @@ import type { PartitionReader } from "#server/service";
 import type { GatewayContext } from "./context.ts";
 import { readFlag } from "./exchange.ts";
 import type { HttpExchange, Query } from "./exchange.ts";
-import { tellOfHeldBack } from "./held-back.ts";
+import { setHeldBackHeader } from "./held-back.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { offsetAt, readPosition, startIn } from "./position.ts";
 import type { Position } from "./position.ts";
 import type { StreamKind } from "./record-formats.ts";
-import { checkRoomInIds, LAST_OF_ALL, HttpRecordStream, STREAM_TYPES } from "./stream.ts";
+import { checkEventIdCapacity, LAST_OF_ALL, HttpRecordStream, STREAM_TYPES } from "./stream.ts";
 import { partitionsIn, readTopic } from "./topics.ts";
 
 /** The parameters shared with single-partition reads. */
@@ -28,8 +28,8 @@ export interface TopicRead {
 type Start = Position | readonly number[];
 
 /**
- * `offset`, `min_offset` and event ids have one offset for each partition, joined by dots. A list can
- * be shorter, because partitions may have been added since: these begin at their start.
+ * `offset`, `min_offset` and event ids have one offset for each partition, joined by dots. A list can be shorter,
+ * because partitions may have been added since. Missing partitions are read from their start.
  */
 export async function consumeTopic(
   context: GatewayContext,
@@ -43,7 +43,7 @@ export async function consumeTopic(
   const lists = [start, resumeAt, minOffsets];
   const countMin = Math.max(1, ...lists.map((list) => (isOffsets(list) ? list.length : 0)));
   const partitions = await partitionsIn(context, query, exchange, countMin);
-  if (hasIds) checkRoomInIds(partitions.length);
+  if (hasIds) checkEventIdCapacity(partitions.length);
   const topic = readTopic(query);
   for (const log of partitions) {
     const minOffset = minOffsets[log.partition];
@@ -54,7 +54,7 @@ export async function consumeTopic(
     endOfRead(log, withFields(topic, { minOffset: minOffsets[log.partition] }));
   const offsets = await offsetsAt(partitions, resumeAt ?? start, endOf, exchange);
   let maxRecords = limit;
-  // For a client that resumes, the end of the log at its first request is unknown.
+  // With `from=end`, a resuming client's original start is unknown, so the remaining limit cannot be computed.
   if (limit > 0 && resumeAt !== undefined && start !== "end") {
     const first = await offsetsAt(partitions, start, endOf, exchange);
     for (const [at, offset] of offsets.entries()) {
@@ -83,7 +83,7 @@ export async function consumeTopic(
       from: offsets[at] as number,
       to: endOf(log),
     }));
-    tellOfHeldBack(context, exchange, ranges, maxRecords);
+    setHeldBackHeader(context, exchange, ranges, maxRecords);
   }
 
   const isHead = exchange.request.method === "HEAD";
@@ -139,7 +139,7 @@ function readStart(query: Query): Start {
   return isList ? readOffsets(text, name) : readPosition(text, name);
 }
 
-/** −1 stands for a partition of which the client needs no record. */
+/** −1 means that the client requires no minimum offset in that partition. */
 function readMinOffsets(query: Query): readonly number[] {
   const text = query.get("min_offset");
   if (text === undefined) return [];
@@ -161,11 +161,11 @@ function split(text: string, name: string): string[] {
     return parts;
   }
   throw invalid(
-    `with partition=all, "${name}" must be one offset for each partition, joined by dots as in 7.0.12, not ${quote(text)}`,
+    `with partition=all, "${name}" must list one offset per partition, separated by dots as in 7.0.12, not ${quote(text)}`,
   );
 }
 
-/** One search at a time, so that a request holds the memory of one read. */
+/** Resolves the start offsets one partition at a time, so that a request holds the memory of only one read. */
 async function offsetsAt(
   partitions: readonly PartitionReader[],
   start: Start,

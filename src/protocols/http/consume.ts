@@ -6,7 +6,7 @@ import { consumeTopic, sendStream } from "./consume-topic.ts";
 import type { GatewayContext } from "./context.ts";
 import { readFlag, readQuery } from "./exchange.ts";
 import type { HttpExchange, Query } from "./exchange.ts";
-import { tellOfHeldBack } from "./held-back.ts";
+import { setHeldBackHeader } from "./held-back.ts";
 import { offsetAt, readPosition, startIn } from "./position.ts";
 import { LAST_OF_ALL, STREAM_TYPES } from "./stream.ts";
 import type { StreamKind } from "./record-formats.ts";
@@ -56,7 +56,7 @@ export async function consumeRecords(
   if (minOffset !== undefined && isBehind(log, freshness)) {
     await tails.waitFor(minOffset, exchange.signal, exchange.subject);
   }
-  // For a client that resumes, the end of the log at its first request is unknown.
+  // With `from=end`, a resuming client's original start is unknown, so the remaining limit cannot be computed.
   const isFromEnd = query.get("from") === "end";
   const needsStart = resumeAt === undefined || (limit > 0 && !isFromEnd);
   const start = needsStart ? await readStart(log, query, endOfRead(log, freshness), exchange) : 0;
@@ -73,7 +73,7 @@ export async function consumeRecords(
   if (exchange.response.destroyed) return;
   exchange.throwIfRevoked();
   if (!follow && !isFromEnd) {
-    tellOfHeldBack(context, exchange, [{ log, from: offset, to: endOffset }], left);
+    setHeldBackHeader(context, exchange, [{ log, from: offset, to: endOffset }], left);
   }
 
   if (method === "HEAD" || offset >= endOffset) {
@@ -84,8 +84,9 @@ export async function consumeRecords(
   sendStream(context, exchange, kind, (stream) => {
     stream.follow(tails, { subject: exchange.subject, offset, maxRecords: left, endOffset });
     if (resumeAt === undefined && isFromEnd) stream.tellPosition(String(offset - 1));
-    if (isFromEnd && (follow || (left > 0 && left <= endOffset - offset)))
+    if (isFromEnd && (follow || (left > 0 && left <= endOffset - offset))) {
       stream.endsWith(LAST_OF_ALL);
+    }
   });
 }
 
@@ -124,7 +125,10 @@ async function readStart(
   return offsetAt(log, readPosition(text, name), end, exchange);
 }
 
-/** Catches up if there is nothing to read: this server may be behind. */
+/**
+ * Throws if the offset is beyond the end. If there is nothing to read, this server may be behind, so it catches up
+ * first.
+ */
 async function checkNotBeyondEnd(
   { log, all }: PartitionTails,
   offset: number,

@@ -4,6 +4,7 @@ import { quote } from "#api/codecs";
 import {
   ProglogError,
   reportLimit,
+  shutdownError,
   silentCallObserver,
   silentObserver,
   systemClock,
@@ -37,7 +38,7 @@ import { OriginCheck, isPreflight, PREFLIGHT_HEADERS } from "./origin.ts";
 import type { OriginOptions } from "./origin.ts";
 import { handlerOf, kindOf, methodsOf, NEED_NAMED_ORIGIN, purposeOf, ROUTES } from "./routes.ts";
 import {
-  answerRegistry,
+  handleRegistryRequest,
   isRegistryPath,
   REGISTRY_METHODS,
   registryErrorBody,
@@ -55,13 +56,13 @@ export interface HttpGatewayOptions extends Partial<OriginOptions> {
   readonly status?: (() => Promise<ServerStatus>) | undefined;
   /** The port for clients outside the network. Default: all clients are inside. */
   readonly external?: ExternalPort | undefined;
-  /** Changes topics, and answers the requests about consumer groups. Default: their paths return 404. */
+  /** Handles topic changes and consumer group requests. Default: their paths return 404. */
   readonly control?: ClusterControl | undefined;
-  /** Answers the calls of workers. Default: their path returns 404. */
+  /** Handles worker calls. Default: their path returns 404. */
   readonly work?: WorkControl | undefined;
-  /** Answers the paths of the schema registry. Default: they return 404. */
+  /** Serves the paths of the schema registry. Default: they return 404. */
   readonly registry?: RegistryControl | undefined;
-  /** All other paths return 404. */
+  /** Serves only the schema registry. All other paths return 404. */
   readonly isRegistryOnly?: boolean | undefined;
   /** Serves the console, from the package or from a directory. Default: its paths return 404. */
   readonly console?: boolean | { readonly directory: string } | undefined;
@@ -76,11 +77,11 @@ export interface HttpGatewayOptions extends Partial<OriginOptions> {
   readonly meter?: Meter | undefined;
 }
 
-/** The log over HTTP/1.1 and HTTP/2, with JSON. */
+/** Serves the JSON API over HTTP/1.1 and HTTP/2. */
 export class HttpGateway implements ExchangeHost {
   /** Call `listen`, pass sockets with `server.emit("connection", socket)`, or both. */
   readonly server: Server;
-  /** Answers requests over HTTP/2, on connections that a gRPC server has accepted. */
+  /** Handles requests over HTTP/2, on connections that a gRPC server has accepted. */
   readonly receiveStream: StreamReceiver;
   readonly limits: HttpLimits;
   readonly observer: Observer;
@@ -94,7 +95,7 @@ export class HttpGateway implements ExchangeHost {
   readonly #context: GatewayContext;
   readonly #streams = new Set<OpenStream>();
   /** The number of open requests. */
-  #unanswered = 0;
+  #openRequests = 0;
   readonly #connections: HttpConnections;
   #closing: Promise<void> | undefined;
   #onIdle: (() => void) | undefined;
@@ -121,8 +122,9 @@ export class HttpGateway implements ExchangeHost {
       acceptsPasswords,
     });
     const { console: files = false } = options;
-    if (files !== false)
+    if (files !== false) {
       this.#console = new ConsoleFiles(files === true ? undefined : files.directory);
+    }
     this.#context = {
       topics: tails.topics,
       tails,
@@ -147,8 +149,8 @@ export class HttpGateway implements ExchangeHost {
   }
 
   /**
-   * Shuts down: accepts no new connections, ends streams that follow the log, and answers open
-   * requests. After `timeoutMs` it closes the remaining connections.
+   * Shuts down: accepts no new connections, ends streams that follow the log, and finishes in-flight requests. After
+   * `timeoutMs` it closes the remaining connections.
    */
   close(timeoutMs: number = serviceLimits.drainTimeoutMs): Promise<void> {
     this.#closing ??= this.#close(timeoutMs);
@@ -171,7 +173,7 @@ export class HttpGateway implements ExchangeHost {
     server.maxConnections = baseLimits.connectionsMax;
     server.on("request", (request, response) => this.#receive(request, response, false));
     server.on("checkContinue", (request, response) => this.#receive(request, response, true));
-    // Node starts its check of timeouts at this event, and this server may never listen.
+    // Node starts checking timeouts on this event. Emit it explicitly, because this server may never listen.
     server.emit("listening");
     return server;
   }
@@ -189,10 +191,10 @@ export class HttpGateway implements ExchangeHost {
     awaitsContinue: boolean,
   ): void {
     const exchange = new HttpExchange(this, request, response, open, awaitsContinue);
-    this.#unanswered += 1;
+    this.#openRequests += 1;
     response.once("close", () => {
-      this.#unanswered -= 1;
-      if (this.#unanswered === 0) this.#onIdle?.();
+      this.#openRequests -= 1;
+      if (this.#openRequests === 0) this.#onIdle?.();
     });
     void this.#serve(exchange);
   }
@@ -203,22 +205,24 @@ export class HttpGateway implements ExchangeHost {
     const registry = isRegistryPath(path) ? this.#context.registry : undefined;
     if (registry !== undefined) exchange.errorBody = registryErrorBody;
     try {
-      const isOfConsole =
+      const isConsoleRequest =
         isConsolePath(path) || (this.#console !== undefined && isPlainVisit(exchange));
       // Other sites may link to the console. Its files have no data, and no CORS headers.
-      if (isOfConsole) this.#originCheck.checkHost(request);
-      else
+      if (isConsoleRequest) {
+        this.#originCheck.checkHost(request);
+      } else {
         exchange.headers = this.#originCheck.admit(request, purposeOf(method, path), open.socket);
-      if (this.closing) throw shutdownError();
-      if (open.isRefused) {
+      }
+      if (this.closing) throw shutdownError({ notAppended: true });
+      if (open.isRejected) {
         reportLimit(this.observer, "calls", this.#gate && open.account.subject);
         exchange.headers = withFields(exchange.headers, { "retry-after": "1" });
         throw new ProglogError(
           "UNAVAILABLE",
-          "the server has not enough memory for further requests: retry later",
+          "the server does not have enough memory for more requests: retry later",
         );
       }
-      if (isOfConsole) {
+      if (isConsoleRequest) {
         await this.#serveConsole(exchange, method);
         return;
       }
@@ -238,7 +242,7 @@ export class HttpGateway implements ExchangeHost {
       }
       const handler = handlerOf(route, method);
       if (handler !== undefined) {
-        // After the preflight and with the CORS headers, so that the page can read the reason.
+        // This check runs after the preflight, with the CORS headers set, so that the page can read the error.
         if (NEED_NAMED_ORIGIN.has(`${method} ${path}`)) this.#originCheck.requireNamed(request);
         if (this.#gate !== undefined) this.#enter(this.#gate, exchange, method);
         await handler(this.#context, exchange);
@@ -257,7 +261,7 @@ export class HttpGateway implements ExchangeHost {
     const caller = await login;
     // The response has already closed, so a handler would wait for events that have already fired.
     if (response.destroyed) throw new ProglogError("CANCELLED", "the client has disconnected");
-    if (this.closing) throw shutdownError();
+    if (this.closing) throw shutdownError({ notAppended: true });
     return caller;
   }
 
@@ -276,7 +280,7 @@ export class HttpGateway implements ExchangeHost {
     }
     if (!isRead(request)) this.#originCheck.requireNamed(request, "schemas");
     if (this.#gate !== undefined) this.#enter(this.#gate, exchange, method);
-    await answerRegistry(registry, exchange);
+    await handleRegistryRequest(registry, exchange);
   }
 
   async #serveConsole(exchange: HttpExchange, method: string): Promise<void> {
@@ -284,7 +288,7 @@ export class HttpGateway implements ExchangeHost {
       const message = "the console is off: start the server with --console";
       throw new ProglogError("UNKNOWN_METHOD", message);
     }
-    if (isRead(exchange.request)) await this.#console.answer(exchange);
+    if (isRead(exchange.request)) await this.#console.serve(exchange);
     else exchange.json(405, methodError(method, CONSOLE_PATH), { allow: "GET, HEAD" });
   }
 
@@ -296,12 +300,12 @@ export class HttpGateway implements ExchangeHost {
       ? OPERATIONS[METHODS.CallSchemaRegistry.permission]
       : permissionOfRoute(method, path);
     const access = gate.accessOf(caller, permission, `${method} ${path}`);
-    // The handlers check groups, and the topics of a list.
-    const refusal =
+    // Permissions for groups, and for the topics in a listing, are checked by the handlers.
+    const rejection =
       permission?.scope === "topic"
-        ? access.refusal(topicIn(exchange.search))
-        : access.refusalAtStart();
-    if (refusal !== undefined) throw refusal;
+        ? access.rejection(topicIn(exchange.search))
+        : access.rejectionAtStart();
+    if (rejection !== undefined) throw rejection;
     exchange.origin = { subject: caller.subject, deadlineMs: undefined };
     exchange.access = access;
     if (permission?.scope === "none") return;
@@ -315,17 +319,17 @@ export class HttpGateway implements ExchangeHost {
     const { server } = this;
     // Frees the port. It also stops Node's timer for timeouts, which runs even without a port.
     const closed = new Promise<void>((resolve) => server.close(() => resolve()));
-    for (const stream of this.#streams) stream.stop(shutdownError());
-    this.#context.work.stop(shutdownError());
+    for (const stream of this.#streams) stream.stop(shutdownError({ notAppended: true }));
+    this.#context.work.stop(shutdownError({ notAppended: true }));
     server.closeIdleConnections();
     await this.#idle(timeoutMs);
     server.closeAllConnections();
     await closed;
   }
 
-  /** Resolves when every request is answered, or after the time limit. */
+  /** Resolves when every request has finished, or after the time limit. */
   #idle(timeoutMs: number): Promise<void> {
-    if (this.#unanswered === 0) return Promise.resolve();
+    if (this.#openRequests === 0) return Promise.resolve();
     return new Promise((resolve) => {
       const timer = setTimeout(resolve, timeoutMs);
       this.#onIdle = () => {
@@ -334,10 +338,6 @@ export class HttpGateway implements ExchangeHost {
       };
     });
   }
-}
-
-function shutdownError(): ProglogError {
-  return new ProglogError("UNAVAILABLE", "the server is shutting down", { notAppended: true });
 }
 
 function methodError(method: string, path: string): unknown {

@@ -42,8 +42,8 @@ export function isLargeJson(bytes: Uint8Array): boolean {
 const largeSteps = new Semaphore(1);
 
 /**
- * Runs one pass over large JSON, after a pause. All passes over 16 MiB together, or those of several requests,
- * take longer than an election timeout.
+ * Runs one pass over large JSON, after a pause. Without pauses, the passes over a 16 MiB body, or over several bodies,
+ * would block the event loop for longer than an election timeout.
  */
 export function largeStep<T>(step: () => T): Promise<T> {
   return largeSteps.run(() => sleep(systemClock, limits.largeJsonPauseMs).then(step));
@@ -63,7 +63,7 @@ export function readLargeJson<T>(
   caller: Caller | undefined,
 ): Promise<T> {
   return largeParses.run(async () => {
-    // The meter no longer counts the body of a client that has left.
+    // Stop if the client has disconnected, because its body is no longer charged to the memory meter.
     caller?.signal.throwIfAborted();
     const bytes = await largeStep(scan);
     const text = await largeStep(() => bytes.toString());
@@ -142,7 +142,9 @@ export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Prom
     lookAt = at + STRETCH_BYTES;
     if (loop.isOver) await loop.next();
   }
-  if (positions !== undefined) throw invalid(`${name} is not JSON: a list in it has no end`);
+  if (positions !== undefined) {
+    throw invalid(`${name} is not JSON: a list is missing its closing bracket`);
+  }
   frame.push(bytes.subarray(framedTo));
   const join = (): Buffer => Buffer.concat(frame);
   const json = isLargeJson(bytes)
@@ -175,6 +177,6 @@ function isBlank(bytes: Buffer, start: number, end: number): boolean {
 function tooMany(entriesMax: number): ProglogError {
   return new ProglogError(
     "BATCH_TOO_LARGE",
-    `a list of the body has more than ${entriesMax} entries`,
+    `a list in the body has more than ${entriesMax} entries`,
   );
 }

@@ -1,5 +1,5 @@
 /** The generic handler for the HTTP routes in the method table. */
-import { asObject, parseJson, refuseUnknownFields } from "#api/codecs";
+import { asObject, parseJson, rejectUnknownFields } from "#api/codecs";
 import type { JsonObject } from "#api/codecs";
 import { checkTopicName, invalid } from "#base";
 import { checkedRequest, httpFieldsOf, METHODS, responseToJson, topicFieldOf } from "#api/methods";
@@ -22,7 +22,7 @@ const RULES: BodyRules = {
   readers: { "ResetGroupRequest.to": (to) => (to === "none" ? to : readPosition(to, "to")) },
 };
 
-export async function answerMethod(
+export async function handleMethod(
   name: ControlMethodName,
   context: GatewayContext,
   exchange: HttpExchange,
@@ -30,7 +30,7 @@ export async function answerMethod(
   const values = await readRequest(name, context, exchange);
   const response = await call(name, checkedRequest(name, values), context, exchange);
   const json = responseToJson(name, response, values[topicFieldOf(name) ?? "group"]);
-  exchange.answer(200, JSON_TYPE, `${json}\n`, { "cache-control": "no-store" });
+  exchange.respond(200, JSON_TYPE, `${json}\n`, { "cache-control": "no-store" });
 }
 
 export async function call<Name extends ControlMethodName>(
@@ -45,8 +45,9 @@ export async function call<Name extends ControlMethodName>(
   const response = await callMethod(context, name, request, exchange.access, signal);
   const { topics } = context;
   // The next request to this server should see the changed topic. The change is committed even if this fails.
-  if (METHODS[name].changes && topicFieldOf(name) !== undefined && !topics.isLeading)
+  if (METHODS[name].changes && topicFieldOf(name) !== undefined && !topics.isLeading) {
     await topics.readBarrier(exchange.signal).catch(failureOf);
+  }
   return response;
 }
 
@@ -58,7 +59,7 @@ export function topicNameIn({ search }: HttpExchange, others: readonly string[] 
   return name;
 }
 
-/** An empty body has no fields. */
+/** Reads the body as a JSON object, and rejects unknown fields. An empty body is treated as `{}`. */
 export async function readFields(
   { limits }: GatewayContext,
   exchange: HttpExchange,
@@ -67,7 +68,7 @@ export async function readFields(
   const body = await exchange.readBody("BATCH_TOO_LARGE");
   if (body.length === 0) return {};
   const object = asObject(parseJson(body, limits.jsonDepthMax), "the body");
-  refuseUnknownFields(object, new Set(known), "the body");
+  rejectUnknownFields(object, new Set(known), "the body");
   return object;
 }
 
@@ -85,11 +86,13 @@ async function readRequest(
   if (hasBody) {
     if (topicField === undefined) readQuery(exchange.search, []);
     given = await readFields(context, exchange, [...jsonNamesOf(fields)]);
-  } else given = parametersOf(fields, exchange, topicField !== undefined);
+  } else {
+    given = parametersOf(fields, exchange, topicField !== undefined);
+  }
   return Object.assign(request, new BodyReader(RULES).fields(fields, given));
 }
 
-/** The query as if it were a body. A list is separated by commas. */
+/** Converts the query parameters to the equivalent JSON body. Lists are comma-separated. */
 function parametersOf(
   fields: readonly Field[],
   { search }: HttpExchange,
@@ -101,8 +104,9 @@ function parametersOf(
   ]);
   const entries = fields.map(({ json, type, isList, isRequired }): [string, unknown] => {
     const text = query.get(json);
-    if (text === undefined && isRequired === true)
+    if (text === undefined && isRequired === true) {
       throw invalid(`the query parameter "${json}" is missing`);
+    }
     if (isList === true) return [json, text === "" ? [] : text?.split(",")];
     return [json, type === "bool" ? readFlag(query, json) : text];
   });

@@ -17,7 +17,7 @@ export function getServers({ topics, external }: GatewayContext, exchange: HttpE
   readQuery(exchange.search, []);
   const { localPort } = exchange.request.socket;
   const servers = serversFrom(localPort, topics.servers(), external);
-  exchange.answer(200, JSON_TYPE, `${toJson("GetServersResponse", servers)}\n`);
+  exchange.respond(200, JSON_TYPE, `${toJson("GetServersResponse", servers)}\n`);
 }
 
 export async function getOffsets(context: GatewayContext, exchange: HttpExchange): Promise<void> {
@@ -25,11 +25,12 @@ export async function getOffsets(context: GatewayContext, exchange: HttpExchange
   const timestamp = query.get("timestamp_ms");
   const jsonOf = async (log: PartitionReader): Promise<object> => {
     const visibleEnd = (): number | undefined => partitionEnds(log).visibleEnd;
-    if (timestamp === undefined)
+    if (timestamp === undefined) {
       return withFields(offsetsOf(log), {
         visible_end: visibleEnd(),
         last_erasure: log.lastErasure,
       });
+    }
     const timestampMs = asWholeNumber(timestamp, "timestamp_ms");
     const { lowest, next, stable, atTimestamp } = await offsetsSince(log, timestampMs, exchange);
     return { lowest, next, stable, visible_end: visibleEnd(), at_timestamp: atTimestamp ?? null };
@@ -46,14 +47,14 @@ export async function getOffsets(context: GatewayContext, exchange: HttpExchange
   exchange.json(200, { partitions, topic_epoch: topicEpochOf(topicId) });
 }
 
-/** Succeeds whenever the process answers. */
+/** Succeeds whenever the process is responsive. */
 export function getHealth(_context: GatewayContext, exchange: HttpExchange): void {
   exchange.json(200, { status: "ok" }, NOT_CACHED);
 }
 
 export function getReadiness({ readiness }: GatewayContext, exchange: HttpExchange): void {
-  const answer = readiness();
-  if (!answer.ready) throw new ProglogError("UNAVAILABLE", answer.reason);
+  const result = readiness();
+  if (!result.ready) throw new ProglogError("UNAVAILABLE", result.reason);
   exchange.json(200, { status: "ready" }, NOT_CACHED);
 }
 
@@ -62,9 +63,9 @@ export async function getMetrics(
   exchange: HttpExchange,
 ): Promise<void> {
   if (metrics === undefined) {
-    throw new ProglogError("UNKNOWN_METHOD", "this server collects no metrics");
+    throw new ProglogError("UNKNOWN_METHOD", "this server does not collect metrics");
   }
-  exchange.answer(200, PROMETHEUS_TYPE, await metrics(), NOT_CACHED);
+  exchange.respond(200, PROMETHEUS_TYPE, await metrics(), NOT_CACHED);
 }
 
 export function getOpenApi(_context: GatewayContext, exchange: HttpExchange): void {

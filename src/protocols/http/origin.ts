@@ -34,8 +34,8 @@ const EXPOSED_HEADERS = `${NOT_APPENDED_HEADER}, ${PARTITIONS_HEADER}, ${HELD_BA
 const PREFLIGHT_SECONDS = "600";
 
 /**
- * Load balancers send health checks with any `Host`, so these accept all names. A search is a POST that
- * only reads, so it is admitted wherever a GET of the same page is.
+ * Selects the origin rules for a request. Health checks accept any `Host`, because load balancers send arbitrary names.
+ * A search is a read-only POST, so it is allowed wherever a GET from the same page is.
  */
 export type RequestPurpose = "health-check" | "search" | "other";
 
@@ -67,9 +67,8 @@ export class OriginCheck {
   }
 
   /**
-   * Returns the CORS headers of the answer. Throws `PERMISSION_DENIED` for a request that is not
-   * allowed, and `INVALID_ARGUMENT` for one with two `Host` headers, because a proxy may have
-   * checked the other one.
+   * Returns the CORS headers of the response. Throws `PERMISSION_DENIED` for a request that is not allowed, and
+   * `INVALID_ARGUMENT` for one with two `Host` headers, because a proxy may have checked the other one.
    */
   admit(request: IncomingMessage, purpose: RequestPurpose, socket: Duplex): Headers {
     if (purpose !== "health-check") this.checkHost(request);
@@ -77,18 +76,18 @@ export class OriginCheck {
     // The browser may have added the password by itself, if a proxy once prompted the user for it.
     const hasPassword = this.#acceptsPasswords && isBasic(request.headers.authorization);
     if (origin === undefined) {
-      if (!isOfOtherPage(request, socket, hasPassword)) return NO_HEADERS;
+      if (!isFromOtherPage(request, socket, hasPassword)) return NO_HEADERS;
       throw new ProglogError(
         "PERMISSION_DENIED",
-        "requests from web pages of other sites are not allowed",
+        "requests from web pages on other sites are not allowed",
       );
     }
     if (this.#isOwn(request, origin)) return NO_HEADERS;
-    if (purpose === "search" && this.#isOfHost(request, origin)) return NO_HEADERS;
+    if (purpose === "search" && this.#matchesHost(request, origin)) return NO_HEADERS;
     const isNamed = this.#origins.has(origin.toLowerCase());
     if (!isNamed && (hasPassword || !this.#origins.has("*"))) {
-      const remedy = this.#isOfHost(request, origin)
-        ? "if that is a name of this server, add its host with --http-allow-host"
+      const remedy = this.#matchesHost(request, origin)
+        ? "if its hostname refers to this server, allow the hostname with --http-allow-host"
         : "add it with --http-allow-origin";
       const message = `the origin ${quote(origin)} is not allowed: ${remedy}`;
       throw new ProglogError("PERMISSION_DENIED", message, { details: { origin } });
@@ -107,7 +106,7 @@ export class OriginCheck {
     const { origin } = request.headers;
     if (origin === undefined || this.#isOwn(request, origin)) return;
     if (origin !== "*" && this.#origins.has(origin.toLowerCase())) return;
-    const message = `the origin ${quote(origin)} may not create, change or delete ${what}, because * does not cover that: name it in --http-allow-origin`;
+    const message = `the origin ${quote(origin)} is not allowed to create, change or delete ${what}, because the * wildcard does not grant that permission: list the origin explicitly in --http-allow-origin`;
     throw new ProglogError("PERMISSION_DENIED", message, { details: { origin } });
   }
 
@@ -117,12 +116,12 @@ export class OriginCheck {
    */
   #isOwn(request: IncomingMessage, origin: string): boolean {
     return (
-      this.#isOfHost(request, origin) && isAmong(this.#ownHosts, hostOf(request) ?? "", request)
+      this.#matchesHost(request, origin) && isAmong(this.#ownHosts, hostOf(request) ?? "", request)
     );
   }
 
-  /** Whether the page has the origin to which it sends the request. */
-  #isOfHost(request: IncomingMessage, origin: string): boolean {
+  /** Whether the page's origin matches the host that the request is addressed to. */
+  #matchesHost(request: IncomingMessage, origin: string): boolean {
     const host = hostOf(request)?.toLowerCase();
     const site = request.headers["sec-fetch-site"];
     if (host === undefined || (site !== undefined && site !== "same-origin")) return false;
@@ -133,13 +132,14 @@ export class OriginCheck {
 
   /** The part of `admit` that is about `Host`. */
   checkHost(request: IncomingMessage): void {
-    if (countOf(request.rawHeaders, "host") > 1)
+    if (countOf(request.rawHeaders, "host") > 1) {
       throw invalid("the request has more than one Host header");
+    }
     const host = hostOf(request);
     // Only HTTP/1.0 allows a request without `Host`, and browsers do not use HTTP/1.0.
     if (host === undefined || isAmong(this.#allowedHosts, host, request)) return;
     const sentence =
-      `the host ${quote(host)} is not a known name of this server, and may belong to a foreign web ` +
+      `the host ${quote(host)} is not a known name for this server, so the request may come from a third-party web ` +
       "page: use the server's address, or allow the name with --http-allow-host";
     throw new ProglogError("PERMISSION_DENIED", sentence, { details: { host } });
   }
@@ -161,11 +161,11 @@ function isAmong(
 }
 
 /**
- * Whether a page of another origin has caused a request without `Origin`, as for an image or a frame. A
- * page of the same site, such as one on another port, may embed answers, which it cannot read. With the
- * user's credentials it may only link here, because it can tell whether an embedded answer was an error.
+ * Whether a request without `Origin`, such as for an image or a frame, comes from a page of another origin. A same-site
+ * page, such as one on another port, may embed responses, which it cannot read. If the request has the user's
+ * credentials, such a page may only link here, because it can tell whether an embedded response was an error.
  */
-function isOfOtherPage(
+function isFromOtherPage(
   { headers }: IncomingMessage,
   socket: Duplex,
   hasPassword: boolean,
@@ -190,7 +190,7 @@ export const PREFLIGHT_HEADERS: Headers = Object.freeze({
 });
 
 /**
- * The local address of the connection, in the form of a `Host`. An address cannot be a page's
+ * The local address of the connection, in the form of a `Host`. It is safe to accept, because DNS rebinding needs a
  * domain name.
  */
 function addressOf({ socket }: IncomingMessage): string | undefined {

@@ -7,7 +7,7 @@ import {
   readRecordFields,
   readRecordLine,
   RECORD_FIELDS,
-  refuseUnknownFields,
+  rejectUnknownFields,
   scanJson,
   startOfRecord,
 } from "#api/codecs";
@@ -24,7 +24,13 @@ import {
   recordSize,
   withFields,
 } from "#base";
-import type { AppendAnswer, AppendedBatch, AppendTarget, ProducerStamp, RecordInput } from "#base";
+import type {
+  AppendResponse,
+  AppendedBatch,
+  AppendTarget,
+  ProducerStamp,
+  RecordInput,
+} from "#base";
 import { appendRecord, partitionCountFor, partitionerOf } from "#server/service";
 import { declaredLength } from "./body.ts";
 import type { GatewayContext } from "./context.ts";
@@ -32,12 +38,7 @@ import { JSON_TYPE, readQuery } from "./exchange.ts";
 import type { HttpExchange, Query } from "./exchange.ts";
 import { isLargeJson, largeStep, parseJsonParts, readLargeJson, SharedLoop } from "./json-parts.ts";
 import { largeRecordBytesMax } from "../../base/limits.ts";
-import {
-  namesAllPartitions,
-  TARGET_PARAMETERS,
-  targetIn,
-  tellOfOtherPartitions,
-} from "./topics.ts";
+import { namesAllPartitions, TARGET_PARAMETERS, targetIn, setPartitionsHeader } from "./topics.ts";
 
 /**
  * The conditions of an append. JSON has them in the body, NDJSON in the query, because its lines
@@ -56,7 +57,7 @@ interface ProduceRequest extends Conditions {
 }
 
 const NEWLINE = 0x0a;
-/** The objects of one batch while it is built and appended. An estimate. */
+/** The estimated memory of one batch's objects while the batch is built and appended. */
 const BATCH_OBJECTS_BYTES = 512;
 const SEQUENCE_MAX = 2 ** 31 - 1;
 const EPOCH_MAX = 2 ** 15 - 1;
@@ -72,9 +73,9 @@ const NDJSON_PARAMETERS: readonly string[] = [
 ];
 
 /**
- * `POST /v1/records` → `{"offsets":[…]}`. The records of one request are one batch: they get
- * consecutive offsets in their order, and either all of them are appended or none. With
- * `partition=all`, the answer also has the `partitions` of the records.
+ * `POST /v1/records` → `{"offsets":[…]}`. The records of one request are one batch: they get consecutive offsets in
+ * their order, and either all of them are appended or none. With `partition=all`, the response also has the
+ * `partitions` of the records.
  */
 export async function produceRecords(
   context: GatewayContext,
@@ -85,7 +86,8 @@ export async function produceRecords(
   const query = readQuery(exchange.search, [...parameters, ...TARGET_PARAMETERS]);
   const to = targetIn(context, query);
   const { topics } = context;
-  // This server may not have the latest settings of the topic. Without a leader, the append fails anyway.
+  // Catch up first, because this server may not have the topic's latest size limit. Errors are ignored: without a
+  // leader, the append fails anyway.
   if ((declaredLength(exchange.request) ?? 0) > context.limits.bodyBytesMax && !topics.isLeading) {
     await topics.readBarrier(exchange.signal).catch(() => undefined);
     exchange.signal.throwIfAborted();
@@ -115,17 +117,17 @@ export async function produceRecords(
     await appendByKey(context, exchange, request, to);
     return;
   }
-  const answer = await append(context, exchange, request, to);
-  tellOfOtherPartitions(context, query, exchange);
-  const count = request.count === 1 ? 1 : answer.recordCount;
-  const offsets = Array.from({ length: count }, (_, index) => answer.baseOffset + index);
-  const duplicate = answer.duplicate ? ',"duplicate":true' : "";
-  const { topicEpoch } = answer;
+  const result = await append(context, exchange, request, to);
+  setPartitionsHeader(context, query, exchange);
+  const count = request.count === 1 ? 1 : result.recordCount;
+  const offsets = Array.from({ length: count }, (_, index) => result.baseOffset + index);
+  const duplicate = result.duplicate ? ',"duplicate":true' : "";
+  const { topicEpoch } = result;
   const epoch = topicEpoch === undefined ? "" : `,"topic_epoch":${topicEpoch}`;
-  exchange.answer(200, JSON_TYPE, `{"offsets":[${offsets.join(",")}]${duplicate}${epoch}}\n`);
+  exchange.respond(200, JSON_TYPE, `{"offsets":[${offsets.join(",")}]${duplicate}${epoch}}\n`);
 }
 
-/** The same request, whose large records are read in advance, in steps. */
+/** Returns the same request with its large records already parsed. Yields to the event loop between steps. */
 async function withLargeRecords(
   request: ProduceRequest,
   depthMax: number,
@@ -135,8 +137,9 @@ async function withLargeRecords(
   for (let index = 0; index < request.count; index++) {
     const bytes = request.bytesAt?.(index);
     const path = `record ${index}`;
-    if (bytes === undefined) large.set(index, await largeStep(() => request.recordAt(index)));
-    else if (isLargeJson(bytes)) {
+    if (bytes === undefined) {
+      large.set(index, await largeStep(() => request.recordAt(index)));
+    } else if (isLargeJson(bytes)) {
       const scan = (): Buffer => scanJson(bytes, depthMax, path);
       large.set(index, await readLargeJson(scan, path, (json) => readRecord(json, path), exchange));
     }
@@ -145,10 +148,10 @@ async function withLargeRecords(
   return largeStep(() => withFields(request, { recordAt }));
 }
 
-/** Matches the conditions of an append before its first other field, and the name of that field. */
+/** Captures the name of the body's first field, skipping the append conditions `expected_offset` and `producer`. */
 const FIRST_FIELD =
   /^\s*\{\s*(?:"(?:expected_offset|producer)"\s*:\s*(?:\{[^{}]*\}|[^\s,{}[\]]+)\s*,\s*)*"(\w*)"/;
-/** The conditions are shorter than this. */
+/** How much of the body is searched for `FIRST_FIELD`. The append conditions always fit. */
 const FIRST_FIELD_BYTES_MAX = 1_024;
 
 /** Whether a body that is too long has only one record, judged by its start. */
@@ -163,7 +166,7 @@ async function append(
   exchange: HttpExchange,
   request: ProduceRequest,
   to: AppendTarget,
-): Promise<AppendAnswer> {
+): Promise<AppendResponse> {
   const { count, expectedOffset, stamp } = request;
   const { signal, origin } = exchange;
   const { span } = exchange.call;
@@ -176,7 +179,7 @@ async function append(
   const nowMs = clock.now();
   const loop = new SharedLoop(clock);
   for (let index = 0; index < count; index++) {
-    if (!builder.add(request.recordAt(index), nowMs)) throw noRoomInBatch();
+    if (!builder.add(request.recordAt(index), nowMs)) throw batchFullError();
     if (loop.isOver) await loop.next();
   }
   signal.throwIfAborted();
@@ -194,7 +197,9 @@ async function appendByKey(
 ): Promise<void> {
   if (request.expectedOffset !== undefined || request.stamp !== undefined) {
     const name = request.stamp === undefined ? "expected_offset" : "producer";
-    throw invalid(`"${name}" applies to one partition: give its number instead of partition=all`);
+    throw invalid(
+      `"${name}" applies to one partition: specify a partition number instead of partition=all`,
+    );
   }
   const { topics, clock } = context;
   const loop = new SharedLoop(clock);
@@ -250,7 +255,7 @@ async function placeAndAppend(
     }
     partitions.push(partition);
     deltas.push(builder.count);
-    if (!builder.add(record, nowMs)) throw noRoomInBatch();
+    if (!builder.add(record, nowMs)) throw batchFullError();
     if (loop.isOver) await loop.next();
   }
   signal.throwIfAborted();
@@ -262,8 +267,8 @@ async function placeAndAppend(
   exchange.proposed = true;
   const [first] = batches;
   assert(first !== undefined, "a request has records");
-  // `default` has one partition, and cannot be a part of `appendAll`.
-  const appended: readonly Pick<AppendAnswer, keyof AppendedBatch>[] =
+  // A single batch uses `appendBatch`, because `appendAll` does not accept `default`, which has one partition.
+  const appended: readonly Pick<AppendResponse, keyof AppendedBatch>[] =
     batches.length === 1
       ? [await topics.appendBatch(first.batch, { to: first.to, signal, span, origin })]
       : await topics.appendAll(batches, { signal, span, origin });
@@ -275,8 +280,11 @@ async function placeAndAppend(
   });
 }
 
-function noRoomInBatch(): ProglogError {
-  return new ProglogError("BATCH_TOO_LARGE", "the records do not fit into one batch");
+function batchFullError(): ProglogError {
+  return new ProglogError(
+    "BATCH_TOO_LARGE",
+    "the records do not fit into one batch: send fewer records per request",
+  );
 }
 
 /** Reads one record or `{"records":[…]}`, with the conditions in the same object. */
@@ -284,7 +292,7 @@ function readJson(object: JsonObject): ProduceRequest {
   const records = fieldOf(object, "records");
   const { expectedOffset, stamp } = readConditions(object);
   if (records === undefined) {
-    refuseUnknownFields(object, SINGLE, "the record");
+    rejectUnknownFields(object, SINGLE, "the record");
     return {
       expectedOffset,
       stamp,
@@ -292,7 +300,7 @@ function readJson(object: JsonObject): ProduceRequest {
       recordAt: () => readRecordFields(object, "the record"),
     };
   }
-  refuseUnknownFields(object, SEVERAL, "the body");
+  rejectUnknownFields(object, SEVERAL, "the body");
   if (!(records instanceof JsonList)) throw invalid('"records" must be a list');
   return {
     expectedOffset,
@@ -328,7 +336,7 @@ function readConditions(object: JsonObject): Conditions {
   const producer = fieldOf(object, "producer");
   if (producer === undefined) return { expectedOffset, stamp: undefined };
   const stamp = asObject(producer, '"producer"');
-  refuseUnknownFields(stamp, new Set(PRODUCER), '"producer"');
+  rejectUnknownFields(stamp, new Set(PRODUCER), '"producer"');
   return { expectedOffset, stamp: readStamp(PRODUCER.map((name) => fieldOf(stamp, name))) };
 }
 

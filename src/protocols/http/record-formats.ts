@@ -1,13 +1,13 @@
 /** The encodings of records in streams. Streams share encoded records if they use the same object. */
-import { recordToJson, recordToJsonPieces } from "#api/codecs";
+import { recordToJson, recordToJsonChunks } from "#api/codecs";
 import type { RecordCursor, TopicPartition } from "#base";
 import type { PartitionReader, RecordFormat } from "#server/service";
 
 export type StreamKind = "ndjson" | "sse";
 
 /**
- * For a stream of one partition. Its records do not name their source, because released programs
- * compare them, or append them to servers that reject these fields.
+ * The formats for single-partition streams. Records omit their topic and partition, because released programs compare
+ * records, or append them to servers that reject these fields.
  */
 export const FORMATS: Readonly<Record<StreamKind, RecordFormat>> = {
   ndjson: lineFormat(undefined),
@@ -16,13 +16,13 @@ export const FORMATS: Readonly<Record<StreamKind, RecordFormat>> = {
   sse: {
     kind: "records",
     encode: (cursor) => Buffer.from(`id: ${cursor.offset}\ndata: ${encodeRecordJson(cursor)}\n\n`),
-    encodeInPieces: (cursor, bytes) =>
-      framed(`id: ${cursor.offset}\ndata: `, recordToJsonPieces(cursor, bytes), "\n\n"),
+    encodeInChunks: (cursor, bytes) =>
+      framed(`id: ${cursor.offset}\ndata: `, recordToJsonChunks(cursor, bytes), "\n\n"),
   },
 };
 const withSource = new WeakMap<PartitionReader, RecordFormat>();
 
-/** For a stream of a whole topic: lines that name their source. */
+/** The format for whole-topic streams, in which each line includes its topic and partition. */
 export function lineFormatOf(log: PartitionReader): RecordFormat {
   let format = withSource.get(log);
   if (format === undefined) {
@@ -36,7 +36,7 @@ function lineFormat(source: TopicPartition | undefined): RecordFormat {
   return {
     kind: "records",
     encode: (cursor) => Buffer.from(`${encodeRecordJson(cursor, source)}\n`),
-    encodeInPieces: (cursor, bytes) => framed("", recordToJsonPieces(cursor, bytes, source), "\n"),
+    encodeInChunks: (cursor, bytes) => framed("", recordToJsonChunks(cursor, bytes, source), "\n"),
   };
 }
 
@@ -52,8 +52,8 @@ function encodeRecordJson(cursor: RecordCursor, source?: TopicPartition): string
   return recordToJson(record, source);
 }
 
-function* framed(head: string, pieces: Iterable<string>, tail: string): Generator<Buffer, void> {
+function* framed(head: string, chunks: Iterable<string>, tail: string): Generator<Buffer, void> {
   if (head !== "") yield Buffer.from(head);
-  for (const piece of pieces) yield Buffer.from(piece);
+  for (const chunk of chunks) yield Buffer.from(chunk);
   yield Buffer.from(tail);
 }

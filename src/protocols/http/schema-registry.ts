@@ -1,4 +1,4 @@
-/** The paths of Confluent's API for schemas. The registry has their routes, because gRPC uses them too. */
+/** The paths of Confluent's Schema Registry API. Routing is left to the registry, because gRPC uses the same routes. */
 import { messageOf, WIRE_STATUS } from "#api/codecs";
 import type { ProglogError } from "#base";
 import type { RegistryControl } from "#server/service";
@@ -15,7 +15,7 @@ export function isRegistryPath(path: string): boolean {
   return PATHS.test(path);
 }
 
-export async function answerRegistry(
+export async function handleRegistryRequest(
   registry: RegistryControl,
   exchange: HttpExchange,
 ): Promise<void> {
@@ -25,11 +25,11 @@ export async function answerRegistry(
   const body = hasBody ? (await exchange.readBody("BATCH_TOO_LARGE")).toString() : "";
   exchange.proposed = true;
   const target = search === "" ? path : `${path}?${search}`;
-  const answer = await registry.call({ method, path: target, body }, access, signal);
-  exchange.answer(answer.status, CONTENT_TYPE, answer.body);
+  const response = await registry.call({ method, path: target, body }, access, signal);
+  exchange.respond(response.status, CONTENT_TYPE, response.body);
 }
 
-/** An error of the server in the form that the registry's clients read, such as 40301 for the status 403. */
+/** Converts a server error to the format that registry clients expect, such as error code 40301 for status 403. */
 export function registryErrorBody(failure: ProglogError): unknown {
   return { error_code: 100 * WIRE_STATUS[failure.code].http + 1, message: messageOf(failure) };
 }

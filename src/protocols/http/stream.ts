@@ -1,7 +1,7 @@
 import type { ServerResponse } from "node:http";
 import { invalid, withFields } from "#base";
 import type { ObservedCall, ProglogError } from "#base";
-import { AnswerSlot, WholeTopicStream } from "#server/service";
+import { ResponseSlot, WholeTopicStream } from "#server/service";
 import type {
   PartitionTails,
   TailOptions,
@@ -32,12 +32,11 @@ type StreamExchange = Pick<
 export const LAST_OF_ALL = "end";
 
 /**
- * Writes a stream of the log to an HTTP response. Records of the same turn of the event loop are
- * sent as one chunk. The unsent bytes are limited: beyond the limit, the log is not read for this
- * client.
+ * Writes a stream of the log to an HTTP response. Records of the same turn of the event loop are sent as one chunk. The
+ * unsent bytes are limited: beyond the limit, the log is not read for this client.
  *
  * The headers wait for the first record, for the end, or until the stream has caught up with the log. A failure before
- * that has an error status, so that no client takes it for an empty answer.
+ * that has an error status, so that no client mistakes it for an empty response.
  */
 export class HttpRecordStream implements TopicSink {
   readonly #exchange: StreamExchange;
@@ -70,7 +69,7 @@ export class HttpRecordStream implements TopicSink {
   #isInRecord = false;
   #lastId: string | undefined;
   readonly #open: OpenRequest;
-  readonly #slot: AnswerSlot;
+  readonly #slot: ResponseSlot;
 
   constructor(
     exchange: StreamExchange,
@@ -86,7 +85,7 @@ export class HttpRecordStream implements TopicSink {
     this.#limits = limits;
     this.#onClose = onClose;
     this.#open = open;
-    this.#slot = new AnswerSlot(open.answers, () => this.#tail?.resume());
+    this.#slot = new ResponseSlot(open.responseSlots, () => this.#tail?.resume());
   }
 
   /**
@@ -116,17 +115,17 @@ export class HttpRecordStream implements TopicSink {
   }
 
   onPartitions(count: number, moreBytes: number): void {
-    if (this.#hasPositionIds) checkRoomInIds(count);
+    if (this.#hasPositionIds) checkEventIdCapacity(count);
     this.#open.hold(moreBytes);
   }
 
   #watchResponse(): void {
-    // Node reports a disconnected client only after the request was read to its end.
+    // Drain the request, because Node reports a client disconnect only after the request has been fully read.
     this.#exchange.request.resume();
     this.#response.once("close", () => this.#close());
   }
 
-  /** Begins the answer with status 200, unless it has begun. */
+  /** Starts the response with status 200, unless the headers were already sent. */
   sendHeaders(): void {
     if (this.#hasHeaders || this.#ended) return;
     this.#hasHeaders = true;
@@ -150,7 +149,10 @@ export class HttpRecordStream implements TopicSink {
     else if (this.#kind === "sse") this.#push(Buffer.from(`id: ${id}\n\n`));
   }
 
-  /** Without this id, a client could not tell that it has reached an end whose offset has no record. */
+  /**
+   * Sends an event id for skipped offsets, so that a client can tell that it has reached the end even if the last
+   * offset has no record.
+   */
   skipped(nextOffset: number): boolean {
     this.tellPosition(String(nextOffset - 1));
     return !this.#held;
@@ -161,11 +163,11 @@ export class HttpRecordStream implements TopicSink {
     this.#lastId = id;
   }
 
-  hasRoom(): boolean {
+  hasCapacity(): boolean {
     return this.#slot.reserve();
   }
 
-  releaseRoom(): void {
+  releaseCapacity(): void {
     this.#slot.release();
   }
 
@@ -236,7 +238,7 @@ export class HttpRecordStream implements TopicSink {
     if (this.#pending.length === 0) process.nextTick(() => this.#flush());
     this.#pending.push(chunk);
     this.#pendingBytes += chunk.length;
-    this.#open.holdAnswer(chunk.length);
+    this.#open.holdResponse(chunk.length);
     this.#held = this.#pendingBytes + this.#unsentBytes >= this.#limits.streamBufferBytesMax;
   }
 
@@ -252,7 +254,7 @@ export class HttpRecordStream implements TopicSink {
 
   #sent(bytes: number): void {
     this.#unsentBytes -= bytes;
-    this.#open.holdAnswer(-bytes);
+    this.#open.holdResponse(-bytes);
     if (!this.#held || this.#unsentBytes > this.#limits.streamBufferBytesMax / 2) return;
     this.#held = false;
     this.#tail?.resume();
@@ -274,10 +276,10 @@ export class HttpRecordStream implements TopicSink {
 }
 
 /** Throws if there are too many partitions for an event id to list an offset for each. */
-export function checkRoomInIds(partitionsCount: number): void {
+export function checkEventIdCapacity(partitionsCount: number): void {
   if (partitionsCount <= limits.eventIdPartitionsMax) return;
   throw invalid(
-    `the topic has ${partitionsCount} partitions, and an event id has room for the offsets of ${limits.eventIdPartitionsMax}: add event_ids=false or read NDJSON, and resume with "offset"`,
+    `the topic has ${partitionsCount} partitions, but an event id holds at most ${limits.eventIdPartitionsMax} offsets: add event_ids=false or read NDJSON, and resume with "offset"`,
   );
 }
 

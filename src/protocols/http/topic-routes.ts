@@ -6,7 +6,7 @@ import {
   describe,
   fieldOf,
   quote,
-  refuseUnknownFields,
+  rejectUnknownFields,
 } from "#api/codecs";
 import type { JsonObject, ListTopicsRequest } from "#api/codecs";
 import {
@@ -35,14 +35,14 @@ interface TopicSettingsRequest {
   readonly settings: TopicSettings;
 }
 
-const OF_CHANGE: readonly string[] = ["partitions", "retention", "settings"];
-const OF_CREATION: readonly string[] = [...OF_CHANGE, "if_missing"];
-const OF_RETENTION: ReadonlySet<string> = new Set(["ms", "bytes", "keep_unfinished"]);
+const CHANGE_FIELDS: readonly string[] = ["partitions", "retention", "settings"];
+const CREATION_FIELDS: readonly string[] = [...CHANGE_FIELDS, "if_missing"];
+const RETENTION_FIELDS: ReadonlySet<string> = new Set(["ms", "bytes", "keep_unfinished"]);
 
 /** `GET /v1/topics?prefix=&after=&limit=`: the topics that the caller may use, except `default`. */
 export async function getTopics(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const page = await listTopics(context.topics, pageIn(exchange), exchange.access);
-  exchange.answer(200, JSON_TYPE, `${toJson("ListTopicsResponse", page)}\n`);
+  exchange.respond(200, JSON_TYPE, `${toJson("ListTopicsResponse", page)}\n`);
 }
 
 function pageIn({ search }: HttpExchange): ListTopicsRequest {
@@ -55,13 +55,13 @@ function pageIn({ search }: HttpExchange): ListTopicsRequest {
 export async function getTopic({ topics }: GatewayContext, exchange: HttpExchange): Promise<void> {
   const topic = await describeTopic(topics, topicNameIn(exchange), exchange.signal);
   exchange.throwIfRevoked();
-  exchange.answer(200, JSON_TYPE, `${toJson("Topic", topic)}\n`);
+  exchange.respond(200, JSON_TYPE, `${toJson("Topic", topic)}\n`);
 }
 
 /** `POST /v1/topics?topic=` with `{"partitions", "retention", "settings", "if_missing"}`. */
 export async function createTopic(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const name = topicNameIn(exchange);
-  const body = await readFields(context, exchange, OF_CREATION);
+  const body = await readFields(context, exchange, CREATION_FIELDS);
   const ifMissing = flagOf(fieldOf(body, "if_missing") ?? false, "if_missing");
   const request = readRequest(name, body);
   let created = !(ifMissing && name === DEFAULT_TOPIC);
@@ -77,7 +77,7 @@ export async function createTopic(context: GatewayContext, exchange: HttpExchang
 /** `POST /v1/topics/change?topic=` with `{"partitions", "retention", "settings"}`. */
 export async function changeTopic(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const name = topicNameIn(exchange);
-  const body = await readFields(context, exchange, OF_CHANGE);
+  const body = await readFields(context, exchange, CHANGE_FIELDS);
   const request = readRequest(name, body);
   const retention = defaultRetentionOf(request);
   if (retention === undefined) await call("SetTopic", request, context, exchange);
@@ -105,12 +105,12 @@ function readSettings(body: JsonObject): TopicSettings {
     throw invalid(`the setting ${quote(name)} must be a string, not ${describe(value)}`);
   });
   const retention = asObject(fieldOf(body, "retention") ?? {}, '"retention"');
-  refuseUnknownFields(retention, OF_RETENTION, '"retention"');
+  rejectUnknownFields(retention, RETENTION_FIELDS, '"retention"');
   for (const [unit, limit] of Object.entries(retention)) {
     const isFlag = unit === "keep_unfinished";
     const name = isFlag ? RETENTION_UNFINISHED : `retention.${unit}`;
     if (Object.hasOwn(given, name)) {
-      throw invalid(`${name} is given in "retention" and in "settings": give it once`);
+      throw invalid(`${name} is set in both "retention" and "settings": remove one`);
     }
     if (isFlag) settings.push([name, flagOf(limit, unit) ? "keep" : "delete"]);
     else settings.push([name, limitAsSetting(limit, name)]);

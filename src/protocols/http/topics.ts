@@ -19,7 +19,7 @@ export const TOPIC_PARAMETERS: readonly string[] = [
 ];
 export const TARGET_PARAMETERS: readonly string[] = ["topic", "partition", "create"];
 
-/** The topic that a request names, for access control; empty: `default`. */
+/** The topic that a request names, for access control. An empty name means `default`. */
 export function topicIn(search: string): string {
   return new URLSearchParams(search).get("topic") ?? "";
 }
@@ -31,7 +31,7 @@ export async function tailsIn(
   exchange: HttpExchange,
 ): Promise<PartitionTails> {
   const tails = await tailsOf(context.tails, readTopic(query), undefined, () => exchange.signal);
-  tellOfOtherPartitions(context, query, exchange);
+  setPartitionsHeader(context, query, exchange);
   return tails.viewFor(readFlag(query, "decode"), exchange.access);
 }
 
@@ -54,8 +54,11 @@ export async function partitionsIn(
   return readFlag(query, "decode") ? logs.map((log) => tails.decoded(log, exchange.access)) : logs;
 }
 
-/** A request without `partition` uses partition 0. If the topic has others, the answer says so. */
-export function tellOfOtherPartitions(
+/**
+ * A request without `partition` uses partition 0. If the topic has others, a response header reports the partition
+ * count.
+ */
+export function setPartitionsHeader(
   { topics }: GatewayContext,
   query: Query,
   exchange: HttpExchange,
@@ -63,8 +66,9 @@ export function tellOfOtherPartitions(
   const topic = query.get("topic");
   if (topic === undefined || query.has("partition")) return;
   const count = topics.named(topic)?.partitionCount ?? 1;
-  if (count > 1)
+  if (count > 1) {
     exchange.headers = withFields(exchange.headers, { [PARTITIONS_HEADER]: String(count) });
+  }
 }
 
 /** The partition for an append; with `partition=all`, the first one. */

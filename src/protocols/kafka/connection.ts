@@ -22,10 +22,10 @@ import {
   encodeResponseHeader,
 } from "./messages/index.ts";
 import type { RequestHeader } from "./messages/index.ts";
-import { AnswerOutbox } from "./outbox.ts";
+import { ResponseOutbox } from "./outbox.ts";
 import { ProducerOrder } from "./producer-order.ts";
 import { HANDLERS, supportedVersions } from "./requests/index.ts";
-import type { Handler, WriteAnswer } from "./requests/index.ts";
+import type { Handler, WriteResponse } from "./requests/index.ts";
 import { RequestMemory } from "./request-memory.ts";
 import type { KafkaMemory } from "./request-memory.ts";
 import { areStepsWaiting, ownTurn } from "./long-steps.ts";
@@ -44,30 +44,30 @@ export interface ConnectionOptions {
   /** Closes the connection with RST. */
   readonly reset: () => void;
   /** Called once when the server closes the connection because of the client. */
-  readonly onRefused: (reason: string, client: string) => void;
+  readonly onRejected: (reason: string, client: string) => void;
 }
 
-/** A request from its arrival until its answer is in the outbox. */
+/** A request from its arrival until its response is in the outbox. */
 interface KafkaExchange {
   /** Empty once the work has begun. */
   frame: Buffer;
   readonly bytes: number;
-  /** Undefined: a message of SASL without a header. */
+  /** Undefined for a raw SASL token, which has no Kafka header. */
   readonly header: RequestHeader | undefined;
   readonly handler: Handler;
   readonly memory: RequestMemory;
   /** A `waiting` request waits for earlier requests, and a `queued` request waits for memory. */
   state: "waiting" | "queued" | "running" | "done";
   /** Undefined if the client expects no response. */
-  answer: Buffer[] | undefined;
+  response: Buffer[] | undefined;
 }
 
 /** Either processing has begun, or the request must first wait for `workBytes` of memory. */
 type Attempt =
-  | { readonly hasRoom: true; readonly answer: Promise<WriteAnswer | undefined> }
-  | { readonly hasRoom: false; readonly workBytes: number };
+  | { readonly hasCapacity: true; readonly response: Promise<WriteResponse | undefined> }
+  | { readonly hasCapacity: false; readonly workBytes: number };
 
-const NO_LEADER = "the server knows no leader, but the other servers may have one";
+const NO_LEADER = "this server has no known leader, but the other servers may have one";
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
 const kinds = new Map<Handler, CallKind>(
@@ -78,12 +78,12 @@ const kinds = new Map<Handler, CallKind>(
 );
 
 /**
- * One connection of a Kafka client. Requests are answered in their order. As in Kafka, one is
- * processed at a time, apart from consecutive Produce or OffsetCommit requests, which share an fsync.
- * The two kinds do not overlap, because a commit must not overtake the records that its client has sent before.
+ * One connection of a Kafka client. Responses are sent in request order. As in Kafka, one request is processed at a
+ * time, apart from consecutive Produce or OffsetCommit requests, which share an fsync. The two kinds do not overlap,
+ * because a commit must not overtake the records that its client has sent before.
  *
- * The server takes a request from the socket only when it could begin, and when there is room for it
- * (`request-memory.ts`). It takes none while the client does not read its answers.
+ * The server takes a request from the socket only when it could begin, and when there is memory for it
+ * (`request-memory.ts`). It takes none while the client does not read its responses.
  */
 export class KafkaConnection {
   readonly #socket: Socket;
@@ -92,10 +92,10 @@ export class KafkaConnection {
   readonly #account: Account;
   readonly #frames = new Frames();
   readonly #exchanges = new Deque<KafkaExchange>();
-  readonly #outbox: AnswerOutbox;
+  readonly #outbox: ResponseOutbox;
   /** The memory of a large request that has not arrived completely. */
   #arriving: RequestMemory | undefined;
-  /** The bytes of unanswered requests. */
+  /** The total size of the requests that await a response. */
   #bytes = 0;
   #timeoutMs: number = limits.kafkaIdleMs;
   /**
@@ -119,7 +119,7 @@ export class KafkaConnection {
     const { remoteAddress = "", remotePort = 0 } = socket;
     this.#account = options.memory.meter.open((reason) => {
       reportLimit(options.services.observer, "call_memory", this.#account.subject);
-      this.#refuse(reason);
+      this.#reject(reason);
     });
     this.#clientHost = `/${remoteAddress}`;
     this.#state = {
@@ -135,16 +135,18 @@ export class KafkaConnection {
       lastCommit: undefined,
       hasEnded: false,
     };
-    this.#outbox = new AnswerOutbox(socket, () => this.#proceed());
+    this.#outbox = new ResponseOutbox(socket, () => this.#proceed());
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
-    // Requests that have arrived before the client's end are still processed.
+    // Requests that arrived before the client's FIN are still processed.
     socket.allowHalfOpen = true;
     socket.on("end", () => {
       this.#state.hasEnded = true;
       this.#proceed();
     });
     const unwatch = options.memory.whileCrowded(() => this.#giveWay());
-    const forget = this.#login.onRevoked(() => this.#refuse("its user has changed or is removed"));
+    const forget = this.#login.onRevoked(() =>
+      this.#reject("the client's user account was changed or removed"),
+    );
     const timer = setTimeout(() => this.#checkLogin(), baseLimits.loginTimeoutMs);
     socket.on("close", () => {
       this.#state.client.isConnected = false;
@@ -160,13 +162,13 @@ export class KafkaConnection {
     this.#countForSubject();
   }
 
-  /** From its login on, the connection counts for its subject. */
+  /** Once the client has authenticated, counts the connection against its subject's limits. */
   #countForSubject(): void {
     const { isOpen, caller } = this.#login;
     if (!isOpen || caller === undefined || this.#account.subject === caller.subject) return;
     this.#account.subject = caller.subject;
     if (this.#options.services.admit?.(this.#socket, caller.subject) !== false) return;
-    this.#options.onRefused("the client has its share of connections", this.#clientId);
+    this.#options.onRejected("the client has reached its connection limit", this.#clientId);
     this.disconnect();
   }
 
@@ -179,7 +181,7 @@ export class KafkaConnection {
     else this.#socket.destroy();
   }
 
-  /** Answers the requests that are being processed, then closes the connection, at the latest after a time. */
+  /** Finishes the running requests and then closes the connection, after `timeoutMs` at the latest. */
   drain(timeoutMs: number): void {
     this.#ending.abort();
     this.#proceed();
@@ -188,7 +190,7 @@ export class KafkaConnection {
   }
 
   #checkLogin(): void {
-    if (!this.#login.isOpen) this.#refuse("the client did not authenticate in time");
+    if (!this.#login.isOpen) this.#reject("the client did not authenticate in time");
   }
 
   #receive(chunk: Buffer): void {
@@ -201,14 +203,14 @@ export class KafkaConnection {
     this.#proceed();
   }
 
-  /** Sends finished answers, starts the next requests, and decides whether to read more. */
+  /** Sends finished responses, starts the next requests, and decides whether to read more. */
   #proceed(): void {
     const socket = this.#socket;
     try {
-      do this.#sendAnswers();
+      do this.#sendResponses();
       while (this.#startLast() || this.#takeNext());
     } catch (error) {
-      this.#refuse(ProglogError.from(error).message);
+      this.#reject(ProglogError.from(error).message);
     }
     if (socket.destroyed) return;
     if (!this.#mayRead) socket.pause();
@@ -280,7 +282,7 @@ export class KafkaConnection {
     return last.handler.isPipelined && hasBegun && !isFull;
   }
 
-  /** Takes the next request if it has arrived, and returns true. Asks for the memory of a large one. */
+  /** Takes the next request if it has arrived, and returns true. Reserves memory for a large incomplete request. */
   #takeNext(): boolean {
     if (!this.#frames.isPartial || !this.#mayTake) return false;
     const { requestBytesMax } = this.#login;
@@ -305,7 +307,7 @@ export class KafkaConnection {
       handler,
       memory,
       state: "waiting",
-      answer: undefined,
+      response: undefined,
     });
     this.#account.hold(-bytes - Frames.LENGTH_BYTES);
     memory.arrived(bytes);
@@ -319,9 +321,10 @@ export class KafkaConnection {
   #checkFits(length: number): void {
     const { bytesMax } = this.#options.memory.meter;
     if (length <= bytesMax) return;
-    // Without the length, which differs in each attempt: the server logs only a limited number of different texts.
+    // The message omits the length, which varies per attempt, because the server logs only a limited number of distinct
+    // messages.
     throw invalid(
-      `a request exceeds the ${Math.floor(bytesMax)} bytes that this server has for requests: give it more memory, or limit the size of the client's requests`,
+      `a request exceeds the ${Math.floor(bytesMax)} bytes of memory available for requests: increase the server's memory, or reduce the client's maximum request size`,
     );
   }
 
@@ -341,16 +344,16 @@ export class KafkaConnection {
     }
     const what = handler === undefined ? `API ${apiKey}` : handler.name;
     throw invalid(
-      `the client uses ${what} in version ${apiVersion}, which this server does not have`,
+      `the client uses ${what} version ${apiVersion}, which this server does not support`,
     );
   }
 
-  #sendAnswers(): void {
+  #sendResponses(): void {
     for (let first = this.#exchanges.peek(); first?.state === "done";) {
       this.#exchanges.shift();
       this.#bytes -= first.bytes;
-      if (first.answer === undefined) first.memory.end();
-      else this.#outbox.add(first.answer, first.memory);
+      if (first.response === undefined) first.memory.end();
+      else this.#outbox.add(first.response, first.memory);
       first = this.#exchanges.peek();
     }
     this.#outbox.flush();
@@ -363,13 +366,13 @@ export class KafkaConnection {
     const { handler, header } = last;
     // Offsets must not be committed before the records that the client has sent ahead of them.
     if (this.#exchanges.peek()?.handler !== handler) return false;
-    const refusal = this.#refusalOf(header);
-    if (refusal !== undefined) {
-      // Earlier appends get their outcome first.
+    const rejection = this.#rejectionOf(header);
+    if (rejection !== undefined) {
+      // Wait until earlier appends have their responses.
       if (this.#exchanges.length > 1) return false;
       // Metadata has no error that makes all clients ask another server, and kafkajs tries its next
       // bootstrap server only after a reset.
-      this.#options.onRefused(refusal, this.#clientId);
+      this.#options.onRejected(rejection, this.#clientId);
       this.#options.reset();
       return false;
     }
@@ -391,15 +394,15 @@ export class KafkaConnection {
     return true;
   }
 
-  /** Why the client should use another server. */
-  #refusalOf(header: RequestHeader | undefined): string | undefined {
+  /** Returns the reason why the client should use another server, if there is one. */
+  #rejectionOf(header: RequestHeader | undefined): string | undefined {
     const { topics, availability } = this.#options.services;
     if (availability?.isCutOff() === true) return NO_LEADER;
     const needsLeader =
       header?.apiKey === API_VERSIONS.key &&
       WORKAROUNDS.rejectHandshakeWithoutLeader({ version: header.apiVersion });
     if (needsLeader && !topics.servers().servers.some(({ isLeader }) => isLeader)) return NO_LEADER;
-    return topics.readRefusal?.()?.message;
+    return topics.readRejection?.()?.message;
   }
 
   async #run(exchange: KafkaExchange): Promise<void> {
@@ -408,19 +411,19 @@ export class KafkaConnection {
     const observed = this.#observe(handler);
     observed.received(exchange.bytes);
     try {
-      const answer = await (header === undefined
+      const response = await (header === undefined
         ? this.#authenticate(exchange)
-        : this.#answer(exchange, header));
-      const bytes = finish(exchange, answer);
+        : this.#respond(exchange, header));
+      const bytes = finish(exchange, response);
       if (handler.needsLogin) this.#isNew = false;
-      if (answer !== undefined) observed.sent(bytes);
+      if (response !== undefined) observed.sent(bytes);
       observed.end("OK");
     } catch (caught) {
       const error = ProglogError.from(caught);
       observed.end(error.code, error.message);
-      // The server may have begun to close while the request waited for room.
+      // The server may have begun to close while the request waited for memory.
       const isDropped = error.code === "CANCELLED" && exchange.frame !== NO_BYTES;
-      if (!isDropped) this.#refuse(error.message);
+      if (!isDropped) this.#reject(error.message);
       memory.end();
       return;
     }
@@ -447,9 +450,9 @@ export class KafkaConnection {
     return writer.finish();
   }
 
-  async #answer(exchange: KafkaExchange, header: RequestHeader): Promise<Buffer[] | undefined> {
+  async #respond(exchange: KafkaExchange, header: RequestHeader): Promise<Buffer[] | undefined> {
     const { subject } = this.#account;
-    // Decoding a large request is a long step.
+    // Decoding a large request is slow, so it queues behind other long steps (see `long-steps.ts`).
     const isLarge = exchange.bytes > limits.kafkaReadAheadBytes;
     let hasWaited = false;
     if (isLarge && areStepsWaiting()) {
@@ -457,16 +460,16 @@ export class KafkaConnection {
       await ownTurn(subject);
     }
     let begun = this.#tryToBegin(exchange, header);
-    if (!begun.hasRoom) {
+    if (!begun.hasCapacity) {
       hasWaited = true;
       await exchange.memory.waitToWork(begun.workBytes);
       if (isLarge) await ownTurn(subject);
       begun = this.#tryToBegin(exchange, header);
-      assert(begun.hasRoom, "a request keeps the room that it has waited for");
+      assert(begun.hasCapacity, "a request keeps the capacity that it has waited for");
     }
     // The next request may begin only now, so that batches and offsets keep their order.
     if (hasWaited) this.#proceed();
-    const write = await begun.answer;
+    const write = await begun.response;
     if (write === undefined) return undefined;
     const writer = newFrame();
     encodeResponseHeader(writer, header);
@@ -487,7 +490,7 @@ export class KafkaConnection {
     // Decoding was a long step. Queue an empty step, so that other large requests wait for a later turn.
     if (reader.elements >= limits.kafkaElementsPerTurn) void ownTurn(this.#account.subject);
     const { workBytes } = request;
-    if (!memory.tryToWork(workBytes)) return { hasRoom: false, workBytes };
+    if (!memory.tryToWork(workBytes)) return { hasCapacity: false, workBytes };
     exchange.state = "running";
     exchange.frame = NO_BYTES;
     const call = new KafkaCall(this.#options.services, this.#login, {
@@ -500,9 +503,9 @@ export class KafkaConnection {
       frameBytes: Frames.LENGTH_BYTES + exchange.bytes,
       memory,
     });
-    const answer = request.answer(call);
+    const response = request.respond(call);
     if (handler.isHandedOver) memory.end();
-    return { hasRoom: true, answer };
+    return { hasCapacity: true, response };
   }
 
   /**
@@ -534,8 +537,10 @@ export class KafkaConnection {
     // Count checks instead of elapsed time, so that a server pause is not blamed on the client.
     this.#progress.stalledMs += limits.kafkaCrowdedCheckMs;
     if (this.#progress.stalledMs < (isUnread ? limits.kafkaUnreadMs : limits.kafkaUnsentMs)) return;
-    const what = isUnread ? "read its answers" : "send the rest of its request";
-    this.#refuse(`the client does not ${what}, and other requests wait for the memory`);
+    const what = isUnread ? "read its responses" : "send the rest of its request";
+    this.#reject(
+      `the client is taking too long to ${what} and is holding memory that other requests need`,
+    );
   }
 
   /** Releases the connection's memory. A running request keeps its memory until it finishes. */
@@ -559,9 +564,9 @@ export class KafkaConnection {
   }
 
   /** Closes the connection, which is the only way to reject a request that cannot be understood. */
-  #refuse(reason: string): void {
+  #reject(reason: string): void {
     if (this.#socket.destroyed) return;
-    this.#options.onRefused(reason, this.#clientId);
+    this.#options.onRejected(reason, this.#clientId);
     this.#socket.destroy();
   }
 
@@ -569,18 +574,18 @@ export class KafkaConnection {
     // A fetch may wait for records without any traffic, but only if the client has read all earlier responses.
     const isBusy = this.#exchanges.length > 0 || this.#arriving?.mayArrive === false;
     if (isBusy && this.#socket.writableLength === 0) return;
-    if (this.#awaitsRest) this.#refuse("the rest of a request did not arrive in time");
+    if (this.#awaitsRest) this.#reject("the rest of a request did not arrive in time");
     else this.#socket.destroy();
   }
 }
 
-/** Returns the size of the answer. */
-function finish(exchange: KafkaExchange, answer: Buffer[] | undefined): number {
-  const bytes = answer?.reduce((sum, { length }) => sum + length, 0) ?? 0;
+/** Marks the request as done, and returns the size of its response. */
+function finish(exchange: KafkaExchange, response: Buffer[] | undefined): number {
+  const bytes = response?.reduce((sum, { length }) => sum + length, 0) ?? 0;
   exchange.frame = NO_BYTES;
-  exchange.answer = answer;
+  exchange.response = response;
   exchange.state = "done";
-  exchange.memory.answered(bytes);
+  exchange.memory.responded(bytes);
   return bytes;
 }
 

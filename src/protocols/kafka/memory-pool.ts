@@ -49,8 +49,8 @@ export class Pool {
   }
 
   /**
-   * What the meter is charged for an allocation. The estimate for one request can exceed the limit of the
-   * meter, which would close the connection although the request runs alone.
+   * The bytes charged to the meter for an allocation. They are capped, because the estimate for one request can exceed
+   * the limit of the meter, which would close the connection although the request runs alone.
    */
   chargeFor({ bytes }: Allocation): number {
     return Math.min(bytes, this.#main.bytesMax);
@@ -90,7 +90,9 @@ export class Pool {
     return Math.max(allocation.bytes, Math.floor(FREE_FRACTION * free));
   }
 
-  /** Never waits: for growth within `allowance`, and for memory that is in use already. */
+  /**
+   * Resizes an allocation without waiting. Use it for growth within `allowance`, or for memory that is already in use.
+   */
   resize(allocation: Allocation, bytes: number): void {
     const change = bytes - allocation.bytes;
     if (change === 0) return;
@@ -104,7 +106,7 @@ export class Pool {
     if (change < 0) this.admit();
   }
 
-  /** Returns the bytes of an allocation, or ends its wait. */
+  /** Returns an allocation's bytes to the pool, or cancels its wait. */
   release(allocation: Allocation): void {
     if (allocation.wanted === undefined) {
       this.resize(allocation, 0);
@@ -153,7 +155,8 @@ export class Pool {
 
   #partOf(allocation: Allocation): Part {
     if (allocation.part !== undefined) return allocation.part;
-    const [main, reserve] = [this.#main, this.#reserve];
+    const main = this.#main;
+    const reserve = this.#reserve;
     const hasMore = main.bytesMax - main.bytes >= reserve.bytesMax - reserve.bytes;
     return hasMore && !this.isCrowded ? main : reserve;
   }
@@ -168,15 +171,15 @@ export class Pool {
   #fitsReserve(bytes: number): boolean {
     const { bytes: taken, bytesMax } = this.#reserve;
     if (bytes > FREE_FRACTION * (bytesMax - taken)) return false;
-    return bytes <= Math.max(serviceLimits.answersBytesMin, FREE_FRACTION * this.#meter.free);
+    return bytes <= Math.max(serviceLimits.responseBytesMin, FREE_FRACTION * this.#meter.free);
   }
 }
 
-/** Bytes of a pool. Only the pool changes the fields. */
+/** A reservation of bytes in a pool. Only the pool changes the fields. */
 export class Allocation extends Linked {
   bytes = 0;
-  /** Undefined while it has no bytes. */
+  /** The pool part that holds the bytes, or undefined while the allocation is empty. */
   part: Part | undefined;
-  /** Defined while it waits. */
+  /** Set while the allocation waits for memory. */
   wanted: { readonly bytes: number; readonly resolve: (isGranted: boolean) => void } | undefined;
 }

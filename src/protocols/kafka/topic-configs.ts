@@ -17,7 +17,7 @@ interface TopicConfig {
   readonly type: number;
   /** The default value. */
   readonly value: string;
-  /** What is wrong with a value; undefined if nothing is. */
+  /** Returns why a value is invalid, or undefined if it is valid. */
   readonly problem: (value: string) => string | undefined;
 }
 
@@ -27,14 +27,14 @@ const TYPES: Readonly<
   Record<TypeName, { readonly accepts: (value: string) => boolean; readonly what: string }>
 > = {
   boolean: { accepts: (value) => /^(true|false)$/i.test(value), what: '"true" or "false"' },
-  string: { accepts: () => true, what: "a text" },
+  string: { accepts: () => true, what: "a string" },
   int: {
     accepts: (value) => settingInteger(value, 32) !== undefined,
-    what: "a whole number of 32 bits",
+    what: "a 32-bit integer",
   },
   long: {
     accepts: (value) => settingInteger(value, 64) !== undefined,
-    what: "a whole number of 64 bits",
+    what: "a 64-bit integer",
   },
   double: { accepts: (value) => !Number.isNaN(Number.parseFloat(value)), what: "a number" },
   list: { accepts: () => true, what: "a list" },
@@ -56,7 +56,7 @@ function missing(reason: string): TopicConfig {
 
 const CODECS = ["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
 
-/** The settings without an effect, with the values that describe this server. */
+/** The settings that are stored but have no effect. Their defaults describe this server's behaviour. */
 const STORED: Readonly<Record<StoredSettingName, TopicConfig>> = {
   "compression.gzip.level": config("int", -1),
   "compression.lz4.level": config("int", 9),
@@ -66,7 +66,7 @@ const STORED: Readonly<Record<StoredSettingName, TopicConfig>> = {
       CODECS.includes(value) ? undefined : `it must be one of ${CODECS.join(", ")}`,
   },
   "compression.zstd.level": config("int", 3),
-  "errors.deadletterqueue.group.enable": missing("there are no share groups"),
+  "errors.deadletterqueue.group.enable": missing("share groups are not supported"),
   "file.delete.delay.ms": config("long", 60_000),
   "flush.messages": config("long", 1),
   "flush.ms": config("long", 0),
@@ -124,7 +124,7 @@ function isStored(name: string): name is StoredSettingName {
   return Object.hasOwn(STORED, name);
 }
 
-/** The settings that are shown for every topic. Of those with an effect, only the type is checked here. */
+/** The settings that are shown for every topic. For settings that have an effect, only the type is checked here. */
 export const TOPIC_CONFIGS: ReadonlyMap<string, TopicConfig> = new Map(
   topicSettingNames()
     .filter((name) => !UNLISTED.has(name))
@@ -140,7 +140,7 @@ export function isListConfig(name: string): boolean {
   return TOPIC_CONFIGS.get(name)?.type === TYPE.list;
 }
 
-/** Why a topic cannot have a setting; undefined if it can. The log checks the values of some others. */
+/** Returns why a topic setting is invalid, or undefined if it is valid. The log validates some values further. */
 export function configProblem(
   name: string,
   value: string,
@@ -154,7 +154,7 @@ export function configProblem(
   if (name !== "min.insync.replicas") return undefined;
   const count = Number(value);
   if (count >= 1 && count <= votersCount) return undefined;
-  return `min.insync.replicas must be from 1 to ${votersCount}, the number of servers that vote`;
+  return `min.insync.replicas must be from 1 to ${votersCount}, the number of voters`;
 }
 
 /**

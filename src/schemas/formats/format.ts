@@ -1,38 +1,38 @@
-/** What the three formats have in common. */
+/** Types and helpers shared by the Avro, JSON Schema and Protobuf formats. */
 import * as limits from "./limits.ts";
 
 export type SchemaType = "AVRO" | "JSON" | "PROTOBUF";
 
-/** Threads recognize a schema by the identity of this object, and parse it once. */
+/** Threads cache schemas by object identity, so reusing this object avoids parsing the schema again. */
 export interface Schema {
   readonly type: SchemaType;
   readonly text: string;
   readonly references: readonly { readonly name: string; readonly schema: Schema }[];
 }
 
-/** A key or value without its prefix. Readers move `at`. */
+/** A record's key or value, without the schema id prefix. Readers advance `at` as they consume bytes. */
 export interface Payload {
   readonly bytes: Buffer;
   at: number;
   readonly end: number;
-  /** What follows the GUID, if a header names the schema: Protobuf's message indexes. */
+  /** Protobuf's message indexes, which follow the GUID if a record header identifies the schema. */
   readonly indexes?: Uint8Array | undefined;
 }
 
 /**
- * What a comparison of JSON Schemas overlooks. "spelling" is the differences between the versions of a
- * library that generates schemas. "all" is also a new property of an open object.
+ * The differences that a JSON Schema comparison ignores. "spelling" ignores differences in how versions of a schema
+ * library express the same type. "all" also ignores a property that is added to an open object.
  */
 export type Leniency = "none" | "spelling" | "all";
 
-/** Functions throw a `Refusal` for invalid input. */
+/** The operations of one schema format. They throw a `Rejection` for invalid input. */
 export interface Format<Parsed> {
   parse(schema: Schema): Parsed;
   /** Describes a part of the schema that may be interpreted differently than its author intended. */
-  doubt?(parsed: Parsed): string | undefined;
+  ambiguity?(parsed: Parsed): string | undefined;
   /** The canonical text. With `isSorted`, elements whose order has no meaning are sorted. */
   print(parsed: Parsed, isSorted: boolean): string;
-  /** Why the reader cannot read all that the writer can write. */
+  /** Returns the reasons why the reader schema cannot read everything that the writer schema allows. */
   compare(reader: Parsed, writer: Parsed, leniency: Leniency): string[];
   check(parsed: Parsed, payload: Payload): void;
   /** Returns JSON text. */
@@ -43,23 +43,23 @@ export interface ParsedTexts {
   readonly canonical: string;
   readonly normalized: string;
   /** Why the schema is rejected as a new version, although it is usable. */
-  readonly doubt?: string;
+  readonly ambiguity?: string;
 }
 
-/** The names of fields, and the positions in lists. */
+/** A location within a value or schema, as field names and array indexes. */
 export type Path = (string | number)[];
 
-export class Refusal extends Error {
+export class Rejection extends Error {
   path: Path = [];
 }
 
-export function refuse(reason: string): never {
-  throw new Refusal(reason);
+export function reject(reason: string): never {
+  throw new Rejection(reason);
 }
 
-/** Adds to the path while the stack unwinds, so that valid records cost no path. */
+/** Builds an error's path while the stack unwinds, so that valid records pay nothing for path tracking. */
 export function within(step: string | number, caught: unknown): unknown {
-  if (caught instanceof Refusal) caught.path.unshift(step);
+  if (caught instanceof Rejection) caught.path.unshift(step);
   return caught;
 }
 
@@ -73,21 +73,23 @@ export function reasonAt(path: Path, reason: string): string {
 }
 
 export function checkDepth(depth: number, depthMax: number = limits.schemaDepthMax): void {
-  if (depth > depthMax) refuse(`it has more than ${depthMax} levels of nesting`);
+  if (depth > depthMax) reject(`it has more than ${depthMax} levels of nesting`);
 }
 
 export function checkValueCount(count: number): void {
-  if (count > limits.valuesMax) refuse(`it has more than ${limits.valuesMax} values`);
+  if (count > limits.valuesMax) reject(`it has more than ${limits.valuesMax} values`);
 }
 
 export function checkDecodedLength(chars: number): void {
-  if (chars > limits.decodedCharsMax) refuse("its JSON is too long");
+  if (chars > limits.decodedCharsMax) {
+    reject(`its JSON is too long (more than ${limits.decodedCharsMax} characters)`);
+  }
 }
 
 export function checkUnique(what: string, names: readonly (string | number)[]): void {
   const seen = new Set<string | number>();
   for (const name of names) {
-    if (seen.has(name)) refuse(`the ${what} ${JSON.stringify(name)} is used twice`);
+    if (seen.has(name)) reject(`the ${what} ${JSON.stringify(name)} is used twice`);
     seen.add(name);
   }
 }
@@ -96,7 +98,7 @@ export function checkUnique(what: string, names: readonly (string | number)[]): 
 export class Pairs<Value> {
   readonly #values = new Map<object, Map<object, Value>>();
 
-  /** While `compute` runs, the pair has the value `assumed`. */
+  /** While `compute` runs, a recursive call for the same pair returns `assumed`. */
   once(first: object, second: object, assumed: Value, compute: () => Value): Value {
     const values = this.#values.get(first) ?? new Map<object, Value>();
     this.#values.set(first, values);

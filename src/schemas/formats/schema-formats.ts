@@ -20,8 +20,8 @@ import { checkedBytes, partyOf, problemText, Threads, TooCostly } from "./thread
 import type { Thread, Requester } from "./thread/threads.ts";
 
 /**
- * The schema with an id or a GUID, or the one for records that name none. A text says why there is no
- * such schema.
+ * Finds a schema by id or GUID, or the default schema for a record that names none. If there is no such schema, returns
+ * the reason as a string.
  */
 export type FindSchema = (
   part: RecordPart,
@@ -29,10 +29,10 @@ export type FindSchema = (
 ) => Schema | string | Promise<Schema | string>;
 
 export interface InvalidRecord {
-  /** From 0. */
+  /** The zero-based position of the record. */
   readonly position: number;
   readonly part: RecordPart;
-  /** Empty if the whole key or value is invalid. */
+  /** The path of the invalid field. Empty if the whole key or value is invalid. */
   readonly field: string;
   readonly message: string;
   readonly kind: Problem["kind"];
@@ -40,7 +40,7 @@ export interface InvalidRecord {
   readonly summary: string;
 }
 
-/** What reading a key or value has found: its JSON, or a problem. A valid one that is only checked has no outcome. */
+/** The result of reading a key or value: its JSON, or a problem. Validation alone yields no outcome for valid data. */
 export interface Outcome extends SchemaName {
   readonly position: number;
   readonly result: string | Problem;
@@ -51,7 +51,7 @@ type Found = Schema | Problem | null;
 
 const UNCHECKED = wholeProblem(
   "unchecked",
-  `the records that were sent with it take more than ${limits.batchDeadlineMs} ms; send fewer at once`,
+  `validating the batch took more than ${limits.batchDeadlineMs} ms; send fewer records per batch`,
 );
 
 interface Reading extends Requester {
@@ -76,7 +76,9 @@ export class SchemaFormats implements AsyncDisposable {
     this.#threads = new Threads(observer);
   }
 
-  /** Both texts are valid. Protobuf may be given as a descriptor in base64. */
+  /**
+   * Returns the canonical and the normalized text, both valid schemas. Protobuf may be given as a base64 descriptor.
+   */
   async parse(schema: Schema, requester: Requester = {}): Promise<ParsedTexts> {
     checkedBytes(schema);
     const texts = await this.#threads.use(requester, (thread) => thread.run("parse", schema));
@@ -110,7 +112,8 @@ export class SchemaFormats implements AsyncDisposable {
     find: FindSchema,
     requester: Requester = {},
   ): Promise<InvalidRecord | undefined> {
-    const [codec, block] = [batchCodec(batch), batch.subarray(BATCH_OVERHEAD_BYTES)];
+    const codec = batchCodec(batch);
+    const block = batch.subarray(BATCH_OVERHEAD_BYTES);
     const check = async (records?: Uint8Array): Promise<InvalidRecord | undefined> => {
       const slices = this.#read(cursorIn(batch, records), {
         goal: "check",
@@ -118,8 +121,9 @@ export class SchemaFormats implements AsyncDisposable {
         find,
         ...requester,
       });
-      for await (const { outcomes } of slices)
+      for await (const { outcomes } of slices) {
         if (outcomes[0]) return invalidRecord(outcomes[0], 0, ` of record ${outcomes[0].position}`);
+      }
       return undefined;
     };
     if (codec === BATCH_CODEC.none) return check();
@@ -128,7 +132,7 @@ export class SchemaFormats implements AsyncDisposable {
     return this.#inflated.run(() => inflate().then(check), partyOf(requester));
   }
 
-  /** All invalid records, each once. They are separate appends, so messages have no position. */
+  /** Returns each invalid record once. The records are separate appends, so the error messages omit their position. */
   async checkRecords(
     records: readonly RecordInput[],
     parts: readonly RecordPart[],
@@ -138,8 +142,9 @@ export class SchemaFormats implements AsyncDisposable {
     const found: InvalidRecord[] = [];
     const builder = new BatchBuilder();
     for (let first = 0, next = 0; first < records.length; first = next) {
-      while (next < records.length && builder.addChecked(records[next] as RecordInput, 0))
+      while (next < records.length && builder.addChecked(records[next] as RecordInput, 0)) {
         next += 1;
+      }
       const cursor = cursorIn(builder.finish(), undefined);
       for await (const { outcomes } of this.#read(cursor, {
         goal: "check",
@@ -176,7 +181,8 @@ export class SchemaFormats implements AsyncDisposable {
     const readSlice = async (thread: Thread, job: Job): Promise<ReadResult> => {
       // Do not time the first slice: most batches have only one, and reading the CPU time would double its cost.
       if (sliceCount++ === 0) return readIn(thread, job);
-      const [beganAtMs, beganWithMs] = [performance.now(), thread.processorMs()];
+      const beganAtMs = performance.now();
+      const beganWithMs = thread.processorMs();
       const result = await readIn(thread, job);
       spentMs += Math.min(performance.now() - beganAtMs, thread.processorMs() - beganWithMs);
       return result;
@@ -189,7 +195,7 @@ export class SchemaFormats implements AsyncDisposable {
       const found = await Promise.all(names.map((name) => schemaFor(name, find)));
       const schemas = found.map((each): Found => {
         if (typeof each !== "string") return each;
-        // Other binary data can look as if it named a schema.
+        // When decoding, an unknown schema is not an error: arbitrary binary data can resemble a schema id prefix.
         return goal === "decode" ? null : wholeProblem("invalid", each);
       });
       if (schemas.every((each) => each === null)) {
@@ -198,8 +204,9 @@ export class SchemaFormats implements AsyncDisposable {
       }
       const job = { goal, payloads, schemas, spans: new Int32Array(payloads.spans), from: 0 };
       while (job.from < positions.length) {
-        if (spentMs > limits.batchDeadlineMs)
+        if (spentMs > limits.batchDeadlineMs) {
           job.schemas = job.schemas.map((each) => (isSchema(each) ? UNCHECKED : each));
+        }
         const read = await this.#threads.use(reading, (thread) => readSlice(thread, job));
         job.from = read.next;
         const outcomes = read.outcomes.map(([at, result]): Outcome => {
@@ -216,10 +223,11 @@ export class SchemaFormats implements AsyncDisposable {
 }
 
 async function schemaFor({ part, name }: SchemaName, find: FindSchema): Promise<Schema | string> {
-  if (name === null) return `its header ${SCHEMA_HEADERS[part]} has no id or GUID`;
+  if (name === null)
+    return `its ${SCHEMA_HEADERS[part]} header does not contain a schema id or GUID`;
   const schema = await find(part, name);
   if (name !== undefined || typeof schema === "string" || schema.type === "JSON") return schema;
-  return `it names no schema; write it with a registry's serializer for ${schema.type}`;
+  return `it has no schema id; produce it with a schema registry serializer for ${schema.type}`;
 }
 
 function isSchema(found: Found): found is Schema {
@@ -263,9 +271,9 @@ async function readIn(thread: Thread, job: Job): Promise<ReadResult> {
     if (!hasCode(caught, "INVALID_ARGUMENT") || !schemas.some(isSchema)) throw caught;
     const { message } = caught;
     const kind = caught instanceof TooCostly ? "costly" : "invalid";
-    if (loading !== undefined)
+    if (loading !== undefined) {
       schemas[loading] = wholeProblem(kind, `its schema cannot be used: ${message}`);
-    else {
+    } else {
       const payload = Atomics.load(thread.progress, 0);
       spans[3 * payload + 2] = schemas.push(wholeProblem(kind, message)) - 1;
     }
@@ -273,16 +281,16 @@ async function readIn(thread: Thread, job: Job): Promise<ReadResult> {
   }
 }
 
-function invalidRecord(outcome: Outcome, first: number, ofRecord = ""): InvalidRecord {
+function invalidRecord(outcome: Outcome, first: number, recordSuffix = ""): InvalidRecord {
   const { position, part } = outcome;
   const { kind, field, maskedField, reason } = outcome.result as Problem;
-  const verdict = kind === "invalid" ? "does not fit the schema" : "could not be checked";
+  const verdict = kind === "invalid" ? "does not match the schema" : "could not be checked";
   return {
     position: first + position,
     part,
     kind,
     field: printable(field),
-    message: `the ${part}${ofRecord} ${verdict}: ${problemText({ field, reason })}`,
+    message: `the ${part}${recordSuffix} ${verdict}: ${problemText({ field, reason })}`,
     summary: `the ${part} ${verdict}: ${problemText({ field: maskedField, reason })}`,
   };
 }

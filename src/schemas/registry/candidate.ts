@@ -4,7 +4,7 @@ import { hasCode, ProglogError } from "#base";
 import type { Schema } from "#schemas/formats";
 import { invalidSchema, noSchema, noSubject } from "./errors.ts";
 import * as limits from "./limits.ts";
-import { tableFor, versionAnswer } from "./reads.ts";
+import { tableFor, versionResponse } from "./reads.ts";
 import { flag, givenPolicy, givenSchema, readBody, versionNumber } from "./request.ts";
 import type { Call, GivenSchema } from "./request.ts";
 import { hashOf } from "./rows.ts";
@@ -19,7 +19,7 @@ export interface Candidate {
   /** The hash without normalization. A client that enables normalization must still find its version. */
   readonly plainHash: string;
   /** Why the schema is rejected as a new version. */
-  readonly doubt: string | undefined;
+  readonly ambiguity: string | undefined;
   readonly normalizedText: string;
 }
 
@@ -38,7 +38,7 @@ export function resolveReferences(
     const found = table.find(subject, version, withDeleted);
     if (found !== undefined) return { name, subject, version: found.version, id: found.id };
     throw invalidSchema(
-      `the reference "${name}" names version ${version} of the subject '${subject}', which does not exist`,
+      `the reference "${name}" points to version ${version} of the subject '${subject}', which does not exist`,
     );
   });
 }
@@ -53,7 +53,7 @@ export async function candidateOf(
   const hashes = new Map(references.map(({ id }) => [id, table.schema(id).hash]));
   const sent = { ...given, references };
   const schema = table.resolved(sent);
-  const { canonical, normalized, doubt } = await call.formats
+  const { canonical, normalized, ambiguity } = await call.formats
     .parse(schema, call)
     .catch(blameSchema);
   const plain = { ...sent, text: canonical };
@@ -61,14 +61,14 @@ export async function candidateOf(
   const normalizes = flag(call, "normalize") || table.configOf(subject).normalize === true;
   const content = normalizes ? { ...sent, text: normalized } : plain;
   const hashOfId = (id: number): string => hashes.get(id) as string;
-  // The order of references is no part of the identity.
+  // The order of references is not part of a schema's identity.
   const identity = (of: SchemaContent): string => hashOf({ ...of, references: sorted }, hashOfId);
   return {
     content,
     schema,
     hash: identity(content),
     plainHash: identity(plain),
-    doubt,
+    ambiguity,
     normalizedText: normalized,
   };
 }
@@ -83,7 +83,7 @@ export function isSame({ hash, plainHash }: Candidate, stored: { readonly hash: 
   return stored.hash === hash || stored.hash === plainHash;
 }
 
-/** The versions with which the level of the subject compares a new one, the newest first. */
+/** The versions that a new schema must be compatible with under the subject's compatibility level, newest first. */
 export function versionsToCompare(table: RegistryTable, subject: string): Version[] {
   const level = table.configOf(subject).compatibilityLevel;
   if (level === "NONE") return [];
@@ -116,16 +116,25 @@ export async function incompatibilities(
     old: table.resolved(table.schema(id)),
   }));
   for (const { version, old } of earlier) {
-    if (old.type !== schema.type)
-      return [`version ${version} has the type ${old.type}, not ${schema.type}`];
+    if (old.type !== schema.type) {
+      return [`version ${version} is of type ${old.type}, not ${schema.type}`];
+    }
     const backward = level.startsWith("FORWARD")
       ? []
-      : await compare(schema, old, `it cannot read the data of version ${version}`);
+      : await compare(
+          schema,
+          old,
+          `the new schema cannot read data written with version ${version}`,
+        );
     const forward = level.startsWith("BACKWARD")
       ? []
-      : await compare(old, schema, `version ${version} cannot read its data`);
+      : await compare(
+          old,
+          schema,
+          `version ${version} cannot read data written with the new schema`,
+        );
     const reasons = [...backward, ...forward];
-    const more = reasons.splice(limits.answerReasonsMax).length;
+    const more = reasons.splice(limits.responseReasonsMax).length;
     if (reasons.length > 0) return more === 0 ? reasons : [...reasons, `and ${more} more`];
   }
   return [];
@@ -144,12 +153,13 @@ export async function lookUp(call: Call, subject: string): Promise<object> {
     (flag(call, "equivalent") ? await findEquivalent(call, table, candidate, versions) : undefined);
   // The schema may have been permanently deleted during an `await`.
   if (found === undefined || table.schemasNamed(found.id).length === 0) throw noSchema();
-  return versionAnswer(call, table, subject, found);
+  return versionResponse(call, table, subject, found);
 }
 
 /**
- * The latest version that differs only in an order without meaning. A hash cannot find it: the registration may have
- * normalized it although this request does not, and the source of an import normalizes by other rules.
+ * Finds the latest version that differs only in insignificant ordering. A hash lookup can miss it: the version may have
+ * been registered with normalization while this request has none, or imported from a registry that normalizes
+ * differently.
  */
 async function findReordered(
   call: Call,
@@ -157,7 +167,7 @@ async function findReordered(
   { content, normalizedText }: Candidate,
   versions: readonly Version[],
 ): Promise<Version | undefined> {
-  // Normalization keeps the length, so few versions are parsed.
+  // Normalization preserves the text's length, so filtering by length leaves few versions to parse.
   const isAlike = ({ type, text, references, metadata }: SchemaRow): boolean =>
     type === content.type &&
     text.length === normalizedText.length &&
@@ -185,7 +195,7 @@ async function findEquivalent(
   { schema }: Candidate,
   versions: readonly Version[],
 ): Promise<Version | undefined> {
-  // Two schemas of the other formats can read each other's records and still have different fields.
+  // Two Avro or Protobuf schemas can read each other's records and still have different fields.
   if (schema.type !== "JSON") return undefined;
   const options = { ...call, leniency: "spelling" } as const;
   const reads = async (reader: Schema, writer: Schema): Promise<boolean> =>
@@ -193,8 +203,9 @@ async function findEquivalent(
   const latest = versions
     .slice(-limits.equivalentVersionsMax)
     .map((version) => ({ version, old: table.resolved(table.schema(version.id)) }));
-  for (const { version, old } of latest.reverse())
+  for (const { version, old } of latest.reverse()) {
     if ((await reads(schema, old)) && (await reads(old, schema))) return version;
+  }
   return undefined;
 }
 
@@ -203,7 +214,7 @@ function byName(references: SchemaContent["references"]): SchemaContent["referen
 }
 
 /**
- * Without a version, the answer is whether a registration would accept the schema. A policy in the request replaces
+ * Without a version, the response says whether a registration would accept the schema. A policy in the request replaces
  * that of the subject.
  */
 export async function testCompatibility(

@@ -1,5 +1,5 @@
 /** The routes that read schemas, subjects and versions. */
-import { noSchema, noSubject, refusal } from "./errors.ts";
+import { noSchema, noSubject, registryError } from "./errors.ts";
 import * as limits from "./limits.ts";
 import type { SubjectAccess } from "./permissions.ts";
 import { flag, paged, versionNumber } from "./request.ts";
@@ -8,12 +8,18 @@ import { keyOf } from "./rows.ts";
 import type { SchemaRow, Version } from "./rows.ts";
 import type { RegistryTable } from "./table.ts";
 
-export interface SchemaAnswer {
+export interface SchemaResponse {
   readonly schema: string;
   readonly [field: string]: unknown;
 }
 
-export function schemaAnswer({ guid, type, text, references, metadata }: SchemaRow): SchemaAnswer {
+export function schemaResponse({
+  guid,
+  type,
+  text,
+  references,
+  metadata,
+}: SchemaRow): SchemaResponse {
   const shown = references.map(({ name, subject, version }) => ({ name, subject, version }));
   return {
     guid,
@@ -24,22 +30,26 @@ export function schemaAnswer({ guid, type, text, references, metadata }: SchemaR
   };
 }
 
-async function formatted(call: Call, table: RegistryTable, row: SchemaRow): Promise<SchemaAnswer> {
-  const answer = schemaAnswer(row);
-  if (row.type !== "PROTOBUF" || call.query.get("format") !== "serialized") return answer;
-  return { ...answer, schema: await call.formats.serialize(table.resolved(row), call) };
+async function formatted(
+  call: Call,
+  table: RegistryTable,
+  row: SchemaRow,
+): Promise<SchemaResponse> {
+  const response = schemaResponse(row);
+  if (row.type !== "PROTOBUF" || call.query.get("format") !== "serialized") return response;
+  return { ...response, schema: await call.formats.serialize(table.resolved(row), call) };
 }
 
-export async function versionAnswer(
+export async function versionResponse(
   call: Call,
   table: RegistryTable,
   subject: string,
   version: Version,
-): Promise<SchemaAnswer> {
+): Promise<SchemaResponse> {
   return { subject, ...version, ...(await formatted(call, table, table.schema(version.id))) };
 }
 
-/** The current table, for a client that may read the subject. */
+/** Returns the up-to-date table. Throws unless the client may read the subject. */
 export async function tableFor(call: Call, subject: string | undefined): Promise<RegistryTable> {
   const table = await call.store.current(call.signal);
   call.access.check("read", subject);
@@ -61,7 +71,7 @@ function requireSchema(call: Call, table: RegistryTable, name: number | string):
 }
 
 /** The schema of an id never changes, so a locally known schema is served without contacting the leader. */
-export async function getSchema(call: Call, name: number | string): Promise<SchemaAnswer> {
+export async function getSchema(call: Call, name: number | string): Promise<SchemaResponse> {
   const local = await call.store.local();
   const isKnown = readableSchemas(call.access, local, name).length > 0;
   const table = isKnown ? local : await call.store.current(call.signal);
@@ -87,7 +97,7 @@ function listedVersions(call: Call, table: RegistryTable, subject: string): read
 }
 
 function listedSubjects(call: Call, table: RegistryTable): Promise<readonly string[]> {
-  // These two prefixes mean all contexts and the default one, which is the only one here.
+  // Strip `:*:` (all contexts) and `:.:` (the default context), because this registry has only the default context.
   const prefix = (call.query.get("subjectPrefix") ?? "").replace(/^:[*.]:/, "");
   const names = [...table.subjects.keys()].filter(
     (name) => name.startsWith(prefix) && listedVersions(call, table, name).length > 0,
@@ -114,9 +124,9 @@ export async function listSchemas(call: Call): Promise<object[]> {
   return paged(call, all).map(({ subject, version }, count) => {
     const row = table.schema(version.id);
     bytes += subject.length + (table.rows.get(keyOf(row))?.bytes ?? 0);
-    if (bytes <= limits.listBytesMax) return { subject, ...version, ...schemaAnswer(row) };
-    const message = `The list has more than ${limits.listBytesMax} bytes: read it in pages, with offset and limit=${count}`;
-    throw refusal("invalidRequest", message);
+    if (bytes <= limits.listBytesMax) return { subject, ...version, ...schemaResponse(row) };
+    const message = `The list exceeds ${limits.listBytesMax} bytes: read it in pages, with offset and limit=${count}`;
+    throw registryError("invalidRequest", message);
   });
 }
 
@@ -130,22 +140,23 @@ export async function getVersion(
   call: Call,
   subject: string,
   number: string,
-): Promise<SchemaAnswer> {
+): Promise<SchemaResponse> {
   const table = await tableFor(call, subject);
   const version = table.version(subject, versionNumber(number), flag(call, "deleted"));
-  return versionAnswer(call, table, subject, version);
+  return versionResponse(call, table, subject, version);
 }
 
 /** The latest version whose metadata has each `key` with its `value`. */
-export async function getByMetadata(call: Call, subject: string): Promise<SchemaAnswer> {
+export async function getByMetadata(call: Call, subject: string): Promise<SchemaResponse> {
   const table = await tableFor(call, subject);
-  const [keys, values] = [call.query.getAll("key"), call.query.getAll("value")];
+  const keys = call.query.getAll("key");
+  const values = call.query.getAll("value");
   const version = listedVersions(call, table, subject).findLast(({ id }) => {
     const metadata: { properties?: Record<string, string> } = table.schema(id).metadata ?? {};
     return keys.every((key, at) => metadata.properties?.[key] === (values[at] ?? ""));
   });
   if (version === undefined) throw noSchema();
-  return versionAnswer(call, table, subject, version);
+  return versionResponse(call, table, subject, version);
 }
 
 export async function listReferrers(

@@ -7,10 +7,10 @@ import {
   versionsToCompare,
 } from "./candidate.ts";
 import type { Candidate } from "./candidate.ts";
-import { invalidSchema, overtaken, refusal } from "./errors.ts";
+import { invalidSchema, tooManyConflicts, registryError } from "./errors.ts";
 import { newId } from "./ids.ts";
 import * as limits from "./limits.ts";
-import { schemaAnswer } from "./reads.ts";
+import { schemaResponse } from "./reads.ts";
 import { checkSubjectName, givenNumber, givenPolicy, givenSchema, readBody } from "./request.ts";
 import type { Call, Fields } from "./request.ts";
 import { guidOf } from "./rows.ts";
@@ -18,19 +18,19 @@ import type { Config, SchemaRow, Version } from "./rows.ts";
 import type { Decision } from "./store.ts";
 import type { RegistryTable } from "./table.ts";
 
-/** What a request states besides its schema. */
+/** The parameters of a registration request, other than its schema. */
 interface Wanted {
   readonly subject: string;
   readonly id: number | undefined;
   readonly version: number | undefined;
   readonly guid: string | undefined;
-  /** For a subject that is new, or was deleted. */
+  /** Applied only if the subject is new or was deleted. */
   readonly policy: Config["compatibilityPolicy"] | undefined;
 }
 
 /**
- * Parsing and comparing can take seconds, so they come before the write lock. They are repeated if what
- * they relied on has changed by then.
+ * Parsing and comparing can take seconds, so they run before the write lock is taken. They are repeated if the state
+ * that they relied on has changed in the meantime.
  */
 export async function register(call: Call, subject: string): Promise<object> {
   checkSubjectName(subject);
@@ -57,7 +57,7 @@ export async function register(call: Call, subject: string): Promise<object> {
     const basis = basisOf(table);
     const candidate = await candidateOf(call, table, subject, given);
     if (basisOf(table) !== basis) continue;
-    const { rows, answer: repeated } = decide(call, table, candidate, wanted);
+    const { rows, response: repeated } = decide(call, table, candidate, wanted);
     if (rows === undefined) return repeated;
     const reasons = await incompatibilities(
       call,
@@ -67,18 +67,18 @@ export async function register(call: Call, subject: string): Promise<object> {
       compared(table),
     );
     if (reasons.length > 0) throw incompatible(subject, reasons);
-    const answer = await call.store.change<object | undefined>(call, (now) =>
-      basisOf(now) === basis ? decide(call, now, candidate, wanted) : { answer: undefined },
+    const response = await call.store.change<object | undefined>(call, (now) =>
+      basisOf(now) === basis ? decide(call, now, candidate, wanted) : { response: undefined },
     );
-    if (answer !== undefined) return answer;
+    if (response !== undefined) return response;
   }
-  throw overtaken();
+  throw tooManyConflicts();
 }
 
 function wantedOf(subject: string, fields: Fields): Wanted {
   const guid = fields["guid"] || undefined;
   const isGuid = typeof guid === "string" && /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i.test(guid);
-  if (guid !== undefined && !isGuid) throw refusal("invalidRequest", '"guid" must be a UUID');
+  if (guid !== undefined && !isGuid) throw registryError("invalidRequest", '"guid" must be a UUID');
   return {
     subject,
     id: givenNumber(fields, "id"),
@@ -90,7 +90,7 @@ function wantedOf(subject: string, fields: Fields): Wanted {
 
 function incompatible(subject: string, reasons: readonly string[]): Error {
   const message = `Schema being registered is incompatible with an earlier schema for subject "${subject}"`;
-  return refusal("incompatible", `${message}: ${reasons.join("; ")}`);
+  return registryError("incompatible", `${message}: ${reasons.join("; ")}`);
 }
 
 /** The decision has no rows if the subject has the schema already. */
@@ -102,7 +102,8 @@ function decide(
 ): Decision<object> {
   const { subject, policy } = wanted;
   const isImport = table.modeOf(subject) === "IMPORT";
-  // An import that is repeated finds the versions that it has deleted since.
+  // Include soft-deleted versions, so that a repeated import finds the ones that its earlier run added and then
+  // deleted.
   const present = table
     .versions(subject, isImport && wanted.version !== undefined)
     .findLast(
@@ -111,33 +112,33 @@ function decide(
         id === (wanted.id ?? id) &&
         version === (wanted.version ?? version),
     );
-  if (present !== undefined) return { answer: answerOf(present, table.schema(present.id)) };
-  // Ids belong to all clients, and one import could use them up.
+  if (present !== undefined) return { response: responseOf(present, table.schema(present.id)) };
+  // Importing requires a cluster administrator, because all clients share the ids and one import could exhaust them.
   if (isImport) call.access.check("administer");
   call.access.checkNewVersion(subject);
   table.checkWritable(subject);
-  // The records of an imported schema exist already, and need it as it is.
-  if (candidate.doubt !== undefined && !isImport) throw invalidSchema(candidate.doubt);
+  // Imports are exempt, because existing records need the imported schema unchanged.
+  if (candidate.ambiguity !== undefined && !isImport) throw invalidSchema(candidate.ambiguity);
 
   const schema = isImport
     ? importedRow(table, candidate, wanted)
     : rowFor(table, candidate, wanted, call.store.clusterId);
   const added = { version: versionFor(table, wanted, isImport), id: schema.id };
-  const former = table.subject(subject);
-  const versions = [...former.versions, added].sort((a, b) => a.version - b.version);
-  // A deleted subject has lost its policy, and keeps its versions.
+  const previous = table.subject(subject);
+  const versions = [...previous.versions, added].sort((a, b) => a.version - b.version);
+  // Count only live versions, because a soft-deleted subject keeps its versions but loses its policy.
   const takesPolicy =
     table.versions(subject).length === 0 &&
     table.configOf(subject).compatibilityPolicy === undefined;
   const config =
-    takesPolicy && policy ? { ...former.config, compatibilityPolicy: policy } : former.config;
-  const row = { ...former, versions, config };
+    takesPolicy && policy ? { ...previous.config, compatibilityPolicy: policy } : previous.config;
+  const row = { ...previous, versions, config };
   const isStored = table.ids.get(schema.id) === schema;
-  return { answer: answerOf(added, schema), rows: isStored ? [row] : [schema, row] };
+  return { response: responseOf(added, schema), rows: isStored ? [row] : [schema, row] };
 }
 
-function answerOf({ id, version }: Version, schema: SchemaRow): object {
-  return { id, version, ...schemaAnswer(schema) };
+function responseOf({ id, version }: Version, schema: SchemaRow): object {
+  return { id, version, ...schemaResponse(schema) };
 }
 
 function rowFor(
@@ -149,9 +150,9 @@ function rowFor(
   const known = table.schemasNamed(hash).find(({ id }) => id === (wanted.id ?? id));
   if (known !== undefined) return known;
   if (wanted.id !== undefined) {
-    throw refusal(
+    throw registryError(
       "notPermitted",
-      `Subject '${wanted.subject}' is not in import mode, so a schema cannot state its id`,
+      `Subject '${wanted.subject}' is not in import mode, so the request cannot specify a schema id`,
     );
   }
   const id = newId(table, cluster);
@@ -164,28 +165,29 @@ function importedRow(
   { subject, id, guid }: Wanted,
 ): SchemaRow {
   if (id === undefined) {
-    throw refusal(
+    throw registryError(
       "notPermitted",
-      `Subject '${subject}' is in import mode, so a schema needs its id`,
+      `Subject '${subject}' is in import mode, so the request must specify a schema id`,
     );
   }
   const { hash, content } = candidate;
-  const former = table.ids.get(id);
-  if (former !== undefined && former.hash !== "" && !isSame(candidate, former)) {
-    throw refusal(
+  const previous = table.ids.get(id);
+  if (previous !== undefined && previous.hash !== "" && !isSame(candidate, previous)) {
+    throw registryError(
       "notPermitted",
-      `The id ${id} belongs to another schema, even if that was deleted`,
+      `The id ${id} belongs to another schema; ids cannot be reused, even after a deletion`,
     );
   }
-  if (former?.kind !== "schema")
+  if (previous?.kind !== "schema") {
     return checkGuid(table, { kind: "schema", id, hash, guid: guid ?? guidOf(hash), ...content });
-  if (former.guid === (guid ?? former.guid)) return former;
-  throw refusal("otherId", `The schema ${id} has the GUID ${former.guid}, not ${guid}`);
+  }
+  if (previous.guid === (guid ?? previous.guid)) return previous;
+  throw registryError("otherId", `The schema ${id} has the GUID ${previous.guid}, not ${guid}`);
 }
 
 function checkGuid(table: RegistryTable, row: SchemaRow): SchemaRow {
   if (table.schemasNamed(row.guid).every(({ hash }) => hash === row.hash)) return row;
-  throw refusal("otherId", `The GUID ${row.guid} belongs to another schema`);
+  throw registryError("otherId", `The GUID ${row.guid} belongs to another schema`);
 }
 
 function versionFor(table: RegistryTable, wanted: Wanted, isImport: boolean): number {
@@ -193,13 +195,14 @@ function versionFor(table: RegistryTable, wanted: Wanted, isImport: boolean): nu
   const next = (versions.at(-1)?.version ?? 0) + 1;
   const { version = next } = wanted;
   if (versions.length >= limits.versionsMax || version > limits.idMax) {
-    const message = `Subject '${name}' can have ${limits.versionsMax} versions, with numbers below 2^31: delete some permanently`;
-    throw refusal("notPermitted", message);
+    const message = `Subject '${name}' can have at most ${limits.versionsMax} versions, numbered below 2^31: permanently delete some versions`;
+    throw registryError("notPermitted", message);
   }
-  if (isImport ? versions.every((each) => each.version !== version) : version === next)
+  if (isImport ? versions.every((each) => each.version !== version) : version === next) {
     return version;
-  throw refusal(
+  }
+  throw registryError(
     "notPermitted",
-    `Subject '${name}' cannot get this schema as version ${version}: its next version is ${next}`,
+    `Cannot register this schema as version ${version} of the subject '${name}': its next version is ${next}`,
   );
 }

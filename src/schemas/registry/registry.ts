@@ -13,7 +13,7 @@ import { registryCodeOf } from "./errors.ts";
 import * as limits from "./limits.ts";
 import { SubjectAccess } from "./permissions.ts";
 import { readableSchemas } from "./reads.ts";
-import { RefusalLog } from "./refusals.ts";
+import { RejectionLog } from "./rejections.ts";
 import type { Call } from "./request.ts";
 import { dispatch } from "./routes.ts";
 import { RegistryStore } from "./store.ts";
@@ -28,15 +28,15 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
   readonly #topics: Topics;
   readonly #store: RegistryStore;
   readonly #decoding: Decoding;
-  readonly #refusals: RefusalLog;
+  readonly #rejections: RejectionLog;
 
   constructor(deps: StoreDeps & ValidatorDeps) {
     this.#topics = deps.topics;
     this.#store = new RegistryStore(deps);
     this.#formats = new SchemaFormats(deps.observer);
     this.#decoding = new Decoding(this.#formats);
-    this.#refusals = new RefusalLog(deps.observer, systemClock);
-    this.validator = new Validator(deps, this.#store, this.#formats, this.#refusals);
+    this.#rejections = new RejectionLog(deps.observer, systemClock);
+    this.validator = new Validator(deps, this.#store, this.#formats, this.#rejections);
   }
 
   async call(
@@ -56,28 +56,31 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
       signal,
     };
     try {
-      const answer = await dispatch(call, method, path);
-      return { status: 200, body: typeof answer === "string" ? answer : JSON.stringify(answer) };
+      const response = await dispatch(call, method, path);
+      return {
+        status: 200,
+        body: typeof response === "string" ? response : JSON.stringify(response),
+      };
     } catch (error) {
       const code = registryCodeOf(error);
       if (code === undefined) throw error;
-      const answer = { error_code: Number(code), message: ProglogError.from(error).message };
-      return { status: Number(code.slice(0, 3)), body: JSON.stringify(answer) };
+      const response = { error_code: Number(code), message: ProglogError.from(error).message };
+      return { status: Number(code.slice(0, 3)), body: JSON.stringify(response) };
     }
   }
 
-  /** Why this server has refused records of a topic, while it was the leader. */
-  refusalsOf(topic: string): Refusals {
+  /** The reasons why this server rejected records for a topic while it was the leader. */
+  rejectionsOf(topic: string): Refusals {
     const found = this.#topics.named(topic);
     if (found === undefined) throw unknownTopic(topic);
-    return { refusals: this.#refusals.of(found.id) };
+    return { refusals: this.#rejections.of(found.id) };
   }
 
   /** A view that decodes records with every schema that the client may read, whatever its subject. */
   decoded(log: PartitionReader, access: CallAccess | undefined): PartitionReader {
     const reader = new SubjectAccess(access, this.#topics);
     const find: FindSchema = async (_part, name) => {
-      if (name === undefined) return "the record names no schema";
+      if (name === undefined) return "the record does not specify a schema";
       // A schema precedes its records in the log, so this needs no leader.
       const table = await this.#store.local();
       const [row] = readableSchemas(reader, table, name);

@@ -1,6 +1,6 @@
-/** The routes `/config` and `/mode`. Without a subject, they are about the whole registry. */
+/** The routes `/config` and `/mode`. Without a subject, they apply to the whole registry. */
 import { isDeepStrictEqual } from "node:util";
-import { noSubject, refusal } from "./errors.ts";
+import { noSubject, registryError } from "./errors.ts";
 import { reservation } from "./ids.ts";
 import { tableFor } from "./reads.ts";
 import {
@@ -10,7 +10,7 @@ import {
   givenNumber,
   givenPolicy,
   readBody,
-  refuseUnsupported,
+  rejectUnsupported,
 } from "./request.ts";
 import type { Call, Fields } from "./request.ts";
 import { LEVELS, MODES } from "./rows.ts";
@@ -30,7 +30,7 @@ function rowOf(table: RegistryTable, subject: string | undefined): GlobalRow | S
   return subject === undefined ? table.global : table.subject(subject);
 }
 
-/** The row with another value of a setting; none if it has that value. */
+/** Returns the updated row for a changed setting, or no rows if the setting already has that value. */
 function rowsWith<Name extends keyof Settings>(
   table: RegistryTable,
   subject: string | undefined,
@@ -52,16 +52,17 @@ function lacks(
 
 export async function getConfig(call: Call, subject?: string): Promise<Config> {
   const table = await tableFor(call, subject);
-  if (flag(call, "defaultToGlobal") || !lacks(table, subject, "config"))
+  if (flag(call, "defaultToGlobal") || !lacks(table, subject, "config")) {
     return table.configOf(subject);
-  throw refusal(
+  }
+  throw registryError(
     "noConfig",
     `Subject '${subject}' does not have subject-level compatibility configured`,
   );
 }
 
 function givenConfig(fields: Fields): Config {
-  refuseUnsupported(fields, UNSUPPORTED);
+  rejectUnsupported(fields, UNSUPPORTED);
   const { compatibility, compatibilityLevel, normalize } = fields;
   const level = choice(
     compatibility ?? compatibilityLevel,
@@ -76,9 +77,9 @@ function givenConfig(fields: Fields): Config {
     ...(typeof normalize === "boolean" && { normalize }),
   };
   if (Object.keys(config).length > 0) return config;
-  throw refusal(
+  throw registryError(
     "invalidLevel",
-    'The body needs "compatibility", "compatibilityPolicy" or "normalize"',
+    'The request body must contain "compatibility", "compatibilityPolicy" or "normalize"',
   );
 }
 
@@ -86,17 +87,17 @@ function givenConfig(fields: Fields): Config {
 export function setConfig(call: Call, subject?: string): Promise<object> {
   const given = readBody(call, givenConfig);
   const { compatibilityLevel, ...others } = given;
-  const answer = { compatibility: compatibilityLevel, ...others };
+  const response = { compatibility: compatibilityLevel, ...others };
   return call.store.change(call, (table) => {
     const inForce = table.configOf(subject);
-    // The producers of kafkajs set the level after their first registration.
+    // kafkajs producers set the level after their first registration, so a no-op needs only the produce permission.
     const isRepeated =
       subject !== undefined && isDeepStrictEqual({ ...inForce, ...given }, inForce);
     call.access.check(isRepeated ? "produce" : "administer", subject);
-    if (!call.access.allows("administer", subject)) return { answer };
+    if (!call.access.allows("administer", subject)) return { response };
     table.checkWritable(subject);
     const config = { ...rowOf(table, subject).config, ...given };
-    return { answer, rows: rowsWith(table, subject, "config", config) };
+    return { response, rows: rowsWith(table, subject, "config", config) };
   });
 }
 
@@ -105,38 +106,44 @@ export function deleteConfig(call: Call, subject?: string): Promise<Config> {
     call.access.check("administer", subject);
     if (lacks(table, subject, "config")) throw noSubject(subject);
     table.checkWritable(subject);
-    return { answer: table.configOf(subject), rows: rowsWith(table, subject, "config", undefined) };
+    return {
+      response: table.configOf(subject),
+      rows: rowsWith(table, subject, "config", undefined),
+    };
   });
 }
 
 export async function getMode(call: Call, subject?: string): Promise<object> {
   const table = await tableFor(call, subject);
-  if (flag(call, "defaultToGlobal") || !lacks(table, subject, "mode"))
+  if (flag(call, "defaultToGlobal") || !lacks(table, subject, "mode")) {
     return { mode: table.modeOf(subject) };
-  throw refusal("noMode", `Subject '${subject}' does not have subject-level mode configured`);
+  }
+  throw registryError("noMode", `Subject '${subject}' does not have subject-level mode configured`);
 }
 
-/** `maxId` is the highest id of an import. No new schema gets one up to it, whether or not the import succeeds. */
+/** `maxId` is the highest id of an import. All ids up to it are reserved, whether or not the import succeeds. */
 export function setMode(call: Call, subject?: string): Promise<object> {
   const { mode, maxId } = readBody(call, (fields) => {
     const given = choice(fields["mode"], MODES, "invalidMode", "mode");
     return { mode: given, maxId: (given === "IMPORT" && givenNumber(fields, "maxId")) || 0 };
   });
-  if (mode === undefined) throw refusal("invalidMode", 'The body needs "mode"');
+  if (mode === undefined) {
+    throw registryError("invalidMode", 'The request body must contain "mode"');
+  }
   return call.store.change(call, (table) => {
     call.access.check("administer", subject);
     if (mode === "IMPORT") call.access.check("administer");
     if (mode === "IMPORT" && table.modeOf(subject) !== mode && !flag(call, "force")) {
       const names = subject === undefined ? [...table.subjects.keys()] : [subject];
       if (names.some((name) => table.versions(name).length > 0)) {
-        throw refusal(
+        throw registryError(
           "notPermitted",
-          "Cannot import where schemas exist, unless you add force=true",
+          "Cannot import because schemas already exist: add force=true to import anyway",
         );
       }
     }
     const reserved = maxId >= table.nextId ? [reservation(maxId)] : [];
-    return { answer: { mode }, rows: [...reserved, ...rowsWith(table, subject, "mode", mode)] };
+    return { response: { mode }, rows: [...reserved, ...rowsWith(table, subject, "mode", mode)] };
   });
 }
 
@@ -145,7 +152,7 @@ export function deleteMode(call: Call, subject?: string): Promise<object> {
     call.access.check("administer", subject);
     if (lacks(table, subject, "mode")) throw noSubject(subject);
     return {
-      answer: { mode: table.modeOf(subject) },
+      response: { mode: table.modeOf(subject) },
       rows: rowsWith(table, subject, "mode", undefined),
     };
   });

@@ -5,16 +5,17 @@ import {
   hasCode,
   isInternalName,
   limitError,
-  ProglogError,
+  type ProglogError,
   reported,
   SCHEMAS_TOPIC,
   Semaphore,
+  shutdownError,
   throwIfAborted,
 } from "#base";
 import type { Observer, RecordInput } from "#base";
 import { scanTopic } from "#server/service";
 import type { PartitionReader, Topics } from "#server/service";
-import { overtaken, refusal } from "./errors.ts";
+import { tooManyConflicts, registryError } from "./errors.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { decodeRow, keyOf, recordOf } from "./rows.ts";
@@ -25,21 +26,24 @@ import type { SizedRow } from "./table.ts";
 export interface StoreDeps {
   readonly topics: Topics;
   readonly observer: Observer;
-  /** Why the topic cannot be created yet. An older leader would create it as an ordinary one. */
-  readonly levelRefusal: () => ProglogError | undefined;
-  /** A server that joins learns it after its start. */
+  /**
+   * Returns an error if the feature level does not allow the registry's topic yet. A leader on an older release would
+   * create it as an ordinary topic.
+   */
+  readonly levelRejection: () => ProglogError | undefined;
+  /** This is a function because a joining server learns the cluster id only after startup. */
   readonly clusterId: () => string;
 }
 
 export interface Writer {
   readonly client: string;
   readonly signal: AbortSignal | undefined;
-  /** The request, for the log. */
+  /** Describes the request in the server's log. */
   readonly title: string;
 }
 
-export interface Decision<Answer> {
-  readonly answer: Answer;
+export interface Decision<Result> {
+  readonly response: Result;
   readonly rows?: readonly Row[];
 }
 
@@ -62,9 +66,10 @@ export class RegistryStore {
     return this.#deps.clusterId();
   }
 
-  /** The table with all that this server knows to be committed. It can change at each later `await`. */
+  /** The table with every change that this server knows to be committed. It can change during any later `await`. */
   async local(): Promise<RegistryTable> {
-    // A scan that began before this call can miss later rows, or be of a topic that was deleted since.
+    // Wait for a running scan, then check again: it may miss later rows, or be reading a topic that has since been
+    // deleted.
     if (this.#reading !== undefined) await this.#reading;
     const { topics } = this.#deps;
     const log = isInternalName(SCHEMAS_TOPIC, topics) ? topics.partition(PARTITION) : undefined;
@@ -84,30 +89,30 @@ export class RegistryStore {
   }
 
   /** Commits the rows of a decision. `decide` is called again if another server has written meanwhile. */
-  change<Answer>(
+  change<Result>(
     writer: Writer,
-    decide: (table: RegistryTable) => Decision<Answer>,
-  ): Promise<Answer> {
+    decide: (table: RegistryTable) => Decision<Result>,
+  ): Promise<Result> {
     const { client, signal } = writer;
     if (!this.#writeLock.mayWait(client, limits.waitingChangesMax)) {
-      throw this.#full("schema_changes", "too many changes of schemas wait: retry later", client);
+      throw this.#full("schema_changes", "too many schema changes are queued: retry later", client);
     }
     return this.#writeLock.run(async () => {
       for (let attempt = 0; attempt < limits.attemptsMax; attempt++) {
         throwIfAborted(signal);
         const table = await this.current(signal);
-        const { answer, rows = [] } = decide(table);
-        if (rows.length === 0 || (await this.#append(table, rows, writer))) return answer;
+        const { response, rows = [] } = decide(table);
+        if (rows.length === 0 || (await this.#append(table, rows, writer))) return response;
       }
-      throw overtaken();
+      throw tooManyConflicts();
     }, client);
   }
 
   close(): void {
-    this.#closed.abort(new ProglogError("UNAVAILABLE", "the server is stopping"));
+    this.#closed.abort(shutdownError());
   }
 
-  /** Applies the rows together at the end: a part of a compacted topic is not a state that ever existed. */
+  /** Applies all rows after the scan, because a prefix of a compacted topic may describe a state that never existed. */
   async #read(log: PartitionReader, table: RegistryTable): Promise<void> {
     const latest = new Map<string, SizedRow>();
     const onBatch = (batch: Uint8Array, from: number): void => {
@@ -128,12 +133,12 @@ export class RegistryStore {
     rows: readonly Row[],
     { client, title }: Writer,
   ): Promise<boolean> {
-    const { topics, observer, levelRefusal } = this.#deps;
+    const { topics, observer, levelRejection } = this.#deps;
     if (!isInternalName(SCHEMAS_TOPIC, topics)) {
-      const message = `The registry needs the name of your topic ${SCHEMAS_TOPIC}: copy its records to another topic, and delete it`;
-      throw refusal("notPermitted", message);
+      const message = `Your topic ${SCHEMAS_TOPIC} uses a name that is reserved for the schema registry: copy its records to another topic, then delete ${SCHEMAS_TOPIC}`;
+      throw registryError("notPermitted", message);
     }
-    const tooEarly = levelRefusal();
+    const tooEarly = levelRejection();
     if (tooEarly !== undefined) throw tooEarly;
     const batch = encodeBatch(this.#recordsOf(table, rows, client), { nowMs: Date.now() });
     const to = { ...PARTITION, create: table.topicId === undefined };
@@ -152,21 +157,22 @@ export class RegistryStore {
     // An import or a deletion assigns no id. Keep the last cluster id, so that `newId` still skips ahead if it must.
     const cluster = table.lastGiven?.cluster ?? this.clusterId;
     const records = rows.map((row) => {
-      const former = table.rows.get(keyOf(row));
+      const previous = table.rows.get(keyOf(row));
       const named = "id" in row ? { ...row, cluster: row.cluster ?? cluster } : row;
-      const record = recordOf({ ...named, owner: former?.row.owner ?? client });
+      const record = recordOf({ ...named, owner: previous?.row.owner ?? client });
       const bytes = bytesOf(record);
       if (bytes > baseLimits.recordBytesMax) {
-        const message = `Schema is too large: it needs ${bytes} bytes as JSON, and at most ${baseLimits.recordBytesMax} are allowed`;
-        throw refusal("tooLarge", message);
+        const message = `Schema is too large: it is ${bytes} bytes as JSON, but at most ${baseLimits.recordBytesMax} are allowed`;
+        throw registryError("tooLarge", message);
       }
       // Changed settings and soft deletions are exempt, because they are needed to clean up a full registry.
-      if (former === undefined || addsSchema(row, table))
-        grownBytes += bytes - (former?.bytes ?? 0);
+      if (previous === undefined || addsSchema(row, table)) {
+        grownBytes += bytes - (previous?.bytes ?? 0);
+      }
       return record;
     });
     if (grownBytes <= 0 || table.bytes.admits(client, grownBytes)) return records;
-    const message = `this client has used its share of the registry's ${limits.rowsBytesMax} bytes: delete schemas permanently`;
+    const message = `this client has used its share of the registry's ${limits.rowsBytesMax} bytes: permanently delete unused schemas`;
     throw this.#full("schemas", message, client);
   }
 

@@ -2,7 +2,7 @@ import { NOT_RETRYABLE, ProglogError, validatedParts } from "#base";
 import type { RecordInput, RecordValidator, TopicSettings } from "#base";
 import type { FindSchema, InvalidRecord, RecordPart, SchemaFormats } from "#schemas/formats";
 import type { Topics } from "#server/service";
-import type { RefusalLog } from "./refusals.ts";
+import type { RejectionLog } from "./rejections.ts";
 import type { RegistryStore } from "./store.ts";
 import type { RegistryTable } from "./table.ts";
 
@@ -19,15 +19,15 @@ export class Validator implements RecordValidator {
   readonly #deps: ValidatorDeps;
   readonly #store: RegistryStore;
   readonly #formats: SchemaFormats;
-  readonly #refusals: RefusalLog;
+  readonly #rejections: RejectionLog;
 
   constructor(
     deps: ValidatorDeps,
     store: RegistryStore,
     formats: SchemaFormats,
-    refusals: RefusalLog,
+    rejections: RejectionLog,
   ) {
-    this.#refusals = refusals;
+    this.#rejections = rejections;
     this.#deps = deps;
     this.#store = store;
     this.#formats = formats;
@@ -41,7 +41,7 @@ export class Validator implements RecordValidator {
     if (invalid === undefined) return;
     // Not retryable, because the same batch would exceed the deadline again.
     const kind = invalid.kind === "unchecked" ? "costly" : invalid.kind;
-    throw this.#refuse(topic, client, { ...invalid, kind });
+    throw this.#reject(topic, client, { ...invalid, kind });
   }
 
   async checkRecords(
@@ -53,18 +53,18 @@ export class Validator implements RecordValidator {
       this.#formats.checkRecords(records, parts, find, { client, topic }),
     );
     return new Map(
-      invalid.map((each) => [each.position, this.#refuse(topic, client, { ...each, position: 0 })]),
+      invalid.map((each) => [each.position, this.#reject(topic, client, { ...each, position: 0 })]),
     );
   }
 
-  #refuse(topic: string, client: string, record: InvalidRecord): ProglogError {
+  #reject(topic: string, client: string, record: InvalidRecord): ProglogError {
     const topicId = this.#deps.topics.named(topic)?.id ?? -1;
-    this.#refusals.add({ topic, topicId, client, reason: record.summary });
+    this.#rejections.add({ topic, topicId, client, reason: record.summary });
     return errorOf(topic, record);
   }
 
   /**
-   * A leader can accept records from its local table: it has all schemas, and if it was deposed, its append fails
+   * A leader can accept records based on its local table: it has all schemas, and if it was deposed, its append fails
    * anyway. A rejection is final, so it needs a read barrier.
    */
   async #check(topic: string, check: Check): Promise<readonly InvalidRecord[]> {
@@ -91,7 +91,7 @@ function finderIn(table: RegistryTable, topic: string): FindSchema {
     if (found !== undefined) return table.resolved(table.schema(found.id));
     return name === undefined
       ? `the subject ${subject} has no schema: register one`
-      : `the schema ${name} is not a version of the subject ${subject}`;
+      : `schema ${name} is not registered under the subject ${subject}`;
   };
 }
 

@@ -16,14 +16,17 @@ export interface AuthorizerOptions {
   readonly rules: () => IdentityRules;
   /** If absent, every client may do everything. */
   readonly policy?: Current<Policy> | undefined;
-  /** Set if all ports accept passwords. Then TLS admits anonymous clients, and they may do nothing. */
+  /**
+   * Set if all ports accept passwords. TLS then admits clients without a certificate, but they have no permissions
+   * until they log in.
+   */
   readonly users?: Current<unknown> | undefined;
 }
 
-/** Why a caller may do nothing now, whatever the policy says. */
-type LoginRefusal = () => ProglogError | undefined;
+/** Returns an error if the caller is not validly logged in. That error overrides the policy. */
+type LoginRejection = () => ProglogError | undefined;
 
-/** Decisions about one list of actions, by topic. */
+/** The cached decisions for one list of actions, by topic. An undefined value means "allowed". */
 type Decisions = Map<string, ProglogError | undefined>;
 
 /** The identity of the client at the other end of a connection, and its permissions. */
@@ -34,24 +37,24 @@ export class AuthorizedCaller {
   readonly #policy: Current<Policy> | undefined;
   /** Decisions of one version of the policy, by list of actions. */
   readonly #decisions = new Map<readonly Action[], Decisions>();
-  readonly #loginRefusal: LoginRefusal | undefined;
+  readonly #loginRejection: LoginRejection | undefined;
   #version = 0;
 
   constructor(
     identity: Identity,
     peer: string,
     policy: Current<Policy> | undefined,
-    loginRefusal?: LoginRefusal,
+    loginRejection?: LoginRejection,
   ) {
     this.identity = identity;
     this.peer = peer;
     this.#policy = policy;
-    this.#loginRefusal = loginRefusal;
+    this.#loginRejection = loginRejection;
   }
 
   /**
-   * The client's name in log lines, and the owner of its producers. A certificate may have the name that stands for
-   * clients without one, so that name gets the prefix `CN=`, which no valid common name has.
+   * The client's name in log lines and as the owner of its producers. A certificate whose common name is `anonymous`
+   * gets the prefix `CN=`, to distinguish it from clients without a certificate. No valid common name has that prefix.
    */
   get subject(): string {
     const { kind, subject } = this.identity;
@@ -59,13 +62,12 @@ export class AuthorizedCaller {
   }
 
   /**
-   * Returns why the caller may do none of these actions on a log, or undefined if it may do at
-   * least one of them, or if the list is empty. Decisions are cached by the identity of the list,
-   * which must not change.
+   * Returns an error if the caller has none of these actions on the log. Returns undefined if it has at least one, or
+   * if the list is empty. Decisions are cached by array identity, so `actions` must not be modified.
    */
-  refusal(actions: readonly Action[], log: string): ProglogError | undefined {
-    const ofLogin = this.#loginRefusal?.();
-    if (ofLogin !== undefined && actions.length > 0) return ofLogin;
+  rejection(actions: readonly Action[], log: string): ProglogError | undefined {
+    const loginError = this.#loginRejection?.();
+    if (loginError !== undefined && actions.length > 0) return loginError;
     const version = this.#policy?.version ?? 0;
     if (version !== this.#version) {
       this.#version = version;
@@ -77,25 +79,25 @@ export class AuthorizedCaller {
       this.#decisions.set(actions, known);
     }
     if (known.has(log)) return known.get(log);
-    const refusal = actions.length === 0 ? undefined : this.#decide(actions, log);
-    known.set(log, refusal);
-    return refusal;
+    const rejection = actions.length === 0 ? undefined : this.#decide(actions, log);
+    known.set(log, rejection);
+    return rejection;
   }
 
-  /** Like `refusal`, but only if the caller may do none of these actions on any topic. */
-  refusalEverywhere(actions: readonly Action[], log: string): ProglogError | undefined {
-    const refusal = this.refusal(actions, log);
-    if (refusal === undefined) return undefined;
+  /** Like `rejection`, but returns an error only if the caller has none of these actions on any topic. */
+  rejectionEverywhere(actions: readonly Action[], log: string): ProglogError | undefined {
+    const rejection = this.rejection(actions, log);
+    if (rejection === undefined) return undefined;
     const isAllowed = this.#ask(actions, (policy, subject, action) =>
       policy.allowsSomewhere(subject, action),
     );
-    if (isAllowed !== false) return isAllowed === true ? undefined : refusal;
+    if (isAllowed !== false) return isAllowed === true ? undefined : rejection;
     return this.#notPermitted(actions, "any topic");
   }
 
   /**
-   * Whether the caller has one of these actions by a line that names the topic, or by one for all topics
-   * if no line can deny. Ask this only if `refusal` has allowed it.
+   * Whether one of these actions is granted by a policy line that names the topic or, in an allow-only policy, by a
+   * line for all topics. Call this only after `rejection` has allowed the access.
    */
   isAllowedByName(actions: readonly Action[], topic: string): boolean {
     if (this.#policy === undefined) return true;
@@ -118,29 +120,35 @@ export class AuthorizedCaller {
 
   #decide(actions: readonly Action[], log: string): ProglogError | undefined {
     const { identity } = this;
-    if (identity.kind === "unidentified") return refused("UNAUTHENTICATED", identity.reason);
+    if (identity.kind === "unidentified") return accessError("UNAUTHENTICATED", identity.reason);
     if (identity.kind === "peer") {
-      const sentence = `${identity.subject} is a server of the cluster, not a client`;
-      return refused("PERMISSION_DENIED", sentence);
+      const sentence = `${identity.subject} is a server in the cluster, not a client`;
+      return accessError("PERMISSION_DENIED", sentence);
     }
     if (this.#policy === undefined) return undefined;
-    if (identity.kind === "anonymous") return refused("UNAUTHENTICATED", identity.reason);
+    if (identity.kind === "anonymous") return accessError("UNAUTHENTICATED", identity.reason);
     const { subject } = identity;
-    const answer = this.#ask(actions, (policy, _, action) =>
+    const decision = this.#ask(actions, (policy, _, action) =>
       isAllowed(policy, subject, log, action),
     );
-    if (answer === true) return undefined;
-    if (answer === undefined) {
-      return refused("PERMISSION_DENIED", `the access list cannot decide about ${subject}`);
+    if (decision === true) return undefined;
+    if (decision === undefined) {
+      return accessError(
+        "PERMISSION_DENIED",
+        `the ACL could not be evaluated for ${subject}: check the server's model and policy files`,
+      );
     }
     return this.#notPermitted(actions, log);
   }
 
-  /** The book's sentence, with `*` for the log. If lines can deny, the message names the log. */
+  /**
+   * Builds the same error message as the book's Go server, with `*` in place of the log. If the model supports deny
+   * rules, the message names the log instead.
+   */
   #notPermitted(actions: readonly Action[], log: string): ProglogError {
     const named = this.#policy?.value.isAllowOnly === false ? log : ANY_LOG;
     const sentence = `${this.identity.subject} not permitted to ${actions.join(" or ")} to ${named}`;
-    return refused("PERMISSION_DENIED", sentence);
+    return accessError("PERMISSION_DENIED", sentence);
   }
 
   /** Whether `question` is true for any of the actions; undefined if the policy cannot decide. */
@@ -151,21 +159,23 @@ export class AuthorizedCaller {
     const policy = this.#policy?.value;
     const { kind, subject } = this.identity;
     if (policy === undefined || kind !== "client") return undefined;
-    if (this.#loginRefusal?.() !== undefined) return undefined;
-    // If a policy allows everything that no line denies, a policy without the newer action
-    // `monitor` could not deny it.
+    if (this.#loginRejection?.() !== undefined) return undefined;
+    // `monitor` is granted only if the policy mentions it. Otherwise an allow-by-default policy that predates this
+    // action would grant it to every client.
     const isNamed = (action: Action): boolean => action !== "monitor" || policy.namesMonitor;
     try {
       return actions.some((action) => isNamed(action) && question(policy, subject, action));
     } catch (error) {
-      // Casbin failed on a line that no trial had evaluated. Its message is not for clients.
+      // Casbin failed on a line that the trial requests at load time did not reach. Clients must not see its message.
       if (!(error instanceof ProglogError)) throw error;
       return undefined;
     }
   }
 }
 
-/** `backup` reads every topic, so no line that is older than this action may grant it. */
+/**
+ * `backup` can read every topic, so a line must name it explicitly: wildcards that predate the action do not grant it.
+ */
 function isAllowed(policy: Policy, subject: string, log: string, action: Action): boolean {
   return namesOf(log, policy).some(
     (name) =>
@@ -174,7 +184,7 @@ function isAllowed(policy: Policy, subject: string, log: string, action: Action)
   );
 }
 
-/** Identifies the client of each connection and decides about its permissions. */
+/** Identifies the client of each connection and determines its permissions. */
 export class Authorizer {
   readonly #options: AuthorizerOptions;
   readonly #callers = new WeakMap<Duplex, AuthorizedCaller>();
@@ -195,22 +205,28 @@ export class Authorizer {
     return caller;
   }
 
-  /** A client that has authenticated by a password on this connection. It has permissions while `isCurrent`. */
+  /**
+   * Returns the caller for a client that logged in with a password. It loses all permissions if `isCurrent` returns
+   * false.
+   */
   callerNamed(socket: Duplex, subject: string, isCurrent?: () => boolean): AuthorizedCaller {
-    const refusal: LoginRefusal = () =>
+    const rejection: LoginRejection = () =>
       isCurrent?.() === false
-        ? refused("UNAUTHENTICATED", `the user ${subject} was removed, or has another password`)
+        ? accessError(
+            "UNAUTHENTICATED",
+            `the user ${subject} was removed, or its password has changed`,
+          )
         : undefined;
     return new AuthorizedCaller(
       { kind: "client", subject },
       addressOf(socket),
       this.#options.policy,
-      refusal,
+      rejection,
     );
   }
 
   /** A client whose password was not accepted. */
-  callerRefused(socket: Duplex, error: ProglogError): AuthorizedCaller {
+  callerRejected(socket: Duplex, error: ProglogError): AuthorizedCaller {
     return new AuthorizedCaller(
       anonymous(error.message),
       addressOf(socket),
@@ -219,7 +235,7 @@ export class Authorizer {
     );
   }
 
-  /** A client by its `AuthorizedCaller.subject`, which another server has verified. */
+  /** Returns the caller for an `AuthorizedCaller.subject` that another server has authenticated. */
   callerAt(subject: string, peer: string): AuthorizedCaller {
     const identity: Identity = { kind: "client", subject: subject.replace(/^CN=/, "") };
     return new AuthorizedCaller(identity, peer, this.#options.policy);
@@ -248,13 +264,16 @@ function addressOf(socket: Duplex): string {
 }
 
 function noLogin(): ProglogError {
-  return refused("UNAUTHENTICATED", "the client has sent neither a password nor a certificate");
+  return accessError("UNAUTHENTICATED", "the client has sent neither a password nor a certificate");
 }
 
 function anonymous(reason: string): Identity {
   return { kind: "anonymous", subject: ANONYMOUS, reason };
 }
 
-function refused(code: "UNAUTHENTICATED" | "PERMISSION_DENIED", sentence: string): ProglogError {
+function accessError(
+  code: "UNAUTHENTICATED" | "PERMISSION_DENIED",
+  sentence: string,
+): ProglogError {
   return new ProglogError(code, sentence, { notAppended: true });
 }

@@ -16,7 +16,7 @@ export type Identity =
 
 export interface IdentityRules extends SigningAuthorities {
   readonly clusterName: string;
-  /** Whether all servers of the cluster may share one certificate. Default: it is rejected. */
+  /** Whether all servers of the cluster may share one certificate. By default, a shared certificate is rejected. */
   readonly allowsSharedPeers?: boolean | undefined;
 }
 
@@ -53,8 +53,8 @@ export function peerUri(clusterName: string, name: string): string {
 }
 
 /**
- * The identity in a certificate. TLS must have verified the certificate before. `presented` are the
- * certificates that came with it; by default those that Node has linked to it.
+ * Returns the identity in a certificate that TLS has already verified. `presented` is the chain that was sent with the
+ * certificate, and defaults to the chain that Node has linked to it.
  */
 export function identityOf(
   certificate: X509Certificate,
@@ -73,15 +73,17 @@ export function identityOf(
     case "peers":
       return peer(names.find(({ kind }) => kind === "DNS")?.value ?? "", "its first DNS name");
     case "both":
-      return unidentified("its chain leads to an authority for clients and to one for servers");
+      return unidentified("its chain leads to both a client CA and a peer CA");
     case "unknown":
-      return unidentified("its chain does not lead to a trusted authority");
+      return unidentified("its chain does not lead to a trusted CA");
   }
 }
 
 function peerByUri(uri: string, { clusterName, allowsSharedPeers }: IdentityRules): Identity {
   const [, cluster, name = ""] = PEER_URI.exec(uri) ?? [];
-  if (cluster === undefined) return unidentified(`its URI ${shown(uri)} is not that of a server`);
+  if (cluster === undefined) {
+    return unidentified(`its URI ${shown(uri)} does not identify a server`);
+  }
   if (cluster !== clusterName) {
     return unidentified(`it is for the cluster ${shown(cluster)}, not ${shown(clusterName)}`);
   }
@@ -99,12 +101,14 @@ function peer(name: string, what: string): Identity {
 function client(certificate: X509Certificate): Identity {
   const names = commonNames(certificate.subject);
   const [name = ""] = names;
-  if (names.length !== 1) return unidentified(`it has ${names.length} common names, not one`);
+  if (names.length !== 1) {
+    return unidentified(`it has ${names.length} common names, but must have exactly one`);
+  }
   if (name.startsWith(PEER_PREFIX)) {
     return unidentified(`its common name ${shown(name)} is reserved for servers`);
   }
   if (!COMMON_NAME.test(name)) {
-    return unidentified(`its common name ${shown(name)} has invalid characters`);
+    return unidentified(`its common name ${shown(name)} contains invalid characters`);
   }
   return { kind: "client", subject: name };
 }

@@ -20,16 +20,16 @@ export interface PemPair {
   /** The other certificates of the same file: intermediate CAs. */
   readonly chain: readonly X509Certificate[];
   readonly key: KeyObject;
-  /** For a TLS context. */
+  /** The PEM texts, for creating a TLS context. */
   readonly pem: { readonly cert: string; readonly key: string };
 }
 
-/** OpenSSL reads certificates under all three names. */
+/** OpenSSL accepts all three of these PEM labels for a certificate. */
 const CERTIFICATE = /-----BEGIN ((?:X509 |TRUSTED )?CERTIFICATE)-----[^-]*-----END \1-----/g;
 const CERTIFICATE_BEGIN = /-----BEGIN (?:X509 |TRUSTED )?CERTIFICATE-----/g;
 const BLOCK_NAME = /-----BEGIN ([A-Z0-9 ]{1,40})-----/;
 const ENCRYPTED_KEY = /-----BEGIN ENCRYPTED PRIVATE KEY-----|^Proc-Type: 4,ENCRYPTED/m;
-/** DER of a PKCS #12 archive begins with version 3, that of PKCS #7 with its object identifier. */
+/** In DER, a PKCS #12 archive begins with its version (3), and a PKCS #7 file with its object identifier. */
 const PKCS12_START = Buffer.from([0x02, 0x01, 0x03]);
 const PKCS7_START = Buffer.from([0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07]);
 
@@ -37,18 +37,22 @@ const PKCS7_START = Buffer.from([0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d,
 export function readCertificates(source: PemSource): X509Certificate[] {
   const text = pemText(source, "a certificate");
   const blocks = text.match(CERTIFICATE) ?? [];
-  // In a truncated file, a certificate has a beginning without an end.
+  // A BEGIN line without a matching END line means that the file is truncated.
   if (blocks.length !== (text.match(CERTIFICATE_BEGIN) ?? []).length) {
-    throw misconfigured(`${source.name} is cut off in a certificate`);
+    throw misconfigured(`${source.name} is truncated in the middle of a certificate`);
   }
-  if (blocks.length === 0)
-    throw misconfigured(`${source.name} has ${contentOf(text)}, no certificate`);
+  if (blocks.length === 0) {
+    throw misconfigured(`${source.name} has no certificate: it contains ${contentOf(text)}`);
+  }
   return blocks.map((block, at) => {
     try {
       return new X509Certificate(block);
     } catch (cause) {
       const which = blocks.length === 1 ? "a certificate" : `a certificate (number ${at + 1})`;
-      throw misconfigured(`${source.name} has ${which} that cannot be read: it is damaged`, cause);
+      throw misconfigured(
+        `${source.name} contains ${which} that is damaged and cannot be read`,
+        cause,
+      );
     }
   });
 }
@@ -73,8 +77,8 @@ export function readAnyPair(cert: PemSource, key: PemSource): PemPair {
     const isLater = chain.some((other) => other.checkPrivateKey(keyObject));
     throw misconfigured(
       isLater
-        ? `the first certificate in ${cert.name} is not that of the key in ${key.name}: move it to the front`
-        : `${key.name} is not the key of the certificate in ${cert.name}`,
+        ? `the first certificate in ${cert.name} does not match the key in ${key.name}: move the matching certificate to the top of the file`
+        : `${key.name} does not contain the private key for the certificate in ${cert.name}`,
     );
   }
   const pem = { cert: pemText(cert, "a certificate"), key: keyText };
@@ -97,7 +101,7 @@ export function readAuthorities(
   const wrong = certificates.find((certificate) => !isUsable(certificate));
   const subject = wrong?.subject.replaceAll(/[^ -~]+/g, ", ").slice(0, 100);
   throw misconfigured(
-    `${source.name} has a certificate that is not an authority's (${subject}): give the certificate of the authority that signed it`,
+    `${source.name} contains a certificate that is not a CA certificate (${subject}): use the certificate of the CA that signed it`,
   );
 }
 
@@ -105,19 +109,16 @@ function readKey(name: string, text: string): KeyObject {
   if (ENCRYPTED_KEY.test(text)) {
     const remedy = `openssl pkey -in ${name} -out <new file>`;
     throw misconfigured(
-      `${name} is protected by a passphrase, which is not supported: remove it with ${remedy}`,
+      `${name} is protected by a passphrase, which is not supported: remove the passphrase with ${remedy}`,
     );
   }
   try {
     return createPrivateKey(text);
   } catch (cause) {
     if (text.includes("PRIVATE KEY-----")) {
-      throw misconfigured(
-        `${name} has a private key that cannot be read: it is damaged or cut off`,
-        cause,
-      );
+      throw misconfigured(`${name} contains a private key that is damaged or truncated`, cause);
     }
-    throw misconfigured(`${name} has ${contentOf(text)}, no private key`, cause);
+    throw misconfigured(`${name} has no private key: it contains ${contentOf(text)}`, cause);
   }
 }
 
@@ -130,14 +131,15 @@ function pemText({ name, bytes: given }: PemSource, wanted: string): string {
   const bytes = Buffer.from(given.buffer, given.byteOffset, given.byteLength);
   const utf8 = bytes.subarray(0, 3).equals(Buffer.from("\ufeff")) ? bytes.subarray(3) : bytes;
   const text = utf8.toString("latin1");
-  if (text.trim() === "") throw misconfigured(`${name} is empty: it needs ${wanted} in PEM`);
+  if (text.trim() === "")
+    throw misconfigured(`${name} is empty: it must contain ${wanted} in PEM format`);
   if (bytes[0] === 0x30 && bytes[1] !== undefined && bytes[1] >= 0x80) {
     throw misconfigured(`${name} ${derProblem(name, bytes, wanted)}`);
   }
   if (text.includes("\0")) {
     const isUtf16 = /^(?:\xff\xfe|\xfe\xff|-\0-\0|\0-\0-)/.test(text);
     const what = isUtf16 ? "is UTF-16 text: save it as UTF-8" : "is a binary file";
-    throw misconfigured(`${name} ${what}; it needs ${wanted} in PEM`);
+    throw misconfigured(`${name} ${what}; it must contain ${wanted} in PEM format`);
   }
   return text;
 }
@@ -145,17 +147,17 @@ function pemText({ name, bytes: given }: PemSource, wanted: string): string {
 function derProblem(name: string, bytes: Buffer, wanted: string): string {
   const start = bytes.subarray(0, 24);
   if (start.includes(PKCS7_START)) {
-    return `is in PKCS #7, not PEM: convert it with openssl pkcs7 -inform der -print_certs -in ${name}`;
+    return `is in PKCS #7 format, not PEM: convert it with openssl pkcs7 -inform der -print_certs -in ${name}`;
   }
   if (start.includes(PKCS12_START)) {
     return `is a PKCS #12 archive, not PEM: convert it with openssl pkcs12 -nodes -in ${name}`;
   }
   const command = wanted === "a certificate" ? "x509" : "pkey";
-  return `is in DER, not PEM: convert it with openssl ${command} -inform der -in ${name}`;
+  return `is in DER format, not PEM: convert it with openssl ${command} -inform der -in ${name}`;
 }
 
 /** Describes what a text contains instead of the expected block. */
 function contentOf(text: string): string {
   const [, block] = BLOCK_NAME.exec(text) ?? [];
-  return block === undefined ? "no PEM block" : `"${block}" in PEM`;
+  return block === undefined ? "no PEM block" : `a PEM block of type "${block}"`;
 }

@@ -8,7 +8,8 @@ import { userLine, Users } from "./users.ts";
 const FILE = "users.txt";
 
 describe("users with passwords", async () => {
-  const [alice, bob] = [await userLine("alice", "secret"), await userLine("Bob B.", "pass,=word")];
+  const alice = await userLine("alice", "secret");
+  const bob = await userLine("Bob B.", "pass,=word");
   const text = `# A comment.\n\n${alice}\n${bob}\n`;
 
   function passwordsOf(value: Users) {
@@ -46,7 +47,9 @@ describe("users with passwords", async () => {
     test(`${mechanism} answers an unknown user like a known one`, async () => {
       const { passwords } = passwordsOf(Users.parse(text, FILE));
       const challenge = async (name: string): Promise<string> => {
-        const { answer } = await passwords.begin(mechanism).next(Buffer.from(`n,,n=${name},r=x`));
+        const { response: answer } = await passwords
+          .begin(mechanism)
+          .next(Buffer.from(`n,,n=${name},r=x`));
         return Buffer.from(answer).toString();
       };
       const form = /^r=x[A-Za-z0-9+/]{24},s=([A-Za-z0-9+/]{22}==),i=(\d+)$/;
@@ -77,12 +80,15 @@ describe("users with passwords", async () => {
   test("a line that cannot be used is named, and its keys are not shown", () => {
     const weak = alice.replaceAll(`$${limits.scramIterations}:`, "$4095:");
     const cases: readonly [string, RegExp][] = [
-      [`${text}${alice}`, /^users\.txt: line 5 has the user alice again/],
+      [`${text}${alice}`, /^users\.txt: line 5 defines the user alice again/],
       [`${text}${alice.slice(0, -9)}`, /^users\.txt: line 5 /],
       [`${bob}\n${alice.slice(0, -9)}`, /^users\.txt: line 2 is incomplete .* proglog kafka-user$/],
       [`${bob}${alice}`, /^users\.txt: line 1 is incomplete/],
       [alice.replace(/, SCRAM-SHA-512.*/, ""), /^users\.txt: line 1 is incomplete/],
-      [alice.replace("alice", "node:a"), /^users\.txt: line 1 begins with "node:a", which cannot/],
+      [
+        alice.replace("alice", "node:a"),
+        /^users\.txt: line 1 begins with "node:a", which is not a valid user name/,
+      ],
       ["alice:secret", /^users\.txt: line 1 is incomplete/],
       [weak, /^users\.txt: line 1 has 4095 iterations; 4096 to /],
     ];

@@ -3,25 +3,31 @@ import { ProglogError, reportLimit, Semaphore, silentObserver } from "#base";
 import type { Observer } from "#base";
 import * as limits from "./limits.ts";
 import type { Current } from "./reloaded.ts";
-import { keysOfSalted, readOpening, refused, ScramExchange, type ScramKeys } from "./scram.ts";
+import {
+  keysOfSalted,
+  readOpening,
+  authenticationError,
+  ScramExchange,
+  type ScramKeys,
+} from "./scram.ts";
 import { shown } from "./untrusted-text.ts";
 import { saltedPassword, SCRAM_HASHES } from "./users.ts";
 import type { ScramMechanism, User, Users } from "./users.ts";
 
 /** The response to a client's SASL message. */
 export interface SaslStep {
-  readonly answer: Uint8Array;
+  readonly response: Uint8Array;
   /** The authenticated user, after the last message. */
   readonly user?: string | undefined;
 }
 
-/** One authentication. */
+/** One SASL authentication attempt. */
 export interface SaslExchange {
   /** The user that the client claims to be; empty before the first message. */
   readonly claimed: string;
   /**
-   * Rejects with `UNAUTHENTICATED`, or `UNAVAILABLE` if too many checks wait. The message is for the log,
-   * because it says more than a client may know.
+   * Rejects with `UNAUTHENTICATED`, or `UNAVAILABLE` if too many checks wait. The error message is only for the server
+   * log, because it reveals details that a client must not see.
    */
   next(message: Uint8Array): Promise<SaslStep>;
   /** Whether the user still exists with the same password. */
@@ -93,20 +99,24 @@ abstract class SaslLogin implements SaslExchange {
     );
   }
 
-  /** Looks up the claimed user. The stand-in is always computed, so that the time does not show which users exist. */
+  /** Looks up the claimed user. Dummy keys are always computed, so that timing does not reveal which users exist. */
   protected findKeys(mechanism: ScramMechanism): ScramKeys {
     this.user = this.users.value.find(this.claimed);
     const standIn = this.users.value.standIn(this.claimed, mechanism);
     return this.user?.keys[mechanism] ?? standIn;
   }
 
-  /** Unknown users take the same steps as known ones until here. */
-  protected accept(isRight: boolean, answer: string): SaslStep {
-    if (this.user === undefined) throw refused(`there is no user ${shown(this.claimed)}`);
-    if (!isRight) throw refused(`the password of ${this.user.name} is wrong`);
+  /** Unknown users are not rejected until this point, so that they go through the same steps as known users. */
+  protected accept(isRight: boolean, response: string): SaslStep {
+    if (this.user === undefined) {
+      throw authenticationError(`there is no user ${shown(this.claimed)}`);
+    }
+    if (!isRight) throw authenticationError(`the password for ${this.user.name} is wrong`);
     // The file may have changed since the first message.
-    if (!this.isCurrent()) throw refused(`the password of ${this.user.name} has changed`);
-    return { answer: Buffer.from(answer), user: this.user.name };
+    if (!this.isCurrent()) {
+      throw authenticationError(`the password for ${this.user.name} has changed`);
+    }
+    return { response: Buffer.from(response), user: this.user.name };
   }
 }
 
@@ -125,19 +135,19 @@ class ScramLogin extends SaslLogin {
 
   #next(text: string): SaslStep {
     if (this.#exchange !== undefined) {
-      const answer = this.#exchange.finish(text);
-      return this.accept(answer !== undefined, answer ?? "");
+      const response = this.#exchange.finish(text);
+      return this.accept(response !== undefined, response ?? "");
     }
     const opening = readOpening(text);
     this.claimed = opening.user;
     const keys = this.findKeys(this.#mechanism);
     const nonce = randomBytes(NONCE_BYTES).toString("base64");
     this.#exchange = new ScramExchange(SCRAM_HASHES[this.#mechanism], keys, opening, nonce);
-    return { answer: Buffer.from(this.#exchange.challenge) };
+    return { response: Buffer.from(this.#exchange.challenge) };
   }
 }
 
-/** RFC 4616. */
+/** The PLAIN mechanism (RFC 4616). */
 class PlainLogin extends SaslLogin {
   readonly #inSlot: InSlot;
 
@@ -151,10 +161,12 @@ class PlainLogin extends SaslLogin {
       .toString()
       .split("\0");
     if (name === "" || password === "" || more.length > 0) {
-      throw refused("the PLAIN message is malformed");
+      throw authenticationError("the PLAIN message is malformed");
     }
     this.claimed = name;
-    if (identity !== "" && identity !== name) throw refused("a client cannot act as another user");
+    if (identity !== "" && identity !== name) {
+      throw authenticationError("a client cannot act as another user");
+    }
     const keys = this.findKeys(PLAIN_MECHANISM);
     const salted = await this.#inSlot(() => saltedPassword(PLAIN_MECHANISM, password, keys), name);
     const { storedKey } = keysOfSalted(SCRAM_HASHES[PLAIN_MECHANISM], salted);

@@ -7,7 +7,7 @@ import {
   withFields,
 } from "#base";
 import type {
-  AppendAnswer,
+  AppendResponse,
   AppendOptions,
   AppendOrigin,
   AppendOutcome,
@@ -34,9 +34,10 @@ export function appendRecord(
   topics: Topics,
   record: RecordInput,
   options: AppendOptions,
-): Promise<AppendAnswer> {
-  if (hasManyHeaders(record) && recordSize(record) <= baseLimits.recordBytesMax)
+): Promise<AppendResponse> {
+  if (hasManyHeaders(record) && recordSize(record) <= baseLimits.recordBytesMax) {
     return appendEncoded(topics, record, options);
+  }
   return topics.append(record, options);
 }
 
@@ -49,16 +50,16 @@ async function appendEncoded(
   topics: Topics,
   record: RecordInput,
   options: AppendOptions,
-): Promise<AppendAnswer> {
+): Promise<AppendResponse> {
   const builder = new BatchBuilder({ capacityBytes: BATCH_OVERHEAD_BYTES + recordSize(record) });
   const nowMs = Date.now();
   builder.add(record, nowMs);
   const givenMs = record.timestampMs;
-  return topics.appendBatch(builder.finish({ stamp: options.stamp }), options).then((answer) => {
-    if (replacesTimestamps(topics, answer)) return answer;
+  return topics.appendBatch(builder.finish({ stamp: options.stamp }), options).then((result) => {
+    if (replacesTimestamps(topics, result)) return result;
     // A duplicate's timestamp was assigned at the first attempt, so that attempt's append time approximates it.
-    const timestampMs = givenMs || (answer.duplicate ? answer.timestampMs : nowMs);
-    const { baseOffset, recordCount, term, duplicate, topicEpoch } = answer;
+    const timestampMs = givenMs || (result.duplicate ? result.timestampMs : nowMs);
+    const { baseOffset, recordCount, term, duplicate, topicEpoch } = result;
     return { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch };
   });
 }
@@ -68,14 +69,14 @@ export async function appendPacked(
   topics: Topics,
   batch: Uint8Array,
   options: AppendOptions,
-): Promise<AppendAnswer> {
-  const answer = await topics.appendBatch(batch, withFields(options, { assignsTimes: true }));
-  return replacesTimestamps(topics, answer)
-    ? withFields(answer, { replacedTimestamps: true })
-    : answer;
+): Promise<AppendResponse> {
+  const result = await topics.appendBatch(batch, withFields(options, { assignsTimes: true }));
+  return replacesTimestamps(topics, result)
+    ? withFields(result, { replacedTimestamps: true })
+    : result;
 }
 
-function replacesTimestamps(topics: Topics, { topicEpoch }: AppendAnswer): boolean {
+function replacesTimestamps(topics: Topics, { topicEpoch }: AppendResponse): boolean {
   const topic = topicEpoch === undefined ? undefined : topics.withId(topicEpoch);
   return topic !== undefined && hasAppendTimes(topic.settings);
 }
@@ -83,12 +84,14 @@ function replacesTimestamps(topics: Topics, { topicEpoch }: AppendAnswer): boole
 /** The append of one record, as a protocol has decoded it. */
 export interface RecordAppend extends Pick<AppendOptions, "expectedOffset" | "stamp"> {
   readonly record: RecordInput;
-  /** Replaces `record`: several records, packed with 0 for missing timestamps. */
+  /**
+   * If set, this batch of several records is appended instead of `record`. A timestamp of 0 means that none was given.
+   */
   readonly batch?: Uint8Array | undefined;
   readonly to: AppendTarget;
 }
 
-/** Small records without conditions, for one partition. */
+/** Small, unconditional appends to one partition, which share a Raft proposal. */
 interface Run {
   readonly to: AppendTarget;
   readonly records: RecordInput[];
@@ -98,10 +101,10 @@ interface Run {
 }
 
 /**
- * Carries out separate appends, and resolves with their outcomes in the same order. An error in place
- * of an append is its outcome. The appends to one partition are proposed in their order, and small
- * ones without conditions share a proposal. Like `appendRecord`, it keeps no record with many headers
- * while it waits.
+ * Performs independent appends, and resolves with their outcomes in the same order. An element of `appends` that is
+ * already an error becomes its own outcome. The appends to one partition are proposed in their order, and small ones
+ * without conditions share a proposal. Like `appendRecord`, it encodes records with many headers early, to save memory
+ * while they wait.
  */
 export async function appendRecords(
   topics: Topics,
@@ -113,9 +116,9 @@ export async function appendRecords(
   const runs = new Map<string, Run>();
   let run: Run | undefined;
 
-  const settle = async (answer: Promise<AppendAnswer>, position: number): Promise<void> => {
+  const settle = async (result: Promise<AppendResponse>, position: number): Promise<void> => {
     try {
-      outcomes[position] = await answer;
+      outcomes[position] = await result;
     } catch (caught) {
       outcomes[position] = failureOf(caught);
     }
@@ -124,18 +127,18 @@ export async function appendRecords(
     const { record, batch, to, expectedOffset, stamp } = append;
     const options = { to, expectedOffset, stamp, origin };
     try {
-      const answer = batch
+      const result = batch
         ? appendPacked(topics, batch, options)
         : appendRecord(topics, record, options);
-      proposed.push(settle(answer, position));
+      proposed.push(settle(result, position));
     } catch (caught) {
       outcomes[position] = failureOf(caught);
     }
   };
   const proposeRun = async ({ to, records, positions }: Run): Promise<void> => {
     try {
-      const ofRun = await topics.appendEach(records, { to, origin });
-      positions.forEach((position, at) => (outcomes[position] = ofRun[at] as AppendOutcome));
+      const runOutcomes = await topics.appendEach(records, { to, origin });
+      positions.forEach((position, at) => (outcomes[position] = runOutcomes[at] as AppendOutcome));
     } catch (caught) {
       const error = failureOf(caught);
       for (const position of positions) outcomes[position] = error;
@@ -155,7 +158,8 @@ export async function appendRecords(
     }
     const { record, to, expectedOffset, stamp } = append;
     const bytes = recordSize(record);
-    // A decoded record is invalid only by its size or its headers, so it fails alone.
+    // Only its size or its headers can make a decoded record invalid. Records at risk are proposed separately, so that
+    // they cannot fail other appends.
     const isSmall = bytes <= limits.recordRunBytesMax && !hasManyHeaders(record);
     if (!isSmall || append.batch || expectedOffset !== undefined || stamp !== undefined) {
       proposeRuns();

@@ -14,14 +14,17 @@ export function failureOf(caught: unknown): ProglogError {
 }
 
 /** Like `failureOf`, for an append that was not proposed yet: sets `notAppended`. */
-export function refusalOf(caught: unknown): ProglogError {
+export function rejectionOf(caught: unknown): ProglogError {
   const failure = failureOf(caught);
   if (failure.notAppended) return failure;
   const { code, message, details } = failure;
   return new ProglogError(code, message, { cause: failure, details, notAppended: true });
 }
 
-/** The error of `inflateBatch` for a reader. `CORRUPT_BATCH` would blame the reader's request. */
+/**
+ * Converts `CORRUPT_BATCH` from `inflateBatch` to `DATA_LOSS`, because the stored batch is at fault, not the reader's
+ * request.
+ */
 export function storedBatchError(caught: unknown): unknown {
   if (!(caught instanceof ProglogError) || caught.code !== "CORRUPT_BATCH") return caught;
   return new ProglogError("DATA_LOSS", caught.message, { cause: caught, details: caught.details });

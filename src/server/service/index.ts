@@ -1,16 +1,15 @@
 /**
- * # server/service: what all protocols share
+ * # server/service: the logic that all protocols share
  *
  * `http`, `grpc` and `kafka` translate requests and responses. This folder has the rest: the interfaces to the topics
- * and to the operator's methods, reads that wait for new records, searches, the permission of each operation, and the
- * memory that a server holds for its callers.
+ * and to the admin methods, reads that wait for new records, searches, the permission of each operation, and the memory
+ * that a server holds for its callers.
  *
  * Invariants:
  *
  * - Records are passed as bytes between socket and log, without conversion.
  * - One table has the permissions of all ports, and one meter counts the memory of all ports.
- * - `limits` bounds the memory of each stream and server, and the time of each turn of the event
- *   loop.
+ * - `limits` bounds the memory of each stream and server, and the time of each turn of the event loop.
  * - The work for a call ends with the call.
  * - `notAppended` is set only for appends that were rejected before they were proposed.
  *
@@ -42,7 +41,7 @@ export type {
   WorkControl,
 } from "./consumer-control.ts";
 export { type ExternalPort, serversFrom } from "./external-port.ts";
-export { failureOf, refusalOf } from "./failures.ts";
+export { failureOf, rejectionOf } from "./failures.ts";
 export {
   type LeaderSession,
   LeaderState,
@@ -52,7 +51,7 @@ export {
 } from "./leader-state.ts";
 export { Linked, LinkedRoundRobin } from "./linked-list.ts";
 export { describeTopic, listTopics } from "./list-topics.ts";
-export { AnswerSlot, AnswerSlots } from "./memory/answer-slots.ts";
+export { ResponseSlot, ResponseSlots } from "./memory/response-slots.ts";
 export { type Account, headersCost, Holding, Meter, processMeter } from "./memory/meter.ts";
 export { callMethod, type ClusterControl, type Handlers, type MethodHost } from "./methods.ts";
 export { compileNamePattern, type NamePattern } from "./name-pattern.ts";

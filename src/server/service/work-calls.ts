@@ -1,4 +1,4 @@
-/** What gRPC and HTTP do around the call of a worker: permissions, the end of a wait, and memory. */
+/** The handling of worker calls that gRPC and HTTP share: permissions, cancellation of polls, and memory accounting. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   checkSchedule,
@@ -29,7 +29,7 @@ import type { WorkControl } from "./consumer-control.ts";
 import { failureOf } from "./failures.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
-import type { AnswerSlots } from "./memory/answer-slots.ts";
+import type { ResponseSlots } from "./memory/response-slots.ts";
 import { processMeter } from "./memory/meter.ts";
 import type { Holding, Meter } from "./memory/meter.ts";
 import type { Tails } from "./tails/tails.ts";
@@ -45,19 +45,19 @@ export interface WorkCallsOptions {
   readonly clock?: Pick<Clock, "monotonic"> | undefined;
 }
 
-/** One call at its port. */
+/** The transport-specific context of one worker call. */
 export interface WorkCall<T> {
   /** Undefined without access control. */
   readonly access: CallAccess | undefined;
   /** Aborted when the client has disconnected. */
   readonly signal: () => AbortSignal;
   readonly holding: Pick<Holding, "hold"> | undefined;
-  readonly answerSlots: AnswerSlots | undefined;
+  readonly responseSlots: ResponseSlots | undefined;
   /** Encodes the response, and counts it as held. */
   readonly encode: (response: WorkResponse) => T;
 }
 
-/** The objects of a decoded result, output or header, or of a leased record. An estimate. */
+/** The estimated heap size of a decoded result, output or header, or of a leased record. */
 const OBJECT_BYTES = 200;
 
 let workLimit: ElementLimit | undefined;
@@ -73,7 +73,7 @@ export function workBudget(): ElementBudget {
   return new ElementBudget(workLimit);
 }
 
-/** Whether a call waits if there is no lease for it. */
+/** Whether the call is a long poll, which waits if no lease is available. */
 export function isPoll({ results, waitMs, maxLeases }: WorkRequest): boolean {
   return results.length === 0 && waitMs > 0 && maxLeases > 0;
 }
@@ -88,8 +88,8 @@ export class WorkCalls {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #polls = new Set<AbortController>();
   #stopped: ProglogError | undefined;
-  #largeAnswerAtMs = -Infinity;
-  /** The objects of the requests that the consumers have not finished. */
+  #largeResponseAtMs = -Infinity;
+  /** The memory of the decoded requests that `WorkControl` is still processing. */
   #runningBytes = 0;
 
   constructor({
@@ -114,7 +114,7 @@ export class WorkCalls {
     for (const poll of this.#polls) poll.abort(error);
   }
 
-  async answer<T>(request: WorkRequest, call: WorkCall<T>): Promise<T> {
+  async respond<T>(request: WorkRequest, call: WorkCall<T>): Promise<T> {
     const { access, holding } = call;
     const control = this.#controlFor(request.topic, access);
     const bytes = objectBytesOf(request);
@@ -154,7 +154,10 @@ export class WorkCalls {
     );
   }
 
-  /** The meter forgets a request when its connection closes, but the consumers keep it until it is finished. */
+  /**
+   * Limits the memory of running requests separately: the meter stops counting a request when its connection closes,
+   * but `WorkControl` keeps the request until it finishes.
+   */
   async #run<T>(bytes: number, subject: string, run: () => Promise<T>): Promise<T> {
     if (this.#runningBytes + bytes > this.#meter.bytesMax) {
       const message = "the server does not have enough memory for the request: retry it later";
@@ -174,12 +177,15 @@ export class WorkCalls {
 
   #controlFor(topic: string, access: CallAccess | undefined): WorkControl {
     if (this.#gate !== undefined && access === undefined) {
-      throw new ProglogError("PERMISSION_DENIED", "the caller of this connection is unknown");
+      throw new ProglogError(
+        "PERMISSION_DENIED",
+        "the client on this connection could not be identified",
+      );
     }
     access?.check(topic);
     const control = this.#control;
     if (control === undefined) {
-      throw new ProglogError("UNKNOWN_METHOD", "this server has no consumers");
+      throw new ProglogError("UNKNOWN_METHOD", "this server does not support consumers");
     }
     return control;
   }
@@ -211,38 +217,40 @@ export class WorkCalls {
   }
 
   async #deliver<T>(request: WorkRequest, response: WorkResponse, call: WorkCall<T>): Promise<T> {
-    const { access, signal, holding, answerSlots, encode } = call;
+    const { access, signal, holding, responseSlots, encode } = call;
     const make = (): T => {
-      const refusal = access?.refusalAfterWait(request.topic);
+      const rejection = access?.rejectionAfterWait(request.topic);
       // Results may have been applied, so `notAppended` must not be set.
-      if (refusal !== undefined) throw new ProglogError(refusal.code, refusal.message);
+      if (rejection !== undefined) throw new ProglogError(rejection.code, rejection.message);
       if (response.leases.length > 0 && request.requestId === "") signal().throwIfAborted();
       this.#tails?.countRead(response.leases.reduce((sum, { records }) => sum + records.length, 0));
       return encode(response);
     };
     const bytes = recordBytesOf(response);
-    if (answerSlots === undefined || bytes <= limits.answersBytesMin) return make();
+    if (responseSlots === undefined || bytes <= limits.responseBytesMin) return make();
     this.#checkMemory(bytes, access?.caller.subject);
     // The records are in memory while the response waits for its slot.
     holding?.hold(bytes);
-    return answerSlots.run(signal, () => {
+    return responseSlots.run(signal, () => {
       holding?.hold(-bytes);
       return Promise.resolve(make());
     });
   }
 
   /**
-   * One append can complete thousands of polls, and the meter would then close the connections of workers that do read.
-   * An occasional response is allowed anyway, so that the meter closes the connections that hold the memory.
+   * Rejects a large response while memory is short. One append can complete thousands of polls, and the meter would
+   * then close the connections of workers that do read. An occasional response is allowed anyway, so that the meter
+   * closes the connections that hold the memory.
    */
   #checkMemory(bytes: number, subject: string | undefined): void {
     const nowMs = this.#clock.monotonic();
-    const isOverdue = nowMs - this.#largeAnswerAtMs >= limits.workAnswerPatienceMs;
+    const isOverdue = nowMs - this.#largeResponseAtMs >= limits.workResponsePatienceMs;
     if (2 * bytes > this.#meter.free && !isOverdue) {
-      const message = "the server has not enough memory for the leased records: repeat the call";
+      const message =
+        "the server does not have enough memory for the leased records: retry the call";
       throw reported(this.#observer, limitError("read_memory", message), subject);
     }
-    this.#largeAnswerAtMs = nowMs;
+    this.#largeResponseAtMs = nowMs;
   }
 }
 
@@ -259,7 +267,7 @@ async function failDenied(
     let error: ProglogError | undefined;
     for (const { topic } of result.outputs ?? []) {
       if (!decided.has(topic)) {
-        decided.set(topic, producer.refusal(topic));
+        decided.set(topic, producer.rejection(topic));
         if (decided.size % baseLimits.policyDecisionsPerTurn === 0) await nextTurn();
       }
       error = decided.get(topic);

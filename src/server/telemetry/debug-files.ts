@@ -21,7 +21,7 @@ export class DebugFiles {
   readonly #timer: NodeJS.Timeout;
   #hasFailed = false;
 
-  /** Throws the error of the file system when the directory cannot be written to. */
+  /** Throws the file system error if the directory is not writable. */
   constructor(directory: string, render: () => string, log: Observer["log"]) {
     mkdirSync(directory, { recursive: true });
     const name = `${process.pid}-${randomBytes(4).toString("hex")}.log`;
@@ -59,8 +59,9 @@ export class DebugFiles {
       this.#hasFailed = false;
     } catch (error) {
       // Logged once per series of failures, which can occur every second.
-      if (!this.#hasFailed)
+      if (!this.#hasFailed) {
         this.#log("warn", "debug-telemetry.write-failed", { error: String(error) });
+      }
       this.#hasFailed = true;
     }
   }

@@ -54,7 +54,8 @@ function readSampleRatio(env: Readonly<Record<string, string | undefined>>): num
   if (sampler === "always_on") return 1;
   if (sampler === "always_off") return 0;
   if (sampler !== "traceidratio") {
-    const expected = "always_on, always_off, traceidratio, or one of them after parentbased_";
+    const expected =
+      "always_on, always_off or traceidratio, optionally with the prefix parentbased_";
     throw unsupported("OTEL_TRACES_SAMPLER", sampler, expected);
   }
   const argument = env["OTEL_TRACES_SAMPLER_ARG"] || "1";
@@ -74,7 +75,7 @@ function unsupported(variable: string, value: string, expected: string): Proglog
   return misconfigured(`${variable}: ${JSON.stringify(value)} is not supported: use ${expected}`);
 }
 
-/** `team=storage,zone=a`, with values in percent encoding. */
+/** Parses a list such as `team=storage,zone=a`, whose values are percent-encoded. */
 function readPairs(text: string): Record<string, string> {
   const pairs: Record<string, string> = {};
   for (const pair of text.split(",")) {

@@ -5,7 +5,7 @@ import { damaged, tooLarge, trailingBytes } from "./failures.ts";
 import * as limits from "./limits.ts";
 
 /** Smaller output buffers are not faster. */
-const PIECE_BYTES_MIN = 1_024;
+const CHUNK_BYTES_MIN = 1_024;
 
 /** Decompresses a block synchronously, to at most `bytesMax` bytes. */
 export function gunzipNow(block: Uint8Array, bytesMax: number): Uint8Array {
@@ -22,7 +22,8 @@ export function gunzipNow(block: Uint8Array, bytesMax: number): Uint8Array {
     if ((cause as NodeJS.ErrnoException).code === "ERR_BUFFER_TOO_LARGE") {
       throw tooLarge(bytesMax, cause);
     }
-    // These come from a bug or a failed allocation. A reader would skip a corrupt batch as lost.
+    // These errors indicate a bug or a failed allocation. Do not report them as corruption, or readers would skip the
+    // batch as lost.
     if (cause instanceof TypeError || cause instanceof RangeError) throw ProglogError.from(cause);
     throw damaged("gzip", cause);
   }
@@ -30,11 +31,11 @@ export function gunzipNow(block: Uint8Array, bytesMax: number): Uint8Array {
   return inflated;
 }
 
-/** Decompresses a block in the thread pool, in pieces of `limits.inflatedPieceBytes`. */
+/** Decompresses a block in the thread pool, in chunks of `limits.inflatedChunkBytes`. */
 export function gunzipInPool(
   block: Uint8Array,
   bytesMax: number,
-  take: (piece: Uint8Array) => void,
+  take: (chunk: Uint8Array) => void,
 ): Promise<void> {
   return scheduled(COMPUTE_FLOW, () => gunzip(block, bytesMax, take));
 }
@@ -42,18 +43,18 @@ export function gunzipInPool(
 function gunzip(
   block: Uint8Array,
   bytesMax: number,
-  take: (piece: Uint8Array) => void,
+  take: (chunk: Uint8Array) => void,
 ): Promise<void> {
   return new Promise((resolve, reject) => {
-    // One byte more than needed: after a full buffer, the stream would request another piece.
-    const claimed = Math.max(claimedInflatedBytes(block) + 1, PIECE_BYTES_MIN);
-    const stream = createGunzip({ chunkSize: Math.min(claimed, limits.inflatedPieceBytes) });
+    // Allocate one extra byte, because the stream allocates another chunk whenever its buffer is exactly full.
+    const claimed = Math.max(claimedInflatedBytes(block) + 1, CHUNK_BYTES_MIN);
+    const stream = createGunzip({ chunkSize: Math.min(claimed, limits.inflatedChunkBytes) });
     let bytes = 0;
-    stream.on("data", (piece: Buffer) => {
+    stream.on("data", (chunk: Buffer) => {
       try {
-        bytes += piece.length;
+        bytes += chunk.length;
         if (bytes > bytesMax) throw tooLarge(bytesMax);
-        take(piece);
+        take(chunk);
       } catch (caught) {
         stream.destroy();
         reject(isError(caught) ? caught : ProglogError.from(caught));

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { BATCH_CODEC, claimedInflatedBytes, Semaphore, unsupportedCompression } from "#base";
-import type { InflateInPiecesOptions } from "#base";
+import type { InflateInChunksOptions } from "#base";
 import { gunzipInPool, gunzipNow } from "./gzip.ts";
 import * as limits from "./limits.ts";
 import { LzOutput } from "./lz-output.ts";
@@ -8,7 +8,10 @@ import type { LzDecoder } from "./lz-output.ts";
 import { decodeLz4 } from "./lz4.ts";
 import { decodeSnappy } from "./snappy.ts";
 
-/** The limit applies to all callers on the event loop. A round of compaction in another thread adds one block. */
+/**
+ * The limit applies to all callers on the event loop. A round of compaction in another thread can decompress one more
+ * block concurrently.
+ */
 const slots: Semaphore = new Semaphore(limits.inflationsMax);
 
 /** Up to these sizes, the wait for a slot or the detour through the thread pool takes longer than the work. */
@@ -43,26 +46,26 @@ export function inflateBounded(
 }
 
 /**
- * Decompresses the records of a batch in pieces of `limits.inflatedPieceBytes`, without blocking the
- * event loop: in another thread, or piece by piece. At most `limits.inflationsMax` blocks are
- * decompressed at once in this process; the others wait for a slot. Rejects with the errors of
- * `inflateBounded`, or with the error that `take` throws.
+ * Decompresses the records of a batch in chunks of `limits.inflatedChunkBytes`, without blocking the event loop: in
+ * another thread, or chunk by chunk. At most `limits.inflationsMax` blocks are decompressed concurrently in this
+ * process; the others wait for a slot. Rejects with the errors of `inflateBounded`, or with the error that `take`
+ * throws.
  */
-export async function inflateInPieces(
+export async function inflateInChunks(
   block: Uint8Array,
-  { bytesMax, take, codec = BATCH_CODEC.gzip, subject }: InflateInPiecesOptions,
+  { bytesMax, take, codec = BATCH_CODEC.gzip, subject }: InflateInChunksOptions,
 ): Promise<void> {
   await slots.run(async () => {
     if (codec === BATCH_CODEC.gzip) return gunzipInPool(block, bytesMax, take);
     const whole = await decode(block, bytesMax, codec, subject);
-    for (let at = 0; at < whole.length; at += limits.inflatedPieceBytes) {
+    for (let at = 0; at < whole.length; at += limits.inflatedChunkBytes) {
       if (at > 0) await nextTurn();
-      take(whole.subarray(at, at + limits.inflatedPieceBytes));
+      take(whole.subarray(at, at + limits.inflatedChunkBytes));
     }
   }, subject);
 }
 
-/** Like `inflateInPieces`, but returns the result as one array. */
+/** Like `inflateInChunks`, but returns the result as one array. */
 export async function inflateWhole(
   block: Uint8Array,
   bytesMax: number,
@@ -97,7 +100,7 @@ async function decode(
   if (codec === BATCH_CODEC.gzip) {
     // The size in the trailer usually avoids copies. If it is too small, the array grows.
     output.reserve(Math.min(claimedInflatedBytes(block), bytesMax));
-    await gunzipInPool(block, bytesMax, (piece) => output.append(piece, 0, piece.length));
+    await gunzipInPool(block, bytesMax, (chunk) => output.append(chunk, 0, chunk.length));
   } else {
     const steps = lzDecoder(codec)(block, output);
     while (steps.next().done !== true) await nextTurn();

@@ -4,9 +4,9 @@ const MiB = 1024 * KiB;
 /** Concurrent decompressions. Each holds the memory of its result. */
 export const inflationsMax = 2;
 /** Decompressed bytes validated per event loop turn: about 1 ms for very small records. */
-export const inflatedPieceBytes: number = 256 * KiB;
+export const inflatedChunkBytes: number = 256 * KiB;
 
 /** zstd output up to this size is decompressed in the calling thread, in a few ms. Larger output uses a worker. */
 export const zstdInlineBytesMax: number = 1 * MiB;
-/** An unused worker thread ends after this time, which frees its memory. */
+/** An idle worker thread exits after this time, which frees its memory. */
 export const zstdWorkerIdleMs = 1_000;

@@ -1,7 +1,7 @@
 /**
- * zstd by `zstddec`, the reference decoder as WebAssembly, on every version of Node. It decodes into
- * one buffer of a given size, which is also its window, so the header of a frame cannot make it
- * allocate more. This file is imported when the first zstd batch is read.
+ * Decodes zstd with `zstddec`, the reference decoder compiled to WebAssembly, on every version of Node. It decodes into
+ * one buffer of a given size, which is also its window, so the header of a frame cannot make it allocate more. This
+ * file is imported when the first zstd batch is read.
  */
 import { once } from "node:events";
 import { setImmediate as nextTurn } from "node:timers/promises";
@@ -30,7 +30,7 @@ const WORKER_SOURCE = `
     const { memory, malloc, free, ZSTD_decompress } = exports;
     parentPort.on("message", ({ frames, bytesMax }) => {
       const [from, to] = [malloc(frames.length), malloc(bytesMax)];
-      if (from === 0 || to === 0) throw new Error("there is no memory to decompress a zstd batch");
+      if (from === 0 || to === 0) throw new Error("there is not enough memory to decompress a zstd batch");
       new Uint8Array(memory.buffer).set(frames, from);
       const length = Math.max(0, ZSTD_decompress(to, bytesMax, from, frames.length));
       const content = new Uint8Array(memory.buffer).slice(to, to + length);
@@ -58,16 +58,16 @@ export async function inflateZstd(
 ): Promise<Uint8Array> {
   const size = measureZstdFrames(block);
   if (size.bytesMin > bytesMax) throw tooLarge(bytesMax);
-  const roomBytes = Math.min(size.bytesMax, bytesMax);
+  const capacityBytes = Math.min(size.bytesMax, bytesMax);
   const frames = concatBytes([block, LAST_FRAME]);
   let content: Uint8Array = new Uint8Array(0);
   if (size.bytesMin <= limits.zstdInlineBytesMax) {
     const { decoder } = await loadedLibrary();
     await nextTurn();
-    content = decoder.decode(frames, Math.min(roomBytes, limits.zstdInlineBytesMax) + 1);
+    content = decoder.decode(frames, Math.min(capacityBytes, limits.zstdInlineBytesMax) + 1);
   }
-  if (content.length === 0 && roomBytes > limits.zstdInlineBytesMax) {
-    content = await workerLock.run(() => decodeInWorker(frames, roomBytes + 1), subject);
+  if (content.length === 0 && capacityBytes > limits.zstdInlineBytesMax) {
+    content = await workerLock.run(() => decodeInWorker(frames, capacityBytes + 1), subject);
   }
   if (content.length > 0) return content.subarray(0, -1);
   // The decoder does not report why it failed, so frames that may exceed the limit count as too large.
@@ -83,7 +83,7 @@ function loadedLibrary(): Promise<Library> {
 }
 
 async function load(): Promise<Library> {
-  // Not at the top of the file: a module that has failed to load is never loaded again.
+  // Import dynamically. If a static import failed, this module could never be loaded again.
   const library = await import("zstddec");
   const decoder = new library.ZSTDDecoder();
   const adopt = decoder._init.bind(decoder);
@@ -98,8 +98,9 @@ async function load(): Promise<Library> {
 }
 
 /**
- * If `fetch` exists, `init` passes its own code through it as a `data:` URL. That would load Node's
- * HTTP client, and fail in programs that replace `fetch`. It looks for `fetch` before it returns.
+ * Hides `fetch` during `init`, which would otherwise fetch its WebAssembly from a `data:` URL. That would load Node's
+ * HTTP client, and fail in programs that replace `fetch`. `init` checks for `fetch` synchronously, so it can be
+ * restored right away.
  */
 function initWithoutFetch(decoder: ZSTDDecoder): Promise<unknown> {
   const fetch = Object.getOwnPropertyDescriptor(globalThis, "fetch");
@@ -111,7 +112,7 @@ function initWithoutFetch(decoder: ZSTDDecoder): Promise<unknown> {
   }
 }
 
-/** The memory of WebAssembly never shrinks, so the thread ends when it is not used. */
+/** WebAssembly memory never shrinks, so the worker is terminated when it is idle. */
 async function decodeInWorker(frames: Uint8Array, bytesMax: number): Promise<Uint8Array> {
   const { compiled } = await loadedLibrary();
   clearTimeout(idle?.timer);

@@ -29,7 +29,8 @@ test("a lack of space is logged once, and so is its end", async () => {
     assert.equal(space.admission() === undefined, free >= 1_000);
     told.push(heard.events.slice(before).map(({ event }) => event));
   }
-  const [short, room] = ["log.disk-nearly-full", "log.disk-has-room"];
+  const short = "log.disk-nearly-full";
+  const room = "log.disk-has-room";
   assert.deepEqual(told, [[], [short], [], [room], [], [short]]);
   assert.deepEqual(heard.events[0]?.fields, { free_bytes: 999, reserve_bytes: 1_000 });
 });
@@ -151,7 +152,7 @@ test("the spare file is used only for overwriting; when it is empty, the disk's 
   fill(medium);
   await assert.rejects(file.write(new Uint8Array(1), PAGE_BYTES), { code: "ENOSPC" });
   assert.equal(medium.medium.bytes(SPARE).length, limits.spareBytes);
-  const pieces = limits.spareBytes / limits.sparePieceBytes;
+  const pieces = limits.spareBytes / limits.spareChunkBytes;
   for (let n = 0; n < pieces; n++) {
     await file.write(Uint8Array.of(n), 0);
     fill(medium);

@@ -57,7 +57,7 @@ export class SpaceGuard {
   take(bytes: number): void {
     this.#freeBytes = Math.max(0, this.#freeBytes - bytes);
     this.#takenBytes += bytes;
-    // Other programs also use the disk.
+    // Read the actual free space from time to time, because other programs also use the disk.
     if (this.#takenBytes >= limits.freeBytesCheckBytes) void this.refresh();
   }
 
@@ -71,7 +71,7 @@ export class SpaceGuard {
     if (!this.isFull) return undefined;
     return new ProglogError(
       "RESOURCE_EXHAUSTED",
-      `the disk is nearly full: ${this.#freeBytes} bytes free, ${this.reserveBytes} are kept in reserve`,
+      `the disk is nearly full: ${this.#freeBytes} bytes free, below the reserve of ${this.reserveBytes} bytes`,
       { notAppended: true, details: { free_bytes: String(this.#freeBytes) } },
     );
   }
@@ -91,7 +91,7 @@ export class SpaceGuard {
       // The temporary files may not be written yet, so lent bytes can offset a decrease of the free space, but never
       // increase it.
       this.#freeBytes = Math.max(foundBytes, Math.min(this.#freeBytes, foundBytes + lentBytes));
-      this.#tell();
+      this.#logFullnessChange();
     } catch (error) {
       // Accept appends; on a full disk, the write itself fails.
       this.#freeBytes = Number.POSITIVE_INFINITY;
@@ -101,7 +101,7 @@ export class SpaceGuard {
   }
 
   /** Logs when space becomes short, and when it is sufficient again. */
-  #tell(): void {
+  #logFullnessChange(): void {
     const { isFull } = this;
     if (isFull === this.#wasFull) return;
     this.#wasFull = isFull;
@@ -111,7 +111,10 @@ export class SpaceGuard {
   }
 }
 
-/** A follower can fill its disk while the archive is down, and must write these files before it can evict. */
+/**
+ * The files that may grow into the spare space. A follower can fill its disk while the archive is down, and must write
+ * these files before it can evict segments.
+ */
 const EVICTION_FILE = /(cold\.list|\.kept)\.tmp$/;
 
 /**
@@ -126,8 +129,8 @@ const EVICTION_FILE = /(cold\.list|\.kept)\.tmp$/;
  * when there is space for appends again. A write that extends a file fails as on any other disk,
  * unless an eviction needs it.
  *
- * A deletion is an entry too. So if other programs have taken the whole reserve, a part of the spare
- * file is freed in advance. New data is rejected at that point, and cannot use it.
+ * Deleting records requires appending an entry. So if other programs have taken the whole reserve, a part of the spare
+ * file is freed in advance. New data is rejected at that point, and cannot use the freed space.
  */
 export function spareSpaceDisk(below: Disk, sparePath: string): Disk {
   const spare = new SpareFile(below, sparePath);
@@ -147,7 +150,7 @@ export function spareSpaceDisk(below: Disk, sparePath: string): Disk {
       const freeBytes = await below.free(directory);
       // The log reads the free space when it is opened, and once a second while it is written to.
       if (freeBytes >= limits.freeBytesMin) await spare.fill();
-      const isExhausted = freeBytes < limits.sparePieceBytes / 2;
+      const isExhausted = freeBytes < limits.spareChunkBytes / 2;
       const hasFreed = isExhausted && (await spare.free(limits.spareKeptBytes));
       return hasFreed ? below.free(directory) : freeBytes;
     },
@@ -158,7 +161,7 @@ class SpareFile {
   readonly #disk: Disk;
   readonly #path: string;
   #isFull = false;
-  /** The last call. Calls run one after another. */
+  /** The most recently queued operation. Operations run one at a time. */
   #lastWork: Promise<unknown> = Promise.resolve();
 
   constructor(disk: Disk, path: string) {
@@ -172,10 +175,10 @@ class SpareFile {
     return this.#exclusively(async () => {
       try {
         await this.#use("grow", async (file) => {
-          for (let at = await file.size(); at < limits.spareBytes; at += limits.sparePieceBytes) {
-            // Random data cannot be compressed. Each piece is fsynced separately, so that it
-            // becomes a separate extent, because btrfs frees only whole extents.
-            await file.write(randomBytes(limits.sparePieceBytes), at);
+          for (let at = await file.size(); at < limits.spareBytes; at += limits.spareChunkBytes) {
+            // Use random data, so that the file system cannot compress it. Each chunk is fsynced separately to give it
+            // its own extent, because btrfs frees only whole extents.
+            await file.write(randomBytes(limits.spareChunkBytes), at);
             await file.sync();
           }
         });
@@ -186,7 +189,7 @@ class SpareFile {
     });
   }
 
-  /** Frees one piece. Returns false if only `keptBytes` are left. */
+  /** Frees one chunk. Returns false if only `keptBytes` are left. */
   free(keptBytes: number = 0): Promise<boolean> {
     return this.#exclusively(async () => {
       this.#isFull = false;
@@ -194,7 +197,7 @@ class SpareFile {
         return await this.#use("shrink", async (file) => {
           const bytes = await file.size();
           if (bytes <= keptBytes) return false;
-          await file.truncate(Math.max(0, bytes - limits.sparePieceBytes));
+          await file.truncate(Math.max(0, bytes - limits.spareChunkBytes));
           await file.sync();
           return true;
         });
@@ -225,7 +228,7 @@ class SpareFile {
 }
 
 function overwritableFile(file: DiskFile, spare: SpareFile, mayGrow: boolean): DiskFile {
-  /** Repeats a call that changes no byte after `end`, as long as spare space can be freed for it. */
+  /** Retries a call on a full disk for as long as spare space can be freed. The call changes no byte after `end`. */
   const withSpare = (end: number, call: () => Promise<void>): Promise<void> =>
     call().catch(async (first: unknown) => {
       if (!isDiskFull(first) || (!mayGrow && end > (await file.size()))) throw first;

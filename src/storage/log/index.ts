@@ -7,9 +7,9 @@
  * stored and served unchanged. Each entry has an *index* among all entries and the *base offset* of
  * its records, so no translation table is needed.
  *
- * `Log` appends and commits. Callers use its parts directly: `entries` and `records` read, `retention` removes
- * old records, and `truncation` and `repairs` change what was written. Programs get the members of earlier
- * releases from `released-log.ts`. Each subfolder imports only those listed before it:
+ * `Log` appends and commits. Callers use its parts directly: `entries` and `records` read, `retention` removes old
+ * records, and `truncation` and `repairs` change what was written. Users' programs get the released API from
+ * `released-log.ts`. Each subfolder imports only those listed before it:
  *
  * | folder      | subject                                                                       |
  * | ----------- | ----------------------------------------------------------------------------- |
@@ -22,7 +22,7 @@
  * | `cold`      | the list of cold segments, and downloads for their readers                    |
  * | `read`      | reading records                                                               |
  * | `replace`   | how a file is copied without removed records, proved and installed            |
- * | `sparse`    | how merges and pieces build sparse segments                                   |
+ * | `sparse`    | how merges and sparse snapshots build sparse segments                         |
  * | `copy`      | reading entries for followers and the archive                                 |
  * | `reclaim`   | when segments are rewritten, merged or sorted                                 |
  * | `tiering`   | when and how segments are evicted, fetched back or salvaged                   |
@@ -162,7 +162,7 @@ export { Coverage, type PartitionRange } from "./replace/coverage.ts";
 export { firstLiveOffset, liveRanges, type LogSpan } from "./replace/live-ranges.ts";
 export { Proof, ProofFailed, type Proven } from "./replace/proof.ts";
 export { liveEntries } from "./sparse/live-entries.ts";
-export type { Piece } from "./sparse/piece.ts";
+export type { SparseSnapshot } from "./sparse/sparse-snapshot.ts";
 export { type MergeCandidate, planMerges, resultBytesOf } from "./sparse/plan.ts";
 export { SparseWriter } from "./sparse/sparse-writer.ts";
 export { logWire } from "./format/wire.ts";
@@ -197,7 +197,7 @@ export { CommittedTopics } from "./topics/committed-topics.ts";
 export { checkCompaction } from "./topics/compaction-rules.ts";
 export {
   checkErasure,
-  checkRoomForErasures,
+  checkErasureCapacity,
   Erasures,
   type KnownErasure,
   tryErasure,

@@ -33,20 +33,21 @@ export class ZerosAhead {
     this.#deps = deps;
   }
 
-  /** Counts a group. Returns the writer for it if it fits into the zeros. */
+  /** Counts a group commit. Returns the durable writer if the group fits into the preallocated zeros. */
   writerFor(position: number, bytes: number): DurableWriter | undefined {
-    if (bytes > limits.zerosGroupBytesMax) this.rest();
-    else {
+    if (bytes > limits.zerosGroupBytesMax) {
+      this.rest();
+    } else {
       this.#groups += 1;
       this.#groupBytes += bytes;
     }
-    return position + bytes <= this.#end && this.#hasRoom ? this.#writer : undefined;
+    return position + bytes <= this.#end && this.#hasSpace ? this.#writer : undefined;
   }
 
-  /** Writes zeros behind a group that did not fit, if more groups are likely. The caller fsyncs. */
+  /** Writes zeros after a group that did not fit, if more groups are likely. The caller fsyncs. */
   async extend(file: DiskFile, position: number): Promise<void> {
-    if (this.#groups < limits.zerosAfterGroups || !this.#hasRoom) return;
-    // In proportion to the groups so far, so that a short burst wastes little.
+    if (this.#groups < limits.zerosAfterGroups || !this.#hasSpace) return;
+    // Preallocate in proportion to the bytes written so far, so that a short burst wastes little.
     const wanted = Math.max(2 * this.#groupBytes, limits.zerosBytesMin);
     const bytes = Math.min(wanted, limits.zerosBytesMax, this.#deps.segmentBytesMax - position);
     if (bytes <= 0) return;
@@ -68,7 +69,7 @@ export class ZerosAhead {
     }
   }
 
-  /** Removes the zeros behind `sizeBytes`. Returns true if there were any; the caller fsyncs then. */
+  /** Truncates the zeros after `sizeBytes`. Returns true if there were any, in which case the caller must fsync. */
   async cut(file: DiskFile, sizeBytes: number): Promise<boolean> {
     const hasZeros = this.#end > sizeBytes;
     await this.forget();
@@ -95,7 +96,7 @@ export class ZerosAhead {
    * Zeros never use the disk's reserve. Near the reserve, even an overwrite uses a separate write and fsync, so that a
    * full disk can be told from a failed fsync. An overwrite needs space if a clone shares the file's blocks.
    */
-  get #hasRoom(): boolean {
+  get #hasSpace(): boolean {
     const { freeBytes, reserveBytes } = this.#deps.space;
     return freeBytes >= reserveBytes + limits.zerosBytesMax;
   }

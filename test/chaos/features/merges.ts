@@ -53,8 +53,9 @@ export async function merges(scene: Scene): Promise<Part> {
     judge() {
       for (const line of ["log", "archive"].flatMap((of) =>
         linesWith(lab, `${of}.merge-proof-failed`),
-      ))
+      )) {
         journal.violate("merge-unproven", line);
+      }
       return Promise.resolve();
     },
   };

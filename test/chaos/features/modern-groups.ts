@@ -98,8 +98,9 @@ class Member implements Disposable {
     const answer = await this.#heartbeat(this.#epoch);
     if (answer === undefined) return;
     if (answer.errorCode !== GROUP_ERROR.none) {
-      if (this.#isSure)
+      if (this.#isSure) {
         scene.journal.violate("partition-owner", `${this.#id} got the error ${answer.errorCode}`);
+      }
       this.#reset();
       return;
     }
@@ -109,8 +110,9 @@ class Member implements Disposable {
     this.#sureUntilMs = sentAtMs + SURE_MS;
     for (const partition of this.#partitions.filter((each) => !before.includes(each))) {
       const owners = members.filter((each) => each.#isSure && each.#partitions.includes(partition));
-      if (owners.length > 1)
+      if (owners.length > 1) {
         scene.journal.violate("partition-owner", `two members have partition ${partition}`);
+      }
       await this.#takeOver(partition);
     }
   }

@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { create, fromBinary, ScalarType, toBinary, toJson } from "@bufbuild/protobuf";
 import type { DescField, DescMessage } from "@bufbuild/protobuf";
 import fc from "fast-check";
-import { Backups, Cluster } from "../gen/cluster/v1/cluster_pb.ts";
-import { Log } from "../gen/log/v1/log_pb.ts";
+import { Backups, Cluster } from "../../../../test/support/gen/cluster/v1/cluster_pb.ts";
+import { Log } from "../../../../test/support/gen/log/v1/log_pb.ts";
 import * as api from "../index.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -84,12 +84,10 @@ test("the last member of a oneof counts, embedded messages are merged, and unkno
   const settingsOf = (...occurrences: number[][]): object =>
     api.decodeWorkRequest(Buffer.from(occurrences.flatMap((bytes) => embedded(8, ...bytes))))
       .settings;
-  const [three, unlimited, end, time] = [
-    [0x28, 3],
-    [0x30, 1],
-    [0x08, 1],
-    [0x10, 5],
-  ] as const;
+  const three = [0x28, 3];
+  const unlimited = [0x30, 1];
+  const end = [0x08, 1];
+  const time = [0x10, 5];
   const unknown = [0x78, 1];
   assert.deepEqual(settingsOf([...three, ...unlimited, ...unknown]), { attempts: Infinity });
   assert.deepEqual(settingsOf([...unlimited, ...time], [...three]), {
@@ -97,7 +95,7 @@ test("the last member of a oneof counts, embedded messages are merged, and unkno
     from: new Date(5),
   });
   assert.deepEqual(settingsOf([...time, ...end]), { from: "end" });
-  // An unknown order is refused although a known one follows. Later versions rely on that.
+  // An unknown order is rejected although a known one follows. Later versions rely on that.
   assert.throws(() => settingsOf([0x20, 101, 0x20, 1]), { ...INVALID, message: /order is 101/ });
 });
 
@@ -122,8 +120,9 @@ test("invalid UTF-8, a number above 2^53−1 and endless nesting are refused", (
   const beyond = [0x08, ...Array.from({ length: 7 }, () => 0x80), 0x10];
   assert.throws(() => api.decodeCreateProducerResponse(Buffer.from(beyond)), /not a safe integer/);
   let nested = {};
-  for (let depth = 0; depth < 2 * limits.messageDepthMax; depth++)
+  for (let depth = 0; depth < 2 * limits.messageDepthMax; depth++) {
     nested = { partitions: [nested] };
+  }
   const bytes = untypedCodecOf("GetOffsetsResponse", { conversions }).encode(nested);
   assert.throws(() => api.decodeGetOffsetsResponse(bytes), /too deep/);
 });

@@ -1,12 +1,12 @@
 /**
  * Encodes protobuf by a plan, in two steps. An embedded message begins with its size, so the first step
- * checks and measures all values, and lists them as *pieces* in the order of their bytes. The second
- * writes the pieces into one buffer of the exact size.
+ * checks and measures all values, and lists them as *chunks* in wire order. The second step writes the chunks into one
+ * buffer of the exact size.
  */
 import { highestOf } from "#api/methods";
 import type { Field, Plain } from "#api/methods";
 import { missingField, wrongField } from "./plan.ts";
-import type { MessagePlan, PlannedField } from "./plan.ts";
+import type { MessagePlan, PlannedField } from "./plan-types.ts";
 import {
   lengthDelimitedSize,
   presentFieldSize,
@@ -18,35 +18,43 @@ import {
 import { measureRecord, writeRecord } from "../record-codec.ts";
 import type { RecordSizes, WrittenRecord } from "../record-codec.ts";
 
-interface Piece {
+interface Chunk {
   /** `open` begins an embedded message or a packed list. The numbers in such a list have no tags. */
   readonly kind:
     "varint" | "double" | "packedVarint" | "packedDouble" | "text" | "bytes" | "record" | "open";
   readonly number: number;
   readonly value: unknown;
-  /** The byte size of a text, or the `RecordSizes` of a record. For `open`, it is set after the content is added. */
+  /** The byte size of a string, or the `RecordSizes` of a record. For `open`, it is set after the content is added. */
   size: number | RecordSizes;
 }
 
 const DOUBLE_BYTES = 8;
 
-/** Encodes one message, including its embedded messages. The methods that add pieces return their size. */
+/** Encodes one message, including its embedded messages. The methods that add chunks return their size. */
 export class MessageEncoder {
-  readonly #pieces: Piece[] = [];
+  readonly #chunks: Chunk[] = [];
 
   encode(plan: MessagePlan, message: object): Buffer {
     const writer = new ProtoWriter(this.#fields(plan, message as Plain));
-    for (const { kind, number, value, size } of this.#pieces) {
-      if (kind === "varint") writer.presentField(number, value as number);
-      else if (kind === "text") writer.textField(number, value as string, size as number);
-      else if (kind === "open") writer.open(number, size as number);
-      else if (kind === "record") {
+    for (const { kind, number, value, size } of this.#chunks) {
+      if (kind === "varint") {
+        writer.presentField(number, value as number);
+      } else if (kind === "text") {
+        writer.textField(number, value as string, size as number);
+      } else if (kind === "open") {
+        writer.open(number, size as number);
+      } else if (kind === "record") {
         writer.open(number, (size as RecordSizes).size);
         writeRecord(writer, value as WrittenRecord, size as RecordSizes);
-      } else if (kind === "packedVarint") writer.varint(value as number);
-      else if (kind === "packedDouble") writer.double(value as number);
-      else if (kind === "double") writer.doubleField(number, value as number);
-      else writer.bytesField(number, value as Uint8Array);
+      } else if (kind === "packedVarint") {
+        writer.varint(value as number);
+      } else if (kind === "packedDouble") {
+        writer.double(value as number);
+      } else if (kind === "double") {
+        writer.doubleField(number, value as number);
+      } else {
+        writer.bytesField(number, value as Uint8Array);
+      }
     }
     return writer.finish();
   }
@@ -67,8 +75,9 @@ export class MessageEncoder {
   #fields(plan: MessagePlan, message: Plain): number {
     if (plan.encode !== undefined) return plan.encode(message, this, plan.fields);
     let size = 0;
-    for (const planned of plan.inWireOrder)
+    for (const planned of plan.inWireOrder) {
       size += this.field(planned, message[planned.field.name]);
+    }
     return size;
   }
 
@@ -94,9 +103,9 @@ export class MessageEncoder {
       case "message": {
         // The caller passed an already encoded message.
         if (ArrayBuffer.isView(value)) return this.#bytes(number, value as Uint8Array);
-        const piece = this.#add("open", number);
-        piece.size = this.#fields(planned.plan as MessagePlan, value as Plain);
-        return lengthDelimitedSize(number, piece.size);
+        const chunk = this.#add("open", number);
+        chunk.size = this.#fields(planned.plan as MessagePlan, value as Plain);
+        return lengthDelimitedSize(number, chunk.size);
       }
       case "record":
       case "newRecord": {
@@ -124,7 +133,7 @@ export class MessageEncoder {
 
   #packed({ field, conversion }: PlannedField, items: readonly unknown[]): number {
     if (items.length === 0) return 0;
-    const piece = this.#add("open", field.number);
+    const chunk = this.#add("open", field.number);
     const isDouble = field.type === "double";
     let size = 0;
     for (const item of items) {
@@ -133,7 +142,7 @@ export class MessageEncoder {
       this.#add(isDouble ? "packedDouble" : "packedVarint", field.number, value);
       size += isDouble ? DOUBLE_BYTES : varintSize(value);
     }
-    piece.size = size;
+    chunk.size = size;
     return lengthDelimitedSize(field.number, size);
   }
 
@@ -141,9 +150,9 @@ export class MessageEncoder {
   #entries(number: number, map: Plain): number {
     let size = 0;
     for (const [key, value] of Object.entries(map)) {
-      const piece = this.#add("open", number);
-      piece.size = this.#text(1, key) + this.#text(2, value);
-      size += lengthDelimitedSize(number, piece.size);
+      const chunk = this.#add("open", number);
+      chunk.size = this.#text(1, key) + this.#text(2, value);
+      size += lengthDelimitedSize(number, chunk.size);
     }
     return size;
   }
@@ -160,10 +169,10 @@ export class MessageEncoder {
     return lengthDelimitedSize(number, value.length);
   }
 
-  #add(kind: Piece["kind"], number: number, value?: unknown, size: Piece["size"] = 0): Piece {
-    const piece = { kind, number, value, size };
-    this.#pieces.push(piece);
-    return piece;
+  #add(kind: Chunk["kind"], number: number, value?: unknown, size: Chunk["size"] = 0): Chunk {
+    const chunk = { kind, number, value, size };
+    this.#chunks.push(chunk);
+    return chunk;
   }
 }
 

@@ -5,6 +5,8 @@ import {
   checkTopicName,
   COMPACTION_ENABLED,
   type ConsumerOrder,
+  describeType,
+  describeValue,
   type GroupPosition,
   hasCompactPolicy,
   isUnlimited,
@@ -33,12 +35,12 @@ export interface DeleteTopicOptions extends SignalOptions {
 }
 
 export interface ListOptions extends SignalOptions {
-  /** Only names that begin with this. */
+  /** Only names that begin with this prefix. */
   readonly prefix?: string | undefined;
 }
 
 export interface PageOptions extends ListOptions {
-  /** Only names that come after this one: the last of the previous page. */
+  /** Only names that come after this one. Pass the last name of the previous page. */
   readonly after?: string | undefined;
   /**
    * The page size.
@@ -73,7 +75,7 @@ export interface TopicRetention {
 
 /** Omitted options stay unchanged. */
 export interface ChangeTopicOptions extends SignalOptions {
-  /** From 1 to 1,024. The number cannot decrease. */
+  /** The number of partitions, from 1 to 1,024. It cannot decrease. */
   readonly partitions?: number | undefined;
   readonly retention?: TopicRetention | undefined;
   /** Kafka topic configs, such as `max.message.bytes`. In `changeTopic`, an empty value removes a setting. */
@@ -114,7 +116,7 @@ export interface ResetGroupOptions extends GroupTopicOptions {
 
 /** Identifies a record by the fields of its `GroupLane`. */
 export interface SkipRecordOptions extends GroupTopicOptions {
-  /** Optional if the topic has only one. */
+  /** Optional if the topic has only one partition. */
   readonly partition?: number | undefined;
   readonly offset: number;
   readonly redriven?: boolean | undefined;
@@ -130,7 +132,7 @@ export interface PendingPageOptions extends SignalOptions {
    * @defaultValue 100
    */
   readonly limit?: number | undefined;
-  /** Only the schedules. */
+  /** Lists only schedules. */
   readonly schedules?: boolean | undefined;
 }
 
@@ -149,13 +151,15 @@ export interface TransactionsOptions extends SignalOptions {
   readonly limit?: number | undefined;
 }
 
-const OF_RETENTION: Readonly<Record<keyof TopicRetention, true>> = {
+const RETENTION_OPTIONS: Readonly<Record<keyof TopicRetention, true>> = {
   ms: true,
   bytes: true,
   keepUnfinished: true,
 };
 
-/** Changes reject unknown options, because a topic with an unintended retention loses records. */
+/**
+ * Rejects unknown options instead of warning, because a typo could give a topic the wrong retention and lose records.
+ */
 export function checkOptions(
   call: string,
   options: unknown,
@@ -170,11 +174,13 @@ export function checkOptions(
 
 /** Also rejects a missing name, which the server could interpret as the topic `default`. */
 export function checkName(topic: string): void {
-  if (typeof topic !== "string") throw rejected("the name of a topic must be a string");
+  if (typeof topic !== "string") {
+    throw rejected(`the topic name must be a string, not ${describeValue(topic)}`);
+  }
   checkTopicName(topic);
 }
 
-/** The request of `CreateTopic` and `SetTopic`. */
+/** Builds the request for `CreateTopic` and `SetTopic`. */
 export function topicChangeOf(
   name: string,
   options: CreateTopicOptions,
@@ -191,9 +197,7 @@ function withCompaction(settings: TopicSettings, compact: unknown): TopicSetting
   if (typeof compact !== "boolean") throw rejected('"compact" must be true or false');
   const policy = settings["cleanup.policy"];
   if (policy !== undefined && hasCompactPolicy(settings) !== compact) {
-    throw rejected(
-      `compact: ${compact} contradicts cleanup.policy=${policy}: leave one of them out`,
-    );
+    throw rejected(`compact: ${compact} contradicts cleanup.policy=${policy}: remove one of them`);
   }
   if (!compact) return settings;
   // With the policy `compact` alone, retention would have no effect.
@@ -205,25 +209,30 @@ function withCompaction(settings: TopicSettings, compact: unknown): TopicSetting
   };
 }
 
-/** `retention` is a shorter way to write three settings. */
+/** Merges `settings` with the `retention` option, which is shorthand for three settings. */
 function settingsOf(options: ChangeTopicOptions): TopicSettings {
   const retention = options.retention ?? {};
-  checkOptions('"retention"', retention, OF_RETENTION);
+  checkOptions('"retention"', retention, RETENTION_OPTIONS);
+  if (Array.isArray(options.settings) && typeof options.settings[0] === "object") {
+    throw rejected('"settings" must be an object such as { "retention.ms": "1000" }, not an array');
+  }
   const all = { ...options.settings };
   for (const [name, value] of Object.entries<unknown>(all)) {
     if (typeof value === "string") continue;
     throw rejected(
-      `the setting ${name} of a topic must be a text like "1000", not a ${typeof value}`,
+      `the setting ${name} of a topic must be a string such as "1000", not ${describeType(value)}`,
     );
   }
   for (const unit of ["ms", "bytes"] as const) {
     const limit = digitsAsNumber(retention[unit]);
     if (limit === undefined) continue;
     const name = `retention.${unit}`;
-    if (name in all) throw rejected(`${name} is given twice, in "retention" and in "settings"`);
+    if (name in all) {
+      throw rejected(`${name} is given twice, in "retention" and in "settings": remove one`);
+    }
     if (!isUnlimited(limit) && !(Number.isSafeInteger(limit) && Number(limit) >= -1)) {
       throw rejected(
-        `${name} must be a whole number from 0 on, or "unlimited", not ${String(limit)}`,
+        `${name} must be a non-negative integer or "unlimited", not ${describeValue(limit)}`,
       );
     }
     all[name] = isUnlimited(limit) ? "unlimited" : String(limit);
@@ -232,12 +241,16 @@ function settingsOf(options: ChangeTopicOptions): TopicSettings {
   if (keepUnfinished === undefined) return withNumericRetention(all);
   if (typeof keepUnfinished !== "boolean") throw rejected('"keepUnfinished" must be true or false');
   if (RETENTION_UNFINISHED in all) {
-    throw rejected(`${RETENTION_UNFINISHED} is given twice, in "retention" and in "settings"`);
+    throw rejected(
+      `${RETENTION_UNFINISHED} is given twice, in "retention" and in "settings": remove one`,
+    );
   }
   return withNumericRetention({ ...all, ...unfinishedSetting(keepUnfinished) });
 }
 
-/** Accepts numeric strings: pages pass the values of input fields, and the HTTP API has always allowed that. */
+/**
+ * Accepts numeric strings, because web pages pass the values of input fields, and the HTTP API has always allowed that.
+ */
 function digitsAsNumber<Value>(value: Value): Value | number {
   return typeof value === "string" && /^\d+$/.test(value) ? Number(value) : value;
 }
@@ -245,8 +258,9 @@ function digitsAsNumber<Value>(value: Value): Value | number {
 /** Checks the types. Over gRPC, the string "false" would mean true, and a range outside a list would be ignored. */
 export function checkGroupChange(options: ChangeGroupOptions): void {
   for (const name of ["paused", "retryAll"] as const) {
-    if (typeof (options[name] ?? false) !== "boolean")
+    if (typeof (options[name] ?? false) !== "boolean") {
       throw rejected(`"${name}" must be true or false`);
+    }
   }
   for (const name of ["redrive", "discard"] as const) {
     const ranges: unknown = options[name] ?? [];

@@ -1,8 +1,9 @@
-/** The calls of a topic that report what has become of a record in a worker group. */
+/** The topic methods that report the state of a record in a worker group. */
 import {
   abortError,
   checkConsumerName,
   checkSignal,
+  describeValue,
   invalid,
   limits,
   onAbort,
@@ -15,13 +16,16 @@ import type { SignalOptions } from "../admin/options.ts";
 import { JobWaits } from "./job-waits.ts";
 import type { Poll } from "./job-waits.ts";
 
-/** What has become of a record in a worker group. */
+/** The state of a record in a worker group. */
 export interface JobStatus {
-  /** `unknown` if there is no such record, if the group has skipped it, or if the evidence has been deleted. */
+  /**
+   * `unknown` if there is no such record, if the group has skipped it, or if the data that would show its outcome has
+   * been deleted.
+   */
   readonly state: JobState;
   /** The attempts so far, including a running one. Absent for a finished job. */
   readonly attempts?: number;
-  /** The last error. That of a dead letter needs the permission `consume` for the dead-letter queue. */
+  /** The last error. To see a dead letter's error, you need the permission `consume` for the dead-letter queue. */
   readonly error?: string;
   /** For a retrying or postponed job: when its next attempt is due. */
   readonly nextAttemptAt?: Date;
@@ -35,13 +39,13 @@ export interface WaitForJobOptions extends SignalOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-/** `partition` is that of the handle, which applies to a position without one. */
+/** `partition` is the topic handle's partition. It is the default for a position that names no partition. */
 interface JobTopic {
   readonly topic: string;
   readonly partition?: number | undefined;
 }
 
-/** For all topics of a client. */
+/** Implements `jobState` and `waitForJob`. One instance serves all topics of a client. */
 export class JobCalls {
   readonly #ports: AdminPorts;
   readonly #waits = new Map<string, JobWaits>();
@@ -75,7 +79,7 @@ export class JobCalls {
       const { timeoutMs = Infinity, signal } = options;
       if (typeof timeoutMs !== "number" || !(timeoutMs >= 0)) {
         throw invalid(
-          `timeoutMs must be a number of milliseconds from 0 on, not ${String(timeoutMs)}`,
+          `timeoutMs must be a non-negative number of milliseconds, not ${describeValue(timeoutMs)}`,
         );
       }
       checkSignal(signal);
@@ -89,7 +93,7 @@ export class JobCalls {
         else resolve(statusOf(outcome));
       };
       const timeOut = (): void => {
-        const message = `the group "${group}" has not finished offset ${position.offset} of "${of.topic}" within ${timeoutMs} ms`;
+        const message = `the group "${group}" did not finish offset ${position.offset} of "${of.topic}" within ${timeoutMs} ms`;
         end(new ProglogError("DEADLINE_EXCEEDED", message));
       };
       const wait = { position, timeoutMs, end };
@@ -99,7 +103,7 @@ export class JobCalls {
     });
   }
 
-  /** Partitions share no calls, so that a wrong one fails only its own waits. */
+  /** Each partition has its own polls, so that an invalid partition number fails only its own waits. */
   #waitsFor(log: string, group: string, { partition }: JobPosition): JobWaits {
     const key = `${log} ${group} ${partition}`;
     const poll: Poll = async (jobs, waitMs, signal) => {
@@ -116,8 +120,9 @@ function checkedPosition(given: Partial<JobPosition> | undefined, of: JobTopic):
   const { partition = of.partition, offset } = given ?? {};
   const isWhole = (value: unknown): value is number =>
     Number.isSafeInteger(value) && Number(value) >= 0;
-  if (isWhole(offset) && (partition === undefined || isWhole(partition)))
+  if (isWhole(offset) && (partition === undefined || isWhole(partition))) {
     return { partition, offset };
+  }
   throw invalid(
     "the position of a job must be the result of produce(), or { offset } and an optional partition as whole numbers. Delayed and deduplicated appends return no position",
   );

@@ -1,5 +1,13 @@
-/** The rows of a table, and how far they cover each partition. */
-import { getUtf8, isUtf8, limits, ProglogError, readable, type RecordHeader } from "#base";
+/** The rows of a table, and the offset that they have reached in each partition. */
+import {
+  describeValue,
+  getUtf8,
+  isUtf8,
+  limits,
+  ProglogError,
+  readable,
+  type RecordHeader,
+} from "#base";
 import type { SourceRecord, TableRecord } from "./types.ts";
 
 export interface Row<Value> {
@@ -16,7 +24,10 @@ const BINARY_PREFIX = "\udc00";
 export function nameOfKey(key: string | Uint8Array): string {
   if (typeof key === "string") return key;
   if (!ArrayBuffer.isView(key)) {
-    throw new ProglogError("INVALID_ARGUMENT", `a key is a string or bytes, not ${String(key)}`);
+    throw new ProglogError(
+      "INVALID_ARGUMENT",
+      `a key is a string or bytes, not ${describeValue(key)}`,
+    );
   }
   if (isUtf8(key, 0, key.length)) return getUtf8(key, 0, key.length);
   return BINARY_PREFIX + Array.from(key, (byte) => byte.toString(16).padStart(2, "0")).join("");
@@ -51,16 +62,18 @@ export class Rows<Value> {
    */
   put(key: string, record: SourceRecord, value: Value | undefined): boolean {
     const { partition, offset, timestampMs } = record;
-    const former = this.byKey.get(key);
+    const previous = this.byKey.get(key);
     // A key can move when partitions are added. Across partitions, only timestamps order its records.
-    if (former && former.partition !== partition && former.timestampMs > timestampMs) return false;
+    if (previous && previous.partition !== partition && previous.timestampMs > timestampMs) {
+      return false;
+    }
     const bytes = value === undefined ? 0 : bytesOf(record);
-    this.#bytes += bytes - (former?.bytes ?? 0);
+    this.#bytes += bytes - (previous?.bytes ?? 0);
     if (value === undefined) return this.byKey.delete(key);
     if (this.#bytes > this.#bytesMax) {
       throw new ProglogError(
         "RESOURCE_EXHAUSTED",
-        `the table of "${this.#topic}" needs more than ${this.#bytesMax} bytes, at ${this.byKey.size} keys: raise bytesMax of table(), or delete keys`,
+        `the table of "${this.#topic}" needs more than ${this.#bytesMax} bytes after ${this.byKey.size} keys: raise bytesMax in table(), or delete keys`,
         { details: { topic: this.#topic, retryable: "false" } },
       );
     }
@@ -85,7 +98,7 @@ export class Rows<Value> {
 }
 
 function bytesOf({ key, value, headers }: SourceRecord): number {
-  // The key is also kept as a text.
+  // The key counts twice, because it is also stored as a string.
   let bytes = limits.tableRowBytes + 2 * (key?.length ?? 0) + (value?.length ?? 0);
   for (const each of headers) {
     bytes += limits.tableRowBytes / 2 + each.key.length + (each.value?.length ?? 0);
@@ -96,7 +109,7 @@ function bytesOf({ key, value, headers }: SourceRecord): number {
 const NO_HEADERS: readonly RecordHeader[] = Object.freeze([]);
 
 /**
- * A record stored in a table. It copies the bytes, because a view would keep the whole message of the server in memory.
+ * A record stored in a table. It copies the bytes, because a view would keep the server's whole response in memory.
  */
 export class KeptRecord implements TableRecord {
   readonly partition: number;

@@ -3,11 +3,11 @@ import {
   checkConsumerName,
   CONSUMER_ORDERS,
   type ConsumerOrder,
+  describeValue,
   didYouMean,
   limits,
   type ProglogError,
   rejected,
-  textPrefix,
   unknownOptions,
   type WorkSettings,
 } from "#base";
@@ -45,10 +45,10 @@ const RUN_OPTIONS: Readonly<Record<keyof RunOptions, true>> = {
 };
 const BATCH_OPTIONS: Readonly<Record<keyof RunBatchOptions, true>> = { size: true, ...RUN_OPTIONS };
 const CLOSE_OPTIONS: Readonly<Record<keyof ConsumerCloseOptions, true>> = { timeoutMs: true };
-/** Attempts are sent in 32 bits. */
+/** `attempts` is a 32-bit field on the wire. */
 const ATTEMPTS_MAX = 2 ** 31 - 1;
 
-/** The settings with their defaults. */
+/** The settings after defaults are applied. */
 export interface WorkerSettings extends WorkSettings {
   readonly order: ConsumerOrder;
   readonly attempts: number;
@@ -129,7 +129,7 @@ export function checkClose(options: ConsumerCloseOptions): void {
   checkNames("close()", options, CLOSE_OPTIONS);
   const { timeoutMs } = options;
   if (timeoutMs === undefined || (typeof timeoutMs === "number" && timeoutMs >= 0)) return;
-  throw mustBe("timeoutMs", "a number of milliseconds from 0 on", timeoutMs);
+  throw mustBe("timeoutMs", "a non-negative number of milliseconds", timeoutMs);
 }
 
 function checkBackoff(backoff: NonNullable<ConsumerOptions["backoff"]>): void {
@@ -163,7 +163,7 @@ export function checkNames(
   }
 }
 
-/** The option of a client, or its default. Throws `INVALID_ARGUMENT`. */
+/** Returns a client's `recordBytesMax` option or its default. Throws `INVALID_ARGUMENT` if it is out of range. */
 export function checkRecordBytesMax(bytes: number | undefined): number {
   checkWhole("recordBytesMax", bytes, limits.recordBytesMax, limits.largeRecordBytesMax);
   return bytes ?? limits.recordBytesMax;
@@ -195,12 +195,5 @@ function isStart(from: unknown): boolean {
 }
 
 export function mustBe(name: string, expected: string, given: unknown): ProglogError {
-  return rejected(`${name} must be ${expected}, not ${shown(given)}`);
-}
-
-function shown(value: unknown): string {
-  if (typeof value === "string") return JSON.stringify(textPrefix(value, limits.topicNameCharsMax));
-  if (typeof value === "function") return "a function";
-  if (typeof value !== "object" || value === null) return String(value);
-  return Array.isArray(value) ? "this list" : "this object";
+  return rejected(`${name} must be ${expected}, not ${describeValue(given)}`);
 }

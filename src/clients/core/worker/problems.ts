@@ -25,19 +25,25 @@ export class Problems {
     return this.#listener !== undefined;
   }
 
-  /** `run()` rejects with this error. A test server gets it too, because applications often just log that rejection. */
-  ofExit(error: ProglogError): void {
+  /**
+   * Reports the fatal error with which `run()` rejects. A test server gets it too, because applications often just log
+   * that rejection.
+   */
+  reportExit(error: ProglogError): void {
     if (this.#listener === undefined) this.#tellTestServer(error, () => error.message);
   }
 
   /** Reports an error that concerns the whole worker. Such errors are rare, so warnings are not rate-limited. */
-  ofWorker(error: ProglogError): void {
+  reportWorkerError(error: ProglogError): void {
     if (this.#listener === undefined) this.#warn(error.message);
     else void this.#call(this.#listener, error);
   }
 
-  /** Reports each reason once, and again after an interval without it: a group at a limit reaches it often. */
-  ofWaits(waits: readonly GroupWait[], nowMs: number): void {
+  /**
+   * Reports each wait reason once, and again only after it has been absent for an interval, because a group near a
+   * limit hits that limit repeatedly.
+   */
+  reportWaits(waits: readonly GroupWait[], nowMs: number): void {
     for (const [reason, seenMs] of this.#waitsSeenMs) {
       const isOver = nowMs - seenMs >= limits.workerWarningsIntervalMs;
       if (isOver) this.#waitsSeenMs.delete(reason);
@@ -46,15 +52,16 @@ export class Problems {
       const isNews = !this.#waitsSeenMs.has(reason);
       this.#waitsSeenMs.set(reason, nowMs);
       // Marked as not retryable, because programs treat a retryable error without a record as an outage.
-      if (isNews)
-        this.ofWorker(
+      if (isNews) {
+        this.reportWorkerError(
           new ProglogError("UNAVAILABLE", message, { details: { reason, ...NOT_RETRYABLE } }),
         );
+      }
     }
   }
 
-  /** `text` is for the warning. */
-  ofRecord(error: unknown, record: Delivery | undefined, text: () => string): void {
+  /** Reports an error that concerns one record. `text` builds the warning that is logged if there is no `onError`. */
+  reportRecordError(error: unknown, record: Delivery | undefined, text: () => string): void {
     if (this.#listener === undefined) this.#unhandled(error, text);
     else void this.#call(this.#listener, error, record);
   }
@@ -74,7 +81,7 @@ export class Problems {
 
   #tellTestServer(error: unknown, text: () => string): void {
     const server = this.#ports.testServer?.();
-    // A healthy worker can lose a lease in a failover, and the record is then redelivered.
+    // Ignore `LEASE_LOST`: a healthy worker can lose a lease in a failover, and the record is then redelivered.
     if (server === undefined || hasCode(error, "LEASE_LOST")) return;
     server.onUnhandled?.(this.#subject, error, text);
   }
@@ -86,10 +93,13 @@ export class Problems {
       this.#count = 0;
     }
     this.#count += 1;
-    if (this.#count <= limits.workerWarningsMax) this.#warn(text());
-    else if (this.#count === limits.workerWarningsMax + 1) {
+    if (this.#count <= limits.workerWarningsMax) {
+      this.#warn(text());
+    } else if (this.#count === limits.workerWarningsMax + 1) {
       const seconds = Math.ceil((this.#intervalEndMs - nowMs) / 1000);
-      this.#warn(`further warnings are omitted for ${seconds} s. Pass onError to get all errors`);
+      this.#warn(
+        `further warnings are suppressed for ${seconds} s. Pass onError to get all errors`,
+      );
     }
   }
 
@@ -100,6 +110,6 @@ export class Problems {
 
 /** Names a record in a message. */
 export function describeRecord({ offset, partition, topic }: Delivery): string {
-  // After a redrive, this is the topic of the dead letters.
+  // After a redrive, `topic` is the dead-letter topic.
   return `offset ${offset} of partition ${partition} of "${topic}"`;
 }

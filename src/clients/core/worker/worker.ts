@@ -15,7 +15,7 @@ import { HANDLER_PREFIX, isCalledWithin, named } from "./call-stack.ts";
 import type { Delivery } from "./consumer-types.ts";
 import { Handling } from "./delivery.ts";
 import { describeError, describeOrigin } from "./error-text.ts";
-import { type Answer, WorkExchange, type WorkerIdentity } from "./exchange.ts";
+import { type CompletedCall, WorkExchange, type WorkerIdentity } from "./exchange.ts";
 import { HeldLease } from "./held-lease.ts";
 import { type LeaseKeeper, nextTurn, type WorkerPorts } from "./ports.ts";
 import { describeRecord, type Problems } from "./problems.ts";
@@ -31,11 +31,14 @@ export type WorkerOptions = WorkerIdentity &
   Handler & {
     readonly concurrency: number;
     readonly timeoutMs: number | undefined;
-    /** The most records in one lease. */
+    /** The maximum number of records per lease. */
     readonly runRecordsMax: number;
   };
 
-/** What the handler of a loop throws after `break` or an exception, which an iterator cannot tell apart. */
+/**
+ * Thrown by the internal handler of a `for await` loop after `break` or an exception, which an iterator cannot tell
+ * apart.
+ */
 export const LOOP_LEFT: unique symbol = Symbol("the loop was left");
 
 /**
@@ -63,7 +66,7 @@ export class Worker {
   readonly #held = new Map<string, HeldLease>();
   /** Leases whose next record can start. */
   readonly #ready = new Deque<HeldLease>();
-  /** With batches, these take the place of `#ready`. */
+  /** In batch mode, this set replaces `#ready`. */
   readonly #batches = new Set<Batch>();
   readonly #batchOf = new Map<HeldLease, Batch>();
   #state: "running" | "closing" | "ended" = "running";
@@ -119,14 +122,17 @@ export class Worker {
     this.#exchange = new WorkExchange(ports, options, problems, {
       freeSlots: () => options.concurrency - slots.size,
       runRecords: () => this.#runRecords,
-      answered: (answer) => this.#answered(answer),
+      responded: (completed) => this.#responded(completed),
       pollEnded: () => this.#advance(),
       failed: (error) => this.#fail(error),
     });
     this.#exchange.schedule();
   }
 
-  /** What a test server needs of this worker. A loop cannot take a record before its body has ended. */
+  /**
+   * Returns a test server's view of this worker. A loop keeps its slot when suspended, because it cannot take another
+   * record until its body has finished.
+   */
   link(isLoop: boolean): LinkedWorker {
     const { topic, group, size, concurrency, settings } = this.#options;
     const slots = size === undefined ? this.#held : this.#batches;
@@ -148,7 +154,7 @@ export class Worker {
     return this.#held.size > 0 && isCalledWithin(this.#handle.name);
   }
 
-  /** Starts no more records. The earliest timeout of all calls applies. */
+  /** Stops starting records. If `close` is called several times, the earliest deadline applies. */
   close(timeoutMs: number = limits.consumerCloseMs): void {
     if (this.#state === "ended") return;
     const { clock } = this.#ports;
@@ -175,9 +181,10 @@ export class Worker {
     const running = [...this.#held.values()].flatMap(({ handling }) => handling ?? []);
     for (const held of this.#held.values()) {
       held.isLost = held.isVoid = true;
-      // A handler that ignores its signal would otherwise block the next test.
-      if (held.handling !== undefined && !keepsSlots)
+      // Free the slot now, so that a handler that ignores its signal does not block the next test.
+      if (held.handling !== undefined && !keepsSlots) {
         this.#leave(held, held.handling, reason.message);
+      }
       if (held.handling === undefined) this.#continue(held);
     }
     for (const handling of running) handling.abort(reason);
@@ -186,8 +193,8 @@ export class Worker {
     return () => running.every(({ hasReturned }) => hasReturned);
   }
 
-  #answered(answer: Answer): void {
-    const { results, response, sentMs } = answer;
+  #responded(completed: CompletedCall): void {
+    const { results, response, sentMs } = completed;
     const { leaseMs } = this.#options.settings;
     const nowMs = this.#ports.clock.monotonic();
     this.#turnMs = nowMs;
@@ -203,15 +210,16 @@ export class Worker {
       this.#held.set(held.lease.lease, held);
       this.#continue(held);
     }
-    for (const refusal of response.refused) this.#refused(refusal, answer);
+    for (const rejection of response.refused) this.#rejected(rejection, completed);
     for (const { outcome, lease } of results) {
       const held = outcome === "extend" ? this.#held.get(lease) : undefined;
       if (held === undefined || held.isLost) continue;
       held.confirm(sentMs, nowMs, leaseMs);
       if (held.isStalled) this.#continue(held);
     }
-    if (response.waits !== undefined && this.#state === "running")
-      this.#problems.ofWaits(response.waits, nowMs);
+    if (response.waits !== undefined && this.#state === "running") {
+      this.#problems.reportWaits(response.waits, nowMs);
+    }
     this.#instructKeeper();
     // After a slow response, a lease can expire before the extension timer fires.
     const needsTimer = this.#cancelExtension === undefined || nowMs - sentMs > leaseMs / 2;
@@ -223,7 +231,7 @@ export class Worker {
     this.#advance();
   }
 
-  #refused({ lease, error }: WorkRefusal, { results, isRepeated }: Answer): void {
+  #rejected({ lease, error }: WorkRefusal, { results, isRepeated }: CompletedCall): void {
     const held = this.#held.get(lease);
     const sent = results.filter((result) => result.lease === lease);
     const isVoid = error.code !== "LEASE_LOST" || sent.some(({ outputs }) => outputs !== undefined);
@@ -232,7 +240,7 @@ export class Worker {
     const offset = record?.offset ?? sent[0]?.offset;
     const message =
       error.code === "LEASE_LOST"
-        ? `the lease of offset ${offset} was lost, so the record may be handled again, unless an operator has skipped it. If handlers block the event loop for long, raise leaseMs`
+        ? `the lease of offset ${offset} was lost, so the record may be handled again, unless an operator has skipped it. If handlers block the event loop for a long time, raise leaseMs`
         : `the record at offset ${offset} has failed: ${error.message}`;
     const reason = new ProglogError(error.code, message, { cause: error, details: error.details });
     const isNews = held === undefined ? !isRepeated : !held.isLost;
@@ -242,8 +250,9 @@ export class Worker {
       if (held.handling === undefined) this.#continue(held);
       else held.handling.abort(reason);
     }
-    if (isNews || error.code !== "LEASE_LOST")
-      this.#problems.ofRecord(reason, record, () => message);
+    if (isNews || error.code !== "LEASE_LOST") {
+      this.#problems.reportRecordError(reason, record, () => message);
+    }
   }
 
   /** Starts the records that can start, or ends a closing worker that has nothing left to do. */
@@ -266,7 +275,8 @@ export class Worker {
 
   #start(held: HeldLease, nowMs: number): void {
     if (held.next > 0 && nowMs - held.takenMs >= limits.runMsMax) {
-      // Records have become slower, and other partitions must not wait for the rest of this run.
+      // The handler has slowed down, so release the lease rather than make other partitions wait for its remaining
+      // records.
       this.#adaptRuns(held);
       this.#giveUp(held, "release");
     } else if (nowMs >= held.startUntilMs) {
@@ -288,7 +298,7 @@ export class Worker {
       this.#leave(held, handling, message);
       this.#giveUp(held, "fail", undefined, message);
       handling.abort(error);
-      this.#problems.ofRecord(error, record, () => this.#describeFailure(record, message));
+      this.#problems.reportRecordError(error, record, () => this.#describeFailure(record, message));
       this.#advance();
     });
   }
@@ -317,7 +327,10 @@ export class Worker {
     void this.#handleBatch(batch, call);
   }
 
-  /** Only a record that fails alone uses an attempt. Its lease ends, so its key does not continue. */
+  /**
+   * Processes the outcome of a batch handler call. A failure counts as an attempt only if the call had a single record.
+   * That record's lease then ends, so later records with its key do not run.
+   */
   #callEnded(batch: Batch, call: BatchCall, failure: Batch["unexplained"]): void {
     const [first] = call;
     const error = this.#interruption?.message ?? (failure && describeError(failure.thrown));
@@ -325,8 +338,9 @@ export class Worker {
     const isAborted =
       this.#interruption !== undefined ||
       (first.isInterrupted && (failure !== undefined || call.length > 1));
-    if (call.length === 1 && (failure ?? first.verdict) !== undefined)
+    if (call.length === 1 && (failure ?? first.verdict) !== undefined) {
       batch.unexplained = undefined;
+    }
     if (failure !== undefined && !isAborted) {
       this.#ports.testServer?.()?.onThrown?.(failure.thrown);
       if (call.length > 1) batch.split(call, failure.thrown);
@@ -334,9 +348,11 @@ export class Worker {
     }
     for (const [at, handling] of call.entries()) {
       const { held } = handling;
-      if (!isAborted && failure === undefined && batch.leases.has(held))
+      if (!isAborted && failure === undefined && batch.leases.has(held)) {
         this.#settle(held, handling);
-      else if (!handling.isDecided) this.#leave(held, handling, error);
+      } else if (!handling.isDecided) {
+        this.#leave(held, handling, error);
+      }
       if (call[at + 1]?.held === held || !batch.leases.has(held)) continue;
       if (isAborted) this.#giveUp(held, "release");
       else this.#continue(held);
@@ -346,7 +362,7 @@ export class Worker {
     const { thrown } = batch.unexplained;
     const text = (): string =>
       `a batch failed, but none of its records failed alone: ${describeError(thrown)}`;
-    this.#problems.ofRecord(thrown, first.record, text);
+    this.#problems.reportRecordError(thrown, first.record, text);
   }
 
   /** Yields to the event loop so that results and extensions are sent, even if handlers never wait for I/O. */
@@ -357,7 +373,8 @@ export class Worker {
       this.#turnMs = this.#ports.clock.monotonic();
       this.#advance();
     };
-    // A call needs several turns. If each took this long, results would fall far behind.
+    // A `Work` call needs several event loop turns. If each took this long, results would fall far behind, so wait
+    // until they are committed.
     const isSlow = busyMs >= limits.runProgressMs;
     nextTurn(this.#ports, isSlow ? () => this.afterResults(resume) : resume);
   }
@@ -394,7 +411,7 @@ export class Worker {
         error + describeOrigin(reason, limits.errorFramesMax),
       );
       const text = (): string => `${describeRecord(record)} ${this.#goesToDeadLetters}: ${error}`;
-      if (isError(reason)) this.#problems.ofRecord(reason, record, text);
+      if (isError(reason)) this.#problems.reportRecordError(reason, record, text);
     } else if (verdict?.outcome === "fail") {
       this.#failed(held, handling, verdict.reason);
     } else if (verdict !== undefined) {
@@ -419,7 +436,7 @@ export class Worker {
       this.#leave(held, handling, undefined);
       this.#giveUp(held, "fail", 0, "the loop was left by break or an exception");
     } else if (handling.isInterrupted) {
-      // The abort is the likely cause, and no fault of the record.
+      // The abort probably caused the error, so release the record without counting an attempt.
       this.#leave(held, handling, describeError(thrown));
       this.#giveUp(held, "release");
     } else {
@@ -434,7 +451,7 @@ export class Worker {
     const error = describeError(thrown);
     this.#leave(held, handling, error);
     this.#giveUp(held, "fail", undefined, error + describeOrigin(thrown, limits.errorFramesMax));
-    this.#problems.ofRecord(thrown, record, () =>
+    this.#problems.reportRecordError(thrown, record, () =>
       this.#describeFailure(record, error + describeOrigin(thrown, 1)),
     );
   }
@@ -444,8 +461,8 @@ export class Worker {
     const next =
       attempts === Infinity
         ? "is retried until it succeeds"
-        : `${this.#goesToDeadLetters} at failure ${attempts}`;
-    return `${describeRecord(record)} failed in attempt ${record.attempt} (it ${next}): ${error}`;
+        : `${this.#goesToDeadLetters} after failure ${attempts}`;
+    return `${describeRecord(record)} failed on attempt ${record.attempt} (it ${next}): ${error}`;
   }
 
   get #goesToDeadLetters(): string {
@@ -459,7 +476,7 @@ export class Worker {
     handling.span?.end(failure);
   }
 
-  /** Decides what follows for a lease without a running handler. */
+  /** Decides the next step for a lease without a running handler. */
   #continue(held: HeldLease): void {
     const { length } = held.lease.records;
     const { size, runRecordsMax } = this.#options;
@@ -541,15 +558,18 @@ export class Worker {
     let deadlineMs = Infinity;
     for (const [lease, held] of this.#held) {
       if (held.isLost) continue;
-      // A later offset would finish earlier records, whose outputs may not be sent yet.
+      // Extend at the lease's first offset. A later offset would finish earlier records, whose outputs may not be sent
+      // yet.
       results.push({ lease, offset: held.offsetAt(0), outcome: "extend" });
       deadlineMs = Math.min(deadlineMs, held.deadlineMs);
     }
     const fromMs = deadlineMs - this.#options.settings.leaseMs / 2;
-    while (this.#keepers.length * limits.workResultsMax < results.length)
+    while (this.#keepers.length * limits.workResultsMax < results.length) {
       this.#keepers.push(leaseKeeper());
-    for (const keeper of this.#keepers)
+    }
+    for (const keeper of this.#keepers) {
       keeper.keep(this.#exchange.requestWith(results.splice(0, limits.workResultsMax)), fromMs);
+    }
   }
 
   #noteKept(): void {
@@ -564,7 +584,7 @@ export class Worker {
     }
   }
 
-  /** One timer serves all leases. It is early if a deadline comes before the next extension. */
+  /** One timer serves all leases. It fires early if a lease deadline comes before the next extension. */
   #scheduleExtension(): void {
     const { clock } = this.#ports;
     const nowMs = clock.monotonic();
@@ -595,13 +615,17 @@ export class Worker {
     const slowMs = limits.slowHandlerLeases * this.#options.settings.leaseMs;
     if (handling.isReportedAsSlow || nowMs - startedMs < slowMs) return;
     handling.isReportedAsSlow = true;
-    const message = `the handler of ${describeRecord(record)} has been running for ${Math.round((nowMs - startedMs) / 1000)} s, and keeps its record until it returns. If it hangs, set timeoutMs of run()`;
-    this.#problems.ofRecord(new ProglogError("DEADLINE_EXCEEDED", message), record, () => message);
+    const message = `the handler of ${describeRecord(record)} has been running for ${Math.round((nowMs - startedMs) / 1000)} s, and keeps its record until it returns. If it hangs, set timeoutMs in run()`;
+    this.#problems.reportRecordError(
+      new ProglogError("DEADLINE_EXCEEDED", message),
+      record,
+      () => message,
+    );
   }
 
   #fail(error: ProglogError): void {
     this.#failure = error;
-    this.#problems.ofExit(error);
+    this.#problems.reportExit(error);
     this.#state = "closing";
     this.#exchange.stop();
     this.close();
@@ -614,19 +638,21 @@ export class Worker {
       running.length > 0
         ? `${running.length} ${running.length === 1 ? "handler" : "handlers"} still running`
         : "results that no server has confirmed";
-    const message = `close() gave up after ${timeoutMs} ms, with ${left}. Their records are delivered again`;
+    const message = `close() gave up after ${timeoutMs} ms, with ${left}. Their records will be delivered again`;
     const error = (this.#interruption = new ProglogError("DEADLINE_EXCEEDED", message));
     const hasLeft = running.length > 0 || this.#exchange.hasResults;
-    if (running.length === 0 || this.#failure !== undefined) this.#end();
-    else
+    if (running.length === 0 || this.#failure !== undefined) {
+      this.#end();
+    } else {
       this.#cancelTimeout = this.#ports.clock.after(limits.consumerAbortMs, () =>
         this.#abandon(message),
       );
+    }
     for (const handling of running) {
       handling?.cancelTimeLimit?.();
       handling?.abort(error);
     }
-    if (hasLeft && this.#failure === undefined) this.#problems.ofWorker(error);
+    if (hasLeft && this.#failure === undefined) this.#problems.reportWorkerError(error);
   }
 
   /**

@@ -1,5 +1,5 @@
 import { isIP } from "node:net";
-import { formatAddress, invalid } from "#base";
+import { describeValue, formatAddress, invalid } from "#base";
 import * as limits from "../limits.ts";
 
 /** A server's address. */
@@ -34,12 +34,14 @@ export function targetOf(address: string): {
   return { target: `${SCHEME}:///${seeds.map(formatHostPort).join(",")}`, isCluster: true };
 }
 
-/** JavaScript programs may pass an environment variable that is not set. */
+/** Checks the type at run time, because a JavaScript program may pass an unset environment variable. */
 function checkAddress(address: unknown): void {
   if (typeof address === "string") return;
+  const advice = Array.isArray(address)
+    ? 'separate several addresses with commas, as in addresses.join(",")'
+    : "if it comes from an environment variable, check that the variable is set";
   throw invalid(
-    `the address must be a string such as "127.0.0.1:8400", not ${String(address)}: ` +
-      "if it comes from an environment variable, check that the variable is set",
+    `the address must be a string such as "127.0.0.1:8400", not ${describeValue(address)}: ${advice}`,
   );
 }
 
@@ -59,7 +61,7 @@ export function parseSeeds(address: string): HostPort[] {
   }
   if (seeds.size > limits.clientServersMax) {
     throw invalid(
-      `${seeds.size} addresses are too many: at most ${limits.clientServersMax} are allowed`,
+      `too many addresses (${seeds.size}): at most ${limits.clientServersMax} are allowed`,
     );
   }
   return [...seeds.values()];
@@ -68,9 +70,9 @@ export function parseSeeds(address: string): HostPort[] {
 function remedy(part: string): string {
   const scheme = /^[a-z][a-z\d+.-]*:\/\//i.exec(part)?.[0];
   if (scheme !== undefined) {
-    return `: remove ${scheme} and give the port for gRPC, by default ${DEFAULT_PORT}`;
+    return `: remove ${scheme} and use the gRPC port, by default ${DEFAULT_PORT}`;
   }
-  return PORT_ALONE.test(part) ? `: write localhost:${part} for a server on this machine` : "";
+  return PORT_ALONE.test(part) ? `: use localhost:${part} for a server on this machine` : "";
 }
 
 /** `host:port`, `[::1]:port`, or a host alone; undefined for anything else. */

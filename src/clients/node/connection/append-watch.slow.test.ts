@@ -9,7 +9,7 @@ const ABANDONED = { code: "UNAVAILABLE", notAppended: false, message: /has stopp
 /** The producer neither replaces a stream by itself, nor hides that it was ended. */
 const NO_REPEATS = { idempotent: false };
 
-/** Returns the batches that the server receives from now on, and does not answer. */
+/** Returns the batches that the server receives from now on, and does not respond to. */
 function holdBatches(server: FakeLogServer): IncomingBatch[] {
   const held: IncomingBatch[] = [];
   server.onBatch = (batch) => void held.push(batch);
@@ -80,7 +80,7 @@ describe("a leader that does not respond to appends", { concurrency: true }, () 
       cluster.elect(cluster.servers[leaderAt]);
       await moreChecks(old, 3);
       held[0]?.append();
-      held[0]?.answer();
+      held[0]?.respond();
       await ack;
       assert.deepEqual(cluster.calls("ProduceBatches"), [1, 0, 0]);
     });

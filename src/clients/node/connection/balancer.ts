@@ -6,7 +6,7 @@ import { AppendWatch } from "./append-watch.ts";
 import { Directory } from "./directory.ts";
 import { Discovery } from "./discovery.ts";
 import { FreezeWatch } from "./freeze-watch.ts";
-import { ClusterPicker, type OnDoubt, type Rotation } from "./picker.ts";
+import { ClusterPicker, type OnSuspicion, type Rotation } from "./picker.ts";
 import { ServerConnection } from "./server-connection.ts";
 import { ServerHealth } from "./server-health.ts";
 import { tlsNameOf } from "./credentials.ts";
@@ -20,7 +20,7 @@ export const TLS_NAMES_OPTION = "proglog.tls_names";
 /** A channel option: the interval of `GetServers` requests. Default: `limits.serversIntervalMs`. */
 export const SERVERS_INTERVAL_OPTION = "proglog.servers_interval_ms";
 /** grpc-js passes these options to load balancers. They do not affect connections. */
-const NOT_OF_CONNECTIONS = ["grpc.internal.config_selector", "grpc.service_config"];
+const BALANCER_ONLY_OPTIONS = ["grpc.internal.config_selector", "grpc.service_config"];
 
 /**
  * Connects to all servers of a cluster, and gives the channel a picker that chooses among them.
@@ -59,7 +59,7 @@ export class ClusterBalancer implements LoadBalancer {
       isSilent: (server) => this.#watch.isSilent(server),
       hasLeader: () => this.#responsiveLeader() !== undefined,
       intervalMs: () => Number(this.#options[SERVERS_INTERVAL_OPTION] ?? limits.serversIntervalMs),
-      answered: (listings) => this.#directory.learn(listings, this.#leader()?.isReady === true),
+      responded: (listings) => this.#directory.learn(listings, this.#leader()?.isReady === true),
       asked: () => this.#asked(),
     });
   }
@@ -71,7 +71,7 @@ export class ClusterBalancer implements LoadBalancer {
   ): boolean {
     if (!endpoints.ok) return false;
     this.#options = Object.fromEntries(
-      Object.entries(options).filter(([name]) => !NOT_OF_CONNECTIONS.includes(name)),
+      Object.entries(options).filter(([name]) => !BALANCER_ONLY_OPTIONS.includes(name)),
     );
     const addresses = endpoints.value.flatMap((endpoint) => endpoint.addresses);
     const seeds = addresses.filter((address): address is HostPort => "port" in address);
@@ -134,20 +134,23 @@ export class ClusterBalancer implements LoadBalancer {
     const options = withFields(this.#options, { [TLS_NAME]: name });
     const connection = new ServerConnection(this.#helper, where, options, {
       changed: (server) => this.#changed(server),
-      lost: (server) => this.#doubt(server, "silent"),
+      lost: (server) => this.#suspect(server, "silent"),
     });
     this.#connections.set(address, connection);
   }
 
   #reconnect(): void {
-    // No picker is published while some connections are still the old ones.
+    // Suppress updates, so that no picker is published until all connections have been replaced.
     this.#isUpdating = true;
     for (const connection of this.#connections.values()) connection.reconnect();
     this.#isUpdating = false;
     this.#update();
   }
 
-  /** The picker is replaced first, so that the retries of abandoned calls reach the new leader. */
+  /**
+   * Runs after each discovery round. The picker is replaced first, so that the retries of abandoned calls reach the new
+   * leader.
+   */
   #asked(): void {
     this.#update();
     const leader = this.#responsiveLeader();
@@ -161,17 +164,17 @@ export class ClusterBalancer implements LoadBalancer {
     if (server.isReady) this.#discovery.connected();
   }
 
-  readonly #doubt: OnDoubt = (server, doubt) => {
+  readonly #suspect: OnSuspicion = (server, suspicion) => {
     if (this.#isClosed) return;
-    if (doubt === "leaving") {
+    if (suspicion === "leaving") {
       server.markLeaving();
       this.#health.forget(server);
     }
     const wasLeader =
-      doubt === "silent"
+      suspicion === "silent"
         ? server.address === this.#directory.leader
         : this.#directory.refute(server.address);
-    this.#discovery.doubt();
+    this.#discovery.refreshSoon();
     if (wasLeader) this.#update();
   };
 
@@ -196,7 +199,7 @@ export class ClusterBalancer implements LoadBalancer {
     const picker = new ClusterPicker(
       { isAsking, leader, followers, all, health: this.#health, watch: this.#watch },
       this.#rotation,
-      this.#doubt,
+      this.#suspect,
     );
     const { READY, CONNECTING, TRANSIENT_FAILURE } = connectivityState;
     let state = TRANSIENT_FAILURE;

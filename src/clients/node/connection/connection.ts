@@ -13,6 +13,7 @@ import { fromServiceError, GRPC_STATUS, type LogMethodName, METHODS } from "#api
 import {
   abortError,
   basicAuthorization,
+  isShutdownError,
   misconfigured,
   onAbort,
   type PasswordOptions,
@@ -41,7 +42,7 @@ import { TlsFiles } from "./tls-files.ts";
 
 const CHANNEL_OPTIONS: ChannelOptions = {
   "grpc.max_send_message_length": baseLimits.grpcAppendBytesMax,
-  "grpc.max_receive_message_length": limits.grpcAnswerBytesMax,
+  "grpc.max_receive_message_length": limits.grpcResponseBytesMax,
   "grpc-node.flow_control_window": limits.clientWindowBytes,
   "grpc.initial_reconnect_backoff_ms": baseLimits.retryDelayMsMin,
   "grpc.max_reconnect_backoff_ms": limits.reconnectDelayMsMax,
@@ -56,7 +57,7 @@ const CHANNEL_OPTIONS: ChannelOptions = {
 
 export interface OpenCall<Call> {
   readonly call: Call;
-  /** The caller must call it. It cancels the call if that is still running. */
+  /** Must always be called. Cancels the call if it is still running. */
   readonly release: () => void;
 }
 
@@ -69,16 +70,16 @@ export interface CallOptions {
 
 export interface UnaryOptions extends CallOptions {
   readonly timeoutMs: number;
-  /** The client's own call, which `endCalls` does not affect. */
+  /** Marks an internal call of the client, which `endCalls` does not affect. */
   readonly isBackground?: boolean;
-  /** Replaces the route of the method. */
+  /** Overrides the method's default route. */
   readonly route?: Route;
 }
 
 /** Read-only calls with short responses. They switch to another server instead of waiting for one that hangs. */
 const LEAVE_UNREADY_SERVERS: ReadonlySet<string> = new Set(["GetOffsets", "ListTopics"]);
 
-/** Set at most one of them. Without either, and without a password, the connection is plaintext. */
+/** Set at most one of `tls` and `credentials`. Without either, and without a password, the connection is plaintext. */
 export interface SecurityOptions extends PasswordOptions {
   readonly tls?: ClientTls | undefined;
   readonly credentials?: ChannelCredentials | undefined;
@@ -146,7 +147,10 @@ export class Connection {
     });
   }
 
-  /** For a cluster, the balancer reconnects: a new channel would forget the servers that it has found. */
+  /**
+   * Returns undefined for a cluster address. In that case the balancer reconnects after a freeze, because a new channel
+   * would forget the discovered servers.
+   */
   #watchFreezes(address: string): FreezeWatch | undefined {
     return targetOf(address).isCluster ? undefined : new FreezeWatch(() => this.#reopen());
   }
@@ -190,9 +194,9 @@ export class Connection {
           release();
           try {
             if (response === undefined) throw this.errorOf(error, options.signal);
-            resolve(decodeAnswer(decode, response));
+            resolve(decodeServerResponse(decode, response));
           } catch (failure) {
-            // grpc-js does not catch errors of this callback: they would end the process.
+            // grpc-js does not catch errors thrown by this callback, so they would crash the process.
             reject(ProglogError.from(failure));
           }
         },
@@ -234,7 +238,8 @@ export class Connection {
       responseDeserialize,
       setRouting(streamMetadata(), routing),
     );
-    // A `data` listener puts a stream into flowing mode, so the other streams, which rely on backpressure, get none.
+    // Only streams to the leader get a `data` listener. It switches a stream to flowing mode, which would defeat the
+    // backpressure that the other streams rely on.
     if (routeOf(path) === "leader") call.on("data", () => routing.heard?.());
     return { call, release: this.#trackStream(call) };
   }
@@ -266,16 +271,16 @@ export class Connection {
     if (this.#closed) return closedError(caught);
     const error = fromServiceError(caught);
     if (error.code === "UNKNOWN_METHOD") {
-      const message = `${error.message}: it may have an earlier version of proglog`;
+      const message = `${error.message}: it may be running an earlier version of proglog`;
       return new ProglogError(error.code, message, { cause: caught, details: error.details });
     }
     if (error.code === "DEADLINE_EXCEEDED" && NEVER_SENT.test(error.message)) {
       const message = `no server was reached in time: ${error.message}`;
       return new ProglogError(error.code, message, { cause: caught, notAppended: true });
     }
-    const [, seconds, address] = NOT_ANSWERED.exec(error.message) ?? [];
+    const [, seconds, address] = NO_RESPONSE.exec(error.message) ?? [];
     if (error.code === "DEADLINE_EXCEEDED" && address !== undefined) {
-      const message = `${address} has not answered within ${seconds} s`;
+      const message = `${address} did not respond within ${seconds} s`;
       return new ProglogError(error.code, message, { cause: caught });
     }
     const neverBegan = NEVER_BEGAN.test(error.message);
@@ -325,10 +330,13 @@ function isBrokenOff(error: ProglogError): boolean {
   return status === GRPC_STATUS.INTERNAL && error.message.includes("RST_STREAM");
 }
 
-/** Whether a call did not begin because its server is stopping or not connected. Another one may take it. */
-export function wasRefused({ code, message, notAppended }: ProglogError): boolean {
-  const isRefusal = NEVER_BEGAN.test(message) || message === "the server is shutting down";
-  return code === "UNAVAILABLE" && notAppended && isRefusal;
+/**
+ * Whether a call did not begin because its server is stopping or not connected. If so, it can be retried on another
+ * server.
+ */
+export function wasRejected(error: ProglogError): boolean {
+  if (error.code !== "UNAVAILABLE" || !error.notAppended) return false;
+  return isShutdownError(error) || NEVER_BEGAN.test(error.message);
 }
 
 /** The outcome is unknown: the server may have replicated an append before it froze. */
@@ -353,7 +361,7 @@ const NEVER_BEGAN =
 const NEVER_SENT = /^Deadline exceeded.*,(waiting for [a-z ]+|Waiting for LB pick)$/;
 
 /** grpc-js's message for calls that timed out after they were sent. */
-const NOT_ANSWERED = /^Deadline exceeded after ([\d.]+)s,.*remote_addr=([^,]+)/;
+const NO_RESPONSE = /^Deadline exceeded after ([\d.]+)s,.*remote_addr=([^,]+)/;
 
 function openChannel(
   address: string,
@@ -362,7 +370,7 @@ function openChannel(
 ): GrpcClient {
   registerSchemeWithLoaded();
   const { target, isCluster } = targetOf(address);
-  // Behind one proxy, the client could not choose among the servers.
+  // Disable the HTTP proxy for a cluster, because the client could not choose among the servers through it.
   const proxy = isCluster ? { "grpc.enable_http_proxy": 0 } : {};
   const all: ChannelOptions = {};
   Object.assign(all, CHANNEL_OPTIONS, proxy, ...options);
@@ -396,7 +404,7 @@ export function serverOf(call: { getPeer(): string } | undefined): string {
  * A response that cannot be decoded is the server's fault: the error is `INTERNAL`, whatever the
  * decoder throws.
  */
-export function decodeAnswer<T>(decode: (bytes: Uint8Array) => T, bytes: Uint8Array): T {
+export function decodeServerResponse<T>(decode: (bytes: Uint8Array) => T, bytes: Uint8Array): T {
   try {
     return decode(bytes);
   } catch (cause) {

@@ -4,7 +4,7 @@ import { backoffMs } from "#base";
 import type { ServerConnection } from "./server-connection.ts";
 import { queryServers } from "./server-query.ts";
 
-/** The connections, as `Discovery` needs them. */
+/** The balancer's operations that `Discovery` uses. */
 export interface DiscoveryHost {
   /** Connected servers, in no order. */
   readonly ready: () => readonly ServerConnection[];
@@ -14,16 +14,16 @@ export interface DiscoveryHost {
   readonly hasLeader: () => boolean;
   /** The interval between requests while there is a leader. */
   readonly intervalMs: () => number;
-  /** A server has answered. */
-  readonly answered: (listings: ServerListings) => void;
+  /** Called with each `GetServers` response. */
+  readonly responded: (listings: ServerListings) => void;
   /** A round of requests has ended, with or without a response. */
   readonly asked: () => void;
 }
 
 /**
- * Keeps the list of servers up to date with `GetServers`. It tries one server after the other until
- * one answers. It repeats that at an interval, soon after a sign that the list is wrong, and often
- * while no leader is connected. It waits for one request at a time, and asks silent servers last.
+ * Keeps the list of servers up to date with `GetServers`. It tries one server after the other until one responds. It
+ * repeats that at an interval, soon after a sign that the list is wrong, and often while no leader is connected. It
+ * waits for one request at a time, and asks silent servers last.
  */
 export class Discovery {
   readonly #host: DiscoveryHost;
@@ -36,7 +36,7 @@ export class Discovery {
   #timer: NodeJS.Timeout | undefined;
   #dueMs = 0;
   #isAsking = false;
-  #isDoubted = false;
+  #isSuspect = false;
   #isClosed = false;
   /** At least one round of requests has ended. */
   #isInformed = false;
@@ -50,23 +50,21 @@ export class Discovery {
     return this.#isInformed;
   }
 
-  /**
-   * A server is connected: starts a request if there was none yet, or if no leader is connected.
-   */
+  /** Called when a server connects. Starts a request if no round has finished yet, or if no leader is connected. */
   connected(): void {
     if (!this.#isInformed || !this.#host.hasLeader()) void this.#ask();
   }
 
-  /** The list may be wrong: schedules a request soon. */
-  doubt(): void {
-    if (this.#isAsking) this.#isDoubted = true;
+  /** Schedules an early refresh, because the server list may be wrong. */
+  refreshSoon(): void {
+    if (this.#isAsking) this.#isSuspect = true;
     else this.#schedule(limits.serversRetryMsMin);
   }
 
-  /** A server has stopped responding: asks the others soon, without waiting for its response. */
+  /** Called when a server stops responding. Stops waiting for it, and schedules an early request to the others. */
   silent(server: ServerConnection): void {
     if (this.#awaited?.server === server) this.#awaited.skip();
-    this.doubt();
+    this.refreshSoon();
   }
 
   close(): void {
@@ -79,10 +77,10 @@ export class Discovery {
     clearTimeout(this.#timer);
     this.#timer = undefined;
     const candidates = this.#rotated();
-    // `connected` starts the next request.
+    // No timer is needed, because `connected` starts the next request as soon as a server connects.
     if (candidates.length === 0) return;
     this.#isAsking = true;
-    this.#isDoubted = false;
+    this.#isSuspect = false;
     await this.#askOneOf(candidates);
     this.#awaited = undefined;
     this.#isAsking = false;
@@ -102,7 +100,7 @@ export class Discovery {
           queryServers(server).then(resolve, reject);
         });
         if (listings === undefined) continue;
-        this.#host.answered(listings);
+        this.#host.responded(listings);
         return;
       } catch {
         // The server may be unreachable, deny the request, or be too old for this method: try the
@@ -112,7 +110,7 @@ export class Discovery {
   }
 
   #pauseMs(): number {
-    const isSettled = this.#host.hasLeader() && !this.#isDoubted;
+    const isSettled = this.#host.hasLeader() && !this.#isSuspect;
     this.#failedRounds = isSettled ? 0 : this.#failedRounds + 1;
     if (isSettled) return this.#host.intervalMs();
     return backoffMs(this.#failedRounds, limits.serversRetryMsMin, limits.serversRetryMsMax);

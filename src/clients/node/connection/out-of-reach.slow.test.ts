@@ -84,7 +84,8 @@ async function failsEverywhere(
 
 describe("no server is reachable", () => {
   test("nothing listens at the addresses", async () => {
-    const [first, second] = [new Stranger(() => undefined), new Stranger(() => undefined)];
+    const first = new Stranger(() => undefined);
+    const second = new Stranger(() => undefined);
     const addresses = [await first.listen(), await second.listen()];
     await first[Symbol.asyncDispose]();
     await second[Symbol.asyncDispose]();
@@ -131,7 +132,8 @@ describe("no server is reachable", () => {
   });
 
   test("the server's authority is not trusted, or only one side uses TLS", async () => {
-    const [ours, theirs] = [await createAuthority("ours"), await createAuthority("theirs")];
+    const ours = await createAuthority("ours");
+    const theirs = await createAuthority("theirs");
     const hosts = ["127.0.0.1"];
     const pair = await issueCertificate({ authority: theirs, kind: "server", name: "s", hosts });
     const shown = { cert_chain: Buffer.from(pair.cert), private_key: Buffer.from(pair.key) };
@@ -140,10 +142,9 @@ describe("no server is reachable", () => {
     await using plain = await FakeLogServer.start();
     const tls = { ca: ours.cert };
     const address = secure.address;
-    const distrusted =
-      /: its certificate is signed by an authority that this client does not trust/;
+    const distrusted = /: its certificate is signed by a CA that this client does not trust/;
     await failsEverywhere(address, { tls }, distrusted, "server-certificate");
-    await failsEverywhere(address, {}, /: it requires TLS: give /, "protocol");
+    await failsEverywhere(address, {}, /: it requires TLS: provide /, "protocol");
     await failsEverywhere(plain.address, { tls }, /: it does not use TLS: /, "protocol");
     // If another server may become reachable, a retry may help.
     await using stranger = new Stranger((socket) => socket.destroy());

@@ -17,7 +17,7 @@ export interface Servers {
   /** No list of servers has arrived yet, and a request for it is possible. */
   readonly isAsking: boolean;
   readonly leader: ServerConnection | undefined;
-  /** Voters that do not lead. */
+  /** The voters other than the leader. */
   readonly followers: readonly ServerConnection[];
   readonly all: readonly ServerConnection[];
   readonly health: Pick<ServerHealth, "stateOf" | "track">;
@@ -32,9 +32,9 @@ export interface Rotation {
   next: number;
 }
 
-/** What a call reveals about its server. */
-export type Doubt = "not-leader" | "silent" | "leaving";
-export type OnDoubt = (server: ServerConnection, doubt: Doubt) => void;
+/** A reason to suspect a server, derived from the outcome of a call. */
+export type Suspicion = "not-leader" | "silent" | "leaving";
+export type OnSuspicion = (server: ServerConnection, suspicion: Suspicion) => void;
 
 /**
  * Chooses a server for each call:
@@ -51,12 +51,12 @@ export type OnDoubt = (server: ServerConnection, doubt: Doubt) => void;
 export class ClusterPicker implements experimental.Picker {
   readonly #servers: Servers;
   readonly #rotation: Rotation;
-  readonly #onDoubt: OnDoubt;
+  readonly #onSuspicion: OnSuspicion;
 
-  constructor(servers: Servers, rotation: Rotation, onDoubt: OnDoubt) {
+  constructor(servers: Servers, rotation: Rotation, onSuspicion: OnSuspicion) {
     this.#servers = servers;
     this.#rotation = rotation;
-    this.#onDoubt = onDoubt;
+    this.#onSuspicion = onSuspicion;
   }
 
   pick({ metadata, extraPickInfo }: experimental.PickArgs): PickResult {
@@ -65,7 +65,7 @@ export class ClusterPicker implements experimental.Picker {
     const choice = this.#choose(route);
     if (choice === "wait") return QUEUED;
     if (choice === "none") return unavailable(this.#servers.all);
-    if (routing !== undefined) routing.avoidServer = () => this.#onDoubt(choice, "leaving");
+    if (routing !== undefined) routing.avoidServer = () => this.#onSuspicion(choice, "leaving");
     let untrack: (() => void) | undefined;
     let watched: WatchedCall | undefined;
     const onCallStarted = (): void => {
@@ -80,8 +80,8 @@ export class ClusterPicker implements experimental.Picker {
       untrack?.();
       if (code === status.OK) watched?.heard();
       watched?.ended();
-      const doubt = doubtOf(code, trailers, route, choice === this.#servers.leader);
-      if (doubt !== undefined) this.#onDoubt(choice, doubt);
+      const suspicion = suspicionOf(code, trailers, route, choice === this.#servers.leader);
+      if (suspicion !== undefined) this.#onSuspicion(choice, suspicion);
     };
     const { subchannel } = choice;
     return { pickResultType: COMPLETE, subchannel, status: null, onCallStarted, onCallEnded };
@@ -90,8 +90,8 @@ export class ClusterPicker implements experimental.Picker {
   #choose(route: Route): ServerConnection | "wait" | "none" {
     const { isAsking, leader, followers, all } = this.#servers;
     if (route !== "any" && isAsking) return all.some(isReadyOrPending) ? "wait" : this.#any();
-    // A leader that shuts down without a transfer of its leadership still receives appends that the
-    // other servers forward.
+    // Skipping a leader that is shutting down is safe: if it keeps its leadership, the other servers forward the
+    // appends to it.
     if (route === "leader" && leader?.isLeaving === false) {
       if (leader.isReady) return leader;
       if (leader.isPending) return "wait";
@@ -113,7 +113,7 @@ export class ClusterPicker implements experimental.Picker {
     if (ready.length === 0) return all.some(({ isPending }) => isPending) ? "wait" : "none";
     const preferred = ready.filter((server) => this.#isPreferred(server));
     if (preferred.length > 0) return this.#next(preferred);
-    // Without a leader no server is ready, but those that have records still answer reads.
+    // Without a leader, all servers fail the health check, but those that have records still serve reads.
     const staying = ready.filter(({ isLeaving }) => !isLeaving);
     return this.#next(staying.length > 0 ? staying : ready);
   }
@@ -134,13 +134,13 @@ function isReadyOrPending({ isReady, isPending }: ServerConnection): boolean {
   return isReady || isPending;
 }
 
-/** What the status of a call reveals about its server. */
-function doubtOf(
+/** Returns the suspicion, if any, that a call's status raises about its server. */
+function suspicionOf(
   code: number,
   metadata: Metadata,
   route: Route,
   isLeader: boolean,
-): Doubt | undefined {
+): Suspicion | undefined {
   if (code === GRPC_STATUS.CANCELLED || code === GRPC_STATUS.DEADLINE_EXCEEDED) {
     return route === "leader" ? "silent" : undefined;
   }
@@ -153,8 +153,8 @@ function doubtOf(
 }
 
 /**
- * The result if no server is reachable. It says that nothing was sent, in the same form as a server's
- * error. If every connection fails for a reason of TLS, a retry cannot help.
+ * The result if no server is reachable. It says that nothing was sent, in the same form as a server's error. If every
+ * connection fails because of a TLS problem, a retry cannot help.
  */
 function unavailable(servers: readonly ServerConnection[]): PickResult {
   const problems = servers.map(({ address, problem }) => `${address}: ${problem}`);

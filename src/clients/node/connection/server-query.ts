@@ -20,19 +20,19 @@ const FRAME_HEAD_BYTES = 5;
 
 export async function queryServers(server: ServerConnection): Promise<ServerListings> {
   const { path } = LOG_METHODS.GetServers;
-  const answer = await query(server, path, encodeGetServersRequest(), limits.serversTimeoutMs);
-  return decodeGetServersResponse(answer);
+  const response = await query(server, path, encodeGetServersRequest(), limits.serversTimeoutMs);
+  return decodeGetServersResponse(response);
 }
 
-/** `silent`: there was no response in time. */
+/** `silent` means that the check timed out. */
 export type CheckResult = "serving" | "not-serving" | "silent";
 
 /** The result of gRPC's health check. A server or proxy that does not offer it counts as serving. */
 export async function checkHealth(server: ServerConnection): Promise<CheckResult> {
   try {
     const { path } = HEALTH_METHODS.Check;
-    const answer = await query(server, path, Buffer.alloc(0), limits.healthTimeoutMs);
-    return decodeIsServing(answer) ? "serving" : "not-serving";
+    const response = await query(server, path, Buffer.alloc(0), limits.healthTimeoutMs);
+    return decodeIsServing(response) ? "serving" : "not-serving";
   } catch (caught) {
     const { code, retryable } = ProglogError.from(caught);
     if (code === "DEADLINE_EXCEEDED") return "silent";
@@ -78,7 +78,7 @@ async function query(
       0,
     );
     const timer = setTimeout(() => {
-      const message = `${address} has not answered ${method} within ${timeoutMs} ms`;
+      const message = `${address} did not respond to ${method} within ${timeoutMs} ms`;
       reject(new ProglogError("DEADLINE_EXCEEDED", message));
       call.cancelWithStatus(STATUS.CANCELLED, message);
     }, timeoutMs);

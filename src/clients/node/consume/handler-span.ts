@@ -10,7 +10,7 @@ import {
 } from "@opentelemetry/api";
 import { hasTraceLink, type RecordHeader } from "#base";
 import type { Delivery, HandlerSpan } from "#clients/core";
-import { withHeadersIfRoom } from "../produce/trace-headers.ts";
+import { withHeadersIfFits } from "../produce/trace-headers.ts";
 
 const getter: TextMapGetter<readonly RecordHeader[]> = {
   keys: (headers) => headers.map(({ key }) => key),
@@ -45,7 +45,8 @@ export function startHandlerSpan(
     "proglog.offset": record.offset,
     "proglog.attempt": record.attempt,
   };
-  // Otherwise a schedule, or a handler that delays its next run, would extend one trace forever.
+  // A record with a trace link starts a new trace. Otherwise a schedule, or a handler that delays its next run, would
+  // extend one trace forever.
   const origin = hasTraceLink(record.headers) ? trace.getSpanContext(parent) : undefined;
   const linked = origin && { root: true, links: [{ context: origin }] };
   const span = trace
@@ -63,9 +64,10 @@ export function startHandlerSpan(
       const { headers = [] } = output;
       const added: RecordHeader[] = [];
       propagation.inject(own, added, setter);
-      // A handler that passes on the headers of its record would otherwise leave out its own span.
+      // Replace existing trace headers, so that the handler's span is in the trace even if it copies its record's
+      // headers.
       const kept = headers.filter((header) => !added.some((each) => each.key === header.key));
-      return withHeadersIfRoom(output, [...kept, ...added]);
+      return withHeadersIfFits(output, [...kept, ...added]);
     },
     end: (failure) => {
       if (failure !== undefined) span.setStatus({ code: SpanStatusCode.ERROR, message: failure });

@@ -20,7 +20,7 @@ export function leaseKeepersOf(connection: Connection): (() => LeaseKeeper) | un
     : undefined;
 }
 
-/** One worker's use of the `LeaseThread`. */
+/** One worker's handle to the shared `LeaseThread`. */
 class ThreadKeeper implements LeaseKeeper {
   readonly #connection: Connection;
   #plan: Plan | undefined;
@@ -41,8 +41,9 @@ class ThreadKeeper implements LeaseKeeper {
     this.#fromMs = fromMs;
     if (hasThreadFailed) return;
     try {
-      if (thread !== undefined) this.#post(thread);
-      else if (leasesTotal > 1) {
+      if (thread !== undefined) {
+        this.#post(thread);
+      } else if (leasesTotal > 1) {
         thread = new LeaseThread(threadFailed);
         for (const keeper of keepers) keeper.#post(thread);
       }
@@ -54,11 +55,11 @@ class ThreadKeeper implements LeaseKeeper {
   takeKept(): KeptLeases | undefined {
     if (this.#plan === undefined || hasThreadFailed) return undefined;
     try {
-      const answer = this.#plan.takeLastAnswer();
-      if (answer === undefined) return undefined;
+      const result = this.#plan.takeLastResult();
+      if (result === undefined) return undefined;
       const leases = new Set(this.#request?.results.map(({ lease }) => lease));
-      for (const { lease } of decodeWorkResponse(answer.response).refused) leases.delete(lease);
-      return { leases, sentMs: this.#postedMs + answer.afterMs };
+      for (const { lease } of decodeWorkResponse(result.response).refused) leases.delete(lease);
+      return { leases, sentMs: this.#postedMs + result.afterMs };
     } catch (error) {
       threadFailed(error);
       return undefined;
@@ -77,7 +78,8 @@ class ThreadKeeper implements LeaseKeeper {
   }
 
   #post(to: LeaseThread): void {
-    const [request, access] = [this.#request, this.#connection.directAccess];
+    const request = this.#request;
+    const access = this.#connection.directAccess;
     if (request === undefined || access === undefined) return;
     to.setLeasesTotal(leasesTotal);
     this.#plan ??= to.openPlan(request.settings.leaseMs ?? baseLimits.leaseMsDefault, access);
@@ -91,6 +93,6 @@ function threadFailed(error: unknown): void {
   hasThreadFailed = true;
   thread?.end();
   warnings.once(
-    `Leases are not extended while handlers block the event loop, because the thread for that has failed: ${ProglogError.from(error).message}`,
+    `Leases are not extended while handlers block the event loop, because the lease extension thread failed: ${ProglogError.from(error).message}`,
   );
 }

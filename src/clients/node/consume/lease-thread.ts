@@ -19,9 +19,9 @@ import * as limits from "../limits.ts";
  */
 const WORDS = { serial: 0, requestBytes: 1, delayMs: 2 } as const;
 
-interface PlanAnswer {
+interface PlanResult {
   readonly serial: number;
-  /** When the call was sent, from the time at which the thread saw its plan. */
+  /** The time between the thread first seeing the plan and sending the call. */
   readonly afterMs: number;
   readonly response: Uint8Array;
 }
@@ -33,7 +33,7 @@ interface PlanAnswer {
  */
 const SOURCE = `
   import("node:worker_threads").then(({ parentPort, workerData }) => {
-    const { path, WORDS, total, blockedLeasesMax, answerBytesMax } = workerData;
+    const { path, WORDS, total, blockedLeasesMax, responseBytesMax } = workerData;
 
     async function call(address, { tls, authorization }, request, timeoutMs) {
       const [{ connect }, { checkServerIdentity }] = [await import("node:http2"), await import("node:tls")];
@@ -50,13 +50,13 @@ const SOURCE = `
         const prefix = Buffer.alloc(5);
         prefix.writeUInt32BE(request.length, 1);
         stream.end(Buffer.concat([prefix, request]));
-        let answer = Buffer.alloc(0);
+        let response = Buffer.alloc(0);
         for await (const chunk of stream) {
-          answer = Buffer.concat([answer, chunk]);
-          if (answer.length > answerBytesMax) return undefined;
+          response = Buffer.concat([response, chunk]);
+          if (response.length > responseBytesMax) return undefined;
         }
-        const isWhole = answer.length >= 5 && answer[0] === 0 && answer.readUInt32BE(1) === answer.length - 5;
-        return isWhole ? new Uint8Array(answer.subarray(5)) : undefined;
+        const isWhole = response.length >= 5 && response[0] === 0 && response.readUInt32BE(1) === response.length - 5;
+        return isWhole ? new Uint8Array(response.subarray(5)) : undefined;
       } finally {
         session.destroy();
       }
@@ -98,7 +98,7 @@ export class LeaseThread {
       WORDS,
       total: this.#total,
       blockedLeasesMax: limits.blockedLeasesMax,
-      answerBytesMax: limits.grpcAnswerBytesMax,
+      responseBytesMax: limits.grpcResponseBytesMax,
     };
     this.#thread = startThread(SOURCE, { workerData, usesNetwork: true });
     this.#thread.on("error", onError).unref();
@@ -136,7 +136,7 @@ export class Plan {
     );
   }
 
-  /** The calls begin after `delayMs`. There are none for an empty request. */
+  /** Replaces the request. The thread starts sending it after `delayMs`. An empty request stops the calls. */
   set(request: Uint8Array, delayMs: number, access: DirectAccess): void {
     if (access !== this.#access) this.#port.postMessage((this.#access = access));
     Atomics.add(this.#words, WORDS.serial, 1);
@@ -150,12 +150,12 @@ export class Plan {
    * Polls for the latest response. An event would come too late: after the event loop was blocked, the worker's timer
    * runs first, and would abort the handlers.
    */
-  takeLastAnswer(): PlanAnswer | undefined {
+  takeLastResult(): PlanResult | undefined {
     const port = this.#port;
-    let last: PlanAnswer | undefined;
+    let last: PlanResult | undefined;
     for (let next = receiveMessageOnPort(port); next; next = receiveMessageOnPort(port)) {
-      const answer = next.message as PlanAnswer;
-      if (answer.serial === this.#words[WORDS.serial]) last = answer;
+      const result = next.message as PlanResult;
+      if (result.serial === this.#words[WORDS.serial]) last = result;
     }
     return last;
   }

@@ -21,7 +21,14 @@ import {
   type TopicPartition,
   withFields,
 } from "#base";
-import { checkStart, isBeyondEnd, neededEnd, type OwnEnd, planRead } from "#clients/core";
+import {
+  checkStart,
+  isBeyondEnd,
+  neededEnd,
+  type OwnEnd,
+  planRead,
+  startTimeMs,
+} from "#clients/core";
 import { checkOffset, checkRecords } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
@@ -35,7 +42,7 @@ export interface ResolvedRange extends ReadRange, IncompleteOptions {
   readonly heldBack: readonly HeldRange[];
 }
 
-/** The calls that read one partition. `Topic` describes them. */
+/** The calls that read one partition. They are documented in `Topic`. */
 export class PartitionReader implements TopicPartition {
   readonly topic: string;
   readonly partition: number;
@@ -126,15 +133,16 @@ export class PartitionReader implements TopicPartition {
     if (typeof from === "number" && follow) {
       return withFields(this.#range(options, from, Infinity, undefined), { heldBack: [] });
     }
-    const timestampMs = from instanceof Date ? from.getTime() : undefined;
+    const timestampMs = startTimeMs(from);
     const offsets = await this.offsetsOfOneServer(withFields(options, { timestampMs }));
     const needed = neededEnd(this.#ownEnd, offsets.topicEpoch, options.minOffset);
-    const ofOneServer = { partition: this.partition, offsets, needed };
-    // Records acknowledged to other clients matter only in these two cases.
-    const isShort = typeof from === "number" && isBeyondEnd(from, ofOneServer);
+    const serverView = { partition: this.partition, offsets, needed };
+    // The linearizable end, which covers other clients' appends, is needed only if `from` is beyond this server's end
+    // or the caller asked for it.
+    const isShort = typeof from === "number" && isBeyondEnd(from, serverView);
     const isLinearizable = options.consistency === "linearizable";
     const latest = isShort || isLinearizable ? await this.#linearizableEnd(options) : offsets;
-    const known = withFields(ofOneServer, { latest });
+    const known = withFields(serverView, { latest });
     const { start, end, heldBack } = planRead(known, from, options);
     checkStart(start, known);
     const range = this.#range(options, start, end, offsets.topicEpoch);

@@ -16,13 +16,13 @@ import { PARTITION_RECORDS, type ReadRecord, type RecordMakers } from "./read-re
 
 /** How far a stream has returned the records of a partition. */
 export interface PartitionProgress extends TopicPartition {
-  /** The offset after the last returned record, at first the start. The stream updates it. */
+  /** The offset after the last returned record, initially the start offset. The stream updates it. */
   position: number;
   /** Records from this offset on are not returned. */
   readonly end: number;
 }
 
-/** The batches of one partition in a message of a server. */
+/** One partition's batches in a response message. */
 export interface Part {
   readonly progress: PartitionProgress;
   readonly batches: readonly Uint8Array[];
@@ -96,9 +96,9 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
       }
     }
     this.#queued += 1;
-    const answer = this.#tail.then(() => this.#receive());
-    this.#tail = answer.then(ignore, ignore);
-    return answer.catch(throwToCaller);
+    const result = this.#tail.then(() => this.#receive());
+    this.#tail = result.then(ignore, ignore);
+    return result.catch(throwToCaller);
   }
 
   async return(): Promise<IteratorReturnResult<undefined>> {
@@ -123,7 +123,7 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
   async #receive(): Promise<IteratorResult<ReadRecord, undefined>> {
     try {
       for (;;) {
-        this.#assertGoesOn();
+        this.#throwIfStopped();
         const record = this.#take();
         if (record !== undefined) return { done: false, value: record };
         if (await this.#inflateNext()) continue;
@@ -140,7 +140,7 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
       if (this.#isReturned) return DONE;
       return await this.#failWith(error);
     } finally {
-      // Before the caller continues, so that its next call does not have to wait.
+      // Decrement before the caller resumes, so that its next call can take the fast path.
       this.#queued -= 1;
     }
   }
@@ -153,7 +153,7 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
       forget();
       forgetClose();
     };
-    this.#assertGoesOn();
+    this.#throwIfStopped();
     return this.#open(this.#stop.signal);
   }
 
@@ -162,7 +162,7 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
     throw readError(error);
   }
 
-  #assertGoesOn(): void {
+  #throwIfStopped(): void {
     if (this.#stop.signal.aborted) throw abortError(this.#stop.signal);
   }
 
@@ -182,8 +182,9 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
     while (!this.#isOpen || !cursor.next() || cursor.offset >= this.#progress.end) {
       this.#isOpen = false;
       const batch = this.#peekBatch();
-      if (batch === undefined || (isCompressed(batch) && this.#inflated === undefined))
+      if (batch === undefined || (isCompressed(batch) && this.#inflated === undefined)) {
         return undefined;
+      }
       this.#nextBatch += 1;
       this.#openBatch(batch);
     }

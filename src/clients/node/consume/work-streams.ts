@@ -3,13 +3,13 @@ import type { Connection, DuplexCall } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 
 interface Waiter {
-  readonly resolve: (answer: Buffer) => void;
+  readonly resolve: (response: Buffer) => void;
   readonly reject: (caught: unknown) => void;
 }
 
 /**
- * Streams for the calls of busy workers. A unary call takes more CPU time than 64 records. A stream carries one call at
- * a time, and ends after an error or a short pause.
+ * Streams for the calls of busy workers. A unary call takes more CPU time than handling 64 records. A stream carries
+ * one call at a time, and ends after an error or a short pause.
  */
 export class WorkStreams {
   readonly #connection: Connection;
@@ -19,7 +19,7 @@ export class WorkStreams {
     this.#connection = connection;
   }
 
-  /** It has no timeout: the caller aborts the signal. */
+  /** Sends one request. There is no timeout, so the caller must abort the signal to give up. */
   async call(request: Buffer, signal: AbortSignal): Promise<Buffer> {
     const [idle] = this.#idle;
     const stream = idle ?? new ClientWorkStream(this.#connection, this.#idle);
@@ -52,10 +52,10 @@ class ClientWorkStream {
     this.#idle = idle;
     this.cancel = release;
     this.#timer = setTimeout(() => this.end(), limits.workStreamIdleMs).unref();
-    call.on("data", (answer: Buffer) => this.#answered(answer));
+    call.on("data", (response: Buffer) => this.#onResponse(response));
     call.on("error", (error) => this.#ended(error));
     call.on("end", () => {
-      this.#ended(new ProglogError("UNAVAILABLE", "the server has ended the stream of a worker"));
+      this.#ended(new ProglogError("UNAVAILABLE", "the server ended the worker's stream"));
     });
   }
 
@@ -67,18 +67,18 @@ class ClientWorkStream {
     });
   }
 
-  /** Has no effect during a call. */
+  /** Ends the stream if it is idle. */
   end(): void {
     if (this.#idle.delete(this)) this.#call.end();
   }
 
-  #answered(answer: Buffer): void {
+  #onResponse(response: Buffer): void {
     const waiter = this.#waiter;
     if (waiter === undefined) return;
     this.#waiter = undefined;
     this.#idle.add(this);
     this.#timer.refresh();
-    waiter.resolve(answer);
+    waiter.resolve(response);
   }
 
   #ended(caught: unknown): void {

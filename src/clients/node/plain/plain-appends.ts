@@ -1,33 +1,37 @@
 import { partitionKey, type RequestedTopic } from "#api/codecs";
-import { type AppendAnswer, type AppendOutcome, ProglogError, type Semaphore } from "#base";
+import { type AppendResponse, type AppendOutcome, ProglogError, type Semaphore } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { slotOf } from "../call-limit.ts";
 import type { Connection } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { Backoff, beforeRetry, isNotAppended } from "../retry.ts";
-import { Lane, type LaneCalls, type LaneHost } from "./lane.ts";
+import {
+  PartitionQueue,
+  type PartitionQueueCalls,
+  type PartitionQueueHost,
+} from "./partition-queue.ts";
 import { PlainCall, type ProduceCall } from "./plain-call.ts";
 import { ProduceGroups } from "./produce-groups.ts";
 import { Registration } from "./registration.ts";
 
 /** The part of a client's `Calls` that is needed here. */
-interface Calls extends LaneCalls {
+interface Calls extends PartitionQueueCalls {
   readonly connection: Connection;
   readonly appends: Semaphore;
 }
 
 /**
- * The calls of `produce()` of a client. Each takes a slot and enters the `Lane` of its partition, which
- * makes it idempotent. The lane returns the calls that get no stamp: conditional ones, and all while the
- * servers offer no transient producer.
+ * Runs a client's `produce()` calls. Each call takes a slot and enters its partition queue, which makes it idempotent.
+ * The queue hands back the calls that get no producer stamp: conditional appends, and every call while the servers do
+ * not support transient producers.
  */
-export class PlainAppends implements LaneHost {
+export class PlainAppends implements PartitionQueueHost {
   readonly calls: Calls;
   readonly groups: ProduceGroups;
   readonly registration: Registration;
-  /** The lanes with calls or in-flight batches, and the lane of the latest call. */
-  readonly #lanes = new Map<string, Lane>();
-  /** Saves the lookup for consecutive calls of one topic. */
+  /** The partition queues that have calls or in-flight batches, plus the queue of the latest call. */
+  readonly #queues = new Map<string, PartitionQueue>();
+  /** Caches the partition key for consecutive calls with the same target. */
   #last: { readonly target: RequestedTopic; readonly key: string } | undefined;
   /** One deadline timer for all calls. It fails calls that are queued, or that share a request with later calls. */
   #timer: NodeJS.Timeout | undefined;
@@ -45,15 +49,15 @@ export class PlainAppends implements LaneHost {
     else slot.then(() => this.#enter(call, backoff), call.reject);
   }
 
-  /** Call this when the connection rejects calls. The lanes then get that error without a pause. */
+  /** Call this once the connection rejects new calls. It cuts backoffs short, so that queued calls fail immediately. */
   close(): void {
     clearTimeout(this.#timer);
     this.registration.close();
-    for (const lane of this.#lanes.values()) lane.resume();
+    for (const queue of this.#queues.values()) queue.resume();
   }
 
   onIdle(key: string): void {
-    if (key !== this.#last?.key && this.#lanes.get(key)?.isIdle) this.#lanes.delete(key);
+    if (key !== this.#last?.key && this.#queues.get(key)?.isIdle) this.#queues.delete(key);
   }
 
   /** Sends a call without a producer stamp. It is retried only if it certainly appended nothing. */
@@ -70,9 +74,9 @@ export class PlainAppends implements LaneHost {
     this.groups.send({ request, isUnary, trace, deadlineMs, signal, settle });
   }
 
-  #succeed({ target, resolve }: ProduceCall, answer: AppendAnswer): void {
-    this.calls.acknowledged(target, answer);
-    const { baseOffset, term, timestampMs, duplicate } = answer;
+  #succeed({ target, resolve }: ProduceCall, response: AppendResponse): void {
+    this.calls.acknowledged(target, response);
+    const { baseOffset, term, timestampMs, duplicate } = response;
     resolve({ offset: baseOffset, term, timestampMs, duplicate });
   }
 
@@ -90,11 +94,11 @@ export class PlainAppends implements LaneHost {
       if (previous !== undefined) this.onIdle(previous);
     }
     const { key } = this.#last;
-    let lane = this.#lanes.get(key);
-    if (lane === undefined) this.#lanes.set(key, (lane = new Lane(this, key)));
+    let queue = this.#queues.get(key);
+    if (queue === undefined) this.#queues.set(key, (queue = new PartitionQueue(this, key)));
     const call = new PlainCall(given, this.calls.appends);
     call.backoff = backoff;
-    lane.add(call);
+    queue.add(call);
     this.#checkAt(given.deadlineMs);
   }
 
@@ -115,6 +119,6 @@ export class PlainAppends implements LaneHost {
   #failLate(): void {
     const nowMs = performance.now() - limits.produceDeadlineGraceMs;
     this.#dueAtMs = Infinity;
-    for (const lane of this.#lanes.values()) this.#checkAt(lane.failLate(nowMs));
+    for (const queue of this.#queues.values()) this.#checkAt(queue.failLate(nowMs));
   }
 }

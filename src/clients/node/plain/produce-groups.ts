@@ -3,7 +3,7 @@ import { abortError, type AppendOutcome, onAbort, PendingMap, ProglogError } fro
 import { timedOutInQueue } from "../call-limit.ts";
 import {
   type Connection,
-  decodeAnswer,
+  decodeServerResponse,
   type DuplexCall,
   type OpenCall,
   serverOf,
@@ -29,7 +29,7 @@ export interface ProduceAttempt {
   readonly isUnary: boolean;
   /** The caller's context. Only a unary call can carry a trace. */
   readonly trace: CallerTrace;
-  /** A time of `performance.now()`. */
+  /** The deadline, on the `performance.now()` clock. */
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
   /** Called once, and never within `send`. */
@@ -43,7 +43,7 @@ interface Attempt {
   forget: (() => void) | undefined;
 }
 
-/** A stream, and its groups that are not answered. */
+/** A stream, with the request groups that await a response. */
 interface OpenStream extends OpenCall<DuplexCall> {
   readonly openedAtMs: number;
   readonly groups: PendingMap<readonly Attempt[]>;
@@ -53,15 +53,14 @@ interface OpenStream extends OpenCall<DuplexCall> {
 }
 
 /**
- * Sends calls of Produce on a shared stream. Calls made in the same turn of the event loop are sent
- * together at its end, in their order, so that they share a batch and an fsync. A single call after
- * an idle time is sent as a unary call.
+ * Sends `Produce` calls on a shared stream. Calls made in the same turn of the event loop are sent together at its end,
+ * in their order, so that they share a batch and an fsync. A single call after an idle time is sent as a unary call.
  *
- * Each call has its own outcome. If the stream breaks, the outcome of the sent calls is unknown,
- * unless the server said that it had answered everything it received.
+ * Each call has its own outcome. If the stream breaks, the outcome of the sent calls is unknown, unless the server said
+ * that it had responded to everything it received.
  *
  * A call that succeeds immediately has no timer and no promise besides that of its caller: they would cost more than
- * all other work for it.
+ * the rest of the call.
  */
 export class ProduceGroups {
   readonly #calls: Calls;
@@ -69,8 +68,8 @@ export class ProduceGroups {
   #stream: OpenStream | undefined;
   #lastId = 0;
   /** For calls that may share a stream: how many await a response, and when the last response arrived. */
-  #unanswered = 0;
-  #answeredAtMs = -Infinity;
+  #pendingCount = 0;
+  #respondedAtMs = -Infinity;
   /** False for servers before 0.2.0, which do not have `ProduceGroups`. */
   #isKnown = true;
   #idle: NodeJS.Timeout | undefined;
@@ -81,12 +80,12 @@ export class ProduceGroups {
 
   send(call: ProduceAttempt): void {
     const attempt: Attempt = { call, state: "queued", forget: undefined };
-    if (!call.isUnary) this.#unanswered += 1;
+    if (!call.isUnary) this.#pendingCount += 1;
     // Flushes after the other calls that are made in this turn of the event loop.
     if (this.#queue.push(attempt) === 1) process.nextTick(this.#flush);
   }
 
-  /** Whether an attempt is still to be sent. Fails it if it is aborted or its time limit has passed. */
+  /** Whether an attempt is still to be sent. Fails it if it is aborted or its deadline has passed. */
   #isDue(attempt: Attempt, nowMs: number): boolean {
     const { signal, deadlineMs } = attempt.call;
     if (signal?.aborted) this.#settle(attempt, notSent(abortError(signal)));
@@ -103,7 +102,9 @@ export class ProduceGroups {
       if (attempt.call.isUnary) {
         this.#sendShared(shared.splice(0), nowMs);
         this.#sendAlone(attempt);
-      } else shared.push(attempt);
+      } else {
+        shared.push(attempt);
+      }
     }
     this.#sendShared(shared, nowMs);
   };
@@ -111,8 +112,8 @@ export class ProduceGroups {
   #sendShared(queue: readonly Attempt[], nowMs: number): void {
     const isAlone =
       queue.length === 1 &&
-      this.#unanswered === 1 &&
-      nowMs - this.#answeredAtMs > limits.produceGroupsIdleMs;
+      this.#pendingCount === 1 &&
+      nowMs - this.#respondedAtMs > limits.produceGroupsIdleMs;
     if (isAlone || !this.#isKnown) {
       for (const attempt of queue) this.#sendAlone(attempt);
       return;
@@ -130,13 +131,13 @@ export class ProduceGroups {
     }
   }
 
-  /** The unary call watches the time limit and the signal itself. */
+  /** Sends an attempt as a unary call, which enforces the deadline and the signal itself. */
   #sendAlone(attempt: Attempt): void {
     const { request, signal, deadlineMs, trace } = attempt.call;
     const timeoutMs = deadlineMs - performance.now();
     attempt.state = "sent";
     const settle = (outcome: AppendOutcome): void => {
-      if (!attempt.call.isUnary) this.#answeredAtMs = performance.now();
+      if (!attempt.call.isUnary) this.#respondedAtMs = performance.now();
       this.#settle(attempt, outcome);
     };
     const { connection } = this.#calls;
@@ -163,7 +164,7 @@ export class ProduceGroups {
     if (attempt.state === "over") return;
     attempt.state = "over";
     attempt.forget?.();
-    if (!attempt.call.isUnary) this.#unanswered -= 1;
+    if (!attempt.call.isUnary) this.#pendingCount -= 1;
     attempt.call.settle(outcome);
   }
 
@@ -195,7 +196,7 @@ export class ProduceGroups {
       clearTimeout(stream.timer);
       release();
       const error = connection.errorOf(caught);
-      const attempts = unansweredOf(stream);
+      const attempts = pendingAttemptsOf(stream);
       groups.takeAll();
       if (error.code === "UNKNOWN_METHOD") {
         this.#isKnown = false;
@@ -206,7 +207,7 @@ export class ProduceGroups {
     };
     call.on("data", (message: Buffer) => {
       try {
-        this.#answered(stream, message);
+        this.#onResponse(stream, message);
       } catch (error) {
         over(error);
       }
@@ -216,15 +217,15 @@ export class ProduceGroups {
     return stream;
   }
 
-  #answered(stream: OpenStream, message: Buffer): void {
-    const { id, parts } = decodeAnswer(decodeProduceGroupResult, message);
+  #onResponse(stream: OpenStream, message: Buffer): void {
+    const { id, parts } = decodeServerResponse(decodeProduceGroupResult, message);
     const group = stream.groups.take(id) ?? [];
-    this.#answeredAtMs = performance.now();
+    this.#respondedAtMs = performance.now();
     group.forEach((attempt, at) => {
       const outcome =
         parts[at] ?? new ProglogError("INTERNAL", "the server's response has too few results");
       this.#settle(attempt, outcome);
-      // Another server may be the leader now.
+      // Use a new stream for later calls, because another server may be the leader now.
       if (outcome instanceof ProglogError && maySucceedLater(outcome)) this.#leave(stream);
     });
     if (stream.groups.size > 0) return;
@@ -232,7 +233,7 @@ export class ProduceGroups {
     else stream.release();
   }
 
-  /** Looks for late calls at this time of `performance.now()`, or before. */
+  /** Ensures that the deadline timer fires no later than `dueAtMs`, on the `performance.now()` clock. */
   #checkAt(stream: OpenStream, dueAtMs: number): void {
     if (dueAtMs >= stream.dueAtMs) return;
     stream.dueAtMs = dueAtMs;
@@ -244,17 +245,17 @@ export class ProduceGroups {
     );
   }
 
-  /** Fails the calls that were not answered in time. New calls then use another stream. */
+  /** Fails the calls whose deadline has passed. New calls then use another stream. */
   #failLate(stream: OpenStream): void {
     const nowMs = performance.now();
     let dueAtMs = Infinity;
-    for (const attempt of unansweredOf(stream)) {
+    for (const attempt of pendingAttemptsOf(stream)) {
       const { deadlineMs } = attempt.call;
       if (deadlineMs > nowMs) {
         dueAtMs = Math.min(dueAtMs, deadlineMs);
         continue;
       }
-      const message = `${serverOf(stream.call)} has not answered within ${this.#calls.timeoutMs / 1_000} s`;
+      const message = `${serverOf(stream.call)} did not respond within ${this.#calls.timeoutMs / 1_000} s`;
       this.#settle(attempt, new ProglogError("DEADLINE_EXCEEDED", message));
       this.#leave(stream);
     }
@@ -262,7 +263,7 @@ export class ProduceGroups {
     this.#checkAt(stream, dueAtMs);
   }
 
-  /** New calls use another stream. Calls on this one are still answered. */
+  /** Stops using the stream for new calls. Its in-flight calls still get their responses. */
   #leave(stream: OpenStream): void {
     if (stream !== this.#stream) return;
     this.#stream = undefined;
@@ -286,7 +287,7 @@ export class ProduceGroups {
   }
 }
 
-function unansweredOf({ groups }: OpenStream): Attempt[] {
+function pendingAttemptsOf({ groups }: OpenStream): Attempt[] {
   return [...groups].flatMap(([, group]) => group).filter(({ state }) => state !== "over");
 }
 

@@ -1,10 +1,10 @@
 import { encodeProduceRequest, joinProduceRequests, type RequestedTarget } from "#api/codecs";
-import type { AppendAnswer, Deque, ProducerStamp, ProglogError } from "#base";
+import type { AppendResponse, Deque, ProducerStamp, ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import type { PlainCall, ProduceCall } from "./plain-call.ts";
 import type { TransientProducer } from "./registration.ts";
 
-/** Consecutive calls of a lane that share a stamp. Every attempt has the same records. */
+/** Consecutive calls of a partition queue that share a producer stamp. Every attempt has the same records. */
 export class StampedBatch {
   readonly calls: readonly PlainCall[];
   readonly first: ProduceCall;
@@ -20,7 +20,7 @@ export class StampedBatch {
   wasPipelined = false;
   /** The last attempt was ended by the signal of its calls. */
   wasAborted = false;
-  /** The error for which `probe` is sent instead of the records. */
+  /** The server's rejection of the records. While it is set, `probe` is sent instead of the records. */
   rejection: ProglogError | undefined;
 
   /** Takes at least one call from the queue. */
@@ -61,17 +61,22 @@ export class StampedBatch {
   fail(error: ProglogError): void {
     this.state = "failed";
     this.error = error;
-    // `DUPLICATE_SEQUENCE` lacks `notAppended` only because of earlier attempts.
+    // `DUPLICATE_SEQUENCE` does not mean that this attempt was stored: it lacks `notAppended` only because an earlier
+    // attempt may have been.
     this.mayBeStored ||= !error.notAppended && error.code !== "DUPLICATE_SEQUENCE";
     for (const call of this.calls) call.isSent = this.mayBeStored;
   }
 
-  succeed(answer: AppendAnswer): void {
+  succeed(response: AppendResponse): void {
     this.state = "stored";
-    const keepsOwn = this.calls.length > 1 && answer.replacedTimestamps !== true;
-    let offset = answer.baseOffset;
+    const keepsOwn = this.calls.length > 1 && response.replacedTimestamps !== true;
+    let offset = response.baseOffset;
     for (const call of this.calls) {
-      call.succeed(offset++, (keepsOwn && call.given.timestampMs) || answer.timestampMs, answer);
+      call.succeed(
+        offset++,
+        (keepsOwn && call.given.timestampMs) || response.timestampMs,
+        response,
+      );
     }
   }
 }

@@ -1,6 +1,6 @@
 import {
-  type BatchAnswer,
-  decodeBatchAnswers,
+  type BatchResponse,
+  decodeBatchResponses,
   decodeCreateProducerResponse,
   encodeCreateProducerRequest,
   encodeSeveral,
@@ -9,7 +9,7 @@ import {
 import { backoffMs, Deferred, type ProducerIdentity, ProglogError, unlessAborted } from "#base";
 import {
   type Connection,
-  decodeAnswer,
+  decodeServerResponse,
   type DuplexCall,
   serverOf,
 } from "../connection/connection.ts";
@@ -22,7 +22,7 @@ import { withOutcome } from "./pending-batch.ts";
 export interface DeliveryOptions {
   readonly idempotent: boolean;
   readonly name: string;
-  /** The producer's own topic, whose permission it needs. */
+  /** The producer's own topic. Registering the producer requires permission for this topic. */
   readonly target: SendTarget;
   readonly lingerMs: number;
   /** The time limit for a call, and for the response to a batch. */
@@ -37,10 +37,10 @@ export interface DeliveryOptions {
 /** Events of a delivery, for its producer. */
 export interface DeliveryEvents {
   /** The oldest batch is durable. */
-  answered(answer: BatchAnswer, target: RequestedTarget): void;
+  acknowledged(response: BatchResponse, target: RequestedTarget): void;
   /** The buffer has more free space. */
-  onRoom(): void;
-  /** The server has stated another number of partitions for a whole topic. */
+  onCapacity(): void;
+  /** The server has reported a different partition count for a whole topic. */
   corrected(topic: string, count: number): void;
   /** Batches failed; the producer continues. */
   lost(error: ProglogError): void;
@@ -49,13 +49,13 @@ export interface DeliveryEvents {
 }
 
 /**
- * Sends the batches of a queue: one task opens a stream, keeps a few batches in flight, and opens
- * another stream after a failure.
+ * Sends the batches of a queue: one task opens a stream, keeps a few batches in flight, and opens another stream after
+ * a failure.
  *
  * - At most `baseLimits.producerBatchesMax` batches for each partition are in flight, and
- *   `limits.producerBatchesSentMax` in total. They are answered in order.
+ *   `limits.producerBatchesSentMax` in total. They are acknowledged in order.
  * - Small batches share a message, once the server of the stream has said that it accepts that.
- * - Idempotent: unanswered batches of a broken stream are sent again unchanged, and the server
+ * - If the producer is idempotent, the in-flight batches of a broken stream are sent again unchanged, and the server
  *   detects duplicates. Otherwise they fail, unless the server said that nothing was appended.
  */
 export class Delivery {
@@ -77,7 +77,7 @@ export class Delivery {
   #isAwaited = false;
   #cancelDue: (() => void) | undefined;
   #wake: (() => void) | undefined;
-  /** Start of the time without a response on this stream while batches are in flight. */
+  /** When the current wait for a response on this stream began. */
   #waitingSinceMs = 0;
   /** Like `#waitingSinceMs`, but across all attempts. */
   #silentSinceMs = 0;
@@ -140,7 +140,7 @@ export class Delivery {
     const together: Buffer[] = [];
     let bytes = 0;
     while (this.#queue.sentCount < limits.producerBatchesSentMax) {
-      if (this.#queue.sentCount === 0) this.#restartAnswerTimer();
+      if (this.#queue.sentCount === 0) this.#restartResponseTimer();
       const batch = this.#queue.take(this.#isDue);
       if (batch === undefined) break;
       if (this.#queue.openCount === 0) this.#isDue = false;
@@ -154,11 +154,11 @@ export class Delivery {
       together.push(batch.message);
       bytes += batch.bufferBytes;
     }
-    // A server sends one response per message until it receives `several`. If each response frees capacity for only one
-    // batch, that would never happen, so `several` is forced at the limit.
+    // A server sends one response per message until it receives a multi-batch (`several`) message. If each response
+    // frees capacity for only one batch, that would never happen, so `several` is forced at the limit.
     const isAtLimit = this.#queue.sentCount === limits.producerBatchesSentMax;
     write(call, together, isAtLimit && bytes <= bytesMax);
-    // Earlier batches are answered first, so that a missing topic does not fail them.
+    // Fetch partition counts only when no batch is in flight, so that a missing topic does not fail earlier batches.
     if (this.#queue.uncounted.size > 0 && this.#queue.sentCount === 0) void this.#countPartitions();
   }
 
@@ -174,14 +174,14 @@ export class Delivery {
         }),
       );
     } catch (cause) {
-      // The error says nothing about the batches that were sent meanwhile.
+      // Clear `notAppended`, because this error says nothing about the batches that were sent in the meantime.
       const { code, message, details } = ProglogError.from(cause);
       this.#failStream?.(new ProglogError(code, message, { cause, details, notAppended: false }));
       return;
     } finally {
       this.#isCounting = false;
     }
-    this.#events.onRoom();
+    this.#events.onCapacity();
     this.pump();
   }
 
@@ -247,7 +247,7 @@ export class Delivery {
   }
 
   async #identify(): Promise<void> {
-    // `register` is asynchronous even without a request: `onRoom` must not be called before
+    // `register` is asynchronous even without a request: `onCapacity` must not be called before
     // `#running` is set.
     const { target, partitionsCount } = this.#options;
     const count = await (target.isWholeTopic
@@ -258,10 +258,10 @@ export class Delivery {
     this.#progressed();
     this.#isAwaited = false;
     this.#identity.resolve();
-    this.#events.onRoom();
+    this.#events.onCapacity();
   }
 
-  /** Undefined: batches are not stamped. */
+  /** Registers the producer. Returns undefined if it is not idempotent, so that batches are not stamped. */
   async #register(): Promise<ProducerIdentity | undefined> {
     const { idempotent, name, target, timeoutMs } = this.#options;
     if (!idempotent) return undefined;
@@ -282,7 +282,7 @@ export class Delivery {
       call.on("data", (message: Buffer) => {
         if (call !== this.#call) return;
         try {
-          this.#answered(message);
+          this.#onResponse(message);
         } catch (error) {
           reject(ProglogError.from(error));
         }
@@ -290,31 +290,34 @@ export class Delivery {
     });
     const watch = this.#watch(call);
     this.#call = call;
-    // This stream may have reached an older server.
+    // Reset for each stream, because the new stream may reach an older server.
     this.#acceptsSeveral = false;
     try {
       this.pump();
       await unlessAborted(Promise.race([ended, watch.overdue]), this.#stop.signal);
-      if (!this.#isOver())
+      if (!this.#isOver()) {
         throw new ProglogError("UNAVAILABLE", `${serverOf(call)} ended the stream`);
+      }
     } finally {
-      if (this.#queue.sentCount === 0) this.#restartAnswerTimer();
+      if (this.#queue.sentCount === 0) this.#restartResponseTimer();
       this.#call = undefined;
       watch.stop();
       release();
     }
   }
 
-  #answered(message: Buffer): void {
-    const { answers, acceptsSeveral } = decodeAnswer(decodeBatchAnswers, message);
+  #onResponse(message: Buffer): void {
+    const { responses, acceptsSeveral } = decodeServerResponse(decodeBatchResponses, message);
     this.#acceptsSeveral ||= acceptsSeveral;
-    for (const answer of answers) this.#events.answered(answer, this.#queue.answer(answer));
+    for (const response of responses) {
+      this.#events.acknowledged(response, this.#queue.acknowledge(response));
+    }
     this.#progressed();
-    this.#events.onRoom();
+    this.#events.onCapacity();
     this.pump();
   }
 
-  /** Resets the time limits and the backoff after a response of the server. */
+  /** Resets the timeouts and the backoff after a server response. */
   #progressed(): void {
     this.#waitingSinceMs = performance.now();
     this.#silentSinceMs = this.#waitingSinceMs;
@@ -322,7 +325,7 @@ export class Delivery {
   }
 
   /** Restarts the response timeout, because no batch is in flight. */
-  #restartAnswerTimer(): void {
+  #restartResponseTimer(): void {
     this.#waitingSinceMs = performance.now();
     if (this.#backoff.failures === 0) this.#silentSinceMs = this.#waitingSinceMs;
   }
@@ -335,7 +338,7 @@ export class Delivery {
       timer = setInterval(() => {
         if (this.#queue.sentCount === 0) return;
         if (performance.now() - this.#waitingSinceMs < patienceMs) return;
-        const message = `${serverOf(call)} has not answered for ${patienceMs} ms`;
+        const message = `${serverOf(call)} has not responded for ${patienceMs} ms`;
         reject(new ProglogError("UNAVAILABLE", message));
       }, patienceMs / 2);
     });
@@ -366,10 +369,11 @@ export class Delivery {
       const lost = withOutcome(error, false);
       this.#queue.failSent(lost);
       this.#events.lost(lost);
-      this.#events.onRoom();
+      this.#events.onCapacity();
     }
     this.#queue.rewind(error);
-    // Without `notAppended`, the next stream gets a rejection that covers all batches.
+    // Repartition only if nothing was appended. Otherwise the batches are resent, and the next stream gets a rejection
+    // that covers all of them.
     if (correction !== undefined && error.notAppended) {
       const { topic, count } = correction;
       if (!this.#queue.placeAgain(topic, count)) return false;

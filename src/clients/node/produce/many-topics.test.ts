@@ -17,8 +17,9 @@ test("batches share a message only on a stream whose server has said that it acc
   });
   await using producer = client.producer({ idempotent: false });
   const sendToThree = async (): Promise<number[]> => {
-    for (const topic of ["a", "b", "c"])
+    for (const topic of ["a", "b", "c"]) {
       producer.trySend({ value: topic }, { topic, partition: 0 });
+    }
     await producer.flush();
     return server.batchMessages.splice(0);
   };
@@ -52,7 +53,7 @@ function newQueue(bufferBytesMax: number): BatchQueue {
   });
 }
 
-/** A producer whose buffer is always full, and a server that answers one batch in each step. */
+/** A producer whose buffer is always full, and a server that acknowledges one batch in each step. */
 function* saturated(topicOf: (n: number) => string): Generator<PendingBatch, never> {
   const queue = newQueue(BUFFER_BYTES);
   queue.stampWith(undefined);
@@ -64,7 +65,7 @@ function* saturated(topicOf: (n: number) => string): Generator<PendingBatch, nev
       sent.push(next);
     }
     const batch = sent.shift() ?? assert.fail("nothing was sent");
-    queue.answer({ baseOffset: 0, recordCount: batch.recordCount, term: 1, duplicate: false });
+    queue.acknowledge({ baseOffset: 0, recordCount: batch.recordCount, term: 1, duplicate: false });
     yield batch;
   }
 }

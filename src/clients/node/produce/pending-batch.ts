@@ -1,4 +1,4 @@
-import type { BatchAnswer, RequestedTarget } from "#api/codecs";
+import type { BatchResponse, RequestedTarget } from "#api/codecs";
 import { type BatchBuilder, DEFAULT_TOPIC, Deferred, ProglogError, throwToCaller } from "#base";
 
 /** The acknowledgement of a durable record. */
@@ -27,9 +27,9 @@ export class Destination {
   builder: BatchBuilder | undefined;
   /** The sequence of the next record. Each partition has its own. */
   sequence = 0;
-  /** The offset that the next batch must get; undefined: any. */
+  /** The offset that the next batch must get, or undefined if any offset will do. */
   expectedOffset: number | undefined;
-  /** Batches that were sent and are not answered. */
+  /** The number of batches in flight. */
   sentCount = 0;
 
   /** Whether acknowledgements name the partition. */
@@ -42,9 +42,9 @@ export class Destination {
   }
 }
 
-/** The server's response, or the new positions of records that were placed later, or again. */
-type Answer = BatchAnswer | Sent[];
-type Outcome = { readonly answer: Answer } | { readonly error: ProglogError };
+/** The server's response or, if the records have moved to other batches, their new positions. */
+type BatchResult = BatchResponse | Sent[];
+type Outcome = { readonly result: BatchResult } | { readonly error: ProglogError };
 
 /**
  * A batch of a producer: first open, then sealed into a message, then settled once. The promise is
@@ -54,10 +54,12 @@ export class PendingBatch {
   readonly destination: Destination;
   /** The encoded request, set when the batch is sealed and compressed. Retries send the same bytes. */
   message: Buffer | undefined;
-  /** Its share of the producer's buffer: the size of the request without compression. */
+  /** The batch's share of the producer's buffer: the size of the request without compression. */
   bufferBytes = 0;
   recordCount = 0;
-  /** The turnover of the producer's buffer when the batch got its first record. */
+  /**
+   * The queue's `#turnover` (total sealed data, in multiples of the buffer size) when the batch got its first record.
+   */
   readonly openedAt: number;
   /** Whether the batch has a record for which the caller named no partition. */
   hasUnnamed = false;
@@ -71,10 +73,10 @@ export class PendingBatch {
   sequence = 0;
   /** The batch was sent on more than one stream. */
   isSentAgain = false;
-  /** The number of streams on which it was sent and that did not report its outcome. */
+  /** The number of streams on which the batch was sent and that did not report its outcome. */
   openAttempts = 0;
   #outcome: Outcome | undefined;
-  #answer: Deferred<Answer> | undefined;
+  #result: Deferred<BatchResult> | undefined;
 
   constructor(destination: Destination, openedAt: number) {
     this.openedAt = openedAt;
@@ -87,19 +89,19 @@ export class PendingBatch {
 
   settle(outcome: Outcome): void {
     this.#outcome = outcome;
-    // The caller may keep a `Sent`, and with it this batch.
+    // Free this memory, because the caller may keep a `Sent`, which references this batch.
     this.placed = undefined;
     this.serials = undefined;
-    if ("answer" in outcome) this.#answer?.resolve(outcome.answer);
-    else this.#answer?.reject(outcome.error);
+    if ("result" in outcome) this.#result?.resolve(outcome.result);
+    else this.#result?.reject(outcome.error);
   }
 
-  answered(): Promise<Answer> {
-    if (this.#answer === undefined) {
-      this.#answer = new Deferred();
+  result(): Promise<BatchResult> {
+    if (this.#result === undefined) {
+      this.#result = new Deferred();
       if (this.#outcome !== undefined) this.settle(this.#outcome);
     }
-    return this.#answer.promise;
+    return this.#result.promise;
   }
 }
 
@@ -133,8 +135,8 @@ export class Sent<A extends Ack = Ack> {
    * handle this promise: `flush` and `close` report failures too.
    */
   get ack(): Promise<A> {
-    this.#ack ??= this.#batch.answered().then(
-      (answer) => this.#ackIn(answer),
+    this.#ack ??= this.#batch.result().then(
+      (result) => this.#ackIn(result),
       (error: unknown) => this.#fail(error),
     ) as Promise<A>;
     return this.#ack;
@@ -149,10 +151,11 @@ export class Sent<A extends Ack = Ack> {
     }
   }
 
-  #ackIn(answer: Answer): Ack | TopicAck | Promise<Ack> {
-    if (Array.isArray(answer))
-      return (answer[this.#index] as Sent).ack.catch((error: unknown) => this.#fail(error));
-    const { baseOffset, term, duplicate } = answer;
+  #ackIn(result: BatchResult): Ack | TopicAck | Promise<Ack> {
+    if (Array.isArray(result)) {
+      return (result[this.#index] as Sent).ack.catch((error: unknown) => this.#fail(error));
+    }
+    const { baseOffset, term, duplicate } = result;
     const offset = baseOffset + this.#index;
     const { hasTopicAcks, target } = this.#batch.destination;
     if (!hasTopicAcks) return { offset, term, duplicate };

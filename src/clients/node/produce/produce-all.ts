@@ -1,6 +1,6 @@
-/** An append to several partitions, all or none. */
+/** Atomic appends to several partitions. */
 import {
-  type BatchAnswer,
+  type BatchResponse,
   decodeProduceAllResponse,
   encodeProduceAllRequest,
   type RequestedTarget,
@@ -8,6 +8,7 @@ import {
 import {
   ALL_PARTITIONS,
   BatchBuilder,
+  checkArray,
   decodeBatch,
   DEFAULT_TOPIC,
   invalid,
@@ -75,19 +76,20 @@ export async function produceAll(
   appends: readonly TopicAppend[],
   { signal }: CallOptions,
 ): Promise<AppendResult[]> {
+  checkArray("the appends", appends);
   const plain = appends.map((each) => partOf(calls, each));
   const isWhole = appends.map(
     ({ partition = calls.defaultPartition }) => partition === ALL_PARTITIONS,
   );
   const headers = calls.traceHeaders();
-  const given = headers === undefined ? plain : tracedIfRoom(plain, isWhole, headers);
+  const given = headers === undefined ? plain : tracedIfFits(plain, isWhole, headers);
   const append = async (parts: readonly (readonly Part[])[]): Promise<AppendResult[]> => {
-    const answers = await sendParts(calls, parts.flat(), signal);
+    const responses = await sendParts(calls, parts.flat(), signal);
     let next = 0;
-    return parts.map((ofTopic, at) => {
-      const partitions = ofTopic.map(({ partition = 0 }) => ({
+    return parts.map((topicParts, at) => {
+      const partitions = topicParts.map(({ partition = 0 }) => ({
         partition,
-        offset: (answers[next++] as BatchAnswer).baseOffset,
+        offset: (responses[next++] as BatchResponse).baseOffset,
       }));
       const offset = partitions[0]?.offset as number;
       return isWhole[at] === true ? { offset, partitions } : { offset };
@@ -103,32 +105,32 @@ export async function produceAll(
   });
 }
 
-/** Repeats the call only if it certainly appended nothing. */
+/** Sends a `ProduceAll` request, and retries it only if it certainly appended nothing. */
 export async function sendParts(
   calls: Calls,
   parts: readonly Part[],
   signal: AbortSignal | undefined,
-): Promise<readonly BatchAnswer[]> {
+): Promise<readonly BatchResponse[]> {
   const request = encodeProduceAllRequest(parts);
   const { connection, appends: slots } = calls;
-  const answers = await calls.attempts(
+  const responses = await calls.attempts(
     { signal, isRepeatable: isNotAppended, slots },
     (timeoutMs) =>
       connection.unary("ProduceAll", request, decodeProduceAllResponse, { signal, timeoutMs }),
   );
-  for (const [at, answer] of answers.entries()) calls.acknowledged(parts[at] as Part, answer);
-  return answers;
+  for (const [at, response] of responses.entries()) calls.acknowledged(parts[at] as Part, response);
+  return responses;
 }
 
-/** For a whole topic, the part has the records of all partitions. */
+/** Validates and encodes one append. For a whole topic, the part holds the records of all partitions until `split`. */
 function partOf(calls: Calls, append: TopicAppend): Part {
   try {
     const { topic, partition = calls.defaultPartition, create, records, expectedOffset } = append;
-    warnings.ofAppendOptions("an append of produceAll()", append, FIELDS);
+    warnings.ofAppendOptions("an append in produceAll()", append, FIELDS);
     const isWhole = partition === ALL_PARTITIONS;
     const target = checkTarget({ log: topic, partition: isWhole ? 0 : partition, create });
     if (topic === DEFAULT_TOPIC) {
-      throw invalid(`the topic "${DEFAULT_TOPIC}" cannot be part of an append to several topics`);
+      throw invalid(`the topic "${DEFAULT_TOPIC}" cannot be part of a multi-topic append`);
     }
     if (expectedOffset !== undefined) {
       if (isWhole) throw invalid('"expectedOffset" needs one partition, not "all"');
@@ -145,7 +147,7 @@ function partOf(calls: Calls, append: TopicAppend): Part {
 }
 
 /** Adds the trace headers to all parts, or to none if they could make the append too large. */
-function tracedIfRoom(
+function tracedIfFits(
   parts: Part[],
   isWhole: readonly boolean[],
   headers: readonly RecordHeader[],
@@ -185,6 +187,6 @@ function split(part: Part, count: number): Part[] {
 
 function add(builder: BatchBuilder, record: RecordInput, nowMs: number): void {
   if (builder.add(record, nowMs)) return;
-  const message = "the records do not fit into one append";
+  const message = "the records do not fit into one append: split them across several calls";
   throw new ProglogError("BATCH_TOO_LARGE", message, { notAppended: true });
 }

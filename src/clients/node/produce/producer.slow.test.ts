@@ -30,7 +30,7 @@ function refused(code: ErrorCode): (error: unknown) => boolean {
   };
 }
 
-/** Holds back the answers to batches until the test releases them. */
+/** Holds back the responses to batches until the test releases them. */
 function hold(server: FakeLogServer): {
   batches: IncomingBatch[];
   arrived: (count: number) => Promise<void>;
@@ -54,7 +54,7 @@ function hold(server: FakeLogServer): {
 function letGo(batches: readonly IncomingBatch[]): void {
   for (const batch of batches) {
     batch.append();
-    batch.answer();
+    batch.respond();
   }
 }
 
@@ -177,7 +177,7 @@ test("a waiting send can be aborted, and the number of waiting calls is limited"
 test("after a broken stream the same batches are sent again, and nothing is appended twice", () =>
   withServer(async (server, client) => {
     const random = seededRandom(7);
-    // The stream breaks before the append, between the append and the answer, or not at all.
+    // The stream breaks before the append, between the append and the response, or not at all.
     server.onBatch = (batch) => {
       const fate = random.u32() % 8;
       if (fate === 0) {
@@ -191,7 +191,7 @@ test("after a broken stream the same batches are sent again, and nothing is appe
         server.onBatch = skipStream(batch.stream, server.onBatch);
         return;
       }
-      batch.answer();
+      batch.respond();
     };
     const values = numbers(3000);
     await using producer = client.producer({ batchBytesMax: 500 });
@@ -261,7 +261,7 @@ test("if a server accepts batches but never answers, the producer opens another 
     async (server, client) => {
       server.onBatch = (batch) => {
         batch.append();
-        if (batch.stream > 1) batch.answer();
+        if (batch.stream > 1) batch.respond();
       };
       await using producer = client.producer();
       const { ack } = await producer.send({ value: bytes("once") });
@@ -327,7 +327,7 @@ test("an answer with the wrong record count ends the producer", () =>
   withServer(async (server, client) => {
     server.onBatch = (batch) => {
       letGo([batch]);
-      batch.answer();
+      batch.respond();
     };
     const producer = client.producer();
     await (
@@ -419,7 +419,7 @@ test("closing the client warns of records that the server does not answer in tim
     await assert.rejects(sent.ack, refused("CLOSED"));
     const texts = emit.mock.calls.map(({ arguments: [text] }) => String(text));
     assert.deepEqual(texts, [
-      "A client was closed before its producer, and records may be lost: no answer within 2000 ms",
+      "A client was closed before its producer, and records may be lost: no response within 2000 ms",
     ]);
     await assert.rejects(producer.send({ value: null }), refused("CLOSED"));
     await assert.rejects(producer.close(), refused("CLOSED"));

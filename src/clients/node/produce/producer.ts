@@ -169,8 +169,8 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
       unnamed: (topic, count) => calls.unnamed.appended(topic, count),
     });
     this.#delivery = new Delivery(calls.connection, this.#queue, delivery, {
-      answered: (answer, to) => calls.acknowledged(to, answer),
-      onRoom: () => {
+      acknowledged: (response, to) => calls.acknowledged(to, response),
+      onCapacity: () => {
         this.#admit();
         if (this.#queue.isEmpty) calls.buffering.delete(this);
       },
@@ -204,8 +204,9 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     try {
       if (options.signal?.aborted) throw abortError(options.signal);
       sent = this.trySend(record, options);
-      if (sent === undefined)
-        return this.#waitForRoom(this.#recordOf(record), options).catch(throwToCaller);
+      if (sent === undefined) {
+        return this.#waitForCapacity(this.#recordOf(record), options).catch(throwToCaller);
+      }
     } catch (error) {
       return Promise.reject(notSent(error)).catch(throwToCaller);
     }
@@ -252,7 +253,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     if (this.#failure !== undefined) throwToCaller(this.#failure);
     if (this.#target.isWholeTopic === true) {
       throw rejected(
-        "expectOffset() needs a producer of one partition, because each has its own offsets",
+        "expectOffset() requires a single-partition producer, because each partition has its own offsets",
       );
     }
     if (!Number.isSafeInteger(offset) || offset < 0 || !this.#queue.isEmpty) {
@@ -294,7 +295,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
 
   async #close(signal: AbortSignal | undefined): Promise<void> {
     try {
-      // The responses free space in the buffer, and calls of `send` that wait for it add more records.
+      // Loop, because responses free buffer space, which lets waiting `send` calls add more records.
       while (!this.#queue.isEmpty) await this.#settled(signal);
     } catch (error) {
       // `#throwUnreported` throws the failure with the outcome of the records.
@@ -313,9 +314,9 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     const { newest, moves } = this.#queue;
     if (newest.length === 0) return;
     this.#delivery.sendAll();
-    const settled = Promise.allSettled(newest.map((batch) => batch.answered()));
+    const settled = Promise.allSettled(newest.map((batch) => batch.result()));
     await unlessAborted(settled, signal);
-    // The records may only have moved to other batches.
+    // A batch also settles when its records move to other batches, so wait again for the new batches.
     if (this.#queue.moves !== moves) await this.#settled(signal);
   }
 
@@ -323,8 +324,9 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   async #partitionsCount(target: SendTarget, signal: AbortSignal): Promise<number> {
     const { counts } = this.#calls;
     const count = await counts.forAppend(target, signal);
-    if (signal.aborted || this.#failure !== undefined || this.#watches.has(target.log))
+    if (signal.aborted || this.#failure !== undefined || this.#watches.has(target.log)) {
       return count;
+    }
     const unwatch = counts.watch(target.log, (later) => {
       if (!this.#queue.uncounted.has(target.log)) this.#queue.setPartitionsCount(target, later);
     });
@@ -336,11 +338,11 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     return withTrace(inBytes(input), this.#calls.traceHeaders());
   }
 
-  /** Undefined: the producer's own partition, or its whole topic. */
+  /** Returns undefined if the record goes to the producer's own partition or whole topic. */
   #targetOf({ topic, partition, create }: SendOptions): SendTarget | undefined {
     if (topic === undefined) {
       if (partition === undefined && create === undefined) return undefined;
-      throw notSent(invalid('"partition" and "create" need "topic"'));
+      throw notSent(invalid('the options "partition" and "create" require "topic"'));
     }
     const own = this.#target;
     if (own.isWholeTopic === true && topic === own.log && partition === undefined) return undefined;
@@ -373,14 +375,14 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     });
   }
 
-  #waitForRoom(record: RecordInput, options: SendOptions): Promise<Sent<A>> {
+  #waitForCapacity(record: RecordInput, options: SendOptions): Promise<Sent<A>> {
     const { signal } = options;
     const target = this.#targetOf(options);
     checkRecord(record, this.#calls.recordBytesMax);
     if (this.#waiting.length >= limits.producerWaitingMax) {
       throw new ProglogError(
         "RESOURCE_EXHAUSTED",
-        `${this.#waiting.length} calls of send() wait for space in the buffer: await each call before the next`,
+        `${this.#waiting.length} send() calls are already waiting for space in the buffer: await each call before the next`,
       );
     }
     return new Promise<Sent<A>>((resolve, reject) => {

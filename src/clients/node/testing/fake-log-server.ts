@@ -29,8 +29,8 @@ export interface IncomingBatch {
   readonly stream: number;
   /** Appends the batch, unless its stamp says that it is a duplicate. */
   append(): void;
-  /** Answers the batch, which must have been appended. */
-  answer(): void;
+  /** Acknowledges the batch, which must have been appended. */
+  respond(): void;
   /** Ends the stream with this error. */
   fail(error: ProglogError): void;
 }
@@ -43,7 +43,7 @@ type Reader = ServerWritableStream<Buffer, Buffer>;
 export class FakeLogServer implements AsyncDisposable {
   #server = new Server();
   #port = 0;
-  readonly #stamped = new Map<string, api.BatchAnswer>();
+  readonly #stamped = new Map<string, api.BatchResponse>();
   #nextSequence = 0;
   readonly #tails = new Set<() => void>();
   /** Whether responses announce that a message may hold several batches. Servers of 0.2.0 do not. */
@@ -60,24 +60,24 @@ export class FakeLogServer implements AsyncDisposable {
   readonly calls: Map<string, number> = new Map<string, number>();
   /** The number of open streams. */
   open = 0;
-  /** Decides what happens to each batch. Default: it is appended and answered. */
+  /** Decides what happens to each batch. Default: it is appended and acknowledged. */
   onBatch: (batch: IncomingBatch) => void = (batch) => {
     batch.append();
-    batch.answer();
+    batch.respond();
   };
-  /** Called first in each call with one request. What it throws is the call's error. */
+  /** Called at the start of each single-request call. Throw to fail the call. */
   onCall: (name: string, request: Buffer) => void = () => undefined;
-  /** If true, calls of `Produce` are accepted and never answered. */
+  /** If true, `Produce` calls are accepted but never get a response. */
   holds = false;
   /** The status that health checks return. If undefined, they and all other unary calls except `Produce` hang. */
   health: api.HealthStatus | undefined = "SERVING";
-  /** The response of `GetServers`, which may be wrong. What it throws is the call's error. */
+  /** The response of `GetServers`, which may be wrong. Throw to fail the call. */
   onGetServers: () => api.ServerListings = () => ({ clusterId: "c", term: 7, servers: [] });
-  /** Called before each message of a read. What it throws ends the stream. */
+  /** Called before each message of a read. Throw to fail the stream. */
   onMessage: (batch: Uint8Array) => void = () => undefined;
-  /** The epoch of the topic; undefined: the log is `default`. */
+  /** The topic's epoch, or undefined for the topic `default`. */
   topicEpoch: number | undefined;
-  /** Called when a reader has reached the end. What it rejects with ends the stream. */
+  /** Called when a reader has reached the end. Reject to fail the stream. */
   onWait: () => Promise<void> = () => Promise.resolve();
 
   readonly #credentials: ServerCredentials;
@@ -123,14 +123,14 @@ export class FakeLogServer implements AsyncDisposable {
     this.#wakeTails();
   }
 
-  /** Listens again, after `kill` at the same port. */
+  /** Starts listening. After `kill`, it reuses the same port. */
   async restart(): Promise<void> {
     this.#server = new Server();
     this.#server.addService(api.LOG_METHODS, this.#handlers());
     this.#server.addService({ Check: api.HEALTH_METHODS.Check } as unknown as ServiceDefinition, {
-      Check: (_call: unknown, answer: sendUnaryData<api.HealthStatus>) => {
+      Check: (_call: unknown, respond: sendUnaryData<api.HealthStatus>) => {
         this.calls.set("Check", (this.calls.get("Check") ?? 0) + 1);
-        if (this.health !== undefined) answer(null, this.health);
+        if (this.health !== undefined) respond(null, this.health);
       },
     });
     this.#port = await new Promise<number>((resolve, reject) => {
@@ -148,12 +148,12 @@ export class FakeLogServer implements AsyncDisposable {
 
   #handlers(): UntypedServiceImplementation {
     const unary =
-      (name: api.LogMethodName, answer: (request: Buffer) => Buffer) =>
+      (name: api.LogMethodName, respond: (request: Buffer) => Buffer) =>
       (call: ServerUnaryCall<Buffer, Buffer>, callback: sendUnaryData<Buffer>): void => {
         try {
           this.#count(name, name === "GetServers" ? undefined : call.request);
           if (name === "Produce" ? this.holds : this.health === undefined) return;
-          callback(null, answer(call.request));
+          callback(null, respond(call.request));
         } catch (error) {
           callback(api.toServiceError(ProglogError.from(error)));
         }
@@ -184,8 +184,8 @@ export class FakeLogServer implements AsyncDisposable {
     const baseOffset = this.next;
     this.addBatch(encodeBatch([record], { nowMs: 1000 + this.next }));
     const timestampMs = record.timestampMs || 1000 + baseOffset;
-    const answer = { baseOffset, recordCount: 1, term: 7, timestampMs, duplicate: false };
-    return api.encodeProduceResponse(answer);
+    const response = { baseOffset, recordCount: 1, term: 7, timestampMs, duplicate: false };
+    return api.encodeProduceResponse(response);
   }
 
   #consume(request: Buffer): Buffer {
@@ -236,7 +236,7 @@ export class FakeLogServer implements AsyncDisposable {
     const header = validateBatch(bytes);
     const { producerId, baseSequence, recordCount } = header;
     const stamp = producerId < 0 ? undefined : `${producerId}/${baseSequence}`;
-    let appended: api.BatchAnswer | undefined;
+    let appended: api.BatchResponse | undefined;
     return {
       header,
       stream,
@@ -252,10 +252,10 @@ export class FakeLogServer implements AsyncDisposable {
         }
         this.addBatch(bytes);
       },
-      answer: () => {
-        if (appended === undefined) throw new Error("answered before it was appended");
-        const answer = api.encodeProduceBatchResponse(appended);
-        call.write(this.acceptsSeveral ? api.acceptingSeveral(answer) : answer);
+      respond: () => {
+        if (appended === undefined) throw new Error("acknowledged before it was appended");
+        const response = api.encodeProduceBatchResponse(appended);
+        call.write(this.acceptsSeveral ? api.acceptingSeveral(response) : response);
       },
       fail: (error) => call.emit("error", api.toServiceError(error)),
     };

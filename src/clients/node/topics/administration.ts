@@ -31,7 +31,7 @@ import { listTopic, listTopics } from "./partition-counts.ts";
 
 const jobCalls = new WeakMap<Calls, JobCalls>();
 
-/** The same object for all topics of a client, so that their waits share calls. */
+/** Returns the one `JobCalls` that all topics of a client use, so that concurrent waits share requests. */
 export function jobsOf(calls: Calls): JobCalls {
   const jobs = jobCalls.get(calls) ?? new JobCalls(adminPorts(calls));
   jobCalls.set(calls, jobs);
@@ -61,7 +61,7 @@ async function call<Name extends ControlMethodName>(
   const attempt = (timeoutMs: number): Promise<ControlResponse<Name>> =>
     calls.connection.unary(name, bytes, decodeResponse, { signal, timeoutMs });
   if (longPoll) {
-    // Like a stream that follows a topic, a long poll takes no read slot, and outlasts the restart of a server.
+    // Like a stream that follows a topic, a long poll takes no read slot, and survives a server restart.
     const isRepeatable = ({ retryable }: ProglogError): boolean => retryable;
     return retrying(
       {
@@ -84,7 +84,7 @@ async function call<Name extends ControlMethodName>(
   const options = { signal, isRepeatable: isNotAppended, slots: calls.appends, timeoutMs };
   if (scope !== "topic") return calls.attempts(options, attempt);
 
-  // The cached partition count is outdated, even if the outcome is unknown.
+  // Invalidate the cached partition count even if the call fails, because the change may still have been applied.
   const { name: topic, partitions } = request as ControlRequest<"SetTopic">;
   const response = await calls.attempts(options, attempt).finally(() => {
     calls.counts.forget(topic);
@@ -115,7 +115,7 @@ export async function describeTopic(
   checkTarget({ log: name });
   if (name === DEFAULT_TOPIC) {
     throw invalid(
-      `the topic "${DEFAULT_TOPIC}" has one partition and no settings of a topic: use offsets()`,
+      `the topic "${DEFAULT_TOPIC}" cannot be described, because it has a single partition and no topic settings: use offsets() instead`,
     );
   }
   const count = await calls.counts.forRead(name, { signal });
@@ -127,7 +127,7 @@ export async function describeTopic(
     if (topic?.partitions.length === now) return topic;
     throw new ProglogError(
       "UNAVAILABLE",
-      `the server does not have the last change of the topic "${name}" yet`,
+      `the server does not have the latest change to the topic "${name}" yet`,
     );
   });
 }

@@ -91,8 +91,9 @@ export class WholeTopic {
     input: ProducerRecord,
     options: CallOptions = {},
   ): Promise<TopicProduceAnswer | ScheduleAnswer> {
-    if (isScheduled(options, this.name))
+    if (isScheduled(options, this.name)) {
       return this.#calls.schedules.produce(this.#target, undefined, input, options);
+    }
     if ((options as ProduceOptions).expectedOffset !== undefined) {
       throw rejected('"expectedOffset" needs one partition, not "all"');
     }
@@ -100,14 +101,14 @@ export class WholeTopic {
     const record = unshared(checkAppend(input, undefined, this.#calls.recordBytesMax), input);
     const { signal } = options;
     const { log, create } = this.#target;
-    const answer = this.#calls.counts.appendWith([this.#target], signal, async ([count = 1]) => {
+    const result = this.#calls.counts.appendWith([this.#target], signal, async ([count = 1]) => {
       const { key } = record;
       const partition = key ? partitionOfKey(key, count) : this.#keylessCount++ % count;
       const topic = new Topic(this.#calls, { log, partition, create, partitionCount: count });
       const { offset, term, timestampMs, duplicate } = await topic.produce(record, { signal });
       return { partition, offset, term, timestampMs, duplicate };
     });
-    return withScheduleFields(options, answer).catch(throwToCaller);
+    return withScheduleFields(options, result).catch(throwToCaller);
   }
 
   /** Cancels the delayed record or schedule with this id, unless it is already released. */
@@ -132,7 +133,7 @@ export class WholeTopic {
   }
 
   /**
-   * Returns what has become of a record in a worker group, by the position that `produce()` returned. Delayed and
+   * Returns the state of a record in a worker group, by the position that `produce()` returned. Delayed and
    * deduplicated appends return no position.
    */
   jobState(group: string, position: JobPosition, options: CallOptions = {}): Promise<JobStatus> {

@@ -23,8 +23,8 @@ export function jsonText(value: unknown): string {
 }
 
 /**
- * What a reader gets from the JSON of the value. It is the same object if JSON changes nothing, or with
- * `keepsUndefined`, if it only leaves out fields that are `undefined`.
+ * Returns the value after a JSON round trip. Returns the same object if the round trip would change nothing or, with
+ * `keepsUndefined`, would only drop `undefined` fields.
  */
 export function asJson(value: unknown, keepsUndefined = false): unknown {
   return isPlain(value, 0, keepsUndefined) ? value : JSON.parse(jsonText(value));
@@ -36,8 +36,9 @@ export function isPlain(value: unknown, depth = 0, keepsUndefined = false): bool
   if (depth > PLAIN_DEPTH_MAX) return false;
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype === Array.prototype) {
-    for (const item of value as unknown[])
+    for (const item of value as unknown[]) {
       if (!isPlain(item, depth + 1, keepsUndefined)) return false;
+    }
     return true;
   }
   if (prototype !== Object.prototype) return false;
@@ -78,7 +79,7 @@ function compare(
     if (!areMethods && !Object.is(before, after)) found.push({ path: path.slice(), before, after });
     return;
   }
-  // What a transformation returns can have cycles.
+  // Stop at a cycle, which the output of a transformation can contain.
   if (parents.includes(before)) return;
   parents.push(before);
   if (Array.isArray(before) && Array.isArray(after) && before.length === after.length) {
@@ -101,14 +102,17 @@ function compare(
       path.pop();
     }
     for (const name of unmatched === 0 ? [] : Object.keys(after)) {
-      if (!Object.hasOwn(before, name) && after[name] !== undefined)
+      if (!Object.hasOwn(before, name) && after[name] !== undefined) {
         found.push({ path: [...path, name], before: undefined, after: after[name] });
+      }
     }
-  } else if (!isDeepStrictEqual(before, after)) found.push({ path: path.slice(), before, after });
+  } else if (!isDeepStrictEqual(before, after)) {
+    found.push({ path: path.slice(), before, after });
+  }
   parents.pop();
 }
 
-/** A field may have the name of something that all objects inherit, such as `constructor`. */
+/** Reads a field, ignoring properties that all objects inherit, such as `constructor`. */
 function fieldOf(value: Container, name: string | number): unknown {
   return name in Object.prototype && !Object.hasOwn(value, name) ? undefined : value[name];
 }
@@ -138,8 +142,11 @@ export function patched(value: unknown, changes: readonly Omit<Difference, "befo
       if (at < path.length - 1) {
         const part = fieldOf(parent, step);
         parent = isContainer(part) ? (parent[step] = writable(part)) : undefined;
-      } else if (after === undefined) Reflect.deleteProperty(parent, step);
-      else parent[step] = after;
+      } else if (after === undefined) {
+        Reflect.deleteProperty(parent, step);
+      } else {
+        parent[step] = after;
+      }
     }
   }
   return root;

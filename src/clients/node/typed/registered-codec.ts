@@ -1,8 +1,8 @@
 /**
  * The codec of a registered schema. A library accepts more than its JSON Schema: it trims, coerces, and has fallbacks.
- * So such values are checked as the server would check them. If one fails, and the topic validates its records, the
- * codec stores the library's output, or rejects the value: a rejection by the server would stop a whole producer. Other
- * topics get the value as it was passed.
+ * Such values are therefore checked as the server would check them. If one fails, and the topic validates its records,
+ * the codec stores the library's output, or rejects the value: a rejection by the server would stop a whole producer.
+ * Other topics get the value as it was passed.
  */
 import {
   headerList,
@@ -57,22 +57,21 @@ export function registeredCodec(
     const isCertain =
       (fits === "always" || (fits === "unchanged" && isOutput === true)) &&
       !SURROGATES.test(written);
-    if (isCertain || validation.isKnownOff || check?.(asJson(value)) === undefined)
+    if (isCertain || validation.isKnownOff || check?.(asJson(value)) === undefined) {
       return Buffer.from(written);
+    }
     return after(form.of(given, check), bytesOf);
   };
   const bytesOf = ({ value, problem, fitting }: Stored): Uint8Array | Promise<Uint8Array> => {
     if (problem === undefined) return stringify(value);
     // Serialize before the wait, during which the program may mutate the value.
-    const [passed, fitted] = [
-      stringify(value),
-      fitting === undefined ? undefined : stringify(fitting),
-    ];
+    const passed = stringify(value);
+    const fitted = fitting === undefined ? undefined : stringify(fitting);
     return after(validation.isOn(), (isOn) => {
       if (isOn === false) return passed;
       if (fitted !== undefined || isOn === undefined) return fitted ?? passed;
       throw invalid(
-        `the topic "${topic}" validates its records, and the JSON Schema of version ${version} is stricter than the library: ${problem}`,
+        `the topic "${topic}" validates its records, and the registered JSON Schema (version ${version}) rejects a value that your schema library accepts: ${problem}`,
       );
     });
   };
@@ -98,7 +97,7 @@ export function headersOf(
   return [...(headerList(given) ?? []).filter(({ key }) => key !== SCHEMA_HEADER), own];
 }
 
-/** Whether a topic validates its values. Most programs never need to know, so it asks on demand. */
+/** Whether a topic validates its values. Most programs never need to know, so the setting is fetched on demand. */
 class TopicValidation {
   readonly #calls: Calls;
   readonly #topic: string;
@@ -115,7 +114,7 @@ class TopicValidation {
     return this.#isOn === false && performance.now() < this.#knownUntilMs;
   }
 
-  /** Undefined if no server has listed the topic yet. */
+  /** Returns undefined if no server has listed the topic yet. */
   isOn(): boolean | undefined | Promise<boolean | undefined> {
     if (performance.now() < this.#knownUntilMs) return this.#isOn;
     return (this.#asking ??= this.#ask());
@@ -127,8 +126,9 @@ class TopicValidation {
     const listed = await listTopic(this.#calls.connection, this.#topic, options).catch(
       () => undefined,
     );
-    if (listed !== undefined)
+    if (listed !== undefined) {
       this.#isOn = validatedParts(listed.settings)?.includes("value") ?? false;
+    }
     this.#knownUntilMs = performance.now() + limits.topicValidatesMs;
     this.#asking = undefined;
     return this.#isOn;

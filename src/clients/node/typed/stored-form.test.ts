@@ -58,7 +58,8 @@ describe("what JSON cannot represent", () => {
 
   test("one that is read as another valid value causes one warning, or is refused", async (t) => {
     const warnings = warningsOf(t);
-    const [schema, value] = [z.object({ meta: z.unknown() }), { meta: { seen: new Map() } }];
+    const schema = z.object({ meta: z.unknown() });
+    const value = { meta: { seen: new Map() } };
     await roundTrip(schema, value, { lossy: "allow" });
     await roundTrip(schema, { meta: { none: undefined, zero: -0 } }, { lossy: "refuse" });
     assert.deepEqual(warnings(), []);
@@ -145,7 +146,7 @@ describe("defaults", () => {
       .object({ id: z.uuid().default(randomUUID) })
       .transform(({ id }) => ({ key: id }));
     await json(schema).encode({});
-    assert.match(warnings().join(), /gives the field key another value at each read/);
+    assert.match(warnings().join(), /changes the field key differently on each read/);
   });
 });
 

@@ -31,7 +31,7 @@ export class TypedConsumer<T> implements Consumer<TypedDelivery<T>> {
   }
 
   run(handler: (record: TypedDelivery<T>) => unknown, options?: RunOptions): Promise<void> {
-    // The untyped consumer reports this mistake.
+    // Let the untyped consumer report the invalid handler.
     if (typeof handler !== "function") return this.#consumer.run(handler, options);
     return this.#consumer.run(async (record) => {
       const typed = await this.#decode(record);
@@ -48,11 +48,14 @@ export class TypedConsumer<T> implements Consumer<TypedDelivery<T>> {
       const values: TypedDelivery<T>[] = [];
       for (const record of records) {
         const typed = await this.#decode(record);
-        if (typed !== undefined) values.push(typed);
+        if (typed !== undefined) {
+          values.push(typed);
+        }
         // Throw, so that bisecting the batch isolates the invalid record. Otherwise the handler would get the later
         // records of its key twice.
-        else if (records.length > 1)
-          throw new Error(`offset ${record.offset} has an invalid value`);
+        else if (records.length > 1) {
+          throw new Error(`the record at offset ${record.offset} has an invalid value`);
+        }
       }
       if (values.length > 0) await handler(values);
     }, options);

@@ -59,10 +59,12 @@ function setBounds({ zodSchema, jsonSchema }: Described, { resetsBounds }: Habit
     checks
       .slice(resetsBounds ? int : 0)
       .flatMap(({ check, inclusive, value }) => (check === kind && inclusive ? (value ?? []) : []));
-  if (jsonSchema.minimum !== undefined)
+  if (jsonSchema.minimum !== undefined) {
     jsonSchema.minimum = Math.max(Number.MIN_SAFE_INTEGER, ...bounds("greater_than"));
-  if (jsonSchema.maximum !== undefined)
+  }
+  if (jsonSchema.maximum !== undefined) {
     jsonSchema.maximum = Math.min(Number.MAX_SAFE_INTEGER, ...bounds("less_than"));
+  }
 }
 
 function setRequired({ zodSchema, jsonSchema }: Described, { mayOmitPreprocessed }: Habits): void {
@@ -79,7 +81,7 @@ function setRequired({ zodSchema, jsonSchema }: Described, { mayOmitPreprocessed
   else delete jsonSchema.required;
 }
 
-/** The schema that checks the result of `preprocess`, if the property begins with that. */
+/** The schema that checks the result of `preprocess`, if the property starts with a `preprocess` step. */
 function preprocessedBy({ _zod: { def } }: ZodNode): ZodNode | undefined {
   if (def.in?._zod.def.type === "transform") return def.out;
   const first = def.type === "nullable" || def.type === "readonly" ? def.innerType : def.in;

@@ -4,10 +4,11 @@ import type { KafkaTraffic } from "./traffic.ts";
 
 /**
  * A consumer without a commit restarts at the end when it rejoins after a failover, and would skip what the test has
- * produced by then. Call this before the failover. The result tells whether those consumers fetch from the new leader.
+ * produced by then. Call this before the failover. The returned function tells whether those consumers fetch from the
+ * new leader.
  */
 export function watchRecovery(
-  former: Broker,
+  previous: Broker,
   { sessions, fetches }: KafkaTraffic,
 ): (leader: Broker) => boolean {
   const positionsOf = ({ topics }: Broker, clientId: string, partition: TopicPartition) => {
@@ -16,11 +17,12 @@ export function watchRecovery(
   };
   const awaited = sessions.connected.flatMap(({ group, clientId, partitions }) =>
     partitions.flatMap((partition) => {
-      const log = former.topics.partition(partition);
-      if (log === undefined || former.coordinator?.table?.offset(group, log) !== undefined)
+      const log = previous.topics.partition(partition);
+      if (log === undefined || previous.coordinator?.table?.offset(group, log) !== undefined) {
         return [];
-      // A running handler may be waiting for the test.
-      const fetching = positionsOf(former, clientId, partition).filter(
+      }
+      // Ignore consumers with a running handler, because the handler may be waiting for the test.
+      const fetching = positionsOf(previous, clientId, partition).filter(
         ({ heldTo }) => heldTo === 0,
       );
       return { clientId, partition, count: fetching.length };

@@ -143,8 +143,8 @@ export class Lone {
     for (let left = ms; left > 0; left -= TICK_MS) this.gossip.tick();
   }
 
-  /** Advances the time; every ping, direct or through others, is answered. */
-  runAnswered(ms: number): void {
+  /** Advances the time; every ping, direct or through others, is acknowledged. */
+  runWithAcks(ms: number): void {
     for (let left = ms; left > 0; left -= TICK_MS) {
       const from = this.sent.length;
       this.run(TICK_MS);

@@ -30,7 +30,7 @@ export function jointCommitted(
   return Math.min(majorityCommitted(incoming, ackedIndex), majorityCommitted(outgoing, ackedIndex));
 }
 
-/** `vote` returns undefined for voters that have not answered. */
+/** `vote` returns undefined for voters that have not responded. */
 export function majorityVote(
   voters: readonly ReplicaId[],
   vote: (voter: ReplicaId) => boolean | undefined,
@@ -39,9 +39,9 @@ export function majorityVote(
   let granted = 0;
   let missing = 0;
   for (const voter of voters) {
-    const answer = vote(voter);
-    if (answer === undefined) missing += 1;
-    else if (answer) granted += 1;
+    const isGranted = vote(voter);
+    if (isGranted === undefined) missing += 1;
+    else if (isGranted) granted += 1;
   }
   const quorum = majorityOf(voters.length);
   if (granted >= quorum) return "won";

@@ -9,19 +9,20 @@ import {
   ProglogError,
   reported,
   reportLimit,
+  shutdownError,
   spanErrorOf,
   validateBatchHeader,
   withFields,
 } from "#base";
 import type {
   AbortTransaction,
-  AppendAnswer,
+  AppendResponse,
   AppendedBatch,
   AppendOptions,
   AppendOrigin,
   AppendOutcome,
   Clock,
-  InflateInPieces,
+  InflateInChunks,
   Observer,
   ProducerIdentity,
   RecordInput,
@@ -38,7 +39,7 @@ import { TableReports } from "../table-reports.ts";
 import { TransactionRules } from "../transactions/rules.ts";
 import type { TransactionRequest } from "../transactions/rules.ts";
 import { TransactionTimeouts } from "../transactions/timeouts.ts";
-import { Answers } from "./answers.ts";
+import { PendingResponses } from "./pending-responses.ts";
 import type { DecisionRound } from "./append-rules.ts";
 import {
   batchStamp,
@@ -46,7 +47,7 @@ import {
   checkConditions,
   checkOwnBatches,
   notAppended,
-  refuseEarly,
+  rejectEarly,
   uncheckedOf,
 } from "./checks.ts";
 import type { UncheckedBatch } from "./checks.ts";
@@ -62,7 +63,7 @@ import type {
   RecordsContent,
   TransactionContent,
 } from "./proposals.ts";
-import { Refusals } from "./refusals.ts";
+import { PendingRejections } from "./pending-rejections.ts";
 import { recordLimitFor, withOlderServers } from "./size-rules.ts";
 import { TopicCreators } from "./topic-creators.ts";
 import type { NewTopics, OlderServers } from "./topic-rules.ts";
@@ -78,17 +79,17 @@ export interface AppendsDeps {
   readonly producers: ProducerTable;
   readonly clock: Clock;
   readonly observer: Observer;
-  /** If undefined, compressed batches are refused with `UNSUPPORTED_COMPRESSION`. */
-  readonly inflate: InflateInPieces | undefined;
-  /** The names of servers whose version does not know topics. */
+  /** If undefined, compressed batches are rejected with `UNSUPPORTED_COMPRESSION`. */
+  readonly inflate: InflateInChunks | undefined;
+  /** Lists the servers that may not support a feature level. */
   readonly olderServers: OlderServers;
   /** Name and address of the leader, for clients that contacted another server. */
   readonly leader: () => { readonly name: string; readonly rpcAddress: string } | undefined;
 }
 
 /**
- * The appends of a replica. It checks each on arrival, queues it as a proposal, runs the rounds of `Decider`,
- * and passes commits and failures on to the proposals that wait. Every accepted append is answered exactly once.
+ * Handles a replica's appends. It checks each append on arrival, queues it as a proposal, runs the rounds of `Decider`,
+ * and passes commits and failures on to the proposals that wait. Every accepted append gets exactly one response.
  *
  * `decider.ts` explains the states of a proposal, the invariants, and what each failure does.
  */
@@ -105,12 +106,9 @@ export class Appends {
   readonly #observer: Observer;
   readonly #leader: AppendsDeps["leader"];
   readonly #queue = new ProposalQueue();
-  readonly #answers = new Answers(this.#queue);
-  /**
-   * Refusals that depend on the content of the log; they are sent only after leadership is
-   * confirmed.
-   */
-  readonly #refusals = new Refusals(this.#queue);
+  readonly #responses = new PendingResponses(this.#queue);
+  /** Rejections that depend on the content of the log; they are sent only after leadership is confirmed. */
+  readonly #rejections = new PendingRejections(this.#queue);
   readonly #decider: Decider;
   readonly #producers: ProducerTable;
   readonly #tables: TableReports;
@@ -176,8 +174,8 @@ export class Appends {
       creators,
       newTopics: () => this.newTopics,
       queue: this.#queue,
-      answers: this.#answers,
-      refusals: this.#refusals,
+      responses: this.#responses,
+      rejections: this.#rejections,
       comparisons,
     });
     producers.register({ log, observer, isLeading: () => this.isLeading });
@@ -200,19 +198,19 @@ export class Appends {
    * disk), `UNAVAILABLE` (closing). Without `notAppended`, the outcome is unknown:
    * `STORAGE_FAILED`, and `CANCELLED` or `DEADLINE_EXCEEDED` from the signal.
    */
-  append(record: RecordInput, options: AppendOptions = {}): Promise<AppendAnswer> {
+  append(record: RecordInput, options: AppendOptions = {}): Promise<AppendResponse> {
     try {
       checkRecord(record, recordLimitFor(options.to, this.#deps));
       checkConditions(options);
     } catch (error) {
-      return this.#ordered.refuse(withOlderServers(error, options.to, this.#deps), options);
+      return this.#ordered.reject(withOlderServers(error, options.to, this.#deps), options);
     }
     return this.#inOrder({ kind: "record", record }, options);
   }
 
   /**
-   * Appends single records that fit into one batch, as one proposal: all that fit their schema, or none.
-   * Each gets the outcome that `append` would give. Rejects like `append`.
+   * Appends single records that fit into one batch, as one proposal: either all records that match their schema are
+   * appended, or none. Each record gets the outcome that `append` would give. Rejects like `append`.
    */
   async appendRecords(
     records: readonly RecordInput[],
@@ -223,7 +221,7 @@ export class Appends {
       for (const record of records) checkRecord(record);
       checkConditions(options);
     } catch (error) {
-      return this.#ordered.refuse(error, options);
+      return this.#ordered.reject(error, options);
     }
     const content: RecordsContent = { kind: "records", records, answers: undefined };
     try {
@@ -232,12 +230,12 @@ export class Appends {
       if (content.records.length > 0) throw error;
       content.answers = [];
     }
-    const { answers, refusals } = content;
-    assert(answers !== undefined, "appended records have answers");
-    if (refusals === undefined) return answers;
+    const { answers: responses, refusals: rejections } = content;
+    assert(responses !== undefined, "appended records have responses");
+    if (rejections === undefined) return responses;
     let next = 0;
     return records.map(
-      (_, position) => refusals.get(position) ?? (answers[next++] as AppendAnswer),
+      (_, position) => rejections.get(position) ?? (responses[next++] as AppendResponse),
     );
   }
 
@@ -248,7 +246,7 @@ export class Appends {
    * the buffer and writes base offset, leader epoch and newest time into it. The producer stamp is read from the
    * batch header.
    */
-  appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
+  appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendResponse> {
     try {
       checkConditions(options);
       const { transaction, assignsTimes } = options;
@@ -263,7 +261,7 @@ export class Appends {
       const stamped = withFields(options, { stamp: batchStamp(header, options.stamp) });
       return this.#inOrder(content, stamped, uncheckedOf(batch, header, options.to, recordLimit));
     } catch (error) {
-      return this.#ordered.refuse(withOlderServers(error, options.to, this.#deps), options);
+      return this.#ordered.reject(withOlderServers(error, options.to, this.#deps), options);
     }
   }
 
@@ -349,7 +347,7 @@ export class Appends {
       const subject = owner || undefined;
       this.#observer.log("warn", "transaction.timed-out", { transactionalId, subject, timeoutMs });
     } catch (error) {
-      // This leader tries again, or the next one does.
+      // The failure can be ignored, because this leader or the next one retries the abort.
       if (!(error instanceof ProglogError)) throw error;
     }
   }
@@ -359,7 +357,7 @@ export class Appends {
     content: Content,
     options: AppendOptions,
     unchecked: readonly UncheckedBatch[] = [],
-  ): Promise<AppendAnswer> {
+  ): Promise<AppendResponse> {
     const closed = options.stream?.closed;
     if (closed !== undefined) return Promise.reject(closed);
     const mustWait =
@@ -371,11 +369,11 @@ export class Appends {
       : this.propose(content, options);
   }
 
-  /** Resolves when the proposal is committed; rejects when it is refused. */
-  propose(content: Content, options: AppendOptions): Promise<AppendAnswer> {
+  /** Resolves when the proposal is committed; rejects when it is rejected. */
+  propose(content: Content, options: AppendOptions): Promise<AppendResponse> {
     const bytes = proposalBytes(content);
-    const refusal = this.#refusal(content, bytes, options);
-    if (refusal !== undefined) return Promise.reject(refuseEarly(refusal, options));
+    const rejection = this.#rejection(content, bytes, options);
+    if (rejection !== undefined) return Promise.reject(rejectEarly(rejection, options));
     return new Promise((resolve, reject) => {
       this.#queue.push(this.#newProposal(content, bytes, options, resolve, reject));
       if (options.signal !== undefined) this.#watchSignals();
@@ -387,7 +385,7 @@ export class Appends {
     content: Content,
     bytes: number,
     options: AppendOptions,
-    resolve: (answer: AppendAnswer) => void,
+    resolve: (response: AppendResponse) => void,
     reject: (error: ProglogError) => void,
   ): Proposal {
     const { span } = options;
@@ -396,9 +394,9 @@ export class Appends {
       content,
       bytes,
       options,
-      (answer) => {
+      (response) => {
         this.#traces.ended(proposal);
-        resolve(answer);
+        resolve(response);
       },
       (error) => {
         this.#traces.ended(proposal, spanErrorOf(error));
@@ -409,16 +407,16 @@ export class Appends {
     return proposal;
   }
 
-  #refusal(content: Content, bytes: number, options: AppendOptions): ProglogError | undefined {
+  #rejection(content: Content, bytes: number, options: AppendOptions): ProglogError | undefined {
     const { signal, stream, origin } = options;
     if (signal?.aborted === true) return abortError(signal);
     if (stream?.failed !== undefined) return stream.failed;
     if (this.#failure !== undefined) return this.#failure;
-    if (this.#closed) return stopping();
+    if (this.#closed) return shutdownError();
     if (!this.#consensus.isLeader && !this.#consensus.isAlone) return this.notLeader();
     // A diverged sole voter never campaigns, so its appends would wait forever.
     if (this.#consensus.divergedIndex > 0) return this.notLeader();
-    if (this.#queue.hasRoomFor(content, bytes, options)) return undefined;
+    if (this.#queue.hasCapacityFor(content, bytes, options)) return undefined;
     const full = limitError("pending_appends", "too many appends are pending; retry later");
     return reported(this.#observer, full, origin?.subject);
   }
@@ -438,7 +436,7 @@ export class Appends {
     }
     const opening = this.#transactions.takeOpening();
     if (this.isLeading && !this.#closed) this.#timeouts.watch(opening);
-    this.#refusals.seal(() => this.#confirm());
+    this.#rejections.seal(() => this.#confirm());
   }
 
   /** Updates the gauges of the tables that clients share, and of open transactions. */
@@ -460,8 +458,8 @@ export class Appends {
       committedIndex: commitIndex,
       appendedAt: nextPosition.appendedAt,
       admission: this.admission(),
-      admitsProgress: this.admitsProgress && this.#hasRoomForProgress(),
-      confirmsRefusals: !isAlone,
+      admitsProgress: this.admitsProgress && this.#hasCapacityForProgress(),
+      confirmsRejections: !isAlone,
     };
     try {
       this.#decider.decide(round);
@@ -476,21 +474,25 @@ export class Appends {
     this.#resolveIdleWaiters();
   }
 
-  #hasRoomForProgress(): boolean {
+  #hasCapacityForProgress(): boolean {
     const { freeBytes, reserveBytes } = this.#log.space;
-    const ofVoters = this.#consensus.isAlone ? Infinity : this.#consensus.freeBytesOfVoters();
-    return Math.min(freeBytes, ofVoters) >= reserveBytes * (1 - limits.progressReserveFraction);
+    const votersFreeBytes = this.#consensus.isAlone
+      ? Infinity
+      : this.#consensus.fullestVoter().freeBytes;
+    return (
+      Math.min(freeBytes, votersFreeBytes) >= reserveBytes * (1 - limits.progressReserveFraction)
+    );
   }
 
   /** The error for new data while a voter's disk is nearly full. */
   admission(): ProglogError | undefined {
     const own = this.#log.space.admission();
     if (own !== undefined || this.#consensus.isAlone) return own;
-    const freeBytes = this.#consensus.freeBytesOfVoters();
+    const { name, freeBytes } = this.#consensus.fullestVoter();
     if (freeBytes >= this.#log.space.reserveBytes) return undefined;
     return new ProglogError(
       "RESOURCE_EXHAUSTED",
-      `the disk of another replica is nearly full (${freeBytes} bytes free); free disk space there. The status of that server has the cause`,
+      `the disk of server "${name}" is nearly full (${freeBytes} bytes free); free disk space there, or run "proglog status" against that server to find the cause`,
       { notAppended: true, details: { free_bytes: String(freeBytes) } },
     );
   }
@@ -500,19 +502,19 @@ export class Appends {
     return result.kind === "started" ? result.readId : undefined;
   }
 
-  // --- answering -----------------------------------------------------------------------------------
+  // --- responding ----------------------------------------------------------------------------------
 
   /** A majority has the log up to `index`; this replica applies it next. */
   agreed(index: number): void {
     this.#traces.agreed(index);
   }
 
-  /** The commit index has advanced: answers the proposals that waited for it. */
+  /** Called when the commit index advances. Settles the proposals that were waiting for it. */
   committed(): void {
     const { commitIndex } = this.#consensus;
-    if (this.#answers.heldCount > 0) this.#resolveHeld();
-    this.#answers.commit(commitIndex);
-    this.#refusals.commit(commitIndex);
+    if (this.#responses.heldCount > 0) this.#resolveHeld();
+    this.#responses.commit(commitIndex);
+    this.#rejections.commit(commitIndex);
     this.#resolveIdleWaiters();
   }
 
@@ -520,7 +522,7 @@ export class Appends {
    * A quorum has confirmed that this replica was still the leader when the read `readId` started.
    */
   confirmed(readId: number): void {
-    this.#refusals.confirmed(readId, this.#consensus.commitIndex);
+    this.#rejections.confirmed(readId, this.#consensus.commitIndex);
     this.#resolveIdleWaiters();
   }
 
@@ -530,15 +532,15 @@ export class Appends {
     if (isLeader) return;
     if (!isAlone) this.#timeouts.stop();
     this.#wasEstablished = false;
-    if (!isAlone) this.#ordered.refuseAll(this.notLeader());
-    if (this.#queue.unanswered === 0) return;
+    if (!isAlone) this.#ordered.rejectAll(this.notLeader());
+    if (this.#queue.pendingCount === 0) return;
     if (isAlone) {
       this.#abandon(leadershipLost());
       return;
     }
-    this.#refusals.fail(notAppended(leadershipLost()));
+    this.#rejections.fail(notAppended(leadershipLost()));
     this.#hold();
-    this.#refuseAll(this.notLeader());
+    this.#rejectAll(this.notLeader());
   }
 
   /**
@@ -546,12 +548,12 @@ export class Appends {
    * timeout.
    */
   #hold(): void {
-    this.#answers.hold(this.notLeader());
-    if (this.#answers.heldCount === 0) return;
+    this.#responses.hold(this.notLeader());
+    if (this.#responses.heldCount === 0) return;
     const waitMs = limits.adaptedMs(limits.outcomeWaitMs, this.#consensus.timeoutMs);
     this.#cancelHold ??= this.#clock.after(waitMs, () => {
       this.#cancelHold = undefined;
-      this.#answers.failHeld(leadershipLost());
+      this.#responses.failHeld(leadershipLost());
       this.#resolveIdleWaiters();
     });
   }
@@ -559,28 +561,32 @@ export class Appends {
   #resolveHeld(): void {
     const { commitIndex } = this.#consensus;
     const termAt = (index: number): number | undefined => this.#consensus.termAt(index);
-    this.#answers.resolveHeld({ commitIndex, termAt }, overwritten(), leadershipLost());
-    if (this.#answers.heldCount > 0) return;
+    this.#responses.resolveHeld({ commitIndex, termAt }, overwritten(), leadershipLost());
+    if (this.#responses.heldCount > 0) return;
     this.#cancelHold?.();
     this.#cancelHold = undefined;
   }
 
   /**
-   * The disk was full, and the log truncated its undurable end. Other replicas may still hold those
-   * entries, unless this one is alone. The new Raft core begins as a follower.
+   * The disk was full, and the log truncated its unsynced tail. Other replicas may still hold those entries, unless
+   * this one is alone. The new Raft core begins as a follower.
    */
   diskFull(error: ProglogError): void {
-    const refused = notAppended(error);
+    const notAppendedError = notAppended(error);
     const { isAlone, commitIndex } = this.#consensus;
     this.#timeouts.stop();
     // A sole voter campaigns again only for a proposal. Without clients, a transaction timeout must provide it.
     if (isAlone && !this.#closed) this.#timeouts.watch([]);
-    this.#answers.fail(commitIndex, isAlone ? refused : leadershipLost(), refused);
-    this.#refusals.fail(refused);
+    this.#responses.fail(
+      commitIndex,
+      isAlone ? notAppendedError : leadershipLost(),
+      notAppendedError,
+    );
+    this.#rejections.fail(notAppendedError);
     this.#observer.log("error", "replica.append-failed", { code: error.code });
-    // A sole voter tries once more for the queued proposals. If it could not even write the first entry of its
-    // term, they are refused, or it would campaign for them without end.
-    if (!isAlone || !this.#wasEstablished) this.#refuseAll(refused);
+    // A sole voter tries once more for the queued proposals. If it could not even write the first entry of its term,
+    // they are rejected, because it would otherwise campaign forever.
+    if (!isAlone || !this.#wasEstablished) this.#rejectAll(notAppendedError);
     this.#wasEstablished = false;
     if (this.#queue.length > 0) this.#consensus.campaign();
     this.#resolveIdleWaiters();
@@ -588,13 +594,13 @@ export class Appends {
 
   /** The log has failed and accepts no more entries. */
   logFailed(error: ProglogError): void {
-    const refused = notAppended(error);
-    this.#failure = refused;
+    const notAppendedError = notAppended(error);
+    this.#failure = notAppendedError;
     this.#timeouts.stop();
-    this.#answers.fail(this.#consensus.commitIndex, error, refused);
-    this.#refusals.fail(refused);
+    this.#responses.fail(this.#consensus.commitIndex, error, notAppendedError);
+    this.#rejections.fail(notAppendedError);
     this.#observer.log("error", "replica.append-failed", { code: error.code });
-    this.#refuseAll(refused);
+    this.#rejectAll(notAppendedError);
     this.#resolveIdleWaiters();
   }
 
@@ -604,12 +610,12 @@ export class Appends {
     this.#consensus.campaign();
   }
 
-  /** Refuses new proposals and waits until the accepted ones are answered, with a timeout. */
+  /** Rejects new proposals and waits until the accepted ones are settled, with a timeout. */
   async close(): Promise<void> {
     this.#closed = true;
     this.#timeouts.stop();
-    this.#ordered.refuseAll(stopping());
-    if (this.#queue.unanswered > 0) {
+    this.#ordered.rejectAll(shutdownError());
+    if (this.#queue.pendingCount > 0) {
       await new Promise<void>((resolve) => {
         this.#idleWaiters.push(resolve);
         if (this.#consensus.isAlone) return;
@@ -617,7 +623,7 @@ export class Appends {
         const waitMs = Math.min(wantedMs, limits.leaderDrainTimeoutMsMax);
         const cancel = this.#clock.after(waitMs, () => {
           this.#abandon(leadershipLost());
-          this.#refuseAll(notAppended(stopping()));
+          this.#rejectAll(shutdownError({ notAppended: true }));
         });
         this.#idleWaiters.push(cancel);
       });
@@ -638,16 +644,16 @@ export class Appends {
     return new ProglogError("NOT_LEADER", message, { details, notAppended: true });
   }
 
-  /** The outcome of proposed entries is unknown. Refused proposals appended nothing. */
+  /** Fails all decided proposals. Those with an entry have an unknown outcome; rejected ones get `notAppended`. */
   #abandon(error: ProglogError): void {
-    const refused = notAppended(error);
-    this.#answers.fail(this.#consensus.commitIndex, error, refused);
-    this.#refusals.fail(refused);
+    const notAppendedError = notAppended(error);
+    this.#responses.fail(this.#consensus.commitIndex, error, notAppendedError);
+    this.#rejections.fail(notAppendedError);
     this.#resolveIdleWaiters();
   }
 
-  /** Refuses all proposals that are not decided yet. */
-  #refuseAll(error: ProglogError): void {
+  /** Rejects all proposals that are not decided yet. */
+  #rejectAll(error: ProglogError): void {
     this.#queue.restoreAll();
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
       this.#queue.fail(next, error);
@@ -656,7 +662,7 @@ export class Appends {
   }
 
   #resolveIdleWaiters(): void {
-    if (this.#idleWaiters.length === 0 || this.#queue.unanswered > 0) return;
+    if (this.#idleWaiters.length === 0 || this.#queue.pendingCount > 0) return;
     for (const resolve of this.#idleWaiters.splice(0)) resolve();
   }
 
@@ -668,7 +674,7 @@ export class Appends {
     this.#cancelSweep ??= this.#clock.after(limits.abandonedSweepIntervalMs, () => {
       this.#cancelSweep = undefined;
       let watched = false;
-      for (const proposals of [this.#answers, this.#refusals, this.#queue]) {
+      for (const proposals of [this.#responses, this.#rejections, this.#queue]) {
         for (const proposal of proposals) {
           if (proposal.signal !== undefined && !proposal.abandonIfAborted()) watched = true;
         }
@@ -676,10 +682,6 @@ export class Appends {
       if (watched) this.#watchSignals();
     });
   }
-}
-
-function stopping(): ProglogError {
-  return new ProglogError("UNAVAILABLE", "the server is stopping");
 }
 
 function leadershipLost(): ProglogError {

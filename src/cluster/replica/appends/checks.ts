@@ -32,8 +32,8 @@ import { PRODUCER_EPOCH_MAX } from "../producers/codec.ts";
 const SEQUENCE_MAX = 2_147_483_647;
 
 /**
- * The target of an append as the leader gets it: none for `default`. Its records have entries of their
- * own, and a leader of 0.1.0 rejects a forwarded target.
+ * The append target to pass to the leader. It is undefined for `default`, whose records have their own entry type, and
+ * because a 0.1.0 leader rejects forwarded appends that have a target.
  */
 export function leaderTarget(to: AppendTarget | undefined): AppendTarget | undefined {
   return isForDefault(to) ? undefined : to;
@@ -52,7 +52,9 @@ export function checkConditions({ to, stamp, expectedOffset }: AppendOptions): v
     throw unknownPartition(to, 1);
   }
   if (expectedOffset !== undefined && !isWhole(expectedOffset, Number.MAX_SAFE_INTEGER)) {
-    throw invalid(`expected offset ${expectedOffset} is invalid: an offset is an integer from 0`);
+    throw invalid(
+      `expected offset ${expectedOffset} is invalid: an offset must be a non-negative integer`,
+    );
   }
   if (stamp === undefined) return;
   const { id, epoch, sequence } = stamp;
@@ -62,7 +64,7 @@ export function checkConditions({ to, stamp, expectedOffset }: AppendOptions): v
     isWhole(sequence, SEQUENCE_MAX);
   if (!fits) {
     throw invalid(
-      `producer stamp (id ${id}, epoch ${epoch}, sequence ${sequence}) is out of range`,
+      `the producer id (${id}), epoch (${epoch}) or sequence number (${sequence}) is out of range`,
     );
   }
 }
@@ -74,9 +76,8 @@ const UNCHECKED_CODECS: ReadonlySet<number> = new Set([
 ]);
 
 /**
- * Whether the records of a batch must be decompressed and validated before it is appended. Topics
- * store batches with snappy, lz4 and zstd as they came; `default` refuses them, because released
- * clients cannot read them.
+ * Whether the records of a batch must be decompressed and validated before it is appended. Topics store batches with
+ * snappy, lz4 and zstd as they came; `default` rejects them, because released clients cannot read them.
  */
 function mustInflate(batch: Uint8Array, to: TopicPartition | undefined): boolean {
   const isTopic = !isForDefault(to);
@@ -113,12 +114,12 @@ export function checkBatches(
   batches: readonly TargetedBatch[],
   limitOf: (to: TopicPartition) => number,
 ): UncheckedBatch[] {
-  if (batches.length === 0) throw invalid("an append to several topics needs at least one batch");
+  if (batches.length === 0) throw invalid("a multi-topic append must contain at least one batch");
   let bytesMax = baseLimits.batchBytesMax;
   const unchecked: UncheckedBatch[] = [];
   for (const { to, batch, expectedOffset } of batches) {
     if (isForDefault(to)) {
-      throw invalid(`the topic "${DEFAULT_TOPIC}" cannot be part of an append to several topics`);
+      throw invalid(`the topic "${DEFAULT_TOPIC}" cannot be part of a multi-topic append`);
     }
     checkConditions({ expectedOffset });
     if (isGapBatch(batch)) {
@@ -130,14 +131,16 @@ export function checkBatches(
     const check = isCompressed(batch) ? validateBatchHeader : admitBatch;
     const header = check(batch, false, recordLimit);
     if (batchCodec(batch) > BATCH_CODEC.zstd) throw unsupportedCompression(batchCodec(batch));
-    if (header.producerId >= 0) throw invalid("an append to several topics has no producer stamps");
+    if (header.producerId >= 0) {
+      throw invalid("the batches in a multi-topic append must not have a producer id");
+    }
     unchecked.push(...uncheckedOf(batch, header, to, recordLimit));
   }
   const bytes = partsBytes(batches);
   if (bytes <= bytesMax) return unchecked;
   throw new ProglogError(
     "BATCH_TOO_LARGE",
-    `an append to several topics has ${bytes} bytes; at most ${bytesMax} are allowed`,
+    `the multi-topic append is ${bytes} bytes; the limit is ${bytesMax}`,
   );
 }
 
@@ -146,8 +149,9 @@ export function checkBatches(
  * its original record, and a rejection would fail the groups of all subjects.
  */
 export function checkOwnBatches(batches: readonly TargetedBatch[]): void {
-  for (const { batch } of batches)
+  for (const { batch } of batches) {
     validateBatchHeader(batch, false, baseLimits.largeRecordBytesMax);
+  }
   assert(
     partsBytes(batches) <= baseLimits.ownAppendBytesMax,
     "the server's batches fit into an entry",
@@ -159,19 +163,20 @@ export function partsBytes(batches: readonly TargetedBatch[]): number {
   return batches.reduce((sum, { batch }) => sum + PART_HEAD_BYTES + batch.length, 0);
 }
 
-/** A mirror stores gap batches, so that the records behind a transaction keep their offsets. */
+/** Validates a gap batch. A mirror stores these so that the records after a transaction keep their offsets. */
 function checkGap(batch: Uint8Array, expectedOffset: number | undefined): void {
-  if (expectedOffset === undefined) throw invalid("a gap batch needs an expected offset");
+  if (expectedOffset === undefined)
+    throw invalid("a gap batch (which skips offsets) requires an expected offset");
   const count = readBatchHeader(batch).lastOffsetDelta + 1;
   if (count < 1 || count > baseLimits.batchRecordsMax) {
-    throw invalid(`a gap batch has ${count} offsets; it needs 1 to ${baseLimits.batchRecordsMax}`);
+    throw invalid(`a gap batch must skip 1 to ${baseLimits.batchRecordsMax} offsets, not ${count}`);
   }
   const wanted = gapBatch(0, count);
-  // The leader writes the base offset and the leader epoch.
+  // Ignore the base offset and the leader epoch in the comparison, because the leader overwrites them.
   const stamped = new Uint8Array(batch);
   for (const each of [wanted, stamped]) stampBatch(each, 0, 0);
   if (Buffer.compare(wanted, stamped) === 0) return;
-  throw new ProglogError("CORRUPT_BATCH", "a batch without records is no valid gap batch");
+  throw new ProglogError("CORRUPT_BATCH", "the batch has no records and is not a valid gap batch");
 }
 
 /** The stamp from the batch header. A stamp in the request must be the same. */
@@ -183,13 +188,17 @@ export function batchStamp(
   const same =
     beside === undefined ||
     (beside.id === id && beside.epoch === epoch && beside.sequence === sequence);
-  if (!same) throw invalid("the producer stamps of the request and of the batch header differ");
+  if (!same)
+    throw invalid(
+      "the producer id, epoch or sequence number in the request does not match the batch header",
+    );
   return id < 0 ? undefined : { id, epoch, sequence };
 }
 
 export function checkOffset(offset: number): void {
-  if (!isWhole(offset, Number.MAX_SAFE_INTEGER))
-    throw invalid(`offset ${offset} is invalid: an offset is an integer from 0`);
+  if (!isWhole(offset, Number.MAX_SAFE_INTEGER)) {
+    throw invalid(`offset ${offset} is invalid: an offset must be a non-negative integer`);
+  }
 }
 
 /** The same error, marked as not appended. */
@@ -199,8 +208,8 @@ export function notAppended(error: ProglogError): ProglogError {
   return new ProglogError(code, message, { cause: error, details, notAppended: true });
 }
 
-/** Marks the error as not appended and refuses later appends on the same stream. */
-export function refuseEarly(caught: unknown, { stream }: AppendOptions): ProglogError {
+/** Marks the error as not appended and rejects later appends on the same stream. */
+export function rejectEarly(caught: unknown, { stream }: AppendOptions): ProglogError {
   const error = notAppended(ProglogError.from(caught));
   if (stream !== undefined) stream.failed ??= error;
   return error;

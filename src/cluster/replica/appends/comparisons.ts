@@ -10,7 +10,7 @@ import {
   readBatchHeader,
   Semaphore,
 } from "#base";
-import type { Clock, InflateInPieces } from "#base";
+import type { Clock, InflateInChunks } from "#base";
 import type { Log, PartitionReads } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -23,7 +23,7 @@ import { digestOf, digestOfPlain } from "./records-digest.ts";
 export interface ComparisonsDeps {
   readonly log: Pick<Log, "records">;
   readonly clock: Clock;
-  readonly inflate: InflateInPieces | undefined;
+  readonly inflate: InflateInChunks | undefined;
   /** Whether other servers may hold records that this server's disk has lost. */
   readonly canRepair: () => boolean;
   /** Called when a comparison that `compare` started has an outcome. */
@@ -31,8 +31,7 @@ export interface ComparisonsDeps {
 }
 
 /**
- * Compares repeated batches with the originals in the log, so that only true repetitions are
- * acknowledged as duplicates.
+ * Compares retried batches with the originals in the log, so that only true retries are acknowledged as duplicates.
  *
  * Usually both are in memory and have equal bytes. Comparisons that need the disk or decompression
  * run concurrently with other appends, for at most `limits.comparisonMsMax`.
@@ -115,7 +114,7 @@ export class Comparisons {
   #unknown(cause: ProglogError): ProglogError {
     const isLost = cause.code === "DATA_LOSS" && !this.#deps.canRepair();
     const message =
-      "the log already has a batch with this sequence, but the records could not be compared: " +
+      "the log already contains a batch with this sequence number, but the server could not check whether the records match: " +
       cause.message;
     const { details } = cause;
     return new ProglogError(isLost ? "DATA_LOSS" : "UNAVAILABLE", message, { cause, details });
@@ -124,7 +123,7 @@ export class Comparisons {
 
 /** Returns undefined if a batch must be decompressed first. */
 function compareNow(original: Uint8Array, repeated: Uint8Array): "same" | "other" | undefined {
-  // The headers can differ, because the log sets times in them.
+  // Compare only the record bytes: the headers can differ, because the log writes timestamps into them.
   const areEqual =
     batchCodec(original) === batchCodec(repeated) &&
     Buffer.compare(
@@ -146,7 +145,7 @@ function batchOf(content: Content): Uint8Array {
   });
 }
 
-/** Where the log has the original. */
+/** The location of the original batch in the log. */
 interface Location {
   readonly batch: ProducerBatch;
   readonly partition: TargetPartition;
@@ -196,7 +195,7 @@ class Originals {
   async #readNow(location: Location): Promise<Uint8Array> {
     const [read] = await this.#readsOf(location).readBatches(...this.#rangeOf(location));
     if (read === undefined || readBatchHeader(read).leaderEpoch !== (location.batch.term | 0)) {
-      throw new ProglogError("UNAVAILABLE", "the log was truncated while the batch was read");
+      throw new ProglogError("UNAVAILABLE", "the log was truncated while the batch was being read");
     }
     if (read.length > baseLimits.batchBytesMax) return read;
     // Copied, because the batch is a view of a larger buffer.
@@ -229,7 +228,7 @@ class Originals {
   }
 }
 
-/** Index and term identify an entry in all logs of the cluster, also after truncation. */
+/** Index and term identify an entry in all logs of the cluster, even after truncation. */
 function keyOf({ batch, partition }: Location): string {
   const { topicId, partition: number } = partition;
   return `${batch.index}/${batch.term}/${topicId}/${number}/${batch.baseOffset}`;

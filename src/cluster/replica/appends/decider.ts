@@ -1,12 +1,12 @@
 /**
- * The decider runs on the leader, and makes entries from proposals. For each proposal it decides
- * whether it is appended, is a duplicate or is refused; at which offsets; and in which entry.
- * Followers decide nothing: an entry states the result, and every replica only applies it.
+ * The decider runs on the leader, and turns proposals into entries. For each proposal it decides whether it is
+ * appended, is a duplicate or is rejected; at which offsets; and in which entry. Followers decide nothing: an entry
+ * states the result, and every replica only applies it.
  *
  * It works in *rounds*. `Consensus` asks for one when the leader's disk has nothing to write, so
  * the proposals that arrive during one fsync share the next. A round is synchronous: no message,
  * commit or timer comes between two of its decisions. `Appends` feeds the queue, and tells
- * `Answers` and `Refusals` about commits and failures.
+ * `PendingResponses` and `PendingRejections` about commits and failures.
  *
  * ## What it decides against
  *
@@ -14,11 +14,10 @@
  *     └─── in the log, and applied to its ────┘└─ in `RoundEntries` ─┘
  *          tables of topics and producers
  *
- * Against all three, because an entry that this leader appends is committed only with all entries
- * before it. The log applies an entry to those tables when it gets it, before the fsync, and undoes
- * that if the entry is truncated. To *hand over* is to give it the entries of the round so far.
- * That happens at the end of the round, and before any decision that needs more of them than next
- * offsets and next sequences.
+ * Each decision takes all three into account, because an entry that this leader appends is committed only with all
+ * entries before it. The log applies an entry to those tables when it gets it, before the fsync, and undoes that if the
+ * entry is truncated. To *hand over* is to pass the round's entries so far to the log. That happens at the end of the
+ * round, and before any decision that needs more from those entries than next offsets and next sequences.
  *
  * ## The states of a proposal
  *
@@ -26,100 +25,91 @@
  *                   │                      are compared, or behind another that is set aside
  *                   ▼ a round decides
  *        ┌──────────┴────────────┐
- *     appended, or duplicate   refused, or nothing to change
- *     waits in `Answers`       waits in `Refusals`
+ *     appended, or duplicate   rejected, or nothing to change
+ *     waits in `PendingResponses`       waits in `PendingRejections`
  *        │          │            │
  *        │          ▼ deposed    │ `waitIndex` is committed, and
  *        │        held           │ a quorum confirms the leader
  *        │          │            │
  *        ▼          ▼            ▼
- *                answered
+ *                settled
  *
- * `waitIndex` is the last entry on which the result depends: its own, or the original of a
- * duplicate. `Answers` sends the result when that entry is committed. A refusal that depends on no
- * entry, such as that for a nearly full disk, is sent at once. A sole voter needs no quorum, so its
- * refusals wait in `Answers`.
+ * `waitIndex` is the last entry on which the result depends: its own, or the original of a duplicate. `PendingResponses` sends
+ * the result when that entry is committed. A rejection that depends on no entry, such as that for a nearly full disk,
+ * is sent immediately. A sole voter needs no quorum, so its rejections wait in `PendingResponses`.
  *
  * ## Invariants
  *
  * 1. **No round runs before an entry of the leader's term is committed**
  *    (`Consensus.isEstablished`). All entries of earlier leaders in this log are then committed, so
  *    every uncommitted entry has this term.
- * 2. **A result is sent only when the entries that it depends on are committed.** Until then
- *    another leader can replace them, and the offset, the duplicate or the reason for a refusal
- *    would be gone with them.
- * 3. **A result without an entry also waits for a quorum:** a refusal because of the log's content,
- *    or the answer that nothing had to change. No commit proves that this replica still leads, and
- *    a deposed leader would report an offset or a topic that is out of date. A duplicate needs no
- *    quorum, because a committed original stays committed under every leader.
- * 4. **An error has `notAppended` only if this attempt can never be committed.** Clients repeat
- *    such an append even without a producer. From the hand-over on, followers may have the entry,
- *    whatever the leader's own disk does. So a later error says "unknown", unless the committed log
- *    disproves the entry, or there are no followers.
- * 5. **A batch is appended at most once, as long as `ProducerTable` remembers its producer.** The
- *    table is a function of the entries, so each leader whose log has the batch knows its sequence.
- *    It keeps the last 5 batches of a producer in a partition, and no sixth is accepted while the
- *    oldest is uncommitted. A repeated sequence is answered with the offsets of the original if the
- *    records are equal (`Comparisons`), and is refused otherwise.
+ * 2. **A result is sent only when the entries that it depends on are committed.** Until then another leader can replace
+ *    them, and the offset, the duplicate or the reason for a rejection would be gone with them.
+ * 3. **A result without an entry also waits for a quorum:** a rejection because of the log's content, or the response
+ *    that nothing had to change. No commit proves that this replica still leads, and a deposed leader would report an
+ *    offset or a topic that is out of date. A duplicate needs no quorum, because a committed original stays committed
+ *    under every leader.
+ * 4. **An error has `notAppended` only if this attempt can never be committed.** Clients retry such an append even
+ *    without a producer. From the hand-over on, followers may have the entry, whatever the leader's own disk does. So a
+ *    later error says "unknown", unless the committed log disproves the entry, or there are no followers.
+ * 5. **A batch is appended at most once, as long as `ProducerTable` remembers its producer.** The table is a function
+ *    of the entries, so each leader whose log has the batch knows its sequence. It keeps the last 5 batches of a
+ *    producer in a partition, and no sixth is accepted while the oldest is uncommitted. A repeated sequence gets the
+ *    offsets of the original if the records are equal (`Comparisons`), and is rejected otherwise.
  * 6. **What must be atomic is one entry:** an append to several topics, and the end of a
  *    transaction with its markers and offsets. The entries of a round are not atomic, and a failure
  *    can keep any prefix of them. So the entries that prepare an append come before it and are
  *    valid alone: a feature level, a new topic, an adopted producer, the abort of a transaction
  *    that is in the way.
- * 7. **A stream has no gaps.** A refusal sets `stream.failed`, and that refuses every later append
- *    of the stream, unless its owner clears the field to begin again.
+ * 7. **A stream has no gaps.** A rejection sets `stream.failed`, and that rejects every later append of the stream,
+ *    unless its owner clears the field to begin again.
  *
  * ## A failure: the leader is cut off
  *
  * A leads B and C in term 4. Its log ends at index 100, and the next offset of a partition is 50.
  *
  * 1. Producer 7 sends 3 records with sequence 20. A decides offsets 50 to 52 in entry 101, and
- *    hands it over. The proposal waits in `Answers`.
+ *    hands it over. The proposal waits in `PendingResponses`.
  * 2. B stores entry 101. Then A is cut off, before it gets the acknowledgement.
  * 3. B is elected in term 5, and commits its first entry, 102, together with C. That commits 101 too.
  * 4. A hears from no quorum and steps down. It cannot know what became of 101, so it *holds* the
- *    proposal for `outcomeWaitMs`. Proposals that are still queued or in `Refusals` have no entry,
+ *    proposal for `outcomeWaitMs`. Proposals that are still queued or in `PendingRejections` have no entry,
  *    and fail with `notAppended`.
- * 5. If A hears from B in that time, it commits 101, finds term 4 there, and answers with offset
- *    50. Otherwise it answers `UNAVAILABLE` without `notAppended`: the outcome is unknown.
- * 6. The producer repeats sequence 20 at B. B's table has it from entry 101 and the records are
- *    equal, so B answers with offset 50 as a duplicate. Without a producer, the repetition would be
- *    stored again, at 53 to 55.
+ * 5. If A hears from B in that time, it commits 101, finds term 4 there, and responds with offset 50. Otherwise it
+ *    returns `UNAVAILABLE` without `notAppended`: the outcome is unknown.
+ * 6. The producer repeats sequence 20 at B. B's table has it from entry 101 and the records are equal, so B responds
+ *    with offset 50 as a duplicate. Without a producer, the retry would be stored again, at 53 to 55.
  *
- * Had no follower stored 101 in step 2, B's first entry would be 101, of term 5. In step 5, A would
- * replace its own entry, find term 5 there, and answer with `notAppended`. In step 6, B would
- * append the records as new.
+ * Had no follower stored 101 in step 2, B's first entry would be 101, of term 5. In step 5, A would replace its own
+ * entry, find term 5 there, and respond with `notAppended`. In step 6, B would append the records as new.
  *
  * ## A full disk
  *
- * - **Below the reserve,** on the leader or another voter, `round.admission` refuses new data with
- *   `notAppended`. Duplicates are still answered, and what frees space is still appended:
- *   deletions, removals, topic settings, and the ends of open transactions.
- * - **If a write finds no space** all the same, the log truncates what is not durable, and Raft
- *   restarts from the rest as after a crash (`Appends.diskFull`). A sole voter had the only copy,
- *   so its decided appends fail with `notAppended`, and it campaigns again for the queued ones.
- *   With other replicas, the decided appends are reported as unknown at once, and the queued ones
- *   are refused.
- * - **After any other failure of the log,** decided appends are unknown, and all others are refused
+ * - **Below the reserve,** on the leader or another voter, `round.admission` rejects new data with `notAppended`.
+ *   Duplicates are still acknowledged, and changes that free space are still appended: deletions, removals, topic
+ *   settings, and the ends of open transactions.
+ * - **If a write finds no space** despite the reserve, the log truncates its unsynced entries, and Raft restarts from
+ *   the remaining log as after a crash (`Appends.diskFull`). A sole voter had the only copy, so its decided appends
+ *   fail with `notAppended`, and it campaigns again for the queued ones. With other replicas, the decided appends are
+ *   reported as unknown immediately, and the queued ones are rejected.
+ * - **After any other failure of the log,** decided appends are unknown, and all others are rejected
  *   (`Appends.logFailed`).
  *
  * ## After a crash of the leader
  *
- * The decider stores nothing of its own. Queued proposals and waiting results end with the process,
- * so their clients know no outcome. A restart rebuilds the tables from the entries that the log has
- * kept.
+ * The decider stores nothing of its own. Queued proposals and waiting results are lost with the process, so their
+ * clients never learn the outcome. A restart rebuilds the tables from the entries that the log has kept.
  *
  * | the crash comes                     | the entry afterwards                                    |
  * | ----------------------------------- | ------------------------------------------------------- |
  * | before the hand-over                | exists nowhere, and the next append gets its offsets    |
  * | after it, before a majority has it  | is committed if the next leader to commit has it        |
  * | when a majority has it durably      | is committed: no replica without it can win an election |
- * | after the commit, before the answer | is committed, although its client never learned that    |
+ * | after the commit, before responding | is committed, although its client never learned that    |
  *
- * The second row includes a crash before the leader's own fsync, because followers write at the
- * same time. If that next leader lacks the entry, it is truncated everywhere. A sole voter commits
- * all that the recovery of its log keeps. In each row, a producer that repeats its batch gets it
- * stored exactly once, by invariant 5.
+ * The second row includes a crash before the leader's own fsync, because followers write at the same time. If that next
+ * leader lacks the entry, it is truncated everywhere. A sole voter commits all that the recovery of its log keeps. In
+ * each row, a producer that retries its batch gets it stored exactly once, by invariant 5.
  */
 import {
   assert,
@@ -136,7 +126,7 @@ import {
   TRANSACTIONS_LEVEL,
   withDefaultTime,
 } from "#base";
-import type { AppendAnswer, AppendedBatch, Observer, RecordInput } from "#base";
+import type { AppendResponse, AppendedBatch, Observer, RecordInput } from "#base";
 import { encodeLogStart, encodeTopicChange, ENTRY_TYPE, offsetsOf } from "#storage/log";
 import type { Log, Partition, TopicChange, TopicPart } from "#storage/log";
 import type { Consensus } from "../consensus/consensus.ts";
@@ -147,9 +137,9 @@ import type { ProducerBatch } from "../producers/codec.ts";
 import type { ProducerTable } from "../producers/producers.ts";
 import { PARTITION_OF_DEFAULT } from "../target-partition.ts";
 import type { TargetPartition } from "../target-partition.ts";
-import { refusal } from "../transactions/errors.ts";
+import { rejection } from "../transactions/errors.ts";
 import type { TransactionRules, TransactionStep } from "../transactions/rules.ts";
-import type { Answers } from "./answers.ts";
+import type { PendingResponses } from "./pending-responses.ts";
 import { decide, isExempt, offsetMismatch } from "./append-rules.ts";
 import type { Decision, DecisionRound } from "./append-rules.ts";
 import { notAppended } from "./checks.ts";
@@ -165,15 +155,18 @@ import type {
   TopicContent,
   TransactionContent,
 } from "./proposals.ts";
-import type { Refusals } from "./refusals.ts";
+import type { PendingRejections } from "./pending-rejections.ts";
 import { RoundEntries } from "./round-entries.ts";
 import { needsLargeEntry } from "./size-rules.ts";
 import type { TopicCreators } from "./topic-creators.ts";
-import { levelOf, partitionCountRefusal, TopicRules } from "./topic-rules.ts";
+import { levelOf, partitionCountRejection, TopicRules } from "./topic-rules.ts";
 import type { CleanupContent, NewTopics, OlderServers } from "./topic-rules.ts";
 import { missedValidation } from "./schema-validation.ts";
 
-/** Creating a topic takes as long as this number of proposals, and a round blocks the event loop. */
+/**
+ * The cost of creating a topic, in proposals. It counts toward the round's limit, because a round blocks the event
+ * loop.
+ */
 const PROPOSALS_PER_TOPIC = 32;
 /** How many later proposals of a stream are scanned, to create their topics together with the first proposal's. */
 const TOPICS_AHEAD_MAX = 127;
@@ -189,8 +182,8 @@ export interface DeciderDeps {
   readonly creators: TopicCreators;
   readonly newTopics: () => NewTopics;
   readonly queue: ProposalQueue;
-  readonly answers: Answers;
-  readonly refusals: Refusals;
+  readonly responses: PendingResponses;
+  readonly rejections: PendingRejections;
   readonly comparisons: Comparisons;
   readonly transactions: TransactionRules;
   readonly observer: Observer;
@@ -200,8 +193,8 @@ export class Decider {
   readonly #consensus: DeciderDeps["consensus"];
   readonly #producers: ProducerTable;
   readonly #queue: ProposalQueue;
-  readonly #answers: Answers;
-  readonly #refusals: Refusals;
+  readonly #responses: PendingResponses;
+  readonly #rejections: PendingRejections;
   readonly #comparisons: Comparisons;
   readonly #log: DeciderDeps["log"];
   readonly #transactions: TransactionRules;
@@ -211,7 +204,7 @@ export class Decider {
 
   readonly #builder = new BatchBuilder();
   readonly #entries = new RoundEntries();
-  /** One of `#entries` changes a topic, so the log's table of topics is out of date. */
+  /** One of `#entries` changes a topic, so the log's topic table is out of date. */
   #hasTopicChange = false;
   /** The feature level to which this round has raised the log. The log may not have that entry yet. */
   #raisedLevel = 0;
@@ -222,8 +215,8 @@ export class Decider {
     this.#consensus = deps.consensus;
     this.#producers = producers;
     this.#queue = deps.queue;
-    this.#answers = deps.answers;
-    this.#refusals = deps.refusals;
+    this.#responses = deps.responses;
+    this.#rejections = deps.rejections;
     this.#comparisons = deps.comparisons;
     this.#transactions = transactions;
     this.#observer = deps.observer;
@@ -268,8 +261,8 @@ export class Decider {
       if (created === undefined) return;
       count += created * PROPOSALS_PER_TOPIC;
       const isLarge = head.bytes > baseLimits.recordBytesMax && needsLargeEntry(head.content);
-      // The size was checked on arrival, but a server of an older version can have joined since.
-      const tooEarly = isLarge ? this.#topics.refusalOf(LARGE_RECORDS_LEVEL) : undefined;
+      // The size was checked on arrival, but a server of an older version may have joined since.
+      const tooEarly = isLarge ? this.#topics.rejectionOf(LARGE_RECORDS_LEVEL) : undefined;
       if (isLarge && (tooEarly ?? round.admission) === undefined) {
         if (!this.#handOver()) return;
         this.#raiseLevel(LARGE_RECORDS_LEVEL);
@@ -280,7 +273,7 @@ export class Decider {
       if (partition instanceof ProglogError) {
         this.#queue.shift();
         count += 1;
-        this.#refuse(head, round, partition, this.#entries.lastIndex);
+        this.#reject(head, round, partition, this.#entries.lastIndex);
       } else if (head.content.kind === "transaction") {
         const written = this.#decideTransaction(head, head.content, round);
         if (written === undefined) return;
@@ -311,9 +304,8 @@ export class Decider {
   }
 
   /**
-   * The partition of a proposal, or the reason to refuse it. Appends to `default` arrive without a
-   * target. So do proposals that are for no single partition, and their answers have the next
-   * offset of `default`.
+   * The partition of a proposal, or the reason to reject it. Appends to `default` arrive without a target. So do
+   * proposals that do not address a single partition, and their responses carry the next offset of `default`.
    */
   #partitionOf(
     { to, subject, stamp }: Proposal,
@@ -348,10 +340,10 @@ export class Decider {
     const { stamp, to } = proposal;
     if (stamp === undefined || decision.kind === "refuse") return decision;
     if (decision.kind === "append") {
-      // Only a new batch is refused for these reasons. A duplicate must get the offsets of its
-      // original, even if the topic has got more partitions since.
+      // Only a new batch is rejected for these reasons. A duplicate must get the offsets of its original, even if the
+      // topic has gained partitions since.
       const error =
-        partitionCountRefusal(to, partition.topic.partitionCount) ??
+        partitionCountRejection(to, partition.topic.partitionCount) ??
         this.#producers.reserve(stamp, partition, round.appendedAt);
       return error === undefined ? decision : { kind: "refuse", error, waitIndex: lastIndex };
     }
@@ -375,17 +367,17 @@ export class Decider {
         this.#append(proposal, round, partition);
         break;
       case "repeat":
-        this.#answerRepeat(proposal, round, decision.batch, partition);
+        this.#respondToDuplicate(proposal, round, decision.batch, partition);
         break;
       case "refuse":
-        this.#refuse(proposal, round, decision.error, decision.waitIndex);
+        this.#reject(proposal, round, decision.error, decision.waitIndex);
         break;
     }
   }
 
   #append(proposal: Proposal, round: DecisionRound, partition: TargetPartition): void {
     const { content } = proposal;
-    assert(content.kind !== "records", "records without conditions are packed or refused");
+    assert(content.kind !== "records", "records without conditions are packed or rejected");
     assert(content.kind !== "transaction", "transactions have rules of their own");
     switch (content.kind) {
       case "record":
@@ -403,7 +395,7 @@ export class Decider {
         this.#appendChange(proposal, content, round);
         break;
       case "producer":
-        this.#makeRoomFor(content.name);
+        this.#freeCapacityFor(content.name);
         this.#awaitNextEntry(proposal, round);
         this.#appendProducer(content, proposal.subject, round.appendedAt);
         break;
@@ -448,14 +440,14 @@ export class Decider {
    */
   #appendPacked(
     round: DecisionRound,
-    roomBytes: number,
+    remainingBytes: number,
     partition: TargetPartition,
   ): Pick<Proposal, "bytes" | "count"> {
     const { to, isChecked } = this.#queue.peek() as Proposal;
-    // The size of the batch is not known yet, so it joins an open entry that has any room.
+    // The size of the batch is not known yet, so it joins an open entry that is not full.
     const index = this.#entries.prepareBatch(partition, 0, undefined);
     const baseOffset = this.#entries.nextOffset(partition);
-    const bytesMax = this.#entries.packedBytesMax(partition, roomBytes);
+    const bytesMax = this.#entries.packedBytesMax(partition, remainingBytes);
     let bytes = 0;
     let count = 0;
     while (count < limits.roundProposalsMax) {
@@ -491,30 +483,31 @@ export class Decider {
       const added = builder.addChecked(record, appendedAt);
       assert(added, "the records of a proposal fit into one batch");
       const position = { baseOffset: baseOffset + at, recordCount: 1, term };
-      return answerOf(position, timeOf(record, appendedAt, partition), false, partition);
+      return responseOf(position, timeOf(record, appendedAt, partition), false, partition);
     });
     return true;
   }
 
-  /** Appends all batches in one entry, or refuses all of them. The log has all earlier entries. */
+  /** Appends all batches in one entry, or rejects all of them. The log has all earlier entries. */
   #appendBatches(proposal: Proposal, content: BatchesContent, round: DecisionRound): void {
     const offsets = new Map<Partition, number>();
     const appended: AppendedBatch[] = [];
     const parts: TopicPart[] = [];
     const hasGaps = content.batches.some(({ batch }) => isGapBatch(batch));
-    // Older versions would take a gap batch for one whose records were removed.
-    const tooEarly = hasGaps ? this.#topics.refusalOf(TRANSACTIONS_LEVEL) : undefined;
+    // Gap batches need a feature level, because older versions would mistake them for batches whose records were
+    // removed.
+    const tooEarly = hasGaps ? this.#topics.rejectionOf(TRANSACTIONS_LEVEL) : undefined;
     for (const { to, batch, expectedOffset } of content.batches) {
       const partition =
         tooEarly ?? this.#topics.partitionFor(to, proposal.subject, round.admission);
       if (partition instanceof ProglogError) {
-        this.#refuse(proposal, round, partition, this.#entries.lastIndex);
+        this.#reject(proposal, round, partition, this.#entries.lastIndex);
         return;
       }
       const baseOffset = offsets.get(partition) ?? partition.nextOffset;
       if (expectedOffset !== undefined && expectedOffset !== baseOffset) {
         const error = offsetMismatch(expectedOffset, baseOffset, to);
-        this.#refuse(proposal, round, error, this.#entries.lastIndex);
+        this.#reject(proposal, round, error, this.#entries.lastIndex);
         return;
       }
       stampBatch(batch, baseOffset, round.term);
@@ -540,17 +533,20 @@ export class Decider {
     content.identity = { id: created.id === 0 ? index : created.id, epoch: created.epoch };
   }
 
-  #makeRoomFor(name: string): void {
-    const merged = this.#stamps.roomFor(name);
+  #freeCapacityFor(name: string): void {
+    const merged = this.#stamps.evictionFor(name);
     if (merged) this.#entries.add(ENTRY_TYPE.producerCreated, encodeProducerCreated(merged));
   }
 
-  /** Makes the producer of a batch known if Kafka's rule accepts it. Returns false if the log has failed. */
+  /**
+   * Registers a batch's producer if Kafka would accept it (`ProducerTable.adopted`). Returns false if the log has
+   * failed.
+   */
   #adoptProducer(proposal: Proposal, round: DecisionRound, partition: TargetPartition): boolean {
     if (round.admission !== undefined) return true;
     const created = this.#stamps.adopt(proposal, this.#entries.lastIndex + 1, partition);
     if (created === undefined) return true;
-    this.#makeRoomFor("");
+    this.#freeCapacityFor("");
     this.#entries.add(ENTRY_TYPE.producerCreated, encodeProducerCreated(created));
     return this.#handOver();
   }
@@ -558,10 +554,10 @@ export class Decider {
   // --- transactions --------------------------------------------------------------------------------
 
   /**
-   * Takes one step for the first proposal, and returns the size of its entry; undefined if the log
-   * has failed. It hands over twice. Before the step, because the markers of an end take the
-   * offsets behind all decided batches. After it, because a later batch must not be accepted for a
-   * transaction that has ended.
+   * Decides one step of the transaction request at the head of the queue. Returns the size of its entry, or undefined
+   * if the log has failed. Entries are passed to the log before the step, because end markers take the offsets after
+   * all decided batches, and again after it, because a later batch must not be accepted for a transaction that has
+   * ended.
    */
   #decideTransaction(
     proposal: Proposal,
@@ -572,13 +568,13 @@ export class Decider {
     const step = this.#stepFor(proposal, content, round);
     if (step instanceof ProglogError) {
       this.#queue.shift();
-      this.#refuse(proposal, round, step, this.#entries.lastIndex);
+      this.#reject(proposal, round, step, this.#entries.lastIndex);
       return 0;
     }
     if (step.kind === "answer") {
       this.#queue.shift();
       content.producer = step.producer;
-      this.#answerConfirmed(proposal, round);
+      this.#respondWhenConfirmed(proposal, round);
       return 0;
     }
     this.#raiseLevel(TRANSACTIONS_LEVEL);
@@ -599,8 +595,10 @@ export class Decider {
     { asked }: TransactionContent,
     { term, appendedAt, admission }: DecisionRound,
   ): TransactionStep | ProglogError {
-    const tooEarly = asked.kind !== "abort" && this.#topics.refusalOf(TRANSACTIONS_LEVEL);
-    if (tooEarly) return tooEarly.retryable ? tooEarly : refusal("older-servers", tooEarly.message);
+    const tooEarly = asked.kind !== "abort" && this.#topics.rejectionOf(TRANSACTIONS_LEVEL);
+    if (tooEarly) {
+      return tooEarly.retryable ? tooEarly : rejection("older-servers", tooEarly.message);
+    }
     // A new producer's id is the index of its entry, and an entry for the level may come before that.
     const needsLevel = this.#log.control.featureLevel < TRANSACTIONS_LEVEL;
     const index = this.#entries.lastIndex + (needsLevel ? 2 : 1);
@@ -617,9 +615,9 @@ export class Decider {
   // --- topics --------------------------------------------------------------------------------------
 
   /**
-   * Brings the log's table of topics up to date, and creates the missing topics of an append that asks for it. Returns
-   * the cost, in topic creations; undefined if the log has failed. If a topic cannot be created, `#partitionOf` finds
-   * the reason.
+   * Brings the log's topic table up to date, and creates the missing topics of an append that asks for it. Returns the
+   * cost, in topic creations; undefined if the log has failed. If a topic cannot be created, `#partitionOf` finds the
+   * reason.
    */
   #createMissingTopics(proposal: Proposal, round: DecisionRound): number | undefined {
     if (this.#hasTopicChange && !this.#handOver()) return undefined;
@@ -641,7 +639,7 @@ export class Decider {
     return this.#handOver() ? count : undefined;
   }
 
-  /** Appends the change of a topic or of the level, or an entry of background cleanup. The log has all earlier entries. */
+  /** Appends a topic change, a feature level or a background cleanup entry. The log must have all earlier entries. */
   #appendChange(
     proposal: Proposal,
     content: TopicContent | LevelContent | CleanupContent,
@@ -651,7 +649,7 @@ export class Decider {
       if (content.kind === "topic") {
         const change = this.#topics.plan(content.request);
         if (change === undefined) {
-          this.#answerConfirmed(proposal, round);
+          this.#respondWhenConfirmed(proposal, round);
           return;
         }
         this.#appendTopic(change);
@@ -663,11 +661,11 @@ export class Decider {
         this.#raiseLevel(level);
         this.#entries.add(type, payload);
       }
-      this.#setEmptyAnswer(proposal, round, this.#entries.lastIndex);
-      this.#answerOrWait(proposal, round);
+      this.#setEmptyResponse(proposal, round, this.#entries.lastIndex);
+      this.#respondOrWait(proposal, round);
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
-      this.#refuse(proposal, round, error, this.#entries.lastIndex);
+      this.#reject(proposal, round, error, this.#entries.lastIndex);
     }
   }
 
@@ -678,8 +676,8 @@ export class Decider {
   }
 
   /**
-   * Call this before the first entry that needs the level: an older version then refuses the log,
-   * and does not misread it.
+   * Call this before the first entry that needs the level: an older version then rejects the log, and does not misread
+   * it.
    */
   #raiseLevel(level: number): void {
     if (Math.max(this.#log.control.featureLevel, this.#raisedLevel) >= level) return;
@@ -692,8 +690,8 @@ export class Decider {
   // --- results -------------------------------------------------------------------------------------
 
   /**
-   * Lets a proposal wait for the entry at `index`. It is in `Answers` before the hand-over, because
-   * a failure of the log is reported to the proposals there, and can occur within the hand-over.
+   * Makes a proposal wait for the entry at `index`. The proposal must be in `PendingResponses` before `#handOver`, because the
+   * log can fail during that call, and the failure is reported to the proposals in `PendingResponses`.
    */
   #awaitBatch(
     proposal: Proposal,
@@ -704,70 +702,74 @@ export class Decider {
     recordCount: number,
   ): void {
     const timestampMs = timeOf(recordOf(proposal), appendedAt, partition);
-    proposal.answer = answerOf({ baseOffset, recordCount, term }, timestampMs, false, partition);
+    proposal.response = responseOf(
+      { baseOffset, recordCount, term },
+      timestampMs,
+      false,
+      partition,
+    );
     proposal.waitIndex = index;
-    this.#answers.add(proposal);
+    this.#responses.add(proposal);
   }
 
   /** Like `#awaitBatch`, for a proposal without records, whose entry is added next. */
   #awaitNextEntry(proposal: Proposal, round: DecisionRound): void {
-    this.#setEmptyAnswer(proposal, round, this.#entries.lastIndex + 1);
-    this.#answers.add(proposal);
+    this.#setEmptyResponse(proposal, round, this.#entries.lastIndex + 1);
+    this.#responses.add(proposal);
   }
 
-  #setEmptyAnswer(proposal: Proposal, round: DecisionRound, waitIndex: number): void {
+  #setEmptyResponse(proposal: Proposal, round: DecisionRound, waitIndex: number): void {
     const baseOffset = this.#entries.nextOffset(PARTITION_OF_DEFAULT);
     const position = { baseOffset, recordCount: 0, term: round.term };
-    proposal.answer = answerOf(position, round.appendedAt, false, PARTITION_OF_DEFAULT);
+    proposal.response = responseOf(position, round.appendedAt, false, PARTITION_OF_DEFAULT);
     proposal.waitIndex = waitIndex;
   }
 
   /**
-   * Answers a request that needs no entry, because the log already is as requested. It waits for a
-   * quorum like a refusal. A deposed leader would acknowledge a setting that its successor has
-   * changed, or take the commit of a transaction that it does not know for a repetition of the one
-   * before.
+   * Responds to a request that needs no entry, because the log is already in the requested state. Like a rejection, the
+   * response waits for a quorum. A deposed leader could otherwise acknowledge a setting that its successor has changed,
+   * or mistake the commit of an unknown transaction for a retry of the previous commit.
    */
-  #answerConfirmed(proposal: Proposal, round: DecisionRound): void {
-    this.#setEmptyAnswer(proposal, round, this.#entries.lastIndex);
-    if (round.confirmsRefusals) this.#refusals.add(proposal);
-    else this.#answerOrWait(proposal, round);
+  #respondWhenConfirmed(proposal: Proposal, round: DecisionRound): void {
+    this.#setEmptyResponse(proposal, round, this.#entries.lastIndex);
+    if (round.confirmsRejections) this.#rejections.add(proposal);
+    else this.#respondOrWait(proposal, round);
   }
 
-  #answerRepeat(
+  #respondToDuplicate(
     proposal: Proposal,
     round: DecisionRound,
     original: ProducerBatch,
     partition: TargetPartition,
   ): void {
     const timestampMs = timeOf(recordOf(proposal), original.appendedAt, partition);
-    proposal.answer = answerOf(original, timestampMs, true, partition);
+    proposal.response = responseOf(original, timestampMs, true, partition);
     proposal.waitIndex = original.index;
-    this.#answerOrWait(proposal, round);
+    this.#respondOrWait(proposal, round);
   }
 
   /** `waitIndex` is 0 if the rejection does not depend on the log's content. */
-  #refuse(proposal: Proposal, round: DecisionRound, error: ProglogError, waitIndex: number): void {
+  #reject(proposal: Proposal, round: DecisionRound, error: ProglogError, waitIndex: number): void {
     const { content, subject } = proposal;
     const isCreation = content.kind === "topic" && content.request.kind === "create";
     reported(this.#observer, error, isCreation ? content.request.creator : subject);
-    proposal.refuse(error, waitIndex);
-    if (waitIndex > 0 && round.confirmsRefusals) this.#refusals.add(proposal);
-    else this.#answerOrWait(proposal, round);
+    proposal.markRejected(error, waitIndex);
+    if (waitIndex > 0 && round.confirmsRejections) this.#rejections.add(proposal);
+    else this.#respondOrWait(proposal, round);
   }
 
-  #answerOrWait(proposal: Proposal, round: DecisionRound): void {
+  #respondOrWait(proposal: Proposal, round: DecisionRound): void {
     if (proposal.waitIndex <= round.committedIndex) this.#queue.settle(proposal);
-    else this.#answers.add(proposal);
+    else this.#responses.add(proposal);
   }
 }
 
-function answerOf(
-  { baseOffset, recordCount, term }: Pick<AppendAnswer, "baseOffset" | "recordCount" | "term">,
+function responseOf(
+  { baseOffset, recordCount, term }: Pick<AppendResponse, "baseOffset" | "recordCount" | "term">,
   timestampMs: number,
   duplicate: boolean,
   { topicId }: TargetPartition,
-): AppendAnswer {
+): AppendResponse {
   const topicEpoch = topicEpochOf(topicId);
   return topicEpoch === undefined
     ? { baseOffset, recordCount, term, timestampMs, duplicate }
@@ -776,8 +778,9 @@ function answerOf(
 
 /** Writes the append time into the batch if its topic is configured for that. Returns the same batch. */
 function timed(batch: Uint8Array, { topic }: TargetPartition, round: DecisionRound): Uint8Array {
-  if (hasAppendTimes(topic.settings) && !isGapBatch(batch))
+  if (hasAppendTimes(topic.settings) && !isGapBatch(batch)) {
     stampAppendTime(batch, round.appendedAt);
+  }
   return batch;
 }
 
@@ -787,7 +790,7 @@ function timeOf(
   appendedAt: number,
   { topic }: TargetPartition,
 ): number {
-  // The settings come last: most records have no timestamp, and this runs for each.
+  // Check the settings last, because this runs forevery record and most records have no timestamp.
   if (!record?.timestampMs || hasAppendTimes(topic.settings)) return appendedAt;
   return record.timestampMs;
 }

@@ -8,7 +8,7 @@ import {
   claimedInflatedBytes,
   correctNewestTime,
   limitError,
-  PiecewiseCheck,
+  StreamingBatchCheck,
   problemOf,
   ProglogError,
   Quota,
@@ -16,7 +16,7 @@ import {
   unsupportedCompression,
   withFields,
 } from "#base";
-import type { AppendAnswer, AppendOptions, AppendStream, InflateInPieces, Observer } from "#base";
+import type { AppendResponse, AppendOptions, AppendStream, InflateInChunks, Observer } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { notAppended } from "./checks.ts";
@@ -26,13 +26,13 @@ import type { Content } from "./proposals.ts";
 
 export interface OrderedAppendsDeps {
   readonly observer: Observer;
-  /** If undefined, compressed batches are refused with `UNSUPPORTED_COMPRESSION`. */
-  readonly inflate: InflateInPieces | undefined;
+  /** If undefined, compressed batches are rejected with `UNSUPPORTED_COMPRESSION`. */
+  readonly inflate: InflateInChunks | undefined;
   /** Whether the append's records must match a schema. If so, `validate` rejects when they do not. */
   readonly needsValidation: (content: Content, options: AppendOptions) => boolean;
   readonly validate: (content: Content, options: AppendOptions) => Promise<void>;
   /** Receives appends in the order in which they are to be decided. */
-  readonly propose: (content: Content, options: AppendOptions) => Promise<AppendAnswer>;
+  readonly propose: (content: Content, options: AppendOptions) => Promise<AppendResponse>;
 }
 
 /** Identifies appends whose order must be kept: a connection, a stream, or a producer. */
@@ -40,37 +40,36 @@ type Source = string | AppendStream;
 /** The source of this process's own appends without a stream. */
 const THIS_PROCESS = "";
 
-/** An accepted append that is neither proposed nor refused yet. */
+/** An accepted append that is neither proposed nor rejected yet. */
 interface Waiting {
   readonly content: Content;
   readonly options: AppendOptions;
   readonly unchecked: readonly UncheckedBatch[];
-  readonly resolve: (answer: Promise<AppendAnswer>) => void;
+  readonly resolve: (response: Promise<AppendResponse>) => void;
   readonly reject: (error: ProglogError) => void;
-  refusal: ProglogError | undefined;
+  rejection: ProglogError | undefined;
 }
 
 /**
- * Checks compressed batches and schemas off the event loop, and keeps the order of appends meanwhile.
- * A batch of 16 KB can inflate to 16 MB, and a few hundred of them on the event loop would cause an election.
- * An append waits for the latest earlier one of its connection or stream, and of its producer. Other
- * appends are not delayed; if no batch is being checked, all are proposed at once.
+ * Checks compressed batches and schemas off the event loop, and keeps the order of appends meanwhile. A batch of 16 KB
+ * can inflate to 16 MB, and a few hundred of them on the event loop would cause an election. An append waits for the
+ * latest earlier one of its connection or stream, and of its producer. Other appends are not delayed; if no batch is
+ * being checked, all are proposed immediately.
  *
- * - Each source is a chain: an append is validated and proposed after its predecessor was proposed
- *   or refused. A source therefore decompresses one batch at a time, and sources share the thread
- *   pool fairly.
- * - A refusal ends its stream: `stream.closed` refuses later arrivals, `#refused` refuses appends
- *   that are already waiting. Earlier appends of the stream are not affected.
- * - Appends refused here were never proposed, so their errors have `notAppended`.
+ * - Each source is a chain: an append is validated and proposed after its predecessor was proposed or rejected. A
+ *   source therefore decompresses one batch at a time, and sources share the thread pool fairly.
+ * - A rejection ends its stream: `stream.closed` rejects later arrivals, `#rejectedStreams` rejects appends that are already
+ *   waiting. Earlier appends of the stream are not affected.
+ * - Appends rejected here were never proposed, so their errors have `notAppended`.
  * - `InflationBacklog` limits the waiting appends.
  */
 export class OrderedAppends {
   readonly #deps: OrderedAppendsDeps;
   readonly #waiting = new Set<Waiting>();
-  /** The last append of each chain; resolves when it was proposed or refused. */
+  /** The last append of each chain; resolves when it was proposed or rejected. */
   readonly #newest = new Map<Source, Promise<void>>();
-  /** Streams with a refused append that had waited. */
-  readonly #refused = new WeakMap<AppendStream, ProglogError>();
+  /** The error of each stream on which a waiting append was rejected. */
+  readonly #rejectedStreams = new WeakMap<AppendStream, ProglogError>();
   readonly #backlog = new InflationBacklog();
 
   constructor(deps: OrderedAppendsDeps) {
@@ -91,19 +90,20 @@ export class OrderedAppends {
     content: Content,
     options: AppendOptions,
     unchecked: readonly UncheckedBatch[] = [],
-  ): Promise<AppendAnswer> {
+  ): Promise<AppendResponse> {
     const sources = sourcesOf(options);
     const subject = options.origin?.subject;
-    // A follower forwards the appends of one call separately, and without their connection.
+    // Keep the order per topic and subject, because a follower forwards the appends of one call separately and without
+    // identifying their connection.
     if (options.origin?.connection === undefined && this.#deps.needsValidation(content, options)) {
       sources.push(`topic ${options.to?.topic} ${subject}`);
     }
     const leave = this.#backlog.enter(sources[0], content, subject);
     if (leave === undefined) {
-      return this.refuse(reported(this.#deps.observer, tooMuchWaits(), subject), options);
+      return this.reject(reported(this.#deps.observer, tooMuchWaits(), subject), options);
     }
     return new Promise((resolve, reject) => {
-      const waiting = { content, options, unchecked, resolve, reject, refusal: undefined };
+      const waiting = { content, options, unchecked, resolve, reject, rejection: undefined };
       this.#waiting.add(waiting);
       const earlier = sources.map((source) => this.#newest.get(source));
       const done = this.#proposeAfter(earlier, waiting).then(() => {
@@ -117,14 +117,14 @@ export class OrderedAppends {
     });
   }
 
-  /** Refuses an append on arrival, and all later ones on its stream. */
-  refuse(caught: unknown, { stream }: AppendOptions): Promise<never> {
+  /** Rejects an append on arrival, and all later ones on its stream. */
+  reject(caught: unknown, { stream }: AppendOptions): Promise<never> {
     return Promise.reject(closeStream(stream, problemOf(caught)));
   }
 
-  /** Refuses all waiting appends, because another server leads or this one stops. */
-  refuseAll(error: ProglogError): void {
-    for (const waiting of this.#waiting) this.#refuse(waiting, error);
+  /** Rejects all waiting appends, because another server leads or this one stops. */
+  rejectAll(error: ProglogError): void {
+    for (const waiting of this.#waiting) this.#reject(waiting, error);
   }
 
   async #proposeAfter(earlier: readonly unknown[], waiting: Waiting): Promise<void> {
@@ -135,17 +135,18 @@ export class OrderedAppends {
       const validates = this.#deps.needsValidation(content, options);
       if (validates) await this.#deps.validate(content, options);
       const checked = validates ? withFields(options, { isChecked: true }) : options;
-      if (waiting.refusal === undefined) resolve(this.#deps.propose(content, checked));
+      if (waiting.rejection === undefined) resolve(this.#deps.propose(content, checked));
     } catch (caught) {
-      this.#refuse(waiting, problemOf(caught));
+      this.#reject(waiting, problemOf(caught));
     }
   }
 
   /** Throws the reason if the append cannot be proposed. */
   async #check(waiting: Waiting): Promise<void> {
     const { signal, stream } = waiting.options;
-    const refusal = waiting.refusal ?? (stream && (stream.failed ?? this.#refused.get(stream)));
-    if (refusal !== undefined) throw refusal;
+    const rejection =
+      waiting.rejection ?? (stream && (stream.failed ?? this.#rejectedStreams.get(stream)));
+    if (rejection !== undefined) throw rejection;
     if (signal?.aborted === true) throw abortError(signal);
     for (const unchecked of waiting.unchecked) {
       await this.#inflate(unchecked, waiting).catch((error: unknown) => {
@@ -168,18 +169,19 @@ export class OrderedAppends {
     const isAllowed = isOnlyForTime || codec === BATCH_CODEC.gzip;
     if (inflate === undefined || !isAllowed) throw unsupportedCompression(codec);
     let newestMs = -Infinity;
-    const check = new PiecewiseCheck(
+    const check = new StreamingBatchCheck(
       header,
       ({ timestampMs }) => {
         if (timestampMs > newestMs) newestMs = timestampMs;
       },
       recordLimit,
     );
-    const take = (piece: Uint8Array): void => {
-      if (waiting.refusal !== undefined) throw waiting.refusal;
-      check.add(piece);
+    const take = (chunk: Uint8Array): void => {
+      if (waiting.rejection !== undefined) throw waiting.rejection;
+      check.add(chunk);
     };
-    // Other codecs than gzip are decompressed as a whole, and `InflationBacklog` does not count them.
+    // The limit is lower for codecs other than gzip, which are decompressed in one go and not counted by
+    // `InflationBacklog`.
     const bytesMax = isOnlyForTime
       ? baseLimits.smallInflatedBytesMax
       : Math.max(baseLimits.inflatedBatchBytesMax, batchLimitOf(recordLimit));
@@ -189,17 +191,17 @@ export class OrderedAppends {
     correctNewestTime(batch, header, newestMs);
   }
 
-  /** Rejects the caller, unless it was answered before. */
-  #refuse(waiting: Waiting, error: ProglogError): void {
-    if (waiting.refusal !== undefined) return;
+  /** Rejects a waiting append, unless it was already rejected. */
+  #reject(waiting: Waiting, error: ProglogError): void {
+    if (waiting.rejection !== undefined) return;
     const { stream } = waiting.options;
-    waiting.refusal = closeStream(stream, error);
-    if (stream !== undefined) this.#refused.set(stream, waiting.refusal);
-    waiting.reject(waiting.refusal);
+    waiting.rejection = closeStream(stream, error);
+    if (stream !== undefined) this.#rejectedStreams.set(stream, waiting.rejection);
+    waiting.reject(waiting.rejection);
   }
 }
 
-/** Returns the error for a refused append and closes its stream. */
+/** Returns the error for a rejected append and closes its stream. */
 function closeStream(stream: AppendStream | undefined, caught: ProglogError): ProglogError {
   const error = notAppended(caught);
   if (stream !== undefined) stream.closed ??= error;
@@ -224,17 +226,14 @@ function tooMuchWaits(): ProglogError {
  * its batch claims, and at least with `inflationChargePerHeldByte` for each byte that it holds in
  * memory.
  *
- * An owner may use at most as much as remains free after it, so that there is always room for
- * another owner. A subject can have many owners, so it has a share too.
+ * An owner may use at most as much as remains free after it, so that there is always capacity for another owner. A
+ * subject can have many owners, so it has a share too.
  */
 export class InflationBacklog {
   readonly #bytes = new Quota(limits.inflationBacklogBytesMax);
   readonly #bytesOf = new Map<unknown, number>();
 
-  /**
-   * Charges the owner. Returns a function that releases the charge, or undefined if there is no
-   * room.
-   */
+  /** Charges the owner. Returns a function that releases the charge, or undefined if there is no capacity. */
   enter(owner: unknown, content: Content, subject = ""): (() => void) | undefined {
     const bytes = chargeOf(content);
     const ownBytes = this.#bytesOf.get(owner) ?? 0;
@@ -254,7 +253,7 @@ export class InflationBacklog {
 
 function chargeOf(content: Content): number {
   const heldBytes = limits.inflationChargePerHeldByte * proposalBytes(content);
-  // Batches are decompressed one after the other.
+  // Charge only the largest batch, because batches are decompressed one at a time.
   return Math.max(heldBytes, ...batchesIn(content).map(claimedBytes));
 }
 

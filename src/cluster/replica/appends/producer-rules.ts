@@ -26,7 +26,7 @@ interface ProducerAhead {
   readonly epoch: number;
   readonly nextSequence: number;
   /** The number of its uncommitted batches, including those in the log. */
-  readonly unanswered: number;
+  readonly pendingCount: number;
 }
 
 /**
@@ -52,7 +52,7 @@ export class ProducerRules {
     this.#isDeleted = (topicId) => log.topics.withId(topicId) === undefined;
   }
 
-  /** Whether the log must get the entries of the round before `decide` is right for this proposal. */
+  /** Whether the round's entries must be passed to the log before `decide` can judge this proposal correctly. */
   needsHandOver({ stamp, subject }: Proposal, partition: TargetPartition): boolean {
     if (stamp === undefined) return false;
     const ahead = this.#ahead.get(aheadKey(stamp, partition));
@@ -71,7 +71,7 @@ export class ProducerRules {
     const to = { partition, isDeleted: this.#isDeleted, acceptsAnySequence: adoptsProducer };
     const count = recordCountOf(proposal);
     const known = this.#producers.decide(stamp, count, round.committedIndex, subject, to);
-    const error = known.kind === "refuse" ? this.#transactionalIdRefusal(stamp) : undefined;
+    const error = known.kind === "refuse" ? this.#transactionalIdRejection(stamp) : undefined;
     return error === undefined ? known : { kind: "refuse", error };
   }
 
@@ -93,7 +93,7 @@ export class ProducerRules {
       return { kind: "refuse", error };
     }
     if (isAhead) return APPEND;
-    // With version 2, each transaction has its own epoch, whose sequences begin with 0.
+    // In version 2 of the transaction protocol, each transaction has its own epoch, whose sequences start at 0.
     const isFirst = transaction.addsPartition && !row.open?.partitions.get(partition)?.records;
     const to = { partition, acceptsAnySequence: adoptsProducer && !isFirst };
     return this.#producers.decideTransactional(stamp, recordCount, committedIndex, row, to);
@@ -109,27 +109,28 @@ export class ProducerRules {
       this.#transactions.acceptBatch(stamp.id, partition);
     }
     const earlier =
-      ahead?.unanswered ?? this.#producers.unanswered(stamp, committedIndex, partition);
+      ahead?.pendingCount ?? this.#producers.unanswered(stamp, committedIndex, partition);
     const nextSequence = (stamp.sequence + recordCountOf(proposal)) % SEQUENCES;
-    this.#ahead.set(key, { subject, epoch: stamp.epoch, nextSequence, unanswered: earlier + 1 });
+    this.#ahead.set(key, { subject, epoch: stamp.epoch, nextSequence, pendingCount: earlier + 1 });
   }
 
   /** The content of the entry at `index` that creates a producer on request. */
   create(name: string, index: number, subject: string | undefined, nowMs: number): ProducerCreated {
     this.#hasNewProducer = true;
-    if (name === TRANSIENT_PRODUCER_NAME)
+    if (name === TRANSIENT_PRODUCER_NAME) {
       return this.#producers.nextTransient(index, nowMs, subject);
+    }
     return this.#producers.nextIdentity(name, index, subject);
   }
 
-  /** The content of an entry that makes room for a new producer with this name, if one is needed. */
-  roomFor(name: string): ProducerCreated | undefined {
+  /** The content of an entry that frees capacity for a new producer with this name, if one is needed. */
+  evictionFor(name: string): ProducerCreated | undefined {
     return name === TRANSIENT_PRODUCER_NAME ? undefined : this.#producers.makeRoom();
   }
 
   /**
-   * The content of the entry at `index` that makes the producer of a batch known by Kafka's rule;
-   * undefined if there is none to append. See `ProducerTable.adopted`.
+   * The content of the entry at `index` that registers a batch's producer, if Kafka would accept it; undefined if there
+   * is no entry to append. See `ProducerTable.adopted`.
    */
   adopt(
     { stamp, subject }: Proposal,
@@ -138,7 +139,7 @@ export class ProducerRules {
   ): ProducerCreated | undefined {
     if (stamp === undefined || this.#ahead.has(aheadKey(stamp, partition))) return undefined;
     if (stamp.epoch >= TRANSACTIONAL_EPOCHS) return undefined;
-    if (this.#transactionalIdRefusal(stamp) !== undefined) return undefined;
+    if (this.#transactionalIdRejection(stamp) !== undefined) return undefined;
     return this.#producers.adopted(stamp, index, subject, isDefault(partition));
   }
 
@@ -151,15 +152,17 @@ export class ProducerRules {
   }
 
   /**
-   * Refuses a batch outside of a transaction that has the id of a transactional producer. An idempotent
-   * producer that brought the same id from another cluster earlier keeps it.
+   * Rejects a non-transactional batch that uses a transactional producer's id. An idempotent producer that brought the
+   * same id from another cluster earlier may keep using it.
    */
-  #transactionalIdRefusal({ id }: ProducerStamp): ProglogError | undefined {
-    return this.#producers.get(id) === undefined ? this.#transactions.plainRefusal(id) : undefined;
+  #transactionalIdRejection({ id }: ProducerStamp): ProglogError | undefined {
+    return this.#producers.get(id) === undefined
+      ? this.#transactions.plainRejection(id)
+      : undefined;
   }
 }
 
-/** Identifies a producer in one partition. In `default` its id is enough, and costs no string. */
+/** Identifies a producer in one partition. For `default`, the id is enough, which avoids allocating a string. */
 function aheadKey({ id, epoch }: ProducerStamp, partition: TargetPartition): number | string {
   return isDefault(partition) ? id : keyOf(id, epoch, partition);
 }
@@ -171,6 +174,6 @@ function isNextOf(
   subject: string | undefined,
 ): boolean {
   const isSame = ahead.epoch === epoch && ahead.subject === subject;
-  const hasRoom = ahead.unanswered < baseLimits.producerBatchesMax;
-  return isSame && ahead.nextSequence === sequence && hasRoom;
+  const hasCapacity = ahead.pendingCount < baseLimits.producerBatchesMax;
+  return isSame && ahead.nextSequence === sequence && hasCapacity;
 }

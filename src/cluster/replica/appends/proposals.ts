@@ -7,7 +7,7 @@ import {
   RoundRobinQueue,
 } from "#base";
 import type {
-  AppendAnswer,
+  AppendResponse,
   AppendedBatch,
   AppendOptions,
   AppendStream,
@@ -56,7 +56,7 @@ export interface RecordsContent {
   records: readonly RecordInput[];
   refusals?: ReadonlyMap<number, ProglogError>;
   /** One response per element of `records`, set when the proposal is decided. */
-  answers: readonly AppendAnswer[] | undefined;
+  answers: readonly AppendResponse[] | undefined;
 }
 
 /** A validated batch from a client. */
@@ -97,7 +97,7 @@ export interface TopicContent {
 /** Removes the oldest records of partitions, or erases records. */
 export interface RemovalContent {
   readonly kind: "removal";
-  /** As by `encodeRemovals`. */
+  /** Encoded by `encodeRemovals`. */
   readonly payload: Uint8Array;
   /** Called when the proposal is decided. Throws if an earlier decision has outdated it. */
   readonly verify?: () => void;
@@ -136,45 +136,45 @@ export type Outcome = "same" | "other" | ProglogError;
 /** The overhead of a proposal in bytes: entry, batch and object. */
 const PROPOSAL_BYTES = 128;
 
-/** An append from its arrival until its answer. `decider.ts` describes its states. */
+/** An append from its arrival until its response. `decider.ts` describes its states. */
 export class Proposal {
   readonly content: Content;
   /** The stamp in the form that `ProducerTable` uses: a transactional epoch has `TRANSACTIONAL_EPOCHS` added. */
   readonly stamp: ProducerStamp | undefined;
   readonly expectedOffset: number | undefined;
-  /** Undefined for `default` (see `leaderTarget`), and if the content is for no single partition. */
+  /** Undefined for `default` (see `leaderTarget`), and if the content does not address a single partition. */
   readonly to: AppendTarget | undefined;
   readonly stream: AppendStream | undefined;
-  /** Its producer is accepted by Kafka's rule (`AppendOptions.adoptsProducer`). */
+  /** See `AppendOptions.adoptsProducer`. */
   readonly adoptsProducer: boolean;
   /** See `AppendOptions.isChecked`. */
   readonly isChecked: boolean;
-  /** The caller's subject, to which its producers and its new topics count. */
+  /** The caller's authenticated identity. Its producers and new topics count toward this subject's limits. */
   readonly subject: string | undefined;
-  /** The size as used by all limits. */
+  /** The size that counts toward all limits. */
   readonly bytes: number;
   /** How many appends this proposal counts as toward the limits. */
   readonly count: number;
-  /** Removed after the caller was answered because of an abort. */
+  /** Cleared once the abort has been reported to the caller. */
   signal: AbortSignal | undefined;
 
   /** The result. It is sent when the entry at `waitIndex` is committed. */
-  answer: AppendAnswer | undefined = undefined;
-  refusal: ProglogError | undefined = undefined;
+  response: AppendResponse | undefined = undefined;
+  rejection: ProglogError | undefined = undefined;
   waitIndex = 0;
   /** The result of comparing the records with those of the entry with the same producer stamp. */
   comparison:
     { readonly index: number; readonly term: number; readonly outcome: Outcome } | undefined =
     undefined;
 
-  readonly #resolve: (answer: AppendAnswer) => void;
+  readonly #resolve: (response: AppendResponse) => void;
   readonly #reject: (error: ProglogError) => void;
 
   constructor(
     content: Content,
     bytes: number,
     options: AppendOptions,
-    resolve: (answer: AppendAnswer) => void,
+    resolve: (response: AppendResponse) => void,
     reject: (error: ProglogError) => void,
   ) {
     this.content = content;
@@ -206,17 +206,17 @@ export class Proposal {
     );
   }
 
-  /** Refuses the proposal, and from now on all later ones on the same stream. */
-  refuse(error: ProglogError, waitIndex: number): void {
-    this.refusal = error;
+  /** Rejects the proposal, and from now on all later ones on the same stream. */
+  markRejected(error: ProglogError, waitIndex: number): void {
+    this.rejection = error;
     this.waitIndex = waitIndex;
     if (this.stream !== undefined) this.stream.failed ??= error;
   }
 
-  /** Answers the caller with the decided result. */
+  /** Sends the decided result to the caller. */
   settle(): void {
-    if (this.refusal !== undefined) this.#reject(this.refusal);
-    else if (this.answer !== undefined) this.#resolve(this.answer);
+    if (this.rejection !== undefined) this.#reject(this.rejection);
+    else if (this.response !== undefined) this.#resolve(this.response);
   }
 
   /** Rejects the caller because the decided result did not take effect. */
@@ -257,7 +257,7 @@ export function isSameTarget(a: AppendTarget | undefined, b: AppendTarget | unde
   );
 }
 
-/** The size of a content as used by all limits. */
+/** The size of a proposal's content, as counted toward all limits. */
 export function proposalBytes(content: Content): number {
   switch (content.kind) {
     case "record":
@@ -290,8 +290,8 @@ function requestBytes({ kind, request }: TransactionRequest): number {
 }
 
 /**
- * Undecided appends. Subjects are served round robin, and the appends of each keep their order of
- * arrival. The queue also counts unanswered appends that were removed from it, in `PendingAppends`.
+ * Undecided appends. Subjects are served round robin, and the appends of each keep their order of arrival. The queue
+ * also counts pending appends that were removed from it, in `PendingAppends`.
  *
  * An append that cannot be decided yet is set aside, with the later appends that must not overtake
  * it: those of its stream, or without a stream, those of its producer. Two streams of one producer
@@ -301,7 +301,7 @@ export class ProposalQueue {
   readonly #waiting = new RoundRobinQueue<Proposal>();
   readonly #aside = new Map<AppendStream | number | undefined, Proposal[]>();
   readonly #pending = new PendingAppends();
-  /** The unanswered deletions of topics and changes of their partitions, by name. */
+  /** The number of pending topic deletions and partition count changes, by topic name. */
   readonly #changes = new UsageBySubject();
   /** The active holds, each with the proposals that it has set aside. */
   readonly #holds = new Map<Hold, Proposal[]>();
@@ -311,14 +311,14 @@ export class ProposalQueue {
     return this.#waiting.length;
   }
 
-  /** The number of appends without an answer, in the queue or not. */
-  get unanswered(): number {
+  /** The number of appends without a response, in the queue or not. */
+  get pendingCount(): number {
     return this.#pending.count;
   }
 
-  hasRoomFor(content: Content, bytes: number, options: AppendOptions): boolean {
+  hasCapacityFor(content: Content, bytes: number, options: AppendOptions): boolean {
     return (
-      isOfServer(content, options) || this.#pending.admits(options.origin?.subject ?? "", bytes)
+      isServerWrite(content, options) || this.#pending.admits(options.origin?.subject ?? "", bytes)
     );
   }
 
@@ -347,7 +347,7 @@ export class ProposalQueue {
     return found;
   }
 
-  /** Removes the first proposal. It counts as unanswered until `settle` or `fail`. */
+  /** Removes the first proposal. It counts as pending until `settle` or `fail`. */
   shift(): Proposal | undefined {
     const first = this.#waiting.peek();
     return first && this.#waiting.shift(quantaOfAppend(first.count, first.bytes));
@@ -388,8 +388,8 @@ export class ProposalQueue {
   }
 
   /**
-   * Returns a proposal and those behind it to the front of the queue. Ignored if it was answered
-   * meanwhile.
+   * Moves a proposal that was set aside, and its successors, back to the head of the queue. Does nothing if the
+   * proposal has been settled in the meantime.
    */
   restore(proposal: Proposal): void {
     const aside = this.#aside.get(orderKeyOf(proposal));
@@ -402,7 +402,7 @@ export class ProposalQueue {
     for (const [first] of [...this.#aside.values()]) if (first !== undefined) this.restore(first);
   }
 
-  /** Answers a removed proposal with its decided result. */
+  /** Sends the decided result of a dequeued proposal. */
   settle(proposal: Proposal): void {
     this.#count(proposal, -1);
     proposal.settle();
@@ -429,10 +429,10 @@ export class ProposalQueue {
 }
 
 /**
- * Rounds of compaction and the state of groups have limits of their own. A refusal would discard
- * all the work of such a round, or fail the groups of all subjects.
+ * Compaction and group state bypass the limit on pending appends, and have their own limits. A rejection would discard
+ * all the work of a compaction round, or fail the groups of all subjects.
  */
-function isOfServer(content: Content, { origin, to }: AppendOptions): boolean {
+function isServerWrite(content: Content, { origin, to }: AppendOptions): boolean {
   if (content.kind === "compaction") return true;
   const target = content.kind === "batches" ? content.batches[0]?.to : to;
   return origin === undefined && target !== undefined && isInternalName(target.topic);

@@ -1,4 +1,4 @@
-/** Which appends must fit the schemas of their topics, and what an invalid record does to its append. */
+/** Decides which appends need schema validation, and how an invalid record affects its append. */
 import { isGapBatch, ProglogError, rejected, validatedParts } from "#base";
 import type { AppendTarget, RecordValidator, TopicLookup } from "#base";
 import type { Content, Proposal } from "./proposals.ts";
@@ -21,13 +21,14 @@ export function needsValidation(
   return false;
 }
 
-/** The refusal of a proposal whose topic got `schema.validation` while the proposal waited. */
+/** Returns an error if `schema.validation` was enabled on the topic while the proposal was queued. */
 export function missedValidation(
   topics: TopicLookup,
   proposal: Proposal,
 ): ProglogError | undefined {
   if (!needsValidation(topics, proposal.content, proposal)) return undefined;
-  const message = "schema.validation was set for the topic during the append: send it again";
+  const message =
+    "schema.validation was set for the topic while the append was in progress: retry the append";
   return new ProglogError("UNAVAILABLE", message, { notAppended: true });
 }
 
@@ -43,21 +44,22 @@ export async function validate(
 ): Promise<void> {
   if (validator === undefined) {
     throw rejected(
-      "the topic has schema.validation, and only a running server can check its records: append through a server",
+      "schema.validation is set for the topic, and only a running server can validate records: append through a server",
     );
   }
-  if (content.kind === "batch") await validator.checkBatch(topic, content.batch, subject);
-  else if (content.kind === "batches") {
+  if (content.kind === "batch") {
+    await validator.checkBatch(topic, content.batch, subject);
+  } else if (content.kind === "batches") {
     for (const { to, batch } of content.batches) {
       if (!isGapBatch(batch)) await validator.checkBatch(to.topic, batch, subject);
     }
   } else if (content.kind === "record") {
-    const refusal = (await validator.checkRecords(topic, [content.record], subject)).get(0);
-    if (refusal !== undefined) throw refusal;
+    const rejection = (await validator.checkRecords(topic, [content.record], subject)).get(0);
+    if (rejection !== undefined) throw rejection;
   } else if (content.kind === "records") {
-    const refusals = await validator.checkRecords(topic, content.records, subject);
-    content.refusals = refusals;
-    content.records = content.records.filter((_, position) => !refusals.has(position));
-    if (content.records.length === 0) throw refusals.get(0) as ProglogError;
+    const rejections = await validator.checkRecords(topic, content.records, subject);
+    content.refusals = rejections;
+    content.records = content.records.filter((_, position) => !rejections.has(position));
+    if (content.records.length === 0) throw rejections.get(0) as ProglogError;
   }
 }

@@ -4,7 +4,7 @@ import type { TopicPartition } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { partsBytes } from "./checks.ts";
 import type { Content } from "./proposals.ts";
-import { levelRefusal } from "./topic-rules.ts";
+import { levelRejection } from "./topic-rules.ts";
 import type { TopicRulesDeps } from "./topic-rules.ts";
 
 type Deps = Pick<TopicRulesDeps, "log" | "olderServers">;
@@ -13,14 +13,19 @@ type Deps = Pick<TopicRulesDeps, "log" | "olderServers">;
 export function recordLimitFor(to: TopicPartition | undefined, deps: Deps): number {
   const bytes = storedLimit(to, deps);
   if (bytes === baseLimits.recordBytesMax) return bytes;
-  return levelRefusal(LARGE_RECORDS_LEVEL, deps) === undefined ? bytes : baseLimits.recordBytesMax;
+  return levelRejection(LARGE_RECORDS_LEVEL, deps) === undefined
+    ? bytes
+    : baseLimits.recordBytesMax;
 }
 
 function storedLimit(to: TopicPartition | undefined, { log }: Deps): number {
   return recordLimitOf(to && log.topics.named(to.topic)?.settings);
 }
 
-/** Names the older servers in the refusal of a size that the topic allows. Other errors stay as they are. */
+/**
+ * If a size was rejected although the topic allows it, names the older servers that are the cause. Other errors are
+ * returned unchanged.
+ */
 export function withOlderServers(
   error: unknown,
   to: TopicPartition | undefined,
@@ -30,11 +35,11 @@ export function withOlderServers(
   const { code, details } = error;
   const bytes = Number(details["bytes"]);
   const tooEarly =
-    bytes <= storedLimit(to, deps) ? levelRefusal(LARGE_RECORDS_LEVEL, deps) : undefined;
+    bytes <= storedLimit(to, deps) ? levelRejection(LARGE_RECORDS_LEVEL, deps) : undefined;
   if (tooEarly === undefined) return error;
-  // A server that has not answered yet may only be starting.
+  // A server that has not responded yet may only be starting.
   if (tooEarly.retryable) return tooEarly;
-  const message = `max.message.bytes allows these ${bytes} bytes, but needs a newer version of proglog on ${tooEarly.details["servers"] ?? ""}: upgrade all servers first`;
+  const message = `max.message.bytes allows ${bytes} bytes, but this size requires a newer version of proglog on ${tooEarly.details["servers"] ?? ""}: upgrade all servers first`;
   return new ProglogError(code, message, { details });
 }
 

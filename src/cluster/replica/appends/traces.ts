@@ -16,7 +16,7 @@ interface Traced {
 export class AppendTraces {
   readonly #open = new Map<Proposal, Traced>();
 
-  /** Traces a proposal until it is answered; ignored if too many are traced. */
+  /** Traces a proposal until it is settled. Does nothing if too many proposals are being traced. */
   begin(proposal: Proposal, span: Span): void {
     if (this.#open.size >= limits.tracedAppendsMax) return;
     this.#open.set(proposal, { span, part: undefined, isAgreed: false });
@@ -24,8 +24,8 @@ export class AppendTraces {
 
   /** Starts `raft.replicate` for appends that now have an index. */
   decided(): void {
-    for (const [{ answer, waitIndex: index }, traced] of this.#open) {
-      if (traced.part !== undefined || answer === undefined) continue;
+    for (const [{ response, waitIndex: index }, traced] of this.#open) {
+      if (traced.part !== undefined || response === undefined) continue;
       traced.part = traced.span.child("raft.replicate", { index });
     }
   }

@@ -5,13 +5,13 @@ import type { ProglogError } from "#base";
 import type { Log } from "#storage/log";
 import type { CompactionCodecs, CompactionLimits, CompactionMemory } from "./options.ts";
 
-/** What compaction uses of its replica. */
+/** The parts of the replica that compaction uses. */
 export interface ReplicaParts extends Omit<ReplicaPorts, "peers"> {
   readonly log: Log;
   readonly appends: Pick<Appends, "isLeading" | "propose">;
-  readonly consensus: Pick<Consensus, "freeBytesOfVoters" | "term">;
-  /** Why the log cannot have entries of compaction yet. */
-  readonly levelRefusal: () => ProglogError | undefined;
+  readonly consensus: Pick<Consensus, "fullestVoter" | "term">;
+  /** Returns an error if the log cannot be raised to the feature level for compaction yet. */
+  readonly levelRejection: () => ProglogError | undefined;
 }
 
 export interface CompactorDeps extends ReplicaParts {

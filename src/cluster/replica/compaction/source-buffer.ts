@@ -24,7 +24,10 @@ export function emptySourceBuffer(): SourceBuffer {
   return { bytes: new Uint8Array(0), start: 0, end: 0 };
 }
 
-/** Yields its work in bytes. `usualBytes` is the size at which the caller empties the buffer. */
+/**
+ * Copies a batch into the buffer. Yields the work done, in bytes. `usualBytes` is the size at which the caller empties
+ * the buffer.
+ */
 export function* addSource(
   buffer: SourceBuffer,
   { batch, firstRecord, appendedAt }: SourceBatch,
@@ -59,8 +62,8 @@ export function takeSource(buffer: SourceBuffer): SourceBatch | undefined {
 
 function* copy(from: Uint8Array, to: Uint8Array, toAt: number): Generator<number, void> {
   for (let at = 0; at < from.length; at += COPIED_BYTES_PER_STEP) {
-    const piece = from.subarray(at, at + COPIED_BYTES_PER_STEP);
-    to.set(piece, toAt + at);
-    yield piece.length * COPIED_WORK_BYTES;
+    const chunk = from.subarray(at, at + COPIED_BYTES_PER_STEP);
+    to.set(chunk, toAt + at);
+    yield chunk.length * COPIED_WORK_BYTES;
   }
 }

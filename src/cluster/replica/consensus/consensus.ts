@@ -29,7 +29,7 @@ import type { ReplicaOptions, ReplicaTiming } from "../options.ts";
 import { Applier } from "./applier.ts";
 import { isSequel } from "./entry-checks.ts";
 import { HardStateKeeper } from "./hard-state.ts";
-import { Mail } from "./mail.ts";
+import { Mail, type VoterSpace } from "./mail.ts";
 import {
   initialState,
   isAlone,
@@ -40,8 +40,8 @@ import {
 } from "./open-storage.ts";
 import type { Opened } from "./open-storage.ts";
 import { Persister } from "./persister.ts";
-import { PieceReceiver } from "./piece-receiver.ts";
-import type { FetchPiece, ReceivedMarker } from "./piece-receiver.ts";
+import { SparseSnapshotReceiver } from "./sparse-snapshot-receiver.ts";
+import type { FetchSparseSnapshot, ReceivedMarker } from "./sparse-snapshot-receiver.ts";
 import type { RaftStorage } from "./raft-storage.ts";
 import { Ticks } from "./ticks.ts";
 import { Trimmer } from "./trimmer.ts";
@@ -56,11 +56,11 @@ export interface ConsensusDeps extends Omit<ReplicaPorts, "jobs"> {
 }
 
 /**
- * Drives the Raft core in turns that never block: input → step → persist ∥ send → apply → answer.
+ * Drives the Raft core in turns that never block: input → step → persist ∥ send → apply → respond.
  *
- * A turn passes pending messages and ticks to the core and then does the resulting work. Messages
- * that do not depend on durable state are sent at once; votes and acknowledgements are sent when
- * their storage task is durable. The disks of leader and followers therefore work in parallel.
+ * A turn passes pending messages and ticks to the core and then does the resulting work. Messages that do not depend on
+ * durable state are sent immediately; votes and acknowledgements are sent when their storage task is durable. The disks
+ * of leader and followers therefore work in parallel.
  *
  * Invariants: nothing is acknowledged before the fsync that covers it; a leader's entries have
  * their offset and timestamp before they are sent or persisted; after the log has failed, no
@@ -76,7 +76,7 @@ export class Consensus {
   readonly #applier: Applier;
   readonly #storage: RaftStorage;
   readonly #mail: Mail;
-  readonly #pieces: PieceReceiver;
+  readonly #sparseSnapshots: SparseSnapshotReceiver;
   readonly #ticks: Ticks;
   #handler: ConsensusHandler | undefined;
   #core: Raft;
@@ -113,7 +113,7 @@ export class Consensus {
       hard,
       quiesce: () => this.trimmer.idle(),
       onDurable: (task) => this.#durable(task),
-      onRefused: () => this.#pieceRefused(),
+      onRejected: () => this.#sparseSnapshotRejected(),
       onFailed: (error) => this.fail(error),
     });
     this.#applier = new Applier({
@@ -138,9 +138,9 @@ export class Consensus {
       clock,
       observer,
     });
-    this.#pieces = new PieceReceiver({
+    this.#sparseSnapshots = new SparseSnapshotReceiver({
       core: () => (this.#isStopped ? undefined : this.#core),
-      fetch: (...wanted) => (this.#handler as ConsensusHandler).fetchPiece(...wanted),
+      fetch: (...wanted) => (this.#handler as ConsensusHandler).fetchSparseSnapshot(...wanted),
       step: (message) => {
         this.#mail.take(message);
         this.#advance();
@@ -224,15 +224,15 @@ export class Consensus {
   get nextPosition(): NextPosition {
     return this.#core.nextPosition;
   }
-  /** The election timeout, as it has adapted to slow votes, commits and writes. Waits for a leader follow it. */
+  /** The election timeout, as it has adapted to slow votes, commits and writes. Waits for a leader scale with it. */
   get timeoutMs(): number {
     return this.#core.patienceTicks * this.timing.tickMs;
   }
-  /** For how long this leader's next commit has made no progress. */
+  /** How long this leader's next commit has made no progress. */
   get stalledMs(): number {
     return this.#core.stalledTicks * this.timing.tickMs;
   }
-  /** For how long the current write has waited for the disk. Counted in ticks, so a blocked event loop adds nothing. */
+  /** How long the current write has waited for the disk. Counted in ticks, so a blocked event loop adds nothing. */
   get writeWaitMs(): number {
     return this.#core.storageElapsedTicks * this.timing.tickMs;
   }
@@ -255,9 +255,9 @@ export class Consensus {
     return this.#isAlone;
   }
 
-  /** The lowest free disk space reported by another voter. */
-  freeBytesOfVoters(): number {
-    return this.#mail.freeBytesOf(this.configuration);
+  /** Among the other voters, the one that has reported the least free disk space. */
+  fullestVoter(): VoterSpace {
+    return this.#mail.fullestVoter(this.configuration);
   }
   /** State that the other replicas have reported. */
   get heard(): Pick<Mail, "silentMs" | "missedMs" | "matched"> {
@@ -270,10 +270,14 @@ export class Consensus {
     if (matched >= this.#commitIndex) return this.#commitOffset;
     return this.#offsetAfter(matched);
   }
-  /** Reads for a follower that was sent a piece, at the catch-up rate; undefined for any other replica. */
-  readForPiece(follower: ReplicaId, low: number, toIndex: number): Promise<Entry[]> | undefined {
+  /** Reads for a follower that was sent a sparse snapshot, at the catch-up rate; undefined for any other replica. */
+  readForSparseSnapshot(
+    follower: ReplicaId,
+    low: number,
+    toIndex: number,
+  ): Promise<Entry[]> | undefined {
     const isFetching = this.#core.progress.get(follower)?.state === "snapshot";
-    return isFetching ? this.#storage.readForPiece(low, toIndex) : undefined;
+    return isFetching ? this.#storage.readForSparseSnapshot(low, toIndex) : undefined;
   }
 
   receive(message: PeerMessage): void {
@@ -288,12 +292,12 @@ export class Consensus {
     this.wake();
   }
 
-  /** Entries or calls to or from a replica did not arrive, although heartbeats did. */
+  /** Reports that entries or calls to or from a replica did not arrive, although heartbeats did. */
   hung(peer: ReplicaId): void {
     if (!this.#isStopped) this.#core.reportHung(peer);
   }
 
-  /** All damaged committed entries are restored. */
+  /** Reports that all damaged committed entries have been restored. */
   repaired(): void {
     if (!this.#isStopped) this.#core.reportRepaired();
     this.wake();
@@ -323,8 +327,9 @@ export class Consensus {
   }
 
   /**
-   * Runs work that changes the log's files, while nothing is appended, and reloads the terms. A leader corrects them
-   * when it reads entries instead, because it must never assume its own term for damaged ones (`contradictedIndex`).
+   * Runs work that changes the log's files, while nothing is appended, and reloads the terms. A leader corrects the
+   * terms when it reads entries instead, because it must never assume its own term for damaged entries
+   * (`contradictedIndex`).
    */
   readonly exclusively: Exclusively = (work) =>
     this.#persister.exclusively(() =>
@@ -367,7 +372,7 @@ export class Consensus {
     const result = this.#core.proposeConfiguration(change);
     if (result.kind !== "appended") {
       const reason = result.kind === "refused" ? result.reason : result.kind;
-      throw new ProglogError("CONFIGURATION", `the membership change was refused: ${reason}`);
+      throw new ProglogError("CONFIGURATION", `the membership change was rejected: ${reason}`);
     }
     this.wake();
     return result.index;
@@ -423,8 +428,8 @@ export class Consensus {
     this.#ticks.stop();
     this.#storage.close();
     this.#inbox = [];
-    if (this.#pieces.isInstalling) await this.#persister.stop();
-    await this.#pieces.close();
+    if (this.#sparseSnapshots.isInstalling) await this.#persister.stop();
+    await this.#sparseSnapshots.close();
     await this.trimmer.idle();
     await this.#hard.idle();
   }
@@ -437,7 +442,7 @@ export class Consensus {
     this.#inbox = [];
     if (this.#isStopped) return;
     for (const message of messages) this.#take(message);
-    // After the messages, so that a leader's message that arrived in time prevents an election.
+    // Tick after processing the messages, so that a leader's message that arrived in time prevents an election.
     if (this.#ticks.take()) this.#mail.tick();
     this.#handler?.turn();
     this.#advance();
@@ -489,8 +494,8 @@ export class Consensus {
     if (message.kind !== "raft") {
       this.#mail.heard(message.from);
       this.#handler?.received(message);
-    } else if (this.#pieces.mustFetch(message)) {
-      if (this.#handler?.holdsAppends() !== true) this.#pieces.take(message);
+    } else if (this.#sparseSnapshots.mustFetch(message)) {
+      if (this.#handler?.holdsAppends() !== true) this.#sparseSnapshots.take(message);
     } else if (!isSequel(message.message, this.#core) || this.#handler?.holdsAppends() !== true) {
       this.#mail.take(message);
     }
@@ -512,26 +517,26 @@ export class Consensus {
       this.#storage.installed(marker);
       this.#commit(snapshot.index, marker.nextOffset);
       this.#configured();
-      if (marker.piece !== undefined) {
-        this.#pieces.release();
-        const fields = { fromIndex: marker.piece.fromIndex, toIndex: snapshot.index };
+      if (marker.sparseSnapshot !== undefined) {
+        this.#sparseSnapshots.release();
+        const fields = { fromIndex: marker.sparseSnapshot.fromIndex, toIndex: snapshot.index };
         this.#deps.observer.log("info", "replica.piece-installed", fields);
-        // The entry that has moved the log start may be among the skipped ones.
+        // Apply the marker's log start, because the entry that moved it may have been skipped.
         this.trimmer.start(marker.logStart);
       }
     }
     this.#storage.stable(entries);
-    this.#answer(responses);
+    this.#respond(responses);
     this.#advance();
   }
 
   #applied({ entries, responses }: StorageApply): void {
     const last = entries[entries.length - 1];
     if (last !== undefined) this.#commit(last.index, last.baseOffset + last.recordCount);
-    this.#answer(responses);
+    this.#respond(responses);
   }
 
-  #answer(responses: readonly StorageResponse[]): void {
+  #respond(responses: readonly StorageResponse[]): void {
     for (const response of responses) {
       if (response.to === this.#deps.replicaId) this.#core.stepLocal(response);
       else this.#mail.send(response as Message);
@@ -563,10 +568,7 @@ export class Consensus {
     this.fail(caught);
   }
 
-  /**
-   * Handles a log failure: either the log truncated its undurable end (full disk), or it accepts no
-   * more entries.
-   */
+  /** Handles a log failure: either the log truncated its unsynced tail (full disk), or it accepts no more entries. */
   fail(error: ProglogError): void {
     if (this.#isStopped) return;
     if (error.code === "RESOURCE_EXHAUSTED") {
@@ -595,8 +597,10 @@ export class Consensus {
     void this.#renew();
   }
 
-  /** The log rejected a piece that the core has accepted but not acknowledged. This is equivalent to a crash. */
-  #pieceRefused(): void {
+  /**
+   * The log rejected a sparse snapshot that the core has accepted but not acknowledged. This is equivalent to a crash.
+   */
+  #sparseSnapshotRejected(): void {
     if (this.#isStopped) return;
     this.#isStopped = true;
     void this.#renew();
@@ -610,7 +614,7 @@ export class Consensus {
     this.#persister.restart();
     this.#applier.restart();
     const failure = await this.#persister.settled();
-    this.#pieces.release();
+    this.#sparseSnapshots.release();
     await this.#hard.idle();
     await this.trimmer.idle();
     if (this.#isClosed) return false;
@@ -620,10 +624,12 @@ export class Consensus {
       return false;
     }
     if (this.isAlone) this.#commit(this.#log.lastIndex, this.#log.nextOffset);
-    // A piece may have been installed without `#durable` being called, and the new core could not apply its skips.
+    // A sparse snapshot may have been installed without `#durable` being called, and the new core could not apply its
+    // skips.
     const { commitIndex } = this.#log;
-    if (commitIndex > this.#commitIndex)
+    if (commitIndex > this.#commitIndex) {
       this.#commit(commitIndex, await offsetAfter(this.#log, commitIndex));
+    }
     const end = visibleEnd(this.#log, this.#hard.wanted.damaged, this.#commitIndex);
     await this.#storage.restart(initialState(this.#hard, Math.min(this.#commitIndex, end)), end);
     this.#leadsFrom = undefined;
@@ -705,7 +711,7 @@ interface ConsensusHandler {
    * A new core has started. Its state includes the damage, but no earlier repairs.
    */
   coreRestarted(): void;
-  /** The log truncated its undurable end, and a new core started from the rest. */
+  /** The log truncated its unsynced tail, and a new core started from the remaining entries. */
   diskFull(error: ProglogError): void;
   /** The log has failed and accepts no more entries. */
   logFailed(error: ProglogError): void;
@@ -713,10 +719,10 @@ interface ConsensusHandler {
   received(message: PeerMessage): void;
   /** Whether appends must be ignored for now. */
   holdsAppends(): boolean;
-  readonly fetchPiece: FetchPiece;
+  readonly fetchSparseSnapshot: FetchSparseSnapshot;
 }
 
-/** The options of the core: the safe choice for each. */
+/** The options of the Raft core, each set to its safe value. */
 function coreOptions(parts: {
   readonly replicaId: ReplicaId;
   readonly random: Random;
@@ -733,7 +739,7 @@ function coreOptions(parts: {
     preVote: true,
     checkQuorum: true,
     stepDownOnRemoval: true,
-    // `Forwarder` forwards appends, because it needs their callers.
+    // `Forwarder` forwards appends instead of the core, because forwarding needs to know each append's caller.
     forwardProposals: false,
     messageBytesMax: baseLimits.raftMessageBytesMax,
     committedBytesMax: limits.raftApplyBytesMax,

@@ -11,8 +11,8 @@ export interface LogEnd {
 }
 
 /**
- * Throws `UNAVAILABLE` unless the entries are consecutive and continue `before`, if it is known. They may
- * have skips, which the core refuses in an append. Throws `UNSUPPORTED_FORMAT` if a skip is malformed.
+ * Throws `UNAVAILABLE` unless the entries are consecutive and continue `before`, if it is known. They may have skips,
+ * which the core rejects in an append. Throws `UNSUPPORTED_FORMAT` if a skip is malformed.
  */
 export function checkReceived(entries: readonly Entry[], before: LogEnd | undefined): void {
   let index = before?.index;
@@ -24,7 +24,7 @@ export function checkReceived(entries: readonly Entry[], before: LogEnd | undefi
     if (!continues || !isWellFormed(entry)) {
       throw new ProglogError(
         "UNAVAILABLE",
-        `received entry ${entry.index} does not continue the log`,
+        `the received entry ${entry.index} is malformed or does not follow the previous entry`,
       );
     }
     const skip = isSkip(entry) ? decodeSkip(entry) : undefined;

@@ -8,6 +8,12 @@ import type { ReplicaTiming } from "../options.ts";
 import { Absences } from "./absences.ts";
 import { checkReceived } from "./entry-checks.ts";
 
+/** The free disk space that a voter has reported. Without any report, `freeBytes` is `Infinity`. */
+export interface VoterSpace {
+  readonly name: string;
+  readonly freeBytes: number;
+}
+
 export interface MailDeps extends Pick<ReplicaPorts, "peers" | "clock" | "observer"> {
   readonly name: string;
   readonly replicaId: ReplicaId;
@@ -20,7 +26,7 @@ export interface MailDeps extends Pick<ReplicaPorts, "peers" | "clock" | "observ
    * Called when the leader's commit index shows that this replica has lost acknowledged entries.
    */
   readonly onStateLost: () => void;
-  /** Called for each message that the core refuses because its log has diverged. */
+  /** Called for each message that the core rejects because its log has diverged. */
   readonly onDiverged: (index: number) => void;
 }
 
@@ -58,7 +64,7 @@ export class Mail {
   take(envelope: RaftEnvelope): void {
     const { from, message, freeBytes } = envelope;
     if (message.from !== from) {
-      this.#refused("address");
+      this.#reportRejected("address");
       return;
     }
     this.heard(from);
@@ -78,7 +84,7 @@ export class Mail {
       this.#step(message);
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
-      this.#refused(error.code);
+      this.#reportRejected(error.code);
     }
   }
 
@@ -93,7 +99,7 @@ export class Mail {
     return this.#deps.clock.monotonic() - since;
   }
 
-  /** Time during which this leader has listened to another replica without a message. */
+  /** How long this replica has received no message from `replicaId`, counting only its time as leader. */
   missedMs(replicaId: ReplicaId): number {
     return replicaId === this.#deps.replicaId ? 0 : this.#absences.missedMs(replicaId);
   }
@@ -108,22 +114,23 @@ export class Mail {
   }
 
   /**
-   * The lowest free disk space reported by a voter since this replica leads. A silent voter does not count: it stores
+   * The voter that has reported the least free disk space to this leader. A silent voter does not count: it stores
    * no entries, and may have been shut down to enlarge its disk.
    */
-  freeBytesOf({ voters, votersOutgoing }: Configuration): number {
+  fullestVoter({ voters, votersOutgoing }: Configuration): VoterSpace {
     const silentMsMax = limits.adaptedMs(limits.freeBytesSilentMs, this.#electionMs);
-    let least = Number.POSITIVE_INFINITY;
-    for (const { replicaId } of [...voters, ...votersOutgoing]) {
+    let fullest = { name: "", freeBytes: Infinity };
+    for (const { name, replicaId } of [...voters, ...votersOutgoing]) {
       if (this.missedMs(replicaId) >= silentMsMax) continue;
-      least = Math.min(least, this.#freeBytes.get(replicaId) ?? least);
+      const freeBytes = this.#freeBytes.get(replicaId) ?? Infinity;
+      if (freeBytes < fullest.freeBytes) fullest = { name, freeBytes };
     }
-    return least;
+    return fullest;
   }
 
   /**
-   * Passes a tick to the core. A marker without confirmation is considered lost after four election
-   * timeouts. Other responses do not confirm it: they may answer appends that were sent before.
+   * Passes a tick to the core. An unacknowledged snapshot is considered lost after four election timeouts. Other
+   * responses do not confirm it: they may belong to earlier appends.
    */
   tick(): void {
     const core = this.#deps.core();
@@ -161,11 +168,11 @@ export class Mail {
     const result = core.step(message);
     if (result.kind !== "refused") return;
     if (result.reason === "diverged") this.#deps.onDiverged(core.divergedIndex);
-    this.#refused(result.reason);
+    this.#reportRejected(result.reason);
     if (result.reason === "commitBeyondLog") this.#deps.onStateLost();
   }
 
-  #refused(reason: string): void {
+  #reportRejected(reason: string): void {
     this.#deps.observer.count("raft_messages_refused_total");
     this.#deps.observer.log("debug", "replica.message-refused", { reason });
   }

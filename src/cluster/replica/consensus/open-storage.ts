@@ -21,9 +21,9 @@ type StorageDeps = Omit<RaftStorageDeps, "log" | "onAvailable"> & {
 };
 
 /**
- * Determines the state after a start. The commit index comes from the last fence; on a sole voter,
- * all stored entries are committed, because no other replica can overrule it. The configuration is
- * that of the last committed configuration entry, even if a crash prevented saving it.
+ * Determines the state at startup. The commit index comes from the last fence; on a sole voter, all stored entries are
+ * committed, because no other replica can overrule it. The configuration is that of the last committed configuration
+ * entry, even if a crash prevented saving it.
  *
  * A replica of a cluster that has lost data is marked as `damaged`, durably, before anything is
  * truncated or sent. The core sees its log up to the first uncommitted loss; the leader's entries
@@ -47,13 +47,15 @@ export async function openStorage(
   const storage = await RaftStorage.open(withFields(deps, { onAvailable }), initial, end);
   // Reading the terms can find more damage. With an assumed term from the commit index on, a follower would see a
   // conflict, and truncate entries that it has acknowledged.
-  if (log.repairs.damage.some(({ toIndex }) => toIndex >= commitIndex))
+  if (log.repairs.damage.some(({ toIndex }) => toIndex >= commitIndex)) {
     storage.cut(visibleEnd(log, await markIfDamaged(log, hard, replicaId), commitIndex) + 1);
+  }
   // `markIfDamaged` suspends this replica's vote for any damage that the log has registered by then. Rebuilding the
   // committed topics registers no damage: it only reports the skipped range, in `lacked`. This read registers such a
   // committed entry for repair. It runs after `markIfDamaged`, so that the replica keeps its vote.
-  if (lacked !== undefined && lacked.fromIndex <= commitIndex)
+  if (lacked !== undefined && lacked.fromIndex <= commitIndex) {
     await intactEntry(log, lacked.fromIndex);
+  }
   return { storage, commitIndex, commitOffset: await offsetAfter(log, commitIndex) };
 }
 
@@ -110,13 +112,14 @@ async function markIfDamaged(
 /** The offset after the entry at `index`. */
 export async function offsetAfter(log: Log, index: number): Promise<number> {
   if (index === log.lastIndex) return log.nextOffset;
-  if (index < log.entries.firstIndex)
+  if (index < log.entries.firstIndex) {
     return (await log.entries.prefixMarker())?.nextOffset ?? log.records.lowestOffset;
-  // A start must not need the archive. No segment after the commit index is cold.
+  }
+  // Use only local segments, because startup must not depend on the archive. No segment after the commit index is cold.
   const local = log.tiering.localFrom(index).start;
   if (local.index > index) return local.offset;
   const entry = await intactEntry(log, index);
-  // The `.side` file after a sparse segment commits all of it, so the index is never inside a skip.
+  // The `.side` file after a sparse segment commits that whole segment, so the index is never inside a skip.
   if (entry !== undefined && indexAfter(entry) === index + 1) return cursorAfter(entry).offset;
   return offsetInDamage(log.repairs.damage, index) ?? log.records.lowestOffset;
 }

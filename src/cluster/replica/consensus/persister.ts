@@ -2,11 +2,11 @@ import { assert, hasCode, ProglogError } from "#base";
 import type { Log } from "#storage/log";
 import type { StorageAppend } from "#cluster/raft";
 import type { HardStateKeeper } from "./hard-state.ts";
-import type { ReceivedMarker } from "./piece-receiver.ts";
+import type { ReceivedMarker } from "./sparse-snapshot-receiver.ts";
 
 export interface PersisterLog extends Pick<Log, "append" | "lastIndex" | "nextOffset" | "sync"> {
   readonly entries: Pick<Log["entries"], "conflictWith">;
-  readonly truncation: Pick<Log["truncation"], "installPiece" | "removeFrom" | "reset">;
+  readonly truncation: Pick<Log["truncation"], "installSparseSnapshot" | "removeFrom" | "reset">;
 }
 
 export interface PersisterDeps {
@@ -16,11 +16,12 @@ export interface PersisterDeps {
   readonly quiesce: () => Promise<void>;
   /** Called when a task is durable, in the order of tasks. */
   readonly onDurable: (task: StorageAppend) => void;
-  /** The log has refused a piece, and is unchanged. All tasks were dropped, because they depend on the piece. */
-  readonly onRefused: () => void;
   /**
-   * `RESOURCE_EXHAUSTED`: the log truncated its undurable end. Any other error: the log has failed.
+   * The log has rejected a sparse snapshot, and is unchanged. All tasks were dropped, because they depend on the sparse
+   * snapshot.
    */
+  readonly onRejected: () => void;
+  /** `RESOURCE_EXHAUSTED`: the log truncated its unsynced tail. Any other error: the log has failed. */
   readonly onFailed: (error: ProglogError) => void;
 }
 
@@ -32,14 +33,14 @@ interface Syncing {
 /** Other work that changes the log's files. */
 interface ExclusiveWork {
   readonly begin: () => Promise<void>;
-  readonly refuse: () => void;
+  readonly cancel: () => void;
 }
 
 /**
- * Makes the core's storage tasks durable, in order. Tasks that only append are passed to the log at
- * once, so that those that arrive during an fsync share the next one. Tasks that change term or
- * vote, truncate, or install a marker or a piece run alone. Therefore an fsync of truncated entries can never
- * acknowledge the entries that replaced them.
+ * Makes the core's storage tasks durable, in order. Tasks that only append are passed to the log immediately, so that
+ * those that arrive during an fsync share the next one. Tasks that change term or vote, truncate, or install a marker
+ * or a sparse snapshot run alone. Therefore an fsync of truncated entries can never acknowledge the entries that
+ * replaced them.
  */
 export class Persister {
   readonly #log: PersisterLog;
@@ -80,12 +81,15 @@ export class Persister {
   exclusively(work: () => Promise<void>): Promise<void> {
     assert(this.#exclusive === undefined, "only one exclusive task may wait");
     return new Promise((resolve, reject) => {
-      const refuse = (): void =>
+      const cancel = (): void =>
         reject(
-          new ProglogError("UNAVAILABLE", "the log was restarted before the work could begin"),
+          new ProglogError(
+            "UNAVAILABLE",
+            "the log was restarted before the pending operation on its files could begin",
+          ),
         );
-      if (this.#failed) refuse();
-      else this.#exclusive = { begin: () => work().then(resolve, reject), refuse };
+      if (this.#failed) cancel();
+      else this.#exclusive = { begin: () => work().then(resolve, reject), cancel };
       this.#pump();
     });
   }
@@ -93,7 +97,7 @@ export class Persister {
   /** Drops all tasks, because the core that created them was replaced. */
   restart(): void {
     this.#life++;
-    this.#exclusive?.refuse();
+    this.#exclusive?.cancel();
     this.#exclusive = undefined;
     this.#waiting = [];
     this.#syncing = [];
@@ -107,9 +111,8 @@ export class Persister {
   }
 
   /**
-   * After `restart`: resolves when no earlier operation changes the log any more. A log that has
-   * refused an entry may still be truncating earlier ones. Resolves with the error if the log has
-   * failed.
+   * After `restart`: resolves when no earlier operation changes the log any more. A log that has rejected an entry may
+   * still be truncating earlier ones. Resolves with the error if the log has failed.
    */
   async settled(): Promise<ProglogError | undefined> {
     await this.#ranAlone;
@@ -161,7 +164,7 @@ export class Persister {
 
   #appendAndSync(task: StorageAppend): void {
     const { entries, responses } = task;
-    // A newer commit index alone is saved with the next entries.
+    // A task that only advances the commit index needs no write: the index is saved with the next entries.
     if (entries.length === 0 && responses.length === 0) return;
     const life = this.#life;
     const syncing: Syncing = { task, isDurable: false };
@@ -207,7 +210,7 @@ export class Persister {
       if (snapshot !== undefined && !(await this.#install(snapshot.data as ReceivedMarker))) {
         if (life !== this.#life) return;
         this.restart();
-        this.#deps.onRefused();
+        this.#deps.onRejected();
         return;
       }
       const [first] = entries;
@@ -227,23 +230,29 @@ export class Persister {
     if (life === this.#life) this.#pump();
   }
 
-  /** Returns false if the log refuses a piece. */
+  /** Returns false if the log rejects a sparse snapshot. */
   async #install(marker: ReceivedMarker): Promise<boolean> {
     const { truncation } = this.#log;
     await this.#hard.idle();
     await this.#deps.quiesce();
     try {
-      await (marker.piece ? truncation.installPiece(marker.piece.file) : truncation.reset(marker));
+      await (marker.sparseSnapshot
+        ? truncation.installSparseSnapshot(marker.sparseSnapshot.file)
+        : truncation.reset(marker));
     } catch (error) {
-      if (marker.piece !== undefined && hasCode(error, "UNAVAILABLE")) return false;
+      if (marker.sparseSnapshot !== undefined && hasCode(error, "UNAVAILABLE")) return false;
       throw error;
     }
     await this.#hard.idle();
     this.#hard.reload();
-    // A save during the installation has overwritten the configuration with the former one.
+    // Restore the snapshot's configuration if a save during the installation overwrote it with the previous one.
     const { configuration, configurationIndex } = marker;
-    if (marker.piece !== undefined && configurationIndex > this.#hard.wanted.configurationIndex)
+    if (
+      marker.sparseSnapshot !== undefined &&
+      configurationIndex > this.#hard.wanted.configurationIndex
+    ) {
       await this.#hard.saveConfiguration(configurationIndex, configuration);
+    }
     return true;
   }
 
@@ -258,7 +267,10 @@ export class Persister {
       }
       const conflict = this.#log.entries.conflictWith(entry);
       if (conflict !== undefined) {
-        throw new ProglogError("DATA_LOSS", `entry ${entry.index} does not fit here: ${conflict}`);
+        throw new ProglogError(
+          "DATA_LOSS",
+          `entry ${entry.index} conflicts with this server's log: ${conflict}`,
+        );
       }
       this.#log.append(entry);
     }

@@ -7,7 +7,7 @@ import type { Entry, InitialState, Slice, Snapshot, Storage } from "#cluster/raf
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { CatchUpPace } from "./catch-up-pace.ts";
-import type { ReceivedMarker } from "./piece-receiver.ts";
+import type { ReceivedMarker } from "./sparse-snapshot-receiver.ts";
 
 /** The methods of the log that are used here. */
 export type StorageLog = Pick<
@@ -33,14 +33,13 @@ interface Chunk {
   readonly entries: readonly Entry[];
   readonly bytes: number;
   readonly hasLarge: boolean;
-  /** Set instead of `entries` if the entry at `low` can only be sent as part of a piece. */
-  readonly pieceEnd?: Snapshot;
+  /** Set instead of `entries` if the entry at `low` can only be sent as part of a sparse snapshot. */
+  readonly sparseSnapshotEnd?: Snapshot;
 }
 
 /**
- * The durable log as a synchronous interface for the core. Terms are answered from runs that cover
- * the whole log, recent entries from memory. Older entries and the marker are loaded from disk
- * while the core continues.
+ * The durable log as a synchronous interface for the core. Terms are served from runs that cover the whole log, recent
+ * entries from memory. Older entries and the marker are loaded from disk while the core continues.
  *
  * Invariants: only fsynced entries are visible; loaded entries are discarded if the log was
  * truncated meanwhile (`#generation`); the terms of the runs increase; the core never gets a skip.
@@ -61,7 +60,7 @@ export class RaftStorage implements Storage {
   #markerLoading = false;
   /** The reads that hit damage and wait for their retry. Otherwise each Raft message would repeat them. */
   readonly #damaged = new Set<number>();
-  /** What this storage has added to `heldEntries`. */
+  /** The bytes that this storage has added to `heldEntries`. */
   #largeBytes = 0;
   #cancelLargeDrop: (() => void) | undefined;
 
@@ -88,7 +87,7 @@ export class RaftStorage implements Storage {
     return storage;
   }
 
-  /** Prepares for a new core after all undurable entries were lost. */
+  /** Prepares for a new core after all unsynced entries were lost. */
   async restart(initial: InitialState, end: number): Promise<void> {
     this.#generation++;
     this.#initial = initial;
@@ -118,21 +117,22 @@ export class RaftStorage implements Storage {
     this.#lastIndex = (entries[entries.length - 1] as Entry).index;
   }
 
-  /** The log was replaced by a marker, or its end by a piece. */
+  /** The log was replaced by a marker, or its end by a sparse snapshot. */
   installed(marker: ReceivedMarker): void {
     this.#generation++;
     this.#tail.clear();
     this.#chunks = [];
     this.#countLarge();
     this.#lastIndex = marker.firstIndex - 1;
-    if (marker.piece === undefined) {
+    if (marker.sparseSnapshot === undefined) {
       this.#marker = marker;
       this.#runs = [{ fromIndex: marker.firstIndex - 1, term: marker.previousTerm }];
       return;
     }
-    this.#cutRuns(marker.piece.fromIndex);
-    for (const run of marker.piece.termRuns)
+    this.#cutRuns(marker.sparseSnapshot.fromIndex);
+    for (const run of marker.sparseSnapshot.termRuns) {
       if (run.term !== this.#runs.at(-1)?.term) this.#runs.push(run);
+    }
   }
 
   /** Removes entries from `fromIndex`. */
@@ -173,7 +173,9 @@ export class RaftStorage implements Storage {
       this.#cancelLargeDrop = this.#deps.clock.after(limits.raftLargeKeptMs, () =>
         this.#dropLarge(),
       );
-    } else if (this.#largeBytes === 0) return;
+    } else if (this.#largeBytes === 0) {
+      return;
+    }
     let bytes = this.#tail.largeBytes;
     for (const chunk of this.#chunks) if (chunk.hasLarge) bytes += chunk.bytes;
     heldEntries.bytes += bytes - this.#largeBytes;
@@ -225,11 +227,12 @@ export class RaftStorage implements Storage {
 
   entries(low: number, high: number, bytesMax: number): Slice {
     if (low < this.#log.entries.firstIndex) return "compacted";
-    // Memory can still have merged entries, but the follower would have to write their removed records.
+    // Bypass the cache for a merged segment: it may still hold the original entries, and the follower would have to
+    // write records that were already removed.
     const isSparse = low <= this.#log.commitIndex && this.#log.entries.isSparseAt(low);
     const found = isSparse ? undefined : this.#inMemory(low, high, bytesMax);
     if (found !== undefined) return found;
-    if (this.pieceEnd(low) !== undefined) return "sparse";
+    if (this.sparseSnapshotEnd(low) !== undefined) return "sparse";
     void this.#load(low);
     return "unavailable";
   }
@@ -245,8 +248,9 @@ export class RaftStorage implements Storage {
     return undefined;
   }
 
-  pieceEnd(low: number): Snapshot | undefined {
-    return this.#chunks.find((chunk) => chunk.low === low && chunk.pieceEnd)?.pieceEnd;
+  sparseSnapshotEnd(low: number): Snapshot | undefined {
+    return this.#chunks.find((chunk) => chunk.low === low && chunk.sparseSnapshotEnd)
+      ?.sparseSnapshotEnd;
   }
 
   snapshot(): Snapshot | undefined {
@@ -259,13 +263,14 @@ export class RaftStorage implements Storage {
   }
 
   /**
-   * Entries and skips for a follower that fetches a piece, at the rate of followers that are behind. At a low rate
-   * there are fewer of them, because the follower waits only briefly for an answer.
+   * Reads entries and skips for a follower that is fetching a sparse snapshot, at the catch-up rate. A low rate makes
+   * the response smaller, because the follower waits only briefly for it.
    */
-  async readForPiece(low: number, toIndex: number): Promise<Entry[]> {
-    const pausedBytes = (this.#deps.catchUpBytesPerSecond * limits.piecePauseMsMax) / 1_000;
+  async readForSparseSnapshot(low: number, toIndex: number): Promise<Entry[]> {
+    const pausedBytes =
+      (this.#deps.catchUpBytesPerSecond * limits.sparseSnapshotPauseMsMax) / 1_000;
     const maxBytes = Math.min(pausedBytes || Infinity, baseLimits.raftMessageBytesMax);
-    await this.#pause(low, limits.piecePauseMsMax);
+    await this.#pause(low, limits.sparseSnapshotPauseMsMax);
     const entries = await this.#log.entries.read(low, { maxBytes, toIndex });
     this.#pace.read(payloadBytesOf(entries));
     return entries;
@@ -293,29 +298,30 @@ export class RaftStorage implements Storage {
     const isSparse = (): boolean => this.#log.entries.isSparseAt(low);
     const entries = isSparse() ? [] : await this.#log.entries.read(low, options);
     const misjudged = entries.find(({ index, term }) => term !== (this.term(index) ?? term));
-    if (misjudged !== undefined && generation === this.#generation)
+    if (misjudged !== undefined && generation === this.#generation) {
       await this.#correctTerms(misjudged);
-    // The segment can have been merged during the read, and the archive can have skips for a cold one.
-    if (isSparse() || entries.some(isSkip)) return this.#readPieceEnd(low, generation);
+    }
+    // The segment may have been merged during the read, and the archive can have skips for a cold one.
+    if (isSparse() || entries.some(isSkip)) return this.#readSparseSnapshotEnd(low, generation);
     if (generation !== this.#generation || entries[0]?.index !== low) return;
     const bytes = payloadBytesOf(entries);
     this.#keep({ low, entries, bytes, hasLarge: entries.some(isLarge) });
     this.#pace.read(bytes);
   }
 
-  async #readPieceEnd(low: number, generation: number): Promise<void> {
+  async #readSparseSnapshotEnd(low: number, generation: number): Promise<void> {
     const marker = await this.#log.entries.markerAfter(low);
     if (generation !== this.#generation || marker === undefined) return;
-    // A large state must not displace every chunk, itself included.
+    // Cap the counted size, so that a large state does not evict every chunk, including its own.
     const bytes = Math.min(marker.state.length, memoryPlan().catchUpBytes / 2);
-    this.#keep({ low, entries: [], bytes, hasLarge: false, pieceEnd: snapshotOf(marker) });
+    this.#keep({ low, entries: [], bytes, hasLarge: false, sparseSnapshotEnd: snapshotOf(marker) });
   }
 
   #keep(chunk: Chunk): void {
     const chunks = this.#chunks;
     chunks.push(chunk);
     const keptBytes = (): number => chunks.reduce((sum, { bytes }) => sum + bytes, 0);
-    // One entry can be larger than the budget.
+    // Always keep the new chunk, although a single entry can exceed the budget.
     const bytesMax = Math.max(memoryPlan().catchUpBytes, chunk.bytes);
     while (chunks.length > limits.raftChunksMax || keptBytes() > bytesMax) chunks.shift();
     this.#countLarge(chunk.entries);
@@ -332,8 +338,9 @@ export class RaftStorage implements Storage {
     const generation = this.#generation;
     const termMax = Math.max(this.term(index) as number, actual);
     const earlier = (await this.#log.entries.termRuns()).filter(({ term }) => term <= termMax);
-    if (generation === this.#generation)
+    if (generation === this.#generation) {
       this.#runs = [...earlier, ...this.#runs.filter(({ term }) => term > termMax)];
+    }
   }
 
   /**
@@ -358,8 +365,9 @@ export class RaftStorage implements Storage {
     const generation = this.#generation;
     try {
       const marker = await this.#log.entries.prefixMarker();
-      if (marker === undefined)
+      if (marker === undefined) {
         throw new ProglogError("DATA_LOSS", "the log's first .side file is missing or damaged");
+      }
       if (generation === this.#generation) this.#marker = marker;
     } catch (error) {
       this.#retryLater(error, MARKER_INDEX);

@@ -27,7 +27,7 @@ import {
   withFields,
 } from "#base";
 import type {
-  AppendAnswer,
+  AppendResponse,
   AppendedBatch,
   AppendTarget,
   ProducerIdentity,
@@ -47,7 +47,7 @@ export interface ForwardedAppend {
   readonly subject: string;
   readonly expectedOffset: number | undefined;
   readonly stamp: ProducerStamp | undefined;
-  /** The partition of a topic. Servers without topics refuse a request with this field. */
+  /** The partition of a topic. Servers without topics reject a request with this field. */
   readonly to?: AppendTarget | undefined;
   /** The client stream and the append's position in it, from 0. */
   readonly stream: { readonly id: number; readonly position: number } | undefined;
@@ -57,7 +57,7 @@ export interface ForwardedAppend {
 }
 
 export interface ForwardRequest {
-  /** The receiver must be the leader of this term; otherwise it refuses the request. */
+  /** The receiver must be the leader of this term; otherwise it rejects the request. */
   readonly term: number;
   /** The time that the sender waits for the response. */
   readonly timeoutMs: number;
@@ -65,7 +65,7 @@ export interface ForwardRequest {
 }
 
 export type ForwardResult =
-  | { readonly kind: "appended"; readonly answer: AppendAnswer }
+  | { readonly kind: "appended"; readonly response: AppendResponse }
   | { readonly kind: "producer"; readonly identity: ProducerIdentity }
   | { readonly kind: "appendedAll"; readonly batches: readonly AppendedBatch[] }
   | { readonly kind: "failed"; readonly error: ProglogError };
@@ -76,8 +76,8 @@ const APPEND_HEAD_BYTES_MAX = 105;
 const FLAG = { expectedOffset: 1, stamp: 2, stream: 4, trace: 8, to: 16 } as const;
 const TARGET_FLAG = { create: 1, partitionCount: 2 } as const;
 /**
- * Only the leader checks the name of a topic, so it can have any length here. With one character more than a name may
- * have, the leader rejects it as it would reject the whole name.
+ * Topic names are truncated to this length, because only the leader validates them. One character over the limit is
+ * enough for the leader to reject the name, as it would the full one.
  */
 const TOPIC_CHARS_SENT_MAX = baseLimits.topicNameCharsMax + 1;
 const APPENDED_BYTES = 38;
@@ -200,7 +200,7 @@ export function decodeForwardedRecord(body: Uint8Array): RecordInput {
   return { value, key, headers, timestampMs: timestampMs === 0 ? undefined : timestampMs };
 }
 
-/** The append as a leader without `PLACEMENT_LEVEL` can read it. */
+/** Removes the partition counts, so that a leader without `PLACEMENT_LEVEL` can decode the append. */
 export function withoutPartitionCounts(append: ForwardedAppend): ForwardedAppend {
   const plain = (to: AppendTarget): AppendTarget => withFields(to, { partitionCount: undefined });
   if (append.to?.partitionCount !== undefined) return withFields(append, { to: plain(append.to) });
@@ -220,7 +220,7 @@ export function encodeForwardResults(results: readonly ForwardResult[]): Uint8Ar
   const writer = new FieldWriter(bytesMax);
   for (const [at, result] of results.entries()) {
     if (result.kind === "appended") {
-      const { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch } = result.answer;
+      const { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch } = result.response;
       writer.u8(topicEpoch === undefined ? 0 : 4);
       writer.u64(baseOffset);
       writer.u32(recordCount);
@@ -260,9 +260,9 @@ export function decodeForwardResults(bytes: Uint8Array, count: number): ForwardR
 function readResult(reader: FieldReader, budget: ElementBudget): ForwardResult {
   switch (reader.u8()) {
     case 0:
-      return { kind: "appended", answer: readAnswer(reader, false) };
+      return { kind: "appended", response: readResponse(reader, false) };
     case 4:
-      return { kind: "appended", answer: readAnswer(reader, true) };
+      return { kind: "appended", response: readResponse(reader, true) };
     case 1:
       return { kind: "producer", identity: { id: reader.u64(), epoch: reader.u32() } };
     case 2:
@@ -280,9 +280,12 @@ function readResult(reader: FieldReader, budget: ElementBudget): ForwardResult {
   }
 }
 
-function readAnswer(reader: FieldReader, hasEpoch: boolean): AppendAnswer {
-  const [baseOffset, recordCount] = [reader.u64(), reader.u32()];
-  const [term, timestampMs, duplicate] = [reader.u64(), reader.u64(), reader.u8() === 1];
+function readResponse(reader: FieldReader, hasEpoch: boolean): AppendResponse {
+  const baseOffset = reader.u64();
+  const recordCount = reader.u32();
+  const term = reader.u64();
+  const timestampMs = reader.u64();
+  const duplicate = reader.u8() === 1;
   return hasEpoch
     ? { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch: reader.u64() }
     : { baseOffset, recordCount, term, timestampMs, duplicate };

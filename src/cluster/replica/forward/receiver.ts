@@ -38,11 +38,10 @@ interface FollowedStream {
 }
 
 /**
- * The leader's side of forwarding. Forwarded appends are decided here or refused; they are never
- * forwarded again.
+ * The leader's side of forwarding. Forwarded appends are decided here or rejected; they are never forwarded again.
  *
- * The appends of a stream may arrive in several requests, and the network may lose one. Each append
- * has a position, so that everything after a gap is refused.
+ * The appends of a stream may arrive in several requests, and the network may lose one. Each append has a position, so
+ * that everything after a gap is rejected.
  */
 export class ForwardedAppends {
   readonly #deps: ForwardedDeps;
@@ -61,10 +60,10 @@ export class ForwardedAppends {
   }
 
   /**
-   * Resolves with the results of all appends of a request. Rejects with `notAppended` if the whole
-   * request was refused.
+   * Resolves with the results of all appends of a request. Rejects with `notAppended` if the whole request was
+   * rejected.
    */
-  async answer(payload: Uint8Array, from: ReplicaId): Promise<Uint8Array> {
+  async respond(payload: Uint8Array, from: ReplicaId): Promise<Uint8Array> {
     const request = this.#taken(payload);
     const { clock, observer } = this.#deps;
     observer.count("forwarded_appends_total", request.appends.length);
@@ -145,11 +144,11 @@ export class ForwardedAppends {
     const options: AppendOptions = { to, expectedOffset, stamp, stream, signal, span, origin };
     // Copy the batch out of the shared frame, because the log writes base offset and leader epoch
     // into it.
-    const answer =
+    const response =
       kind === "batch"
         ? await local.appends.appendBatch(body.slice(), options)
         : await local.appends.append(recordOf(body), options);
-    return { kind: "appended", answer };
+    return { kind: "appended", response };
   }
 
   #streamOf({ stream, subject }: ForwardedAppend, from: ReplicaId): AppendStream {
@@ -163,7 +162,7 @@ export class ForwardedAppends {
       }
       const error = new ProglogError(
         "UNAVAILABLE",
-        "an earlier append of the same stream did not arrive",
+        "an earlier append on the same stream did not reach the leader",
         {
           notAppended: true,
         },
@@ -172,7 +171,7 @@ export class ForwardedAppends {
       throw error;
     }
     known.next += 1;
-    // Later appends of a stream that the map has dropped are refused.
+    // Later appends of a stream that the map has dropped are rejected.
     this.#streams.set(key, subject, known);
     return known.stream;
   }

@@ -14,7 +14,7 @@ import {
   RoundRobinQueue,
 } from "#base";
 import type {
-  AppendAnswer,
+  AppendResponse,
   AppendedBatch,
   AppendOptions,
   AppendOrigin,
@@ -28,7 +28,7 @@ import type {
   RecordInput,
   TargetedBatch,
 } from "#base";
-import { checkBatches, checkConditions, leaderTarget, refuseEarly } from "../appends/checks.ts";
+import { checkBatches, checkConditions, leaderTarget, rejectEarly } from "../appends/checks.ts";
 import { PendingAppends, quantaOfAppend } from "../appends/pending-appends.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -44,7 +44,7 @@ import {
 } from "./codec.ts";
 import type { ForwardedAppend, ForwardKind, ForwardResult } from "./codec.ts";
 
-/** What forwarding uses of the `Replica` on this server. */
+/** The parts of the local `Replica` that forwarding uses. */
 export interface LocalReplica {
   /** Whether this replica is the leader, or is alone and will be. */
   readonly decides: boolean;
@@ -60,8 +60,8 @@ export interface LocalReplica {
 }
 
 /**
- * Sends a request to another server, without retries. Rejects with `notAppended` if the request was
- * not sent or was refused as a whole.
+ * Sends a request to another server, without retries. Rejects with `notAppended` if the request was not sent or was
+ * rejected as a whole.
  */
 export type AskLeader = (
   leader: ConfigurationMember,
@@ -79,7 +79,7 @@ export interface ForwarderDeps {
   readonly schedule: (task: () => void) => void;
 }
 
-/** The leader that receives the unanswered appends of a stream. */
+/** The leader that receives the pending appends of a stream. */
 interface Route {
   readonly leader: number;
   readonly term: number;
@@ -89,10 +89,10 @@ interface Route {
 
 interface Session {
   route: Route | undefined;
-  /** Appends sent to the leader and not answered. */
+  /** The number of appends that were sent to the leader and await a response. */
   sent: number;
-  /** Appends sent or queued, and not answered. */
-  unanswered: number;
+  /** The number of appends, sent or still queued, that await a response. */
+  pendingCount: number;
 }
 
 /** An append that waits to be forwarded. */
@@ -115,10 +115,10 @@ interface Waiting {
  * - Each append is sent at most once. The leader is determined when it is sent.
  * - An error has `notAppended` only if the append was not sent, or the leader reported that it was
  *   not appended.
- * - All unanswered appends of a stream go to the same leader, in order. Appends for a new leader
- *   are refused until the earlier ones are answered.
- * - The number and size of queued and unanswered appends are limited, and subjects are served round
- *   robin, as on the leader.
+ * - All pending appends of a stream go to the same leader, in order. Appends for a new leader are rejected until the
+ *   earlier ones have completed.
+ * - The number and size of queued and pending appends are limited, and subjects are served round robin, as on the
+ *   leader.
  */
 export class Forwarder {
   readonly #deps: ForwarderDeps;
@@ -138,15 +138,12 @@ export class Forwarder {
     this.#nextStream = below(deps.random, 2 ** 31) * 2 ** 16;
   }
 
-  /**
-   * Whether an append must be forwarded: another server leads, or has unanswered appends of the
-   * same stream.
-   */
+  /** Whether an append must be forwarded: another server leads, or has pending appends of the same stream. */
   isNeeded(options: AppendOptions): boolean {
     return !this.#local.decides || this.#isElsewhere(options);
   }
 
-  append(record: RecordInput, options: AppendOptions): Promise<AppendAnswer> {
+  append(record: RecordInput, options: AppendOptions): Promise<AppendResponse> {
     const recordBytesMax = highestLimit(options.to);
     return this.#forward(
       options,
@@ -155,13 +152,13 @@ export class Forwarder {
       {
         local: () => this.#local.appends.append(record, options).then(appended),
       },
-    ).then(answerOf);
+    ).then(responseOf);
   }
 
-  appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
+  appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendResponse> {
     return this.#forward(options, "batch", () => checkedBatch(batch, options.to), {
       local: () => this.#local.appends.appendBatch(batch, options).then(appended),
-    }).then(answerOf);
+    }).then(responseOf);
   }
 
   appendAll(
@@ -202,10 +199,10 @@ export class Forwarder {
     return this.#forward({ signal, origin }, "producer", body, { local }).then(identityOf);
   }
 
-  /** Whether another server has unanswered appends of the same stream. */
+  /** Whether another server has pending appends of the same stream. */
   #isElsewhere({ stream }: AppendOptions): boolean {
     if (!this.#hasSessions || stream === undefined) return false;
-    return (this.#sessions.get(stream)?.unanswered ?? 0) > 0;
+    return (this.#sessions.get(stream)?.pendingCount ?? 0) > 0;
   }
 
   #forward(
@@ -216,8 +213,8 @@ export class Forwarder {
   ): Promise<ForwardResult> {
     let append: ForwardedAppend;
     try {
-      const refusal = this.#refusal(options);
-      if (refusal !== undefined) throw refusal;
+      const rejection = this.#rejection(options);
+      if (rejection !== undefined) throw rejection;
       checkConditions(options);
       const { expectedOffset, stamp, origin } = options;
       const to = leaderTarget(options.to);
@@ -225,14 +222,14 @@ export class Forwarder {
       append = { kind, subject, expectedOffset, stamp, to, stream: undefined, body: body() };
     } catch (caught) {
       if (caught instanceof AssertionError) throw caught;
-      return Promise.reject(refuseEarly(caught, options));
+      return Promise.reject(rejectEarly(caught, options));
     }
     const bytes = forwardedBytes(append);
     if (!this.#pending.admits(append.subject, bytes)) {
       const message = "too many appends are waiting for the leader; retry later";
       const full = limitError("pending_appends", message);
       return Promise.reject(
-        refuseEarly(reported(this.#deps.observer, full, append.subject), options),
+        rejectEarly(reported(this.#deps.observer, full, append.subject), options),
       );
     }
     return new Promise((resolve, reject) => {
@@ -242,7 +239,7 @@ export class Forwarder {
     });
   }
 
-  #refusal(options: AppendOptions): ProglogError | undefined {
+  #rejection(options: AppendOptions): ProglogError | undefined {
     const { signal, stream } = options;
     if (signal?.aborted === true) return abortError(signal);
     const failure = stream?.failed ?? stream?.closed;
@@ -255,7 +252,7 @@ export class Forwarder {
     if (stream === undefined) return undefined;
     let session = this.#sessions.get(stream);
     if (session === undefined) {
-      session = { route: undefined, sent: 0, unanswered: 0 };
+      session = { route: undefined, sent: 0, pendingCount: 0 };
       this.#sessions.set(stream, session);
       this.#hasSessions = true;
     }
@@ -265,7 +262,7 @@ export class Forwarder {
   #enter(waiting: Waiting): void {
     this.#queue.push(waiting.append.subject, waiting);
     this.#pending.add(waiting.append.subject, 1, waiting.bytes);
-    if (waiting.session !== undefined) waiting.session.unanswered += 1;
+    if (waiting.session !== undefined) waiting.session.pendingCount += 1;
     this.#pumpSoon();
   }
 
@@ -284,7 +281,7 @@ export class Forwarder {
       const { decides, leader } = this.#local;
       const { term } = this.#local.consensus;
       if (decides) this.#keep();
-      else if (leader === undefined) this.#refuseAll();
+      else if (leader === undefined) this.#rejectAll();
       else this.#send(leader, term, this.#take(leader.replicaId, term));
     }
   }
@@ -294,7 +291,7 @@ export class Forwarder {
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
       const { session, local, resolve } = next;
       if ((session?.sent ?? 0) > 0) {
-        this.#refuse(next, otherWay());
+        this.#reject(next, otherWay());
         continue;
       }
       // From here on, the local log keeps the order of the stream.
@@ -303,9 +300,9 @@ export class Forwarder {
     }
   }
 
-  #refuseAll(): void {
+  #rejectAll(): void {
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
-      this.#refuse(next, this.#local.appends.notLeader());
+      this.#reject(next, this.#local.appends.notLeader());
     }
   }
 
@@ -317,9 +314,9 @@ export class Forwarder {
       if (carried.length >= baseLimits.forwardAppendsMax) break;
       if (carried.length > 0 && bytes + next.bytes > baseLimits.forwardCallBytesMax) break;
       this.#queue.shift(quantaOfAppend(1, next.bytes));
-      const refusal = this.#refusalOf(next, leader, term);
-      if (refusal !== undefined) {
-        this.#refuse(next, refusal);
+      const rejection = this.#rejectionOf(next, leader, term);
+      if (rejection !== undefined) {
+        this.#reject(next, rejection);
         continue;
       }
       if (next.session !== undefined) next.session.sent += 1;
@@ -329,7 +326,7 @@ export class Forwarder {
     return carried;
   }
 
-  #refusalOf(waiting: Waiting, leader: number, term: number): ProglogError | undefined {
+  #rejectionOf(waiting: Waiting, leader: number, term: number): ProglogError | undefined {
     const { session, options } = waiting;
     const { signal, stream, origin } = options;
     if (signal?.aborted === true) return abortError(signal);
@@ -394,13 +391,13 @@ export class Forwarder {
       const text = `this server is not the leader and cannot connect to the leader, ${leader.name}`;
       return new ProglogError("NOT_LEADER", text, { details, notAppended: true, cause: error });
     }
-    const text = `the connection to the leader, ${leader.name}, was lost before it answered; the append may or may not be in the log`;
+    const text = `the connection to the leader, ${leader.name}, was lost before it responded; the append may or may not be in the log`;
     return new ProglogError("UNAVAILABLE", text, { cause: error });
   }
 
-  #refuse(waiting: Waiting, caught: ProglogError): void {
+  #reject(waiting: Waiting, caught: ProglogError): void {
     this.#leave(waiting);
-    waiting.reject(refuseEarly(caught, waiting.options));
+    waiting.reject(rejectEarly(caught, waiting.options));
   }
 
   #settle(waiting: Waiting, result: ForwardResult): void {
@@ -418,7 +415,7 @@ export class Forwarder {
   #leave({ append, session, bytes, forget }: Waiting): void {
     forget();
     this.#pending.add(append.subject, -1, -bytes);
-    if (session !== undefined) session.unanswered -= 1;
+    if (session !== undefined) session.pendingCount -= 1;
   }
 }
 
@@ -437,7 +434,10 @@ function timeoutOf({ origin }: AppendOptions, nowMs: number): number {
   return Math.max(1, Math.min(baseLimits.forwardTimeoutMs, Math.ceil(leftMs)));
 }
 
-/** The leader applies the limit of a topic, because this server may not have its latest settings. */
+/**
+ * The most permissive record size limit. The leader enforces the topic's own limit, because this server may not have
+ * the latest settings.
+ */
 function highestLimit(to: AppendTarget | undefined): number {
   return leaderTarget(to) === undefined
     ? baseLimits.recordBytesMax
@@ -451,20 +451,19 @@ function checkedBatch(batch: Uint8Array, to: AppendTarget | undefined): Uint8Arr
 }
 
 /**
- * The leader changed while earlier appends of the stream were unanswered, so later ones are refused
- * to keep the order.
+ * The leader changed while earlier appends of the stream were pending, so later ones are rejected to keep the order.
  */
 function otherWay(): ProglogError {
-  const text = "the leader changed while earlier appends of the same stream were unanswered";
+  const text = "the leader changed while earlier appends on the same stream were still pending";
   return new ProglogError("UNAVAILABLE", text);
 }
 
-function appended(answer: AppendAnswer): ForwardResult {
-  return { kind: "appended", answer };
+function appended(response: AppendResponse): ForwardResult {
+  return { kind: "appended", response };
 }
 
-function answerOf(result: ForwardResult): AppendAnswer {
-  if (result.kind === "appended") return result.answer;
+function responseOf(result: ForwardResult): AppendResponse {
+  if (result.kind === "appended") return result.response;
   throw mismatch();
 }
 

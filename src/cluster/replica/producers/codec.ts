@@ -10,7 +10,7 @@ import {
 } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 
-/** A batch in the producer table, kept so that a retry gets the same answer. */
+/** A batch in the producer table, kept so that a retry gets the same response. */
 export interface ProducerBatch {
   /** The sequence of its first record, 0..2^31−1. */
   readonly baseSequence: number;
@@ -22,7 +22,7 @@ export interface ProducerBatch {
   readonly appendedAt: number;
 }
 
-/** Sequences are below this number, and continue at 0. */
+/** Sequence numbers wrap around to 0 at this value. */
 export const SEQUENCES = 2_147_483_648;
 
 /** The next sequence of a producer; a new epoch starts at 0. */
@@ -92,8 +92,9 @@ export function encodeProducerCreated(created: ProducerCreated): Uint8Array {
 
 /** Throws `UNSUPPORTED_FORMAT` if the payload is invalid. */
 export function decodeProducerCreated(payload: Uint8Array): ProducerCreated {
-  if (payload.length < CREATED_HEAD_BYTES)
+  if (payload.length < CREATED_HEAD_BYTES) {
     throw malformed("a `producerCreated` entry is truncated");
+  }
   const created = {
     id: getU64(payload, 0),
     epoch: getU16(payload, 8),
@@ -128,7 +129,7 @@ export function checkProducerName(name: string): void {
   const bytes = textEncoder.encode(name);
   if (bytes.length > baseLimits.producerNameBytesMax || textDecoder.decode(bytes) !== name) {
     throw rejected(
-      `a producer name must be valid Unicode with at most ${baseLimits.producerNameBytesMax} bytes in UTF-8`,
+      `a producer name must be valid Unicode and at most ${baseLimits.producerNameBytesMax} bytes in UTF-8`,
     );
   }
 }

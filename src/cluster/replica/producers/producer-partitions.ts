@@ -1,5 +1,5 @@
 import { Arena, getU32, getU64, isTransientProducer, ProglogError, putU32, putU64 } from "#base";
-import type { Piece, ProducerIdentity, ProducerStamp } from "#base";
+import type { ArenaChunk, ProducerIdentity, ProducerStamp } from "#base";
 import type { PartitionId } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -13,7 +13,7 @@ import {
 } from "./codec.ts";
 import type { ProducerBatch } from "./codec.ts";
 import { RecentBatches } from "./recent-batches.ts";
-import type { RoomRequest } from "./recent-batches.ts";
+import type { CapacityRequest } from "./recent-batches.ts";
 import { SharedMap } from "./shared-map.ts";
 import { TransientQuota } from "./transient-quota.ts";
 
@@ -27,13 +27,13 @@ const ROW_BYTES_MAX = ROW_BYTES + baseLimits.producerBatchesMax * BATCH_BYTES;
 const ROUND_BYTES_MAX = limits.roundProposalsMax * ROW_BYTES_MAX;
 
 /** A node in the LRU list of all rows. */
-interface Row extends Piece {
+interface Row extends ArenaChunk {
   readonly key: string;
   readonly owner: string;
-  /** Whether `RecentBatches` counts it. */
+  /** Whether `RecentBatches` counts this row. */
   isRecent: boolean;
   readonly isTransient: boolean;
-  /** What `TransientQuota` counts for it. */
+  /** The bytes that `TransientQuota` counts for this row. */
   transientBytes: number;
   older: Row | undefined;
   newer: Row | undefined;
@@ -54,10 +54,10 @@ export interface LastBatch extends ProducerIdentity {
 
 /**
  * The last batches of producers in topics; those in `default` are part of the producer. A full table evicts its least
- * recently used rows, which is also how the rows of deleted topics disappear. Like the producer table, what `encode`
- * returns is a pure function of the log's entries.
+ * recently used rows, which is also how the rows of deleted topics disappear. Like the producer table, the encoded form
+ * is a pure function of the log's entries.
  *
- * Rows are kept as `encode` returns them, because each new segment stores them.
+ * Rows are kept in encoded form, because each new segment stores them.
  */
 export class ProducerPartitions {
   /** Called when the full table evicts a row of a transient producer. `#dropped` does not keep these. */
@@ -180,10 +180,13 @@ export class ProducerPartitions {
       this.#uncountTransient(row);
     }
     this.releaseAll();
-    this.#isTight = !this.#recent.hasRoomForAll(ROUND_BYTES_MAX);
+    this.#isTight = !this.#recent.hasCapacityForAll(ROUND_BYTES_MAX);
   }
 
-  /** Whether a transient producer has room for one more batch. Unlimited growth would evict the rows of quiet producers. */
+  /**
+   * Whether a transient producer has capacity for one more batch. Unlimited growth would evict the rows of quiet
+   * producers.
+   */
   admitsTransient(producer: OwnedProducer, partition: PartitionId): boolean {
     if (this.#transient.admits(producer, producer.owner)) return true;
     const own = this.#rows.get(keyOf(producer.id, producer.epoch, partition));
@@ -191,14 +194,15 @@ export class ProducerPartitions {
     return this.#epochOf(own) !== producer.epoch || own.length === ROW_BYTES_MAX;
   }
 
-  /** Reserves room for one more batch. Returns false if its subject has used up its share. */
+  /** Reserves capacity for one more batch. Returns false if its subject has used up its share. */
   reserve(
     { id: producerId, epoch, owner }: OwnedProducer,
     partition: PartitionId,
-    { isAlone, nowMs }: Pick<RoomRequest, "isAlone" | "nowMs">,
+    { isAlone, nowMs }: Pick<CapacityRequest, "isAlone" | "nowMs">,
   ): boolean {
     if (isTransientProducer(producerId) && this.#recent.hasUsedHalf(owner)) {
-      // Plain appends also work without a producer, so they leave the rest to the other producers.
+      // Transient producers leave the remaining capacity to other producers, because plain appends also work without a
+      // producer.
       const own = this.#rows.get(keyOf(producerId, epoch, partition));
       if (own?.isRecent !== true || own.length < ROW_BYTES_MAX) return false;
     }
@@ -222,8 +226,8 @@ export class ProducerPartitions {
   }
 
   /**
-   * Whether a batch continues those of its producer in a deleted topic: it is the next one, or repeats
-   * one whose answer was lost. Looks at all rows.
+   * Whether a batch continues those of its producer in a deleted topic: it is the next one, or repeats one whose
+   * response was lost. Looks at all rows.
    */
   continues(
     { id, epoch, sequence }: ProducerStamp,
@@ -255,15 +259,15 @@ export class ProducerPartitions {
     if (batches.length > baseLimits.producerBatchesMax) batches.shift();
     if (before === undefined) this.#dropped.delete(key);
     else this.#remove(before);
-    const piece = this.#arena.add(ROW_BYTES + batches.length * BATCH_BYTES);
+    const allocation = this.#arena.add(ROW_BYTES + batches.length * BATCH_BYTES);
     const { bytes } = this.#arena;
-    putU64(bytes, piece.at, id);
-    putU64(bytes, piece.at + 8, partition.topicId);
-    putU32(bytes, piece.at + 16, partition.partition);
-    putU32(bytes, piece.at + COUNTS_AT, epoch + batches.length * 65_536);
-    let at = piece.at + ROW_BYTES;
+    putU64(bytes, allocation.at, id);
+    putU64(bytes, allocation.at + 8, partition.topicId);
+    putU32(bytes, allocation.at + 16, partition.partition);
+    putU32(bytes, allocation.at + COUNTS_AT, epoch + batches.length * 65_536);
+    let at = allocation.at + ROW_BYTES;
     for (const each of batches) at = writeBatch(bytes, at, each);
-    this.#insert(key, owner, piece);
+    this.#insert(key, owner, allocation);
     while (this.#oldest !== undefined && this.bytes > this.#capacityBytes) {
       if (this.#oldest.isTransient) this.onTransientEvicted(this.#producerOf(this.#oldest));
       this.#drop(this.#oldest);
@@ -306,12 +310,15 @@ export class ProducerPartitions {
       const count = batchesAt <= bytes.length ? getU32(bytes, at + COUNTS_AT) >>> 16 : 0;
       const end = batchesAt + count * BATCH_BYTES;
       if (count === 0 || end > bytes.length) {
-        throw new ProglogError("UNSUPPORTED_FORMAT", "the producers of topics are truncated");
+        throw new ProglogError(
+          "UNSUPPORTED_FORMAT",
+          "the stored per-partition producer state is truncated",
+        );
       }
       const id = getU64(bytes, at);
       const partition = { topicId: getU64(bytes, at + 8), partition: getU32(bytes, at + 16) };
-      const piece = { at, length: end - at };
-      this.#insert(keyOf(id, this.#epochOf(piece), partition), ownerOf(id), piece);
+      const allocation = { at, length: end - at };
+      this.#insert(keyOf(id, this.#epochOf(allocation), partition), ownerOf(id), allocation);
       at = end;
     }
   }
@@ -320,19 +327,19 @@ export class ProducerPartitions {
     for (let row = this.#oldest; row !== undefined; row = row.newer) yield row;
   }
 
-  #epochOf({ at }: Piece): number {
+  #epochOf({ at }: ArenaChunk): number {
     return getU32(this.#arena.bytes, at + COUNTS_AT) & 0xffff;
   }
 
-  #producerOf(row: Piece): ProducerIdentity {
+  #producerOf(row: ArenaChunk): ProducerIdentity {
     return { id: getU64(this.#arena.bytes, row.at), epoch: this.#epochOf(row) };
   }
 
-  #lastBatchIn({ at, length }: Piece): ProducerBatch {
+  #lastBatchIn({ at, length }: ArenaChunk): ProducerBatch {
     return readBatch(this.#arena.bytes, at + length - BATCH_BYTES);
   }
 
-  #batchesIn({ at, length }: Piece): ProducerBatch[] {
+  #batchesIn({ at, length }: ArenaChunk): ProducerBatch[] {
     const batches: ProducerBatch[] = [];
     for (let next = at + ROW_BYTES; next < at + length; next += BATCH_BYTES) {
       batches.push(readBatch(this.#arena.bytes, next));
@@ -340,7 +347,7 @@ export class ProducerPartitions {
     return batches;
   }
 
-  #insert(key: string, owner: string, { at, length }: Piece): void {
+  #insert(key: string, owner: string, { at, length }: ArenaChunk): void {
     const older = this.#newest;
     const id = getU64(this.#arena.bytes, at);
     const isTransient = isTransientProducer(id);

@@ -16,9 +16,9 @@ export interface TransientUse {
 /**
  * Keeps the transient producers of a `ProducerTable` from evicting the others.
  *
- * The table's eviction rule must stay that of released servers, or the replicas of a mixed cluster would
- * differ. So the leader chooses entries that all releases apply alike: a new producer replaces the one
- * with its id, and the one with its stored name.
+ * The table's eviction rule must match that of released servers, or the replicas of a mixed cluster would diverge. So
+ * the leader chooses entries that all releases apply alike: a new producer replaces the one with its id, and the one
+ * with its stored name.
  */
 export class TransientProducers {
   readonly #table: ReadonlyMap<number, Producer>;
@@ -106,7 +106,7 @@ export class TransientProducers {
   }
 
   /** If the table is full: the payload of an entry that replaces two transient producers by an unused one. */
-  makeRoom(): ProducerCreated | undefined {
+  freeCapacity(): ProducerCreated | undefined {
     const countMin = limits.transientProducersRatioMin * this.#producersMax;
     if (!this.#isFull || this.#count - 1 < countMin) return undefined;
     const first = this.#shares.firstAboveShare();

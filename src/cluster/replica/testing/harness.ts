@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { setImmediate as afterTurn } from "node:timers/promises";
 import { ProglogError, seededRandom, soleVoter } from "#base";
-import type { AppendAnswer, Clock, ErrorCode, RecordInput } from "#base";
+import type { AppendResponse, Clock, ErrorCode, RecordInput } from "#base";
 import { ENTRY_TYPE, Log } from "#storage/log";
 import type { Entry, LogOptions } from "#storage/log";
 import type { ReplicaOptions } from "../options.ts";
@@ -53,7 +53,9 @@ export interface Fixture extends LogFixture {
 
 /** A new log of a sole voter on the simulated disk. It needs no closing. */
 export async function openLogFixture(options: Partial<LogOptions> = {}): Promise<LogFixture> {
-  const [disk, producers, logClock] = [new HoldingDisk(), new ProducerTable(), new FakeClock()];
+  const disk = new HoldingDisk();
+  const producers = new ProducerTable();
+  const logClock = new FakeClock();
   await disk.makeDirectory("/log");
   const log = await Log.open({
     directory: "/log",
@@ -67,7 +69,7 @@ export async function openLogFixture(options: Partial<LogOptions> = {}): Promise
   return { log, disk, producers, logClock };
 }
 
-/** A leading replica on such a log. */
+/** Starts a leader on a log from `openLogFixture`. */
 export async function startFixture(
   logOptions: Partial<LogOptions> = {},
   options: Partial<ReplicaOptions> = {},
@@ -106,8 +108,8 @@ export function bytesOf(text: string): Uint8Array {
 
 export const record: RecordInput = { value: bytesOf("v") };
 
-export const offsets = (answers: readonly AppendAnswer[]): number[] =>
-  answers.map(({ baseOffset }) => baseOffset);
+export const offsets = (responses: readonly AppendResponse[]): number[] =>
+  responses.map(({ baseOffset }) => baseOffset);
 
 /** Checks that the promise rejects with this code and this value of `notAppended`. */
 export async function rejects(

@@ -42,7 +42,7 @@ import type { TargetPartition } from "../target-partition.ts";
 import { ConnectedIds } from "./connected-ids.ts";
 import { ConnectionOrder } from "./connection-order.ts";
 import type { RequestPath } from "./connection-order.ts";
-import { noRoom, refusal } from "./errors.ts";
+import { capacityError, rejection } from "./errors.ts";
 import { EvictionOrder } from "./eviction-order.ts";
 import { OpenTransactionQuota, evictionFor } from "./capacity.ts";
 import type { TransactionCapacity } from "./capacity.ts";
@@ -63,7 +63,7 @@ export interface NextEntry {
 
 /** `producer` is the identity of the transactional id afterwards. */
 export type TransactionStep =
-  /** The log already is as requested. */
+  /** The log is already in the requested state, so no entry is needed. */
   | { readonly kind: "answer"; readonly producer: ProducerIdentity | undefined }
   /**
    * `ends` is set if the entry ends an open transaction. That unblocks readers and retention, so the entry may use the
@@ -106,7 +106,7 @@ export interface TransactionRulesDeps {
  * - It reads the appended view of the table. Before `decide`, the table must have all decided entries,
  *   and after it, the entry of the step.
  * - Each step is one entry or none, so a request can be repeated at another leader.
- * - Methods throw a `ProglogError` with `notAppended` to refuse.
+ * - Methods throw a `ProglogError` with `notAppended` to reject.
  */
 export class TransactionRules {
   readonly #log: { readonly topics: TopicTable };
@@ -161,7 +161,10 @@ export class TransactionRules {
     if (row.open?.partitions.get(partition) !== undefined) return row;
     if (!addsPartition) {
       const where = `partition ${partition.partition} of "${partition.topic.name}"`;
-      throw refusal("invalid-state", `${where} is not in an open transaction of ${nameOf(row)}`);
+      throw rejection(
+        "invalid-state",
+        `${where} is not part of an open transaction for ${nameOf(row)}`,
+      );
     }
     if (isInternalTopic(partition.topic)) throw invalidTopic(partition.topic.name);
     if (!isAhead) this.#checkPartitions(row, 1);
@@ -183,12 +186,12 @@ export class TransactionRules {
     this.#quota.releaseAll();
   }
 
-  /** Why a batch outside of a transaction must not have this producer id; undefined if it may. */
-  plainRefusal(producerId: number): ProglogError | undefined {
+  /** The error for a non-transactional batch that uses a transactional producer's id; otherwise undefined. */
+  plainRejection(producerId: number): ProglogError | undefined {
     if (this.#table.ofProducer(producerId) === undefined) return undefined;
     const message = `producer ${producerId} can append only in transactions`;
-    // With this code, a client of gRPC or HTTP creates another producer.
-    return refusal("invalid-state", message, "UNKNOWN_PRODUCER");
+    // This error code makes gRPC and HTTP clients create a new producer.
+    return rejection("invalid-state", message, "UNKNOWN_PRODUCER");
   }
 
   #init(request: InitTransactions, subject: string | undefined, at: NextEntry): TransactionStep {
@@ -198,7 +201,7 @@ export class TransactionRules {
     const isOwn = row === undefined || row.owner === ownerOf(subject);
     if (row !== undefined && !isOperator) checkOwner(row, subject);
     const owner = isOwn || !isOperator ? ownerOf(subject) : "";
-    // Without a row, nothing is known that the client's identity could contradict.
+    // Without a row, there is nothing to check the client's identity against, so it is ignored.
     const previous = row && request.producer;
     if (row !== undefined && previous !== undefined && !isSame(previous, row.producer)) {
       if (isSame(previous, row.previous)) return { kind: "answer", producer: row.producer };
@@ -222,8 +225,8 @@ export class TransactionRules {
     }
     if (eviction.kind === "full") {
       const message =
-        "the cluster has no room for another transactional id of this client, and its others have open transactions; retry later, or use fewer ids";
-      throw noRoom("transactional_ids", message);
+        "the cluster has reached its limit of transactional ids, and this client's other ids all have open transactions; retry later, or use fewer ids";
+      throw capacityError("transactional_ids", message);
     }
     const producer = row ? successorOf(row.producer) : { id: NEW_PRODUCER_ID, epoch: 0 };
     const { producerIds: dropped } = eviction;
@@ -265,10 +268,10 @@ export class TransactionRules {
     const countMax = limits.transactionOffsetEntriesMax;
     const isTooLarge = (open?.offsetBytes ?? 0) + offsets.length > bytesMax;
     if (isTooLarge || (open?.offsets.length ?? 0) >= countMax) {
-      const message = `the transaction of ${nameOf(row)} can commit offsets at most ${countMax} times, with ${bytesMax} bytes in all; end it sooner`;
-      throw refusal("too-many-offsets", message);
+      const message = `the transaction for ${nameOf(row)} can commit offsets at most ${countMax} times, up to ${bytesMax} bytes in total; commit the transaction sooner`;
+      throw rejection("too-many-offsets", message);
     }
-    this.#checkRoom(row, OPEN_BYTES.offsets + offsets.length);
+    this.#checkCapacity(row, OPEN_BYTES.offsets + offsets.length);
     if (open === undefined) this.#opening.push(row);
     const payload = encodeTransaction({ kind: "offsets", producer, offsets });
     return { kind: "append", payload, producer, ends: undefined };
@@ -282,8 +285,8 @@ export class TransactionRules {
     if (known === undefined || !hasProducer(known, producer)) {
       // Flink repeats its last commits when it restores a checkpoint. It survives this error, but restarts forever
       // after `unknown-producer`. Success would be wrong, because the transaction may have been aborted.
-      const message = `the transactional id ${nameOf(request)} has no producer ${producer.id}; it may have been dropped, so the result of its transaction is unknown`;
-      throw refusal("fenced", message);
+      const message = `the transactional id ${nameOf(request)} is not assigned to producer ${producer.id}; the id may have been dropped, so the result of its transaction is unknown`;
+      throw rejection("fenced", message);
     }
     if (raisesEpoch && known.open === undefined && isSame(producer, known.previous)) {
       if (known.lastResult !== undefined) return repeatedEnd(known, result);
@@ -292,7 +295,8 @@ export class TransactionRules {
     }
     const row = this.#current(request, subject, "transaction");
     if (row.open === undefined && !raisesEpoch) return repeatedEnd(row, result);
-    // With version 2, a client aborts even if none of its batches has arrived, to fence them.
+    // Only a commit needs an open transaction. In transaction version 2, a client aborts even if none of its batches
+    // has arrived, in order to fence them.
     if (row.open === undefined && commit) throw notOpen(row);
     const next = raisesEpoch ? successorOf(producer) : producer;
     const { term, appendedAt } = at;
@@ -332,7 +336,7 @@ export class TransactionRules {
     return { kind: "append", payload, producer: resolved(next, at), ends: "abort" };
   }
 
-  /** The pending offsets as records of the groups. If their topic was deleted, so were the groups. */
+  /** Encodes the pending offsets as records for the groups topic. If that topic was deleted, so were the groups. */
   #offsetParts({ open }: TransactionRow, { term, appendedAt }: NextEntry): TopicPart[] {
     const to = this.#log.topics.named(GROUPS_TOPIC)?.partitions[0];
     if (to === undefined || open === undefined || open.offsets.length === 0) return [];
@@ -352,12 +356,15 @@ export class TransactionRules {
     const row = this.#table.named(transactionalId);
     if (row !== undefined) checkOwner(row, subject);
     if (row === undefined || !hasProducer(row, producer)) {
-      const message = `the transactional id ${nameOf({ transactionalId })} has no producer ${producer.id}; it may have been dropped, so initialize it again`;
-      throw refusal("unknown-producer", message);
+      const message = `the transactional id ${nameOf({ transactionalId })} is not assigned to producer ${producer.id}; the id may have been dropped, so initialize it again`;
+      throw rejection("unknown-producer", message);
     }
     if (!isSame(producer, row.producer)) throw fenced(row, producer);
     if (!this.#order.admits(row, path, connection)) {
-      throw refusal("old-connection", `the producer of ${nameOf(row)} has a newer connection`);
+      throw rejection(
+        "old-connection",
+        `the producer with the transactional id ${nameOf(row)} has switched to a newer connection`,
+      );
     }
     this.#connected.note(transactionalId, client);
     return row;
@@ -375,18 +382,18 @@ export class TransactionRules {
 
   #checkPartitions(row: TransactionRow, added: number): void {
     if (this.#quota.partitionsOf(row) + added > baseLimits.transactionPartitionsMax) {
-      const message = `the transaction of ${nameOf(row)} can have at most ${baseLimits.transactionPartitionsMax} partitions; end it sooner`;
-      throw refusal("too-many-partitions", message);
+      const message = `the transaction for ${nameOf(row)} can include at most ${baseLimits.transactionPartitionsMax} partitions; commit it sooner`;
+      throw rejection("too-many-partitions", message);
     }
-    this.#checkRoom(row, added * OPEN_BYTES.partition);
+    this.#checkCapacity(row, added * OPEN_BYTES.partition);
   }
 
-  #checkRoom({ owner, open }: TransactionRow, bytes: number): void {
+  #checkCapacity({ owner, open }: TransactionRow, bytes: number): void {
     const needed = bytes + (open === undefined ? OPEN_BYTES.transaction : 0);
     if (this.#quota.fits(this.#table, owner, needed)) return;
     const message =
-      "the open transactions of this client have used up their share of partitions and offsets; retry when some have ended";
-    throw noRoom("open_transactions", message);
+      "this client's open transactions have used up their quota of partitions and offsets; retry when some have ended";
+    throw capacityError("open_transactions", message);
   }
 }
 
@@ -395,18 +402,21 @@ function checkInit({ transactionalId, timeoutMs, timeoutMsMax }: InitTransaction
   const msMax = timeoutMsMax ?? baseLimits.transactionTimeoutMsMax;
   const bytes = utf8Length(transactionalId);
   if (bytes === 0 || bytes > bytesMax) {
-    throw refusal("invalid-id", `a transactional id has ${bytes} bytes; it needs 1 to ${bytesMax}`);
+    throw rejection(
+      "invalid-id",
+      `a transactional id must be 1 to ${bytesMax} bytes long, not ${bytes}`,
+    );
   }
   if (!Number.isInteger(timeoutMs) || timeoutMs < 1 || timeoutMs > msMax) {
     const message = `the transaction timeout is ${timeoutMs} ms; it must be from 1 to ${msMax}`;
-    throw refusal("invalid-timeout", message);
+    throw rejection("invalid-timeout", message);
   }
 }
 
 function checkOwner(row: TransactionRow, subject: string | undefined): void {
   if (row.owner === "" || row.owner === subject) return;
   const message = `the transactional id ${nameOf(row)} belongs to another client; use another id`;
-  throw refusal("other-owner", message);
+  throw rejection("other-owner", message);
 }
 
 /** The response to a request to end a transaction that is not open. */
@@ -414,7 +424,7 @@ function repeatedEnd(row: TransactionRow, result: TransactionResult): Transactio
   if (row.lastResult === result) return { kind: "answer", producer: row.producer };
   if (row.lastResult === undefined) throw notOpen(row);
   const ended = row.lastResult === "commit" ? "committed" : "aborted";
-  throw refusal("invalid-state", `the transaction of ${nameOf(row)} was already ${ended}`);
+  throw rejection("invalid-state", `the transaction for ${nameOf(row)} was already ${ended}`);
 }
 
 function hasProducer(row: TransactionRow, { id }: ProducerIdentity): boolean {
@@ -434,14 +444,14 @@ function nameOf({ transactionalId }: Pick<TransactionRow, "transactionalId">): s
 }
 
 function fenced(row: TransactionRow, { id, epoch }: ProducerIdentity): ProglogError {
-  const message = `producer ${id} with epoch ${epoch} is not the present one of ${nameOf(row)}: another producer has started with this transactional id, or its transaction has ended`;
-  return refusal("fenced", message);
+  const message = `producer ${id} with epoch ${epoch} is not the current producer of ${nameOf(row)}: another producer has started with this transactional id, or its transaction has ended`;
+  return rejection("fenced", message);
 }
 
 function notOpen(row: TransactionRow): ProglogError {
-  return refusal("invalid-state", `${nameOf(row)} has no open transaction`);
+  return rejection("invalid-state", `${nameOf(row)} has no open transaction`);
 }
 
 function invalidTopic(name: string): ProglogError {
-  return refusal("invalid-topic", `the topic "${name}" cannot be written in a transaction`);
+  return rejection("invalid-topic", `the topic "${name}" cannot be written to in a transaction`);
 }

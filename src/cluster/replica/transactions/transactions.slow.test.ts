@@ -9,9 +9,9 @@ import {
   isGapBatch,
   markerBatch,
   ProglogError,
-  transactionRefusalOf,
+  transactionRejectionOf,
 } from "#base";
-import type { AppendOptions, ProducerIdentity, TransactionRefusal } from "#base";
+import type { AppendOptions, ProducerIdentity, TransactionRejection } from "#base";
 import { recordsAt } from "../records-at.ts";
 import { realDisk } from "#storage/log";
 import type { Disk, Log } from "#storage/log";
@@ -104,9 +104,9 @@ async function visible(replica: Replica, of = ORDERS): Promise<string[]> {
     .map(({ value }) => new TextDecoder().decode(value ?? undefined));
 }
 
-async function refused(promise: Promise<unknown>, reason: TransactionRefusal): Promise<void> {
+async function refused(promise: Promise<unknown>, reason: TransactionRejection): Promise<void> {
   await assert.rejects(promise, (error: ProglogError) => {
-    assert.deepEqual([transactionRefusalOf(error), error.notAppended], [reason, true]);
+    assert.deepEqual([transactionRejectionOf(error), error.notAppended], [reason, true]);
     return true;
   });
 }
@@ -141,7 +141,9 @@ test("a batch behind the end in the same round is refused, and one before it is 
   withTopics(async (replica) => {
     const client = await new Client(replica, 1).init();
     await client.add(ORDERS);
-    const [before, end, behind] = [client.send("a", 0), client.end("commit"), client.send("b", 1)];
+    const before = client.send("a", 0);
+    const end = client.end("commit");
+    const behind = client.send("b", 1);
     await Promise.all([before, end, refused(behind, "invalid-state")]);
     assert.deepEqual(await visible(replica), ["a"]);
   }));

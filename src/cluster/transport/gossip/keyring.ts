@@ -41,7 +41,7 @@ export class Keyring {
   /** Adds a key for decryption. The first key also encrypts. */
   install(key: Uint8Array): void {
     if (!KEY_SIZES.includes(key.length)) {
-      throw misconfigured(`a gossip key must have 16, 24 or 32 bytes, not ${key.length}`);
+      throw misconfigured(`a gossip key must be 16, 24 or 32 bytes long, not ${key.length}`);
     }
     if (this.#find(key) !== undefined) return;
     if (this.#keys.length >= limits.gossipKeysMax) {
@@ -117,7 +117,7 @@ function open(key: Buffer, sealed: Uint8Array, associated: Uint8Array): Buffer |
   }
 }
 
-/** Removes the padding of version 0, to blocks of 16 bytes as in PKCS #7. */
+/** Removes the PKCS #7 padding (16-byte blocks) that version 0 of the format uses. */
 function unpadded(plaintext: Uint8Array): Uint8Array | undefined {
   const padding = plaintext.at(-1) ?? 0;
   if (padding === 0 || padding > 16 || padding > plaintext.length) return undefined;

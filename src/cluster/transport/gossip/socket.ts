@@ -60,7 +60,7 @@ export class GossipSocket implements AsyncDisposable {
     const keyring = options.keyring ?? new Keyring([]);
     const ip = await addressOfHost(options.host);
     if (keyring.isEmpty && !isLoopbackIp(ip)) {
-      const sentence = `gossip on ${options.host} is not encrypted: beyond loopback a key is required`;
+      const sentence = `gossip on ${options.host} is not encrypted: a key is required on non-loopback addresses`;
       throw new ProglogError("CONFIGURATION", sentence);
     }
     return new GossipSocket(await bindBoth(ip, options.port), keyring, options);
@@ -90,17 +90,17 @@ export class GossipSocket implements AsyncDisposable {
     udp.on("message", (packet, from) => this.#receive(packet, from));
     tcp.on("connection", (socket) => this.#server.accept(socket));
     const failed = ({ message }: Error): void =>
-      this.#complaints.add("gossip.socket-failed", "socket", message);
+      this.#complaints.add("gossip.socket-failed", "socket", undefined, message);
     udp.on("error", failed);
     tcp.on("error", failed);
   }
 
-  /** The bytes of a packet in addition to its messages. */
+  /** The bytes that the checksum and encryption add to a packet. */
   get packetOverheadBytes(): number {
     return packetOverhead(this.keyring);
   }
 
-  /** Starts to pass on received messages. Earlier ones are dropped. */
+  /** Starts delivering received messages to `onInput`. Messages that arrived earlier were dropped. */
   start(onInput: (input: Input) => void): void {
     this.#onInput = onInput;
   }
@@ -153,9 +153,10 @@ export class GossipSocket implements AsyncDisposable {
   #receive(packet: Buffer, from: RemoteInfo): void {
     this.#observer.count("gossip_packets_received_total");
     this.#observer.count("gossip_received_bytes_total", packet.length);
-    const { messages, refused } = decodePacket(packet, this.keyring);
-    for (const reason of refused)
+    const { messages, rejected } = decodePacket(packet, this.keyring);
+    for (const reason of rejected) {
       this.#complaints.add("gossip.packet-dropped", reason, from.address);
+    }
     for (const { kind } of messages) {
       this.#observer.count("gossip_messages_received_total", 1, KIND(kind));
     }

@@ -22,10 +22,10 @@ interface Served {
   readonly socket: Socket;
   /** The bytes held for an incomplete message. */
   heldBytes: number;
-  /** The message is complete and will be answered, even if other streams arrive. */
+  /** The message is complete, so the stream gets its reply and is not evicted for newer streams. */
   isWhole: boolean;
   readonly release: () => void;
-  readonly refuse: (what: string, text: string) => void;
+  readonly reject: (what: string, text: string) => void;
 }
 
 /**
@@ -73,7 +73,7 @@ export class GossipServer {
   }
 
   /**
-   * Closes the oldest stream whose message is incomplete or was refused. Returns false if there is
+   * Closes the oldest stream whose message is incomplete or was rejected. Returns false if there is
    * none.
    */
   #dropOldest(): boolean {
@@ -91,18 +91,18 @@ export class GossipServer {
     return false;
   }
 
-  /** Refuses the streams that use the most memory until the total is below the limit. */
+  /** Rejects the streams that use the most memory until the total is below the limit. */
   #dropLargest(): void {
     while (this.#heldBytes > limits.gossipServedBytesMax) {
       const all = [...this.#served.values()];
       const most = all.reduce((one, other) => (other.heldBytes > one.heldBytes ? other : one));
-      most.refuse("stream_memory", "try later");
+      most.reject("stream_memory", "too much gossip data is buffered; retry later");
     }
   }
 
   #read(stream: number, socket: Socket, from: string): void {
     const { keyring, complaints, onInput } = this.#deps;
-    // Dropped together with its bytes, while the connection may remain open for a while.
+    // `release` drops the reader to free its buffer, because the connection may remain open for a while.
     let reader: StreamReader | undefined = new StreamReader(keyring);
     const hold = (bytes: number): void => {
       this.#heldBytes += bytes - served.heldBytes;
@@ -112,12 +112,12 @@ export class GossipServer {
       reader = undefined;
       hold(0);
     };
-    const refuse = (what: string, text: string): void => {
+    const reject = (what: string, text: string): void => {
       release();
       complaints.add("gossip.stream-dropped", what, from, text);
       this.#end(socket, { kind: "error", text });
     };
-    const served: Served = { socket, heldBytes: 0, isWhole: false, release, refuse };
+    const served: Served = { socket, heldBytes: 0, isWhole: false, release, reject };
     this.#served.set(stream, served);
     socket.on("data", (chunk) => {
       // Ignore everything after the message.
@@ -128,8 +128,8 @@ export class GossipServer {
         this.#dropLargest();
         return;
       }
-      if ("refused" in verdict) {
-        refuse("stream", verdict.refused);
+      if ("rejected" in verdict) {
+        reject("stream", verdict.rejected);
         return;
       }
       release();
@@ -179,13 +179,14 @@ export class GossipDialer {
       isDone = true;
       cancelTimeout();
       socket.destroy();
-      if (typeof reply !== "string") onInput({ kind: "stream-reply", stream, message: reply });
-      else {
+      if (typeof reply !== "string") {
+        onInput({ kind: "stream-reply", stream, message: reply });
+      } else {
         observer.count("gossip_streams_total", 1, FAILED);
         onInput({ kind: "stream-failed", stream, text: reply });
       }
     };
-    const cancelTimeout = clock.after(timeoutMs, () => end(`no answer within ${timeoutMs} ms`));
+    const cancelTimeout = clock.after(timeoutMs, () => end(`no response within ${timeoutMs} ms`));
     this.#sockets.add(socket);
     observer.count("gossip_streams_total", 1, OPENED);
     socket.write(encodeStream(message, keyring));
@@ -193,14 +194,14 @@ export class GossipDialer {
       if (isDone) return;
       const verdict = reader.push(chunk);
       if (verdict === "more") return;
-      if ("refused" in verdict) end(`the answer was not understood: ${verdict.refused}`);
+      if ("rejected" in verdict) end(`the response could not be decoded: ${verdict.rejected}`);
       else end(verdict);
     });
     socket.on("error", (error) => end(error.message));
-    socket.on("end", () => end("closed without an answer"));
+    socket.on("end", () => end("the connection closed without a response"));
     socket.on("close", () => {
       this.#sockets.delete(socket);
-      end("closed without an answer");
+      end("the connection closed without a response");
     });
   }
 

@@ -5,7 +5,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { PeerComplaints } from "./complaints.ts";
 import type { Frame } from "./frame.ts";
-import type { Hello, HelloAnswer } from "./hello.ts";
+import type { Hello, HelloResponse } from "./hello.ts";
 import { OutgoingConnection } from "./outgoing.ts";
 
 export interface ChannelDeps {
@@ -13,10 +13,10 @@ export interface ChannelDeps {
   readonly hello: () => Hello;
   /** Opens a connection. Rejects if `signal` is aborted. */
   readonly dial: (signal: AbortSignal) => Promise<Duplex>;
-  readonly onAnswer: (answer: HelloAnswer) => void;
+  readonly onResponse: (response: HelloResponse) => void;
   /** Called when a message was dropped. */
   readonly onUnreachable: () => void;
-  /** Called when an open connection has ended, with the time for which its pings were unanswered. */
+  /** Called when an open connection has closed. `silentMs` is how long its pings went without a pong. */
   readonly onEnded: (silentMs: number) => void;
   readonly clock: Clock;
   readonly random: Random;
@@ -28,7 +28,7 @@ export interface ChannelDeps {
 /**
  * One of the connections to a peer, which is reopened after failures. Its queue is limited; the
  * oldest messages are dropped first, because the latest ones are the most useful. While the peer is
- * unreachable, messages are dropped immediately, because Raft repeats them.
+ * unreachable, messages are dropped immediately, because Raft resends them.
  */
 export class PeerChannel {
   readonly #deps: ChannelDeps;
@@ -48,7 +48,7 @@ export class PeerChannel {
   #connection: OutgoingConnection | undefined;
   #failures = 0;
   #openedAt: number | undefined;
-  #wasRefused = false;
+  #wasRejected = false;
   /** The current connection attempt was aborted because the peer has a new address. */
   #isOutdated = false;
 
@@ -61,7 +61,10 @@ export class PeerChannel {
     return this.#state === "open";
   }
 
-  /** Whether the open connection got pongs for `peerHungMs` while another one was silent for `silentMs`. */
+  /**
+   * Whether this connection received pongs for at least `peerHungMs` of the `silentMs` for which the peer's other
+   * connection was silent.
+   */
   hasOutlived(silentMs: number): boolean {
     if (!this.isOpen || this.#openedAt === undefined) return false;
     const openMs = this.#deps.clock.monotonic() - this.#openedAt;
@@ -78,16 +81,16 @@ export class PeerChannel {
     this.#queue.push(frame);
     this.#queueBytes += frame.bytes;
     if (this.#state === "open") this.#pump();
-    this.#makeRoom();
+    this.#trimQueue();
   }
 
   /**
-   * Connects at once, because the peer has just sent a message; messages sent meanwhile are queued.
+   * Connects immediately, because the peer has just sent a message; messages sent meanwhile are queued.
    * The rate is limited: if connections in both directions are accepted but closed immediately,
    * each hello would otherwise trigger the next attempt.
    */
   wake(): void {
-    if (this.#state !== "away" || this.#wasRefused || this.#hasten === undefined) return;
+    if (this.#state !== "away" || this.#wasRejected || this.#hasten === undefined) return;
     this.#state = "dialing";
     const nowMs = this.#deps.clock.monotonic();
     this.#wokenAt = Math.max(nowMs, this.#wokenAt + limits.peerWakePauseMs);
@@ -117,7 +120,7 @@ export class PeerChannel {
    * Drops the oldest messages beyond the limits. Bytes in the socket's buffer count too. Replies are dropped last: they
    * are never resent, so the caller would wait for the deadline. The newest message stays.
    */
-  #makeRoom(): void {
+  #trimQueue(): void {
     const dropped: Frame[] = [];
     const inSocket = this.#connection?.waitingBytes ?? 0;
     const factor = this.#hasLarge ? limits.peerQueueLargeFactor : 1;
@@ -142,7 +145,7 @@ export class PeerChannel {
   }
 
   #silentMs(): number {
-    return (this.#connection?.pingsUnanswered ?? 0) * limits.peerPingIntervalMs;
+    return (this.#connection?.pingsOutstanding ?? 0) * limits.peerPingIntervalMs;
   }
 
   #pump(): void {
@@ -161,7 +164,7 @@ export class PeerChannel {
     while (!this.#hasEnded()) {
       this.#state = "dialing";
       this.#openedAt = undefined;
-      this.#wasRefused = false;
+      this.#wasRejected = false;
       const reason = await this.#connect();
       const silentMs = this.#silentMs();
       this.#connection = undefined;
@@ -180,7 +183,7 @@ export class PeerChannel {
     }
   }
 
-  /** A method, because the value can change during each `await`. */
+  /** This is a method so that TypeScript does not narrow the value, which can change during each `await`. */
   #hasEnded(): boolean {
     return this.#isClosed;
   }
@@ -195,13 +198,13 @@ export class PeerChannel {
     return this.#openedAt !== undefined;
   }
 
-  /** Opens a connection and resolves with the reason when it has ended. */
+  /** Opens a connection. Resolves with the reason once the connection has closed or the attempt has failed. */
   async #connect(): Promise<string> {
     const { dial, hello, clock, observer } = this.#deps;
     this.#interrupt = new AbortController();
     const { signal } = this.#interrupt;
     const cancel = clock.after(baseLimits.handshakeTimeoutMs, () => {
-      this.#interrupt.abort(new Error("no connection within the time limit"));
+      this.#interrupt.abort(new Error("the connection attempt timed out"));
     });
     let socket: Duplex;
     try {
@@ -218,7 +221,7 @@ export class PeerChannel {
         socket,
         hello: hello(),
         clock,
-        onAnswer: (answer) => this.#answered(answer),
+        onResponse: (response) => this.#handleResponse(response),
         onDrain: () => {
           if (this.#state === "open") this.#pump();
         },
@@ -228,10 +231,10 @@ export class PeerChannel {
     });
   }
 
-  #answered(answer: HelloAnswer): void {
-    this.#wasRefused = answer.kind === "refused";
-    this.#deps.onAnswer(answer);
-    if (answer.kind === "refused") return;
+  #handleResponse(response: HelloResponse): void {
+    this.#wasRejected = response.kind === "refused";
+    this.#deps.onResponse(response);
+    if (response.kind === "refused") return;
     this.#openedAt = this.#deps.clock.monotonic();
     this.#deps.complaints.opened();
     this.#state = "open";
@@ -266,7 +269,7 @@ export class PeerChannel {
   #pauseMs(): number {
     const { peerRetryMsMin, peerRetryMsMax } = limits;
     const doubled = backoffMs(this.#failures + 1, peerRetryMsMin, peerRetryMsMax);
-    const longest = this.#wasRefused ? peerRetryMsMax : doubled;
+    const longest = this.#wasRejected ? peerRetryMsMax : doubled;
     return longest / 2 + below(this.#deps.random, longest / 2 + 1);
   }
 }

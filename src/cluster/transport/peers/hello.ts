@@ -31,7 +31,7 @@ export interface PeerIdentity {
   readonly committedIndex: number;
 }
 
-/** The fields at the end of a hello and of a welcome. */
+/** The version information at the end of a hello and of a welcome. */
 export interface PeerProgram {
   /** The highest feature level to which the operator allows the log to be raised. */
   readonly heldLevel: number;
@@ -48,8 +48,8 @@ export interface Hello {
   readonly log: string;
 }
 
-/** Reasons to refuse a hello, in the order of their numbers on the wire, from 1. */
-export const REFUSALS = [
+/** Reasons to reject a hello, in the order of their numbers on the wire, from 1. */
+export const REJECTIONS = [
   "protocol",
   "clusterName",
   "clusterId",
@@ -61,14 +61,14 @@ export const REFUSALS = [
   "busy",
   "featureLevel",
 ] as const;
-export type Refusal = (typeof REFUSALS)[number];
+export type Rejection = (typeof REJECTIONS)[number];
 
-export type HelloAnswer =
+export type HelloResponse =
   | { readonly kind: "welcome"; readonly protocol: number; readonly from: PeerIdentity }
   | {
       readonly kind: "refused";
       /** `other`: a reason that only newer versions know. */
-      readonly refusal: Refusal | "other";
+      readonly rejection: Rejection | "other";
       readonly text: string;
     };
 
@@ -89,7 +89,9 @@ export function encodeHello(hello: Hello): Frame {
 /** Throws `UNAVAILABLE` if the body is not a valid hello. */
 export function decodeHello(body: Uint8Array): Hello {
   const reader = new FieldReader(body, malformed);
-  const [protocolMin, protocolMax, channel] = [reader.u16(), reader.u16(), reader.u8()];
+  const protocolMin = reader.u16();
+  const protocolMax = reader.u16();
+  const channel = reader.u8();
   if (protocolMin > protocolMax || channel > 1) throw malformed();
   const identity = readIdentity(reader);
   const to = { replicaId: reader.u64(), name: readText(reader) };
@@ -98,26 +100,26 @@ export function decodeHello(body: Uint8Array): Hello {
   return { protocolMin, protocolMax, channel: channel === 0 ? "control" : "data", from, to, log };
 }
 
-export function encodeAnswer(answer: HelloAnswer): Frame {
+export function encodeHelloResponse(response: HelloResponse): Frame {
   const writer = beginFrame();
-  if (answer.kind === "welcome") {
+  if (response.kind === "welcome") {
     writer.u16(0);
-    writer.u16(answer.protocol);
-    writeIdentity(writer, answer.from);
-    writeProgram(writer, answer.from);
+    writer.u16(response.protocol);
+    writeIdentity(writer, response.from);
+    writeProgram(writer, response.from);
   } else {
-    writer.u16(REFUSALS.findIndex((refusal) => refusal === answer.refusal) + 1);
-    writeText(writer, answer.text);
+    writer.u16(REJECTIONS.findIndex((rejection) => rejection === response.rejection) + 1);
+    writeText(writer, response.text);
   }
   return finishFrame(writer);
 }
 
-/** Throws `UNAVAILABLE` if the body is not a valid answer. */
-export function decodeAnswer(body: Uint8Array): HelloAnswer {
+/** Throws `UNAVAILABLE` if the body is not a valid response to a hello. */
+export function decodeHelloResponse(body: Uint8Array): HelloResponse {
   const reader = new FieldReader(body, malformed);
   const code = reader.u16();
   if (code !== 0) {
-    return { kind: "refused", refusal: REFUSALS[code - 1] ?? "other", text: readText(reader) };
+    return { kind: "refused", rejection: REJECTIONS[code - 1] ?? "other", text: readText(reader) };
   }
   return {
     kind: "welcome",
@@ -182,5 +184,5 @@ function readText(reader: FieldReader): string {
 }
 
 function malformed(): ProglogError {
-  return new ProglogError("UNAVAILABLE", "the handshake of a replica is malformed");
+  return new ProglogError("UNAVAILABLE", "the peer's handshake is malformed");
 }

@@ -6,8 +6,8 @@ import * as limits from "../limits.ts";
 import { PeerFrameReader } from "./frame.ts";
 import type { Frame } from "./frame.ts";
 import { mayOnlyCall } from "./greeting.ts";
-import { decodeHello, encodeAnswer } from "./hello.ts";
-import type { Hello, HelloAnswer } from "./hello.ts";
+import { decodeHello, encodeHelloResponse } from "./hello.ts";
+import type { Hello, HelloResponse } from "./hello.ts";
 import { channelOf } from "./message.ts";
 import type { PeerMessage } from "./message.ts";
 import { isPing, pingFrame } from "./raft-codec.ts";
@@ -17,21 +17,18 @@ export interface IncomingDeps {
   readonly socket: Socket;
   readonly codec: RaftCodec;
   readonly clock: Clock;
-  /** Returns the answer to a hello, and the addresses for the messages after it. */
-  readonly greet: (hello: Hello) => { readonly answer: HelloAnswer; readonly ends: Ends };
+  /** Returns the response to a hello, and the sender, receiver and log of the messages that follow it. */
+  readonly greet: (hello: Hello) => { readonly response: HelloResponse; readonly ends: Ends };
   /** The next message is read only after the promise has resolved. It must not reject. */
   readonly handle: (message: PeerMessage, hello: Hello) => void | Promise<void>;
-  /** Called once. */
+  /** Called once, when the connection has closed. */
   readonly onEnd: (reason: string | undefined, error?: ProglogError) => void;
 }
 
-/**
- * A peer sends a ping every second. Without data for one to two of these intervals, the connection
- * is closed.
- */
+/** A peer pings every second, so a connection is closed if it is silent for one to two of these check intervals. */
 const SILENCE_CHECK_MS = limits.peerPingIntervalMs * limits.peerPingsMissedMax;
 
-/** A connection opened by a peer. It receives a hello, answers it, and then receives messages. */
+/** A connection opened by a peer. It receives a hello, responds to it, and then receives messages. */
 export class IncomingConnection {
   readonly openedAt: number;
   readonly #deps: IncomingDeps;
@@ -41,7 +38,7 @@ export class IncomingConnection {
   #isWaiting = false;
   #silentChecks = 0;
   #heardAt: number;
-  #shownLifeAt = Number.NEGATIVE_INFINITY;
+  #keepaliveSentAt = Number.NEGATIVE_INFINITY;
   #reason: string | undefined;
   #error: ProglogError | undefined;
   #cancelTimer: () => void;
@@ -51,7 +48,7 @@ export class IncomingConnection {
     const { socket, clock } = deps;
     this.openedAt = this.#heardAt = clock.monotonic();
     this.#cancelTimer = clock.after(baseLimits.handshakeTimeoutMs, () =>
-      this.cut("no hello within the time limit"),
+      this.cut("timed out waiting for the peer's handshake"),
     );
     socket.on("data", (chunk: Buffer) => {
       if (this.#reason !== undefined) return;
@@ -60,7 +57,7 @@ export class IncomingConnection {
       const isCopied = this.#reader.copies(chunk);
       this.#drain(this.#reader.read(chunk));
       if (isCopied) freeChunk(chunk);
-      if (this.#reader.isGathering) this.#showLife();
+      if (this.#reader.isGathering) this.#sendKeepalive();
     });
     socket.on("error", (error) => this.cut(error.message));
     socket.on("end", () => this.cut("closed by the peer"));
@@ -147,19 +144,19 @@ export class IncomingConnection {
 
   #greet(hello: Hello): void {
     const { socket, clock, greet } = this.#deps;
-    const { answer, ends } = greet(hello);
-    if (answer.kind === "refused") {
-      this.#reason = `refused (${answer.refusal})`;
+    const { response, ends } = greet(hello);
+    if (response.kind === "refused") {
+      this.#reason = `rejected (${response.rejection})`;
       // The peer closes the connection after it has read the reason. Otherwise the timeout closes
       // it.
-      this.#write(encodeAnswer(answer));
+      this.#write(encodeHelloResponse(response));
       socket.end();
       socket.resume();
       return;
     }
     this.#hello = hello;
     this.#ends = ends;
-    this.#write(encodeAnswer(answer));
+    this.#write(encodeHelloResponse(response));
     const isControl = hello.channel === "control";
     this.#reader.bytesMax = isControl
       ? limits.peerControlFrameBytesMax
@@ -168,7 +165,7 @@ export class IncomingConnection {
     const check = (): void => {
       this.#cancelTimer = clock.after(SILENCE_CHECK_MS, check);
       if (this.#isWaiting) return;
-      if (this.#silentChecks > 0) this.cut("no data within the time limit");
+      if (this.#silentChecks > 0) this.cut("timed out waiting for data");
       this.#silentChecks += 1;
     };
     this.#cancelTimer = clock.after(SILENCE_CHECK_MS, check);
@@ -179,10 +176,12 @@ export class IncomingConnection {
    * waits behind it. Therefore pongs are also sent while a frame arrives. Otherwise the peer would
    * close the connection each time.
    */
-  #showLife(): void {
+  #sendKeepalive(): void {
     const now = this.#deps.clock.monotonic();
-    if (this.#hello === undefined || now - this.#shownLifeAt < limits.peerPingIntervalMs) return;
-    this.#shownLifeAt = now;
+    if (this.#hello === undefined || now - this.#keepaliveSentAt < limits.peerPingIntervalMs) {
+      return;
+    }
+    this.#keepaliveSentAt = now;
     this.#pong();
   }
 

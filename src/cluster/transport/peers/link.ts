@@ -8,7 +8,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import { PeerComplaints } from "./complaints.ts";
 import { firstReached } from "./first-reached.ts";
 import { PEER_PROTOCOL } from "./hello.ts";
-import type { HelloAnswer, PeerIdentity } from "./hello.ts";
+import type { HelloResponse, PeerIdentity } from "./hello.ts";
 import { PeerChannel } from "./channel.ts";
 import { channelOf } from "./message.ts";
 import type { Channel, LogWire, PeerMessage } from "./message.ts";
@@ -18,7 +18,7 @@ export interface PeerAddress {
   /** A host name or an IP address. Names are resolved for each connection. */
   readonly host: string;
   readonly port: number;
-  /** Another host at which the server may have this port, if it is not reached at `host`. */
+  /** An alternative host, which is tried with the same port if the server cannot be reached at `host`. */
   readonly otherHost?: string | undefined;
 }
 
@@ -46,12 +46,14 @@ export interface PeerLinkOptions {
   /** Called when an open data connection has ended. Messages in flight may be lost. */
   readonly onEnded?: ((member: ConfigurationMember) => void) | undefined;
   /**
-   * Called when a data connection has ended that was silent while the control connection was not. With a
-   * wrong MTU, a connection hangs at its first large packet. The peer needs no disk for a pong.
+   * Called when a data connection closes after going silent while the control connection stayed responsive. With a
+   * wrong MTU, a connection hangs at its first large packet. A slow disk cannot be the cause, because a pong needs no
+   * disk I/O.
    */
   readonly onHung?: ((member: ConfigurationMember) => void) | undefined;
-  /** Called with the peer's answer to the hello: its identity, or the reason for a refusal. */
-  readonly onAnswer?: ((member: ConfigurationMember, answer: HelloAnswer) => void) | undefined;
+  /** Called with the peer's response to the hello: its identity, or the reason for a rejection. */
+  readonly onResponse?:
+    ((member: ConfigurationMember, response: HelloResponse) => void) | undefined;
   readonly clock?: Clock | undefined;
   readonly random?: Random | undefined;
   readonly observer?: Observer | undefined;
@@ -69,20 +71,28 @@ export class PeerLink implements AsyncDisposable {
   constructor(member: ConfigurationMember, options: PeerLinkOptions) {
     this.member = member;
     this.#codec = new RaftCodec(options.wire);
-    const { identity, log, resolve, dial = dialPlain, onUnreachable, onEnded, onAnswer } = options;
+    const {
+      identity,
+      log,
+      resolve,
+      dial = dialPlain,
+      onUnreachable,
+      onEnded,
+      onResponse,
+    } = options;
     const { clock = systemClock, random = systemRandom, observer = silentObserver } = options;
     const complaints = new PeerComplaints(observer);
     const channelTo = (channel: Channel): PeerChannel => {
       /** A host that accepted a connection but sent no welcome. It is tried last: another program may be there. */
-      let doubtedHost: string | undefined;
+      let suspectHost: string | undefined;
       const reach = async (signal: AbortSignal): Promise<Duplex> => {
         const { host, port, otherHost } = await resolve(member);
         const dialHost = (each: string, ended: AbortSignal): Promise<Duplex> =>
           dial({ host: each, port }, { name: member.name, signal: ended });
         if (otherHost === undefined) return dialHost(host, signal);
-        const hosts = host === doubtedHost ? [otherHost, host] : [host, otherHost];
+        const hosts = host === suspectHost ? [otherHost, host] : [host, otherHost];
         const reached = await firstReached(hosts, dialHost, clock, signal);
-        doubtedHost = reached.host;
+        suspectHost = reached.host;
         return reached.socket;
       };
       return new PeerChannel({
@@ -95,9 +105,9 @@ export class PeerLink implements AsyncDisposable {
           log,
         }),
         dial: reach,
-        onAnswer: (answer) => {
-          if (answer.kind === "welcome") doubtedHost = undefined;
-          onAnswer?.(member, answer);
+        onResponse: (response) => {
+          if (response.kind === "welcome") suspectHost = undefined;
+          onResponse?.(member, response);
         },
         onUnreachable: () => onUnreachable?.(member),
         onEnded: (silentMs) => {
@@ -131,9 +141,7 @@ export class PeerLink implements AsyncDisposable {
     this.#channels[channelOf(message)].send({ parts, bytes, onLost, isReply });
   }
 
-  /**
-   * Connects at once instead of waiting for the next attempt, because the peer has sent a message.
-   */
+  /** Connects immediately instead of waiting for the next attempt, because the peer has sent a message. */
   wake(): void {
     this.#channels.control.wake();
     this.#channels.data.wake();

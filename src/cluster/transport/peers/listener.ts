@@ -6,9 +6,9 @@ import type { Protocol } from "../port/mux.ts";
 import { sniffPrefix } from "../port/sniff.ts";
 import { RAFT_MAGIC } from "./frame.ts";
 import { checkHello, chosenProtocol, otherOwner } from "./greeting.ts";
-import type { PeerRole, Refused } from "./greeting.ts";
+import type { PeerRole, Rejected } from "./greeting.ts";
 import { RAFT_ALPN } from "./hello.ts";
-import type { Hello, HelloAnswer, PeerIdentity } from "./hello.ts";
+import type { Hello, HelloResponse, PeerIdentity } from "./hello.ts";
 import { IncomingConnection } from "./incoming.ts";
 import type { LogWire, PeerMessage } from "./message.ts";
 import { RaftCodec } from "./raft-codec.ts";
@@ -24,8 +24,8 @@ export interface PeerListenerOptions {
   readonly wire: LogWire;
   /** The identity that the certificate proves. Called before the first byte is read. */
   readonly identify: (socket: Socket) => PeerRole;
-  /** Refuses a hello for other reasons than names and ids, such as a removed server. */
-  readonly refuses?: ((hello: Hello) => Refused | undefined) | undefined;
+  /** Rejects a hello for reasons other than names and ids, for example because the server was removed. */
+  readonly rejects?: ((hello: Hello) => Rejected | undefined) | undefined;
   /** Called when a hello was accepted, before the first message. */
   readonly onHello?: ((hello: Hello) => void) | undefined;
   /**
@@ -35,7 +35,7 @@ export interface PeerListenerOptions {
   readonly handle: (message: PeerMessage, hello: Hello) => void | Promise<void>;
   /** Called when a peer sent an unknown message (`UNSUPPORTED_FORMAT`) or a damaged one. */
   readonly onFailure?: ((hello: Hello | undefined, error: ProglogError) => void) | undefined;
-  /** Called when a data connection has ended that had gone silent while the peer's heartbeats still arrived. */
+  /** Called when a data connection closes after going silent while the peer's heartbeats still arrived. */
   readonly onHung?: ((hello: Hello) => void) | undefined;
   readonly clock?: Clock | undefined;
   readonly observer?: Observer | undefined;
@@ -83,16 +83,16 @@ export class PeerListener implements AsyncDisposable {
     // The socket may fail before `IncomingConnection` listens for errors.
     socket.on("error", () => undefined);
     const from = socket.remoteAddress;
-    const reason = this.#refusalOf(socket);
+    const reason = this.#roleOrRejection(socket);
     if (typeof reason === "string") {
       socket.destroy();
-      this.#refused({ from, reason });
+      this.#reportRejection({ from, reason });
       return;
     }
     this.#take(socket, reason);
   }
 
-  /** Ends the connections whose hello matches. Their servers may connect again. */
+  /** Closes the connections whose hello matches. The peers may reconnect. */
   cut(isMeant: (hello: Hello) => boolean, reason = "closed by this server"): void {
     for (const connection of this.#connections.keys()) {
       if (connection.hello !== undefined && isMeant(connection.hello)) connection.cut(reason);
@@ -100,15 +100,15 @@ export class PeerListener implements AsyncDisposable {
   }
 
   /**
-   * Must be called when the configuration has changed. Ends connections that were accepted while
-   * their replica id was unknown here, if it is now that of another server.
+   * Must be called after a configuration change. Closes connections that were accepted while their replica id was
+   * unknown here, if the id turns out to belong to another server.
    */
   membersChanged(): void {
     const members = this.#members;
     this.cut(({ from }) => otherOwner(from, members) !== undefined);
   }
 
-  /** Ends all connections and accepts no more. */
+  /** Closes all connections and accepts no more. */
   async close(): Promise<void> {
     this.#isClosed = true;
     const ended = [...this.#connections.values()];
@@ -124,7 +124,7 @@ export class PeerListener implements AsyncDisposable {
     return this.#options.members?.() ?? [];
   }
 
-  #refusalOf(socket: Socket): PeerRole | string {
+  #roleOrRejection(socket: Socket): PeerRole | string {
     if (this.#isClosed || socket.destroyed) return "closed";
     if (this.#connections.size >= limits.peerConnectionsMax) return "too many connections";
     const role = this.#options.identify(socket);
@@ -154,23 +154,23 @@ export class PeerListener implements AsyncDisposable {
     hello: Hello,
     role: PeerRole,
     from: string | undefined,
-  ): { readonly answer: HelloAnswer; readonly ends: Ends } {
+  ): { readonly response: HelloResponse; readonly ends: Ends } {
     const own = this.#options.identity();
     const { log } = this.#options;
     const ends = { log, from: hello.from.replicaId, to: own.replicaId };
     const greeter = withFields(own, { log, members: this.#members });
-    const refused = checkHello(greeter, hello, role) ?? this.#options.refuses?.(hello);
-    if (refused !== undefined) {
-      const reason = `${refused.refusal}: ${refused.text}`;
-      this.#refused({ peer: hello.from.name, from, reason });
-      return { answer: { kind: "refused", ...refused }, ends };
+    const rejected = checkHello(greeter, hello, role) ?? this.#options.rejects?.(hello);
+    if (rejected !== undefined) {
+      const reason = `${rejected.rejection}: ${rejected.text}`;
+      this.#reportRejection({ peer: hello.from.name, from, reason });
+      return { response: { kind: "refused", ...rejected }, ends };
     }
     // The peer's earlier connection may still look open although the peer has closed it.
     const isEarlier = (other: Hello): boolean =>
       other.from.replicaId === hello.from.replicaId && other.channel === hello.channel;
     this.cut(isEarlier, "the peer has connected again");
     this.#options.onHello?.(hello);
-    return { answer: { kind: "welcome", protocol: chosenProtocol(hello), from: own }, ends };
+    return { response: { kind: "welcome", protocol: chosenProtocol(hello), from: own }, ends };
   }
 
   #ended(hello: Hello | undefined, reason: string | undefined, error?: ProglogError): void {
@@ -184,8 +184,9 @@ export class PeerListener implements AsyncDisposable {
   }
 
   /**
-   * With a wrong MTU, a connection hangs at its first large packet, and the control connection has none.
-   * Both carry a ping every second, so a partition or a pause silences both for the same time.
+   * Reports a data connection that went silent while the control connection did not. With a wrong MTU, a connection
+   * hangs at its first large packet, and the control connection carries only small ones. Both carry a ping every
+   * second, so a partition or a pause would silence both equally.
    */
   #reportIfHung({ hello, heardAt }: IncomingConnection): void {
     if (hello?.channel !== "data" || this.#isClosed) return;
@@ -199,7 +200,7 @@ export class PeerListener implements AsyncDisposable {
     this.#options.onHung?.(hello);
   }
 
-  #refused(fields: Fields): void {
+  #reportRejection(fields: Fields): void {
     this.#observer.count("peer_connections_refused_total");
     this.#complain("peer.refused", fields);
   }

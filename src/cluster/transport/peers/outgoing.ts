@@ -5,15 +5,15 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { PeerFrameReader } from "./frame.ts";
 import type { Frame } from "./frame.ts";
-import { decodeAnswer, encodeHello } from "./hello.ts";
-import type { Hello, HelloAnswer } from "./hello.ts";
+import { decodeHelloResponse, encodeHello } from "./hello.ts";
+import type { Hello, HelloResponse } from "./hello.ts";
 import { isPing, pingFrame } from "./raft-codec.ts";
 
 export interface OutgoingDeps {
   readonly socket: Duplex;
   readonly hello: Hello;
   readonly clock: Clock;
-  readonly onAnswer: (answer: HelloAnswer) => void;
+  readonly onResponse: (response: HelloResponse) => void;
   /** Called when the connection accepts frames again. */
   readonly onDrain: () => void;
   /** Called once, with a reason for the log. */
@@ -21,15 +21,15 @@ export interface OutgoingDeps {
 }
 
 /**
- * A connection opened by this server. It sends a hello, receives the answer, and then sends
+ * A connection opened by this server. It sends a hello, receives the response, and then sends
  * messages. It receives only pongs; without them, a dead connection would look open for up to 15
  * minutes.
  */
 export class OutgoingConnection {
   readonly #deps: OutgoingDeps;
   readonly #reader = new PeerFrameReader(baseLimits.peerHelloBytesMax);
-  #answered = false;
-  #pingsUnanswered = 0;
+  #hasResponse = false;
+  #pingsOutstanding = 0;
   #cancelTimer: () => void;
   #reason: string | undefined;
 
@@ -37,7 +37,7 @@ export class OutgoingConnection {
     this.#deps = deps;
     const { socket, hello, clock } = deps;
     this.#cancelTimer = clock.after(baseLimits.handshakeTimeoutMs, () =>
-      this.cut("no answer within the time limit"),
+      this.cut("no handshake response within the time limit"),
     );
     socket.on("data", (chunk: Buffer) => this.#read(chunk));
     socket.on("drain", () => deps.onDrain());
@@ -61,9 +61,9 @@ export class OutgoingConnection {
     return this.#deps.socket.writableLength;
   }
 
-  /** The pings since the last pong. One may be on its way. */
-  get pingsUnanswered(): number {
-    return this.#pingsUnanswered;
+  /** The number of pings sent since the last pong. One of them may still be in flight. */
+  get pingsOutstanding(): number {
+    return this.#pingsOutstanding;
   }
 
   /** Frames of the same event loop turn are sent with one write. */
@@ -92,17 +92,18 @@ export class OutgoingConnection {
   }
 
   #take(body: Uint8Array): void {
-    if (this.#answered) {
-      if (!isPing(body, "pong"))
+    if (this.#hasResponse) {
+      if (!isPing(body, "pong")) {
         throw new ProglogError("UNAVAILABLE", "the peer sent an unexpected message");
-      this.#pingsUnanswered = 0;
+      }
+      this.#pingsOutstanding = 0;
       return;
     }
-    this.#answered = true;
-    const answer = decodeAnswer(body);
+    this.#hasResponse = true;
+    const response = decodeHelloResponse(body);
     this.#cancelTimer();
-    this.#deps.onAnswer(answer);
-    if (answer.kind === "refused") this.cut(`refused (${answer.refusal}): ${answer.text}`);
+    this.#deps.onResponse(response);
+    if (response.kind === "refused") this.cut(`rejected (${response.rejection}): ${response.text}`);
     else this.#ping();
   }
 
@@ -112,11 +113,11 @@ export class OutgoingConnection {
    */
   #ping(): void {
     this.#cancelTimer = this.#deps.clock.after(limits.peerPingIntervalMs, () => {
-      if (this.#pingsUnanswered >= limits.peerPingsMissedMax) {
-        this.cut("no answer to pings");
+      if (this.#pingsOutstanding >= limits.peerPingsMissedMax) {
+        this.cut("no response to pings");
         return;
       }
-      this.#pingsUnanswered += 1;
+      this.#pingsOutstanding += 1;
       this.write(pingFrame("ping"));
       this.#ping();
     });

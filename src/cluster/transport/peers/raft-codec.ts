@@ -27,13 +27,13 @@ import * as limits from "../limits.ts";
 import { FRAME_HEAD_BYTES, sealFrame } from "./frame.ts";
 import type { Frame } from "./frame.ts";
 import type { LogWire, PeerMessage } from "./message.ts";
-import { OTHER_CODES, PIECE_CODE, RAFT_KINDS, RAFT_LAYOUTS } from "./raft-layout.ts";
+import { OTHER_CODES, SPARSE_SNAPSHOT_CODE, RAFT_KINDS, RAFT_LAYOUTS } from "./raft-layout.ts";
 import type { Layout } from "./raft-layout.ts";
 
 const BODY_HEAD_BYTES = 24;
 const AT = { code: 0, flags: 1, small: 2, count: 4, term: 8, freeBytes: 16 } as const;
 const SMALL_MAX = 0xffff;
-/** Leaves space for headers and numbers. */
+/** The space for entries in a frame, after reserving some for the header and the numeric fields. */
 const ENTRIES_BYTES_MAX = baseLimits.peerEntriesBytesMax - 1024;
 /** A valid frame stays below half of this count, even if `ENTRIES_BYTES_MAX` is filled with empty entries. */
 const ENTRIES: ElementLimit = {
@@ -104,7 +104,9 @@ export class RaftCodec {
     const { log, from, to } = ends;
     switch (code) {
       case OTHER_CODES.fetchEntries: {
-        const [request, fromIndex, toIndex] = [reader.number(), reader.number(), reader.number()];
+        const request = reader.number();
+        const fromIndex = reader.number();
+        const toIndex = reader.number();
         reader.end();
         return { kind: "fetchEntries", log, from, to, request, fromIndex, toIndex };
       }
@@ -125,7 +127,7 @@ export class RaftCodec {
       default:
         throw new ProglogError(
           "UNSUPPORTED_FORMAT",
-          `message kind ${code} is not supported; the sender may have a newer version`,
+          `message kind ${code} is not supported; the sender may be running a newer version`,
         );
     }
   }
@@ -163,8 +165,9 @@ export class RaftCodec {
     const { headerBytes } = this.#wire;
     const entries = this.#fitting(all);
     let bytes = 0;
-    for (const { payload } of entries)
+    for (const { payload } of entries) {
       bytes += headerBytes + (isSmall(payload) ? payload.length : 0);
+    }
     const copied = headOf(head, bytes, entries.length);
     const parts: [Uint8Array, ...Uint8Array[]] = [copied];
     let checksums: Map<Uint8Array, number> | undefined;
@@ -195,17 +198,19 @@ export class RaftCodec {
    * rest later.
    */
   #fitting(entries: readonly Entry[]): readonly Entry[] {
-    let room = ENTRIES_BYTES_MAX;
+    let bytesLeft = ENTRIES_BYTES_MAX;
     for (const [at, { payload }] of entries.entries()) {
-      room -= this.#wire.headerBytes + payload.length;
-      if (room < 0) return entries.slice(0, Math.max(at, 1));
+      bytesLeft -= this.#wire.headerBytes + payload.length;
+      if (bytesLeft < 0) return entries.slice(0, Math.max(at, 1));
     }
     return entries;
   }
 
   #entries(reader: FrameBodyReader): readonly Entry[] {
     const { body, count } = reader;
-    if (count * this.#wire.headerBytes > body.length - reader.at) throw corrupt("its entries");
+    if (count * this.#wire.headerBytes > body.length - reader.at) {
+      throw corrupt("its entry count does not match its length");
+    }
     new ElementBudget(ENTRIES).spend(count);
     const entries: Entry[] = [];
     for (let read = 0; read < count; read++) {
@@ -218,15 +223,15 @@ export class RaftCodec {
   }
 
   /**
-   * index u64 · term u64 · length of the configuration u64 · configuration · the marker up to the
-   * end. For a piece, index and term of the entry before it follow the length.
+   * Layout: index u64 · term u64 · configuration length u64 · configuration · the marker, up to the end of the frame.
+   * In a sparse snapshot, the length is followed by the index and term of the preceding entry.
    */
   #withSnapshot(head: Head, snapshot: Snapshot): Frame {
-    const { index, term, configuration, data, pieceAfter } = snapshot;
+    const { index, term, configuration, data, pieceAfter: snapshotAfter } = snapshot;
     const members = encodeConfiguration(configuration);
     const numbers = [index, term, members.length];
-    if (pieceAfter !== undefined) numbers.push(pieceAfter.index, pieceAfter.term);
-    const code = pieceAfter === undefined ? head.code : PIECE_CODE;
+    if (snapshotAfter !== undefined) numbers.push(snapshotAfter.index, snapshotAfter.term);
+    const code = snapshotAfter === undefined ? head.code : SPARSE_SNAPSHOT_CODE;
     return sealFrame([
       headOf(withFields(head, { code, numbers })),
       members,
@@ -235,25 +240,35 @@ export class RaftCodec {
   }
 
   #snapshot(reader: FrameBodyReader): Snapshot {
-    const [index, term, membersBytes] = [reader.number(), reader.number(), reader.number()];
-    const piece = reader.code === PIECE_CODE && {
+    const index = reader.number();
+    const term = reader.number();
+    const membersBytes = reader.number();
+    const sparseFields = reader.code === SPARSE_SNAPSHOT_CODE && {
       pieceAfter: { index: reader.number(), term: reader.number() },
     };
     const configuration = decodeConfiguration(reader.take(membersBytes));
     const { voters, votersOutgoing, learners, learnersNext } = configuration;
     for (const group of [voters, votersOutgoing, learners, learnersNext]) {
-      if (group.length > raftLimits.raftMembersMax) throw corrupt("its members");
+      if (group.length > raftLimits.raftMembersMax) {
+        throw corrupt("its configuration has too many members");
+      }
     }
-    return { index, term, configuration, data: this.#wire.decodeMarker(reader.rest()), ...piece };
+    return {
+      index,
+      term,
+      configuration,
+      data: this.#wire.decodeMarker(reader.rest()),
+      ...sparseFields,
+    };
   }
 }
 
-/** A frame that requests or confirms activity. */
+/** A keepalive frame. */
 export function pingFrame(code: "ping" | "pong"): Frame {
   return sealFrame([headOf({ code: OTHER_CODES[code], numbers: [] })]);
 }
 
-/** Whether the body is such a ping or pong. */
+/** Whether the body is a keepalive frame of the given kind. */
 export function isPing(body: Uint8Array, code: "ping" | "pong"): boolean {
   return body.length === BODY_HEAD_BYTES && body[AT.code] === OTHER_CODES[code];
 }
@@ -262,12 +277,12 @@ function isSmall(payload: Uint8Array): boolean {
   return payload.length <= limits.peerCopyBytesMax;
 }
 
-/** The first part of a frame: space for its head, the numbers, and `roomBytes` for entries. */
-function headOf(head: Head, roomBytes = 0, count = 0): Uint8Array {
+/** The first part of a frame: space for its head, the numbers, and `entriesBytes` for entries. */
+function headOf(head: Head, entriesBytes = 0, count = 0): Uint8Array {
   const { code, flag = false, small = 0, term = 0, freeBytes = 0, numbers } = head;
   assert(small >= 0 && small <= SMALL_MAX, "a method or status has 16 bits");
   const start = FRAME_HEAD_BYTES;
-  const bytes = new Uint8Array(start + BODY_HEAD_BYTES + 8 * numbers.length + roomBytes);
+  const bytes = new Uint8Array(start + BODY_HEAD_BYTES + 8 * numbers.length + entriesBytes);
   bytes[start + AT.code] = code;
   bytes[start + AT.flags] = flag ? 1 : 0;
   bytes[start + AT.small] = small;
@@ -299,15 +314,16 @@ class FrameBodyReader {
   at = BODY_HEAD_BYTES;
 
   constructor(body: Uint8Array) {
-    if (body.length < BODY_HEAD_BYTES) throw corrupt("its head");
+    if (body.length < BODY_HEAD_BYTES) throw corrupt("its header is truncated");
     this.body = body;
     this.code = body[AT.code] as number;
     const flags = body[AT.flags] as number;
-    if (flags > 1)
+    if (flags > 1) {
       throw new ProglogError(
         "UNSUPPORTED_FORMAT",
-        `message flags ${flags} are not supported; the sender may have a newer version`,
+        `message flags ${flags} are not supported; the sender may be running a newer version`,
       );
+    }
     this.flag = flags === 1;
     this.small = (body[AT.small] as number) | ((body[AT.small + 1] as number) << 8);
     this.count = getU32(body, AT.count);
@@ -316,13 +332,15 @@ class FrameBodyReader {
   }
 
   number(): number {
-    if (this.body.length - this.at < 8) throw corrupt("its length");
+    if (this.body.length - this.at < 8) throw corrupt("its length does not match its contents");
     this.at += 8;
     return safe(getU64(this.body, this.at - 8));
   }
 
   take(length: number): Uint8Array {
-    if (length > this.body.length - this.at) throw corrupt("its length");
+    if (length > this.body.length - this.at) {
+      throw corrupt("its length does not match its contents");
+    }
     this.at += length;
     return this.body.subarray(this.at - length, this.at);
   }
@@ -332,12 +350,12 @@ class FrameBodyReader {
   }
 
   end(): void {
-    if (this.at !== this.body.length) throw corrupt("its length");
+    if (this.at !== this.body.length) throw corrupt("its length does not match its contents");
   }
 }
 
 function safe(number: number): number {
-  if (!Number.isSafeInteger(number)) throw corrupt("a number");
+  if (!Number.isSafeInteger(number)) throw corrupt("a number is out of range");
   return number;
 }
 

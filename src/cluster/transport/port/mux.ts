@@ -13,14 +13,14 @@ import { sniffHttp1, sniffHttp2, sniffTls } from "./sniff.ts";
 import type { Verdict } from "./sniff.ts";
 import { TlsListener } from "./tls-listener.ts";
 import type { TlsListenerOptions } from "./tls-listener.ts";
-import { addressOf } from "./tls-refusal.ts";
-import type { Refusal } from "./tls-refusal.ts";
+import { addressOf } from "./tls-rejection.ts";
+import type { Rejection } from "./tls-rejection.ts";
 
 /** A protocol on the shared port. */
 export interface Protocol {
   /** The ALPN name. */
   readonly name: string;
-  /** Whether it is accepted even if clients use all available connections. */
+  /** Whether connections with this protocol are accepted even if clients have taken all connection slots. */
   readonly isEssential?: boolean | undefined;
   /** Whether its port sends RST instead of FIN when it is full or closing, so that clients retry. */
   readonly rejectsWithReset?: boolean | undefined;
@@ -81,7 +81,7 @@ export class Mux implements AsyncDisposable {
   readonly #protocols: readonly Protocol[];
   readonly #clock: Clock;
   readonly #observer: Observer;
-  readonly #refusals: RefusalLog;
+  readonly #rejections: RejectionLog;
   readonly #tls: TlsListener | undefined;
   readonly #connectionsMax: number;
   readonly #handshakesMax: number;
@@ -100,7 +100,7 @@ export class Mux implements AsyncDisposable {
     this.#protocols = options.protocols;
     this.#clock = options.clock ?? systemClock;
     this.#observer = options.observer ?? silentObserver;
-    this.#refusals = new RefusalLog(this.#observer, this.#clock);
+    this.#rejections = new RejectionLog(this.#observer, this.#clock);
     this.#handshakesMax = options.handshakesMax ?? limits.handshakesMax;
     this.#slots = options.slots ?? processSlots();
     this.#connectionsMax = options.connectionsMax ?? baseLimits.connectionsMax;
@@ -109,7 +109,7 @@ export class Mux implements AsyncDisposable {
       new TlsListener(options.tls, {
         names: options.protocols.map(({ name }) => name),
         onSecure: (socket) => this.#route(socket),
-        onRefused: (refusal) => this.#refusals.refused(refusal),
+        onRejected: (rejection) => this.#rejections.rejected(rejection),
       });
   }
 
@@ -181,18 +181,18 @@ export class Mux implements AsyncDisposable {
   }
 
   #take(socket: Socket): void {
-    // A connection may fail at any time, whichever component has it. This is not an error of the
-    // server.
+    // Ignore socket errors: a connection may fail at any time, whichever component owns it, and that is not a server
+    // error.
     socket.on("error", () => undefined);
     if (this.#sockets.size >= this.#connectionsMax) {
       this.#reject(socket);
-      this.#refused("too many connections");
+      this.#reportRejection("too many connections");
       reportLimit(this.#observer, "connections", undefined);
       return;
     }
     if (!this.#slots.take(socket)) {
       this.#reject(socket);
-      this.#refusedFull();
+      this.#reportFull();
       return;
     }
     this.#sockets.add(socket);
@@ -202,22 +202,22 @@ export class Mux implements AsyncDisposable {
       this.#sockets.delete(socket);
       if (this.#undecided.get(key) === socket) this.#undecided.delete(key);
     });
-    this.#makeRoom();
+    this.#limitHandshakes();
     if (this.#tls === undefined) this.#sniff(socket);
     else this.#tls.take(socket);
   }
 
-  #makeRoom(): void {
+  #limitHandshakes(): void {
     if (this.#undecided.size <= this.#handshakesMax) return;
     this.#closeOldestUndecided();
-    this.#refused("too many connections that say nothing");
+    this.#reportRejection("too many connections have not completed a handshake");
   }
 
   /** Frees file descriptors for a new connection. */
   #closeIdle(): void {
     if (this.#undecided.size > limits.handshakesSpared) {
       this.#closeOldestUndecided();
-      this.#refusedFull();
+      this.#reportFull();
     }
     for (const { closeIdle } of this.#protocols) closeIdle?.();
   }
@@ -242,7 +242,7 @@ export class Mux implements AsyncDisposable {
   #sniff(socket: Socket): void {
     new Sniffing(socket, this.#protocols, this.#clock, {
       onDecided: (protocol) => this.#give(socket, protocol),
-      onRefused: (reason, peer) => this.#refusals.refused({ reason, peer }),
+      onRejected: (reason, peer) => this.#rejections.rejected({ reason, peer }),
     }).begin();
   }
 
@@ -254,7 +254,7 @@ export class Mux implements AsyncDisposable {
     if (this.#slots.isFull && protocol.isEssential !== true) {
       this.#reject(tcp);
       socket.destroy();
-      this.#refusedFull();
+      this.#reportFull();
       return;
     }
     protocol.accept(socket, () => {
@@ -268,19 +268,19 @@ export class Mux implements AsyncDisposable {
     else tcp.destroy();
   }
 
-  #refusedFull(): void {
+  #reportFull(): void {
     reportLimit(this.#observer, "connections", undefined);
-    this.#refused("clients use all file descriptors that they may use");
+    this.#reportRejection("all file descriptors available to clients are in use");
     if (this.#clock.monotonic() - this.#fullToldAt < baseLimits.shortageLogIntervalMs) return;
     this.#fullToldAt = this.#clock.monotonic();
     this.#observer.log("warn", "connections.full", {
       max: this.#slots.max,
-      remedy: "raise the limit of open files (ulimit -n, LimitNOFILE)",
+      remedy: "raise the open file limit (ulimit -n, LimitNOFILE)",
     });
   }
 
-  #refused(reason: string): void {
-    this.#refusals.refused({ reason });
+  #reportRejection(reason: string): void {
+    this.#rejections.rejected({ reason });
   }
 }
 
@@ -296,7 +296,7 @@ const NO_TLS_HERE =
 interface Outcome {
   readonly onDecided: (protocol: Protocol) => void;
   /** `peer` is the client's address, if the operator can fix the problem. */
-  readonly onRefused: (reason: string, peer?: string) => void;
+  readonly onRejected: (reason: string, peer?: string) => void;
 }
 
 /** Determines the protocol of a new connection. */
@@ -312,7 +312,7 @@ class Sniffing {
     this.#protocols = protocols;
     this.#outcome = outcome;
     this.#cancelTimeout = clock.after(baseLimits.handshakeTimeoutMs, () => {
-      this.#refuse("no known protocol within the time limit");
+      this.#rejectConnection("timed out while detecting the client's protocol");
     });
   }
 
@@ -336,17 +336,18 @@ class Sniffing {
       undecided ||= verdict === "maybe";
     }
     if (undecided) return;
-    if (sniffTls(this.#bytes) === "no") this.#refuse("an unknown protocol");
-    else {
+    if (sniffTls(this.#bytes) === "no") {
+      this.#rejectConnection("an unknown protocol");
+    } else {
       const peer = addressOf(this.#socket);
-      // Any answer without TLS tells the client the reason; OpenSSL reports a wrong version number.
+      // Any plaintext response reveals the cause to the client: OpenSSL reports "wrong version number".
       this.#socket.write(NO_TLS_HERE);
-      this.#refuse("the client uses TLS, and this port does not", peer);
+      this.#rejectConnection("the client uses TLS, but this port does not", peer);
     }
   };
 
   readonly #onEnd = (): void => {
-    this.#refuse("it was closed before its protocol was known");
+    this.#rejectConnection("the connection was closed before its protocol was known");
   };
 
   #handOver(protocol: Protocol): void {
@@ -355,10 +356,10 @@ class Sniffing {
     this.#outcome.onDecided(protocol);
   }
 
-  #refuse(reason: string, peer?: string): void {
+  #rejectConnection(reason: string, peer?: string): void {
     this.#finish();
     this.#socket.destroySoon();
-    this.#outcome.onRefused(reason, peer);
+    this.#outcome.onRejected(reason, peer);
   }
 
   #finish(): void {
@@ -375,11 +376,11 @@ function endOf({ remoteAddress, remotePort, localAddress }: Socket): string {
 }
 
 /**
- * Counts and logs refused connections. Those with a client's address are warnings: at most one per
- * address and reason within `limits.refusalsLogIntervalMs`, and at most `limits.refusalsLoggedMax`
- * in total. The others have the level debug.
+ * Counts and logs rejected connections. Rejections with a client's address are warnings: at most one per
+ * address and reason within `limits.rejectionsLogIntervalMs`, and at most `limits.rejectionsLoggedMax`
+ * in total. The others are logged at debug level.
  */
-export class RefusalLog {
+export class RejectionLog {
   readonly #observer: Observer;
   readonly #clock: Clock;
   readonly #logged = new Set<string>();
@@ -392,19 +393,19 @@ export class RefusalLog {
     this.#clock = clock;
   }
 
-  refused({ reason, peer }: Refusal): void {
+  rejected({ reason, peer }: Rejection): void {
     this.#observer.count("connections_refused_total");
     if (peer === undefined) {
       this.#observer.log("debug", "connection.refused", { reason });
       return;
     }
     const nowMs = this.#clock.monotonic();
-    if (nowMs - this.#sinceMs >= limits.refusalsLogIntervalMs) {
+    if (nowMs - this.#sinceMs >= limits.rejectionsLogIntervalMs) {
       this.#sinceMs = nowMs;
       this.#logged.clear();
     }
     const key = `${peer.replace(/:\d+$/, "")} ${reason}`;
-    if (this.#logged.has(key) || this.#logged.size >= limits.refusalsLoggedMax) {
+    if (this.#logged.has(key) || this.#logged.size >= limits.rejectionsLoggedMax) {
       this.#omitted += 1;
       return;
     }

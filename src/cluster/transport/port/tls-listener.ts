@@ -3,14 +3,14 @@ import type { Socket } from "node:net";
 import { createSecureContext, createServer } from "node:tls";
 import type { SecureContext, SecureContextOptions, Server, TLSSocket } from "node:tls";
 import * as baseLimits from "../../../base/limits.ts";
-import { tlsRefusal } from "./tls-refusal.ts";
-import type { Refusal } from "./tls-refusal.ts";
+import { tlsRejection } from "./tls-rejection.ts";
+import type { Rejection } from "./tls-rejection.ts";
 
 /** The server name (SNI) that peers send to get the certificate for peers. */
 export const PEER_SERVER_NAME = "peer.proglog";
 
 export interface TlsListenerOptions {
-  /** The server's certificate and the trusted authorities: `cert`, `key`, `ca`. */
+  /** The server's certificate and the trusted CAs: `cert`, `key`, `ca`. */
   readonly context: SecureContextOptions;
   /** Clients must present a certificate that is signed by `ca`. */
   readonly asksForCertificate: boolean;
@@ -24,13 +24,13 @@ export interface TlsEvents {
   /** The ALPN names of the supported protocols, in order of preference. */
   readonly names: readonly string[];
   readonly onSecure: (socket: TLSSocket) => void;
-  readonly onRefused: (refusal: Refusal) => void;
+  readonly onRejected: (rejection: Rejection) => void;
 }
 
 const FIXED: SecureContextOptions = {
   minVersion: "TLSv1.3",
   // A resumed session would skip the verification of the client's certificate, which may have
-  // expired or lost its trusted authority.
+  // expired or whose CA may no longer be trusted.
   secureOptions: constants.SSL_OP_NO_TICKET,
 };
 
@@ -54,17 +54,17 @@ export class TlsListener {
       ALPNCallback: ({ protocols }) => events.names.find((name) => protocols.includes(name)),
       SNICallback: (name, callback) => callback(null, this.#contextFor(name)),
     });
-    const refuse = (error: Error, socket: TLSSocket): void => {
+    const reject = (error: Error, socket: TLSSocket): void => {
       socket.destroy();
-      events.onRefused(tlsRefusal(error, socket));
+      events.onRejected(tlsRejection(error, socket));
     };
     this.#server.on("secureConnection", (socket) => {
       // Node verifies an optional certificate, and leaves the decision to the server.
       const isWrong = !socket.authorized && socket.getPeerX509Certificate() !== undefined;
-      if (options.asksForCertificate && isWrong) refuse(socket.authorizationError, socket);
+      if (options.asksForCertificate && isWrong) reject(socket.authorizationError, socket);
       else events.onSecure(socket);
     });
-    this.#server.on("tlsClientError", refuse);
+    this.#server.on("tlsClientError", reject);
   }
 
   take(socket: Socket): void {

@@ -25,26 +25,30 @@ export interface IpcMember {
   readonly tags: Readonly<Record<string, string>>;
 }
 
-/** A client for the RPC port of an agent, of proglog or Serf. It sends one request at a time. */
+/** A client for the RPC port of a proglog or Serf agent. It sends one request at a time. */
 export class IpcClient implements AsyncDisposable {
   readonly #socket: Socket;
   #bytes: Buffer = Buffer.alloc(0);
   #seq = 0;
 
-  /** Throws `UNAVAILABLE` if no agent answers, and `UNAUTHENTICATED` if the token is wrong. */
+  /** Throws `UNAVAILABLE` if no agent responds, and `UNAUTHENTICATED` if the token is wrong. */
   static async connect(options: IpcClientOptions): Promise<IpcClient> {
     const { host, port, authKey = "", timeoutMs } = options;
     const socket = connect({ host, port });
     socket.setTimeout(timeoutMs, () =>
-      socket.destroy(new Error(`no answer within ${timeoutMs} ms`)),
+      socket.destroy(new Error(`no response within ${timeoutMs} ms`)),
     );
     try {
       await once(socket, "connect");
     } catch (cause) {
       const reason = errorText(cause);
-      throw new ProglogError("UNAVAILABLE", `no agent answers at ${host}:${port}: ${reason}`, {
-        cause,
-      });
+      throw new ProglogError(
+        "UNAVAILABLE",
+        `cannot connect to an agent at ${host}:${port}: ${reason}`,
+        {
+          cause,
+        },
+      );
     }
     const client = new IpcClient(socket);
     try {
@@ -95,16 +99,23 @@ export class IpcClient implements AsyncDisposable {
     return this.close();
   }
 
-  async #ask(command: string, body: Encodable | undefined, hasAnswer = false): Promise<Value> {
+  async #ask(
+    command: string,
+    body: Encodable | undefined,
+    hasResponseBody = false,
+  ): Promise<Value> {
     const seq = this.#seq++;
     this.#socket.write(encodeValue({ Command: command, Seq: seq }));
     if (body !== undefined) this.#socket.write(encodeValue(body));
     const head = new StructFields(await this.#next());
-    const answer = hasAnswer ? await this.#next() : null;
+    const response = hasResponseBody ? await this.#next() : null;
     const error = head.text("Error");
-    if (error === "" && head.isValid()) return answer;
+    if (error === "" && head.isValid()) return response;
     const isDenied = error.includes("uthentication");
-    throw new ProglogError(isDenied ? "UNAUTHENTICATED" : "INVALID_ARGUMENT", error || "no answer");
+    throw new ProglogError(
+      isDenied ? "UNAUTHENTICATED" : "INVALID_ARGUMENT",
+      error || "invalid response",
+    );
   }
 
   async #next(): Promise<Value> {
@@ -115,10 +126,13 @@ export class IpcClient implements AsyncDisposable {
         this.#bytes = this.#bytes.subarray(reader.at);
         return value;
       }
-      const isTooLong = this.#bytes.length > limits.ipcAnswerBytesMax;
+      const isTooLong = this.#bytes.length > limits.ipcResponseBytesMax;
       const chunk = reader.state === "bad" || isTooLong ? undefined : await this.#read();
       if (chunk === undefined) {
-        throw new ProglogError("UNAVAILABLE", "this is not the RPC port of an agent");
+        throw new ProglogError(
+          "UNAVAILABLE",
+          "no valid response: check that this is the RPC port of an agent",
+        );
       }
       this.#bytes = Buffer.concat([this.#bytes, chunk]);
     }

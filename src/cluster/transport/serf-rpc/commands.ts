@@ -1,5 +1,5 @@
 import { invalid } from "#base";
-import type { KeyOperation, Matcher, Member, QueryAnswer } from "#cluster/gossip";
+import type { KeyOperation, Matcher, Member, QueryReply } from "#cluster/gossip";
 import { compileExpression } from "../gossip/expression.ts";
 import type { Encodable, StructFields } from "../gossip/msgpack.ts";
 import { shownMember } from "./session.ts";
@@ -9,11 +9,11 @@ import { follow, monitor, respond } from "./streams.ts";
 const NS_PER_MS = 1_000_000;
 
 type Run = IpcCommand["run"];
-/** Commands with or without a body in the request and in the answer. */
-const tell = (run: Run): IpcCommand => ({ hasBody: true, answersBody: false, run });
-const ask = (run: Run): IpcCommand => ({ hasBody: true, answersBody: true, run });
-const tellBare = (run: Run): IpcCommand => ({ hasBody: false, answersBody: false, run });
-const askBare = (run: Run): IpcCommand => ({ hasBody: false, answersBody: true, run });
+/** Command constructors. An `ask` has a response body and a `tell` does not. The `Bare` forms have no request body. */
+const tell = (run: Run): IpcCommand => ({ hasBody: true, hasResponseBody: false, run });
+const ask = (run: Run): IpcCommand => ({ hasBody: true, hasResponseBody: true, run });
+const tellBare = (run: Run): IpcCommand => ({ hasBody: false, hasResponseBody: false, run });
+const askBare = (run: Run): IpcCommand => ({ hasBody: false, hasResponseBody: true, run });
 
 /** The commands by name. Handshake and authentication are handled by the connection. */
 export const COMMANDS: Readonly<Record<string, IpcCommand>> = {
@@ -26,7 +26,8 @@ export const COMMANDS: Readonly<Record<string, IpcCommand>> = {
     session.send(seq, { Members: members.map(shownMember) });
   }),
   event: tell((session, seq, body) => {
-    const [name, payload] = [body.text("Name"), body.bytes("Payload")];
+    const name = body.text("Name");
+    const payload = body.bytes("Payload");
     session.membership.userEvent(name, payload, body.flag("Coalesce"));
     session.send(seq);
   }),
@@ -78,8 +79,10 @@ function filterOf(body: StructFields): (member: Member) => boolean {
   const tags = Object.entries(body.tags("Tags")).map(
     ([tag, expression]) => [tag, wholeMatcher(expression)] as const,
   );
-  const [name, status] = [body.text("Name"), body.text("Status")];
-  const [matchesName, matchesStatus] = [wholeMatcher(name), wholeMatcher(status)];
+  const name = body.text("Name");
+  const status = body.text("Status");
+  const matchesName = wholeMatcher(name);
+  const matchesStatus = wholeMatcher(status);
   return (member) =>
     (name === "" || matchesName(member.name)) &&
     (status === "" || matchesStatus(member.status)) &&
@@ -91,7 +94,7 @@ function tagOf({ tags }: Member, tag: string): string {
   return Object.hasOwn(tags, tag) ? (tags[tag] ?? "") : "";
 }
 
-/** Compiles at the first use, once for all members. */
+/** Matches a whole value. The expression is compiled on first use, and reused for all members. */
 function wholeMatcher(expression: string): Matcher {
   let matches: Matcher | undefined;
   return (text) => {
@@ -101,7 +104,7 @@ function wholeMatcher(expression: string): Matcher {
   };
 }
 
-/** Confirms the query at once. The answers follow as records until the query ends. */
+/** Confirms the query immediately, and streams its responses as records until the query finishes. */
 function query(session: IpcSession, seq: number, body: StructFields): void {
   const timeoutMs = Math.floor(body.number("Timeout") / NS_PER_MS);
   const names = body.texts("FilterNodes");
@@ -117,20 +120,20 @@ function query(session: IpcSession, seq: number, body: StructFields): void {
     ...(names.length > 0 ? { names } : {}),
     tags,
   };
-  const answers = session.membership.query(options, signal);
+  const replies = session.membership.query(options, signal);
   session.addStream(seq, () => stopped.abort());
   session.send(seq);
-  void pass(session, seq, answers);
+  void pass(session, seq, replies);
 }
 
 async function pass(
   session: IpcSession,
   seq: number,
-  answers: AsyncIterable<QueryAnswer>,
+  replies: AsyncIterable<QueryReply>,
 ): Promise<void> {
-  for await (const answer of answers) {
-    const payload = answer.kind === "response" ? answer.payload : null;
-    session.sendRecord(seq, { From: answer.from, Payload: payload, Type: answer.kind });
+  for await (const reply of replies) {
+    const payload = reply.kind === "response" ? reply.payload : null;
+    session.sendRecord(seq, { From: reply.from, Payload: payload, Type: reply.kind });
   }
   session.sendRecord(seq, { From: "", Payload: null, Type: "done" });
   session.stopStream(seq);

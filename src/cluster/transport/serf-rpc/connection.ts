@@ -9,10 +9,7 @@ import { type IpcDeps, IpcSession } from "./session.ts";
 
 const VERSION_MAX = 1;
 
-/**
- * A tool's connection. Requests are handled one after another; records of streams are sent between
- * the answers.
- */
+/** An RPC client's connection. Requests are handled sequentially, and stream records are interleaved with responses. */
 export class IpcConnection {
   readonly #session: IpcSession;
   readonly #socket: Socket;
@@ -52,11 +49,11 @@ export class IpcConnection {
       socket.destroy();
       return;
     }
-    const forget = this.#deps.clock.after(limits.ipcLastAnswerMs, () => socket.destroy());
+    const forget = this.#deps.clock.after(limits.ipcLastResponseMs, () => socket.destroy());
     socket.on("close", forget);
   }
 
-  /** Handles requests one after another, because an answer may take time. */
+  /** Handles requests one after another, because a response may take time. */
   async #takeAll(): Promise<void> {
     this.#isBusy = true;
     while (!this.#socket.destroyed && !this.#isClosing && (await this.#takeOne())) {
@@ -66,7 +63,7 @@ export class IpcConnection {
     if (this.#isClosing) this.#socket.destroySoon();
   }
 
-  /** Waits until the client has read the answers, so that the output buffer stays small. */
+  /** Waits until the client has read the responses, so that the output buffer stays small. */
   async #drained(): Promise<void> {
     const socket = this.#socket;
     if (socket.writableLength <= limits.ipcBufferBytesMax || socket.destroyed) return;
@@ -96,16 +93,16 @@ export class IpcConnection {
       return false;
     }
     this.#bytes = this.#bytes.subarray(reader.at);
-    const answer = (error: string): void => this.#session.send(seq, undefined, error);
+    const respond = (error: string): void => this.#session.send(seq, undefined, error);
     try {
-      if (name === "handshake") answer(this.#greet(body));
-      else if (!this.#isGreeted) answer("Handshake required");
-      else if (name === "auth") answer(this.#authenticate(body));
-      else if (!this.#isTrusted) answer("Authentication required");
-      else if (command === undefined) answer("Unsupported command");
+      if (name === "handshake") respond(this.#greet(body));
+      else if (!this.#isGreeted) respond("Handshake required");
+      else if (name === "auth") respond(this.#authenticate(body));
+      else if (!this.#isTrusted) respond("Authentication required");
+      else if (command === undefined) respond("Unsupported command");
       else await command.run(this.#session, seq, body);
     } catch (error) {
-      const body = command?.answersBody === true ? {} : undefined;
+      const body = command?.hasResponseBody === true ? {} : undefined;
       this.#session.send(seq, body, ProglogError.from(error).message);
     }
     return true;

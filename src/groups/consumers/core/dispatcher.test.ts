@@ -56,7 +56,9 @@ for (const order of ["key", "partition"] as const) {
         crashes += 1;
         fixture.failOver();
         fixture.pass(1_000);
-      } else for (const lease of leases) fixture.report(lease);
+      } else {
+        for (const lease of leases) fixture.report(lease);
+      }
     }
     const { first, last } = fixture.group.doomed;
     assert.deepEqual([first?.from, last?.from, first?.failures, crashes], [poison, poison, 0, 4]);
@@ -125,7 +127,7 @@ test("when other groups have filled the table of lanes, a group still has a few"
   fixture.core.context.lanes.add("other", limits.lanesMax);
   assert.equal(fixture.lease({ maxLeases: 100, leaseMs: 60_000 }).length, limits.groupLanesMin);
   fixture.core.context.awake.clear();
-  fixture.pass(limits.laneRoomCheckMs);
+  fixture.pass(limits.laneCapacityCheckMs);
   assert.ok(fixture.core.context.awake.has(fixture.group));
 });
 

@@ -23,7 +23,7 @@ import type { Lane, LaneLimits, Report } from "./state.ts";
 import { DEAD_LETTERS, shifted } from "./values.ts";
 import type { GroupValue, LaneValue, StoredGroup, StoredGroups } from "./values.ts";
 
-/** The present: a monotonic time, the time since 1970, and the offset of the next record of the state. */
+/** The current monotonic time, wall-clock time, and offset of the next state record. */
 export interface Moment {
   readonly nowMs: number;
   readonly wallMs: number;
@@ -34,38 +34,40 @@ export interface Moment {
 
 export interface StateRecord {
   readonly record: Uint8Array;
-  /** The retry policies of its leases, to be stored with it. */
+  /** The retry policies of the record's leases, to be stored with it. */
   readonly policies: Uint8Array | undefined;
   /** The outcomes of the record's sources, to be stored with it. */
   readonly outcomes?: Uint8Array | undefined;
 }
 
-/** A record of the state with the error of the record at `offset`. The state is valid without it. */
+/** A state record that holds the error text for the record at `offset`. The state remains valid without it. */
 export interface StoredError extends StateRecord {
   readonly source: Source;
   readonly offset: number;
 }
 
-/** What the driver must commit before it responds. */
+/** The state records that the driver must commit before it responds. */
 export interface StateEntry extends StateRecord {
-  /** They follow `record`. */
+  /** The error records, which are appended after `record`. */
   readonly errors: readonly StoredError[];
   readonly reports: ReadonlyMap<Group, Report>;
 }
 
 /**
- * The table of all groups. The driver calls `begin`, makes changes while `changes.hasRoom`, and commits
+ * The table of all groups. The driver calls `begin`, makes changes while `changes.hasCapacity`, and commits
  * the result of `takeEntry`. If that fails, it discards this object and reads the stored groups again.
  */
 export class Dispatcher {
   readonly context: Context;
   readonly groupQuota: Quota = new Quota(limits.consumerGroupsMax);
   readonly partitionQuota: Quota = new Quota(limits.consumerPartitionsMax);
-  /** By name and topic. */
+  /** Keyed by group name, then by topic. */
   readonly #groups = new Map<string, Map<string, Group>>();
   /** The groups that read each topic. */
   readonly #readers = new Map<string, Set<Group>>();
-  /** The errors that this leader has stored. They are not repeated, because erasing each copy takes a range. */
+  /**
+   * The errors that this leader has stored. Each is stored only once, because every copy needs its own erasure range.
+   */
   readonly #storedErrors = new WeakMap<Lane, { readonly from: number; readonly error: string }>();
   #lastId = 0;
   #skippedMs = 0;
@@ -78,7 +80,7 @@ export class Dispatcher {
     return this.#groups.keys();
   }
 
-  /** When `expire` has something to do; Infinity if never. */
+  /** The time at which `expire` next has work, or Infinity if no timer is set. */
   get nextAtMs(): number {
     return this.context.timers.firstAtMs;
   }
@@ -129,7 +131,7 @@ export class Dispatcher {
     }
   }
 
-  /** Waits and ages keep their lengths when the clock is set. */
+  /** Shifts the lanes' timestamps after a wall-clock step, so that backoffs and ages are unaffected. */
   #followClock(stepMs: number): void {
     for (const group of this.all()) {
       for (const lane of group.sources.flatMap(({ lanes }) => [...lanes.values()])) {
@@ -165,8 +167,10 @@ export class Dispatcher {
   /** `cursors` has an offset for each partition. Throws `RESOURCE_EXHAUSTED`. */
   create(value: Omit<GroupValue, "id">, cursors: readonly number[]): Group {
     assert(this.get(value.name, value.topic) === undefined, "a group is created once");
-    if (!this.groupQuota.admits(value.owner, 1)) throw noRoom(value, "groups");
-    if (!this.partitionQuota.admits(value.owner, cursors.length)) throw noRoom(value, "partitions");
+    if (!this.groupQuota.admits(value.owner, 1)) throw quotaExceeded(value, "groups");
+    if (!this.partitionQuota.admits(value.owner, cursors.length)) {
+      throw quotaExceeded(value, "partitions");
+    }
     const group = this.#add({ ...value, id: this.#lastId + 1 });
     this.#addSources(group, cursors);
     this.context.changes.group(group);
@@ -177,7 +181,7 @@ export class Dispatcher {
   grow(group: Group, partitionCount: number): void {
     const more = partitionCount - group.partitions.length;
     if (more <= 0) return;
-    if (!this.partitionQuota.admits(group.owner, more)) throw noRoom(group, "partitions");
+    if (!this.partitionQuota.admits(group.owner, more)) throw quotaExceeded(group, "partitions");
     this.#addSources(group, new Array<number>(more).fill(0));
     this.context.changes.group(group);
     group.wake();
@@ -213,7 +217,7 @@ export class Dispatcher {
     assert(group.leaseCount === 0, "a group with leases is not reset");
     const movesLetters = cursors.has(group.dead) || group.dead.lanes.size > 0;
     for (const source of group.sources) {
-      // Lanes of one order mean nothing in another.
+      // Lane keys depend on the order, so an order change restarts each source at its lowest unfinished offset.
       const cursor = cursors.get(source) ?? (order === group.order ? undefined : lowestOf(source));
       if (cursor === undefined) continue;
       const moves = movesLetters || cursor !== source.cursor || source.lanes.size > 0;
@@ -272,7 +276,7 @@ export class Dispatcher {
     const spared = new Map<Lane, number>();
     for (
       let steps = 0;
-      steps - spared.size < limits.groupStepsPerTurn && changes.hasRoom;
+      steps - spared.size < limits.groupStepsPerTurn && changes.hasCapacity;
       steps++
     ) {
       const dueAtMs = timers.firstAtMs;
@@ -281,9 +285,13 @@ export class Dispatcher {
       if (due instanceof Group) {
         due.wakeAtMs = Infinity;
         due.wake();
-      } else if (due.lease === undefined) resume(due);
-      else if (mayBeExtended?.(due.source.group, dueAtMs) === true) spared.set(due, dueAtMs);
-      else expire(due, due.lease);
+      } else if (due.lease === undefined) {
+        resume(due);
+      } else if (mayBeExtended?.(due.source.group, dueAtMs) === true) {
+        spared.set(due, dueAtMs);
+      } else {
+        expire(due, due.lease);
+      }
     }
     for (const [lane, dueAtMs] of spared) timers.set(lane, dueAtMs);
   }
@@ -394,12 +402,12 @@ function dropLanes(source: Source): void {
 /** An older leader stores no outcomes, so nothing is known about the records that it may have passed. */
 function restoreOutcomes(group: Group, stored: StoredGroup["sources"]): void {
   const { dead, epoch } = group;
-  const ofLetters = stored.get(DEAD_LETTERS)?.outcomes;
-  dead.outcomes = ofLetters ?? outcomesFrom(settledOf(group).at(-1)?.to ?? 0, epoch);
+  const letterOutcomes = stored.get(DEAD_LETTERS)?.outcomes;
+  dead.outcomes = letterOutcomes ?? outcomesFrom(settledOf(group).at(-1)?.to ?? 0, epoch);
   for (const source of group.partitions) {
     source.outcomes = stored.get(source.partition)?.outcomes ?? outcomesFrom(source.cursor, epoch);
     // An older leader's redrives copy the headers of dead letters, which then understate `deadBelow`.
-    if (ofLetters === undefined && dead.redriveTo > 0) {
+    if (letterOutcomes === undefined && dead.redriveTo > 0) {
       markUnknown(source.outcomes, source.outcomes.deadBelow);
       group.hasDerivedOutcomes = true;
     }
@@ -411,7 +419,7 @@ function restoreLane(source: Source, value: LaneValue, shiftMs: number): void {
   const lane = openLane(source, value.key, value.from);
   source.pending += value.count - lane.count;
   lane.count = value.count;
-  lane.hasFront = value.hasFront;
+  lane.hasHead = value.hasHead;
   lane.leasedTo = value.leasedTo;
   lane.suspectTo = value.suspectTo;
   lane.endedSerial = value.endedSerial;
@@ -424,7 +432,7 @@ function restoreLane(source: Source, value: LaneValue, shiftMs: number): void {
   lane.isDoomed = value.isDoomed;
   for (const offset of value.leasedLater ?? []) keepOffset(lane, offset);
   if (group.order === "key" && lane.known < lane.count) {
-    lane.scanFrom = (lane.later?.peekLast() ?? lane.from) + (lane.hasFront ? 1 : 0);
+    lane.scanFrom = (lane.later?.peekLast() ?? lane.from) + (lane.hasHead ? 1 : 0);
     source.behind.add(lane);
   }
   if (value.lease === undefined) {
@@ -435,10 +443,13 @@ function restoreLane(source: Source, value: LaneValue, shiftMs: number): void {
   beginLease(lane, { serial, from, to, isProbe, grant: grantFor(group, grant) });
 }
 
-function noRoom({ name }: Pick<GroupValue, "name">, what: "groups" | "partitions"): ProglogError {
+function quotaExceeded(
+  { name }: Pick<GroupValue, "name">,
+  what: "groups" | "partitions",
+): ProglogError {
   return limitError(
     `consumer_${what}`,
-    `there is no room for the group "${name}": the consumers of its client have their share of ${what}. Delete groups that are not used with proglog group delete, and the topics of dead letters that deleted groups have left`,
+    `the group "${name}" would exceed its owner's quota of ${what}: remove unused groups with proglog group delete, and delete the dead-letter topics that deleted groups have left behind`,
     { details: { retryable: "false" } },
   );
 }

@@ -48,9 +48,10 @@ export function chooseLetters(
     throw rejected("a dead letter cannot be both redriven and discarded");
   }
   const first = redrive[0]?.from;
-  // Without lanes, the cursor can go back, because the letters that it has passed are gaps afterwards.
-  if (first !== undefined && first < dead.cursor && dead.lanes.size > 0)
+  // If there are no lanes, the cursor can move back, because the dead letters that it has passed then become gaps.
+  if (first !== undefined && first < dead.cursor && dead.lanes.size > 0) {
     throw behindRedrive(group, first);
+  }
   let unfinishedFrom = dead.cursor;
   for (const { from } of dead.lanes.values()) unfinishedFrom = Math.min(unfinishedFrom, from);
   const running = within(group.choice?.redriven ?? settledOf(group), unfinishedFrom, Infinity);
@@ -58,7 +59,7 @@ export function chooseLetters(
     settled: unionOf({ from: 0, to: lowest }, ...settledOf(group), ...redrive, ...discard),
     redriven: unionOf(...running, ...redrive),
   };
-  checkRoom(group, choice);
+  checkCapacity(group, choice);
   setChoice(group, choice);
   markDiscarded(dead.outcomes, discard);
   if (dead.lanes.size === 0) dead.cursor = choice.redriven[0]?.from ?? dead.cursor;
@@ -75,7 +76,7 @@ export function setChoice(group: Group, choice: Choice | undefined): void {
 }
 
 /** A change that merges all settled ranges is exempt from the quota, because that is how a user frees capacity. */
-function checkRoom(group: Group, choice: Choice): void {
+function checkCapacity(group: Group, choice: Choice): void {
   const { context, owner, name } = group;
   const more = rangesIn(choice) - rangesIn(group.choice);
   const isShort =
@@ -86,7 +87,7 @@ function checkRoom(group: Group, choice: Choice): void {
   if (isShort && hasShare) return;
   throw limitError(
     "consumer_letters",
-    `the group "${name}" has no room for further ranges of chosen dead letters: redrive or discard the letters between them`,
+    `the group "${name}" has too many separate ranges of redriven or discarded dead letters: redrive or discard the dead letters between them`,
     { details: { retryable: "false" } },
   );
 }
@@ -94,7 +95,7 @@ function checkRoom(group: Group, choice: Choice): void {
 function behindRedrive({ name }: Group, offset: number): ProglogError {
   return new ProglogError(
     "GROUP_IN_USE",
-    `the group "${name}" is handling dead letters after offset ${offset}: try again when they are finished, or skip them (proglog group skip --redriven)`,
+    `the group "${name}" is still processing dead letters after offset ${offset}: try again when they are finished, or skip them (proglog group skip --redriven)`,
     { details: { group: name } },
   );
 }

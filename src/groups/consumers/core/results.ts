@@ -1,4 +1,4 @@
-/** What the result of a worker, or the lack of one, does to a lane. */
+/** Applies a worker's result, or a lease expiry, to a lane. */
 import { backoffMs, hashNumbers } from "#base";
 import type { WorkResult } from "#base";
 import { finish, requeue } from "./lanes.ts";
@@ -11,16 +11,16 @@ import type { Token } from "./token.ts";
 import type { RetryPolicy } from "./values.ts";
 
 export interface Verdict {
-  /** This result has finished the record at its offset. Its outputs belong into the same entry. */
+  /** Whether this result finished the record at its offset. If so, its outputs must go into the same entry. */
   readonly isFirstDone: boolean;
-  /** Why the worker does not have the lease, although it expects to. */
-  readonly refusal: "unknown" | "outside" | "ended" | "outputs" | undefined;
+  /** The reason to report if the worker no longer holds a lease that it expects to hold. */
+  readonly rejection: "unknown" | "outside" | "ended" | "outputs" | undefined;
 }
 
-const ACCEPTED: Verdict = { isFirstDone: false, refusal: undefined };
-const FINISHED: Verdict = { isFirstDone: true, refusal: undefined };
-const ENDED: Verdict = { isFirstDone: false, refusal: "ended" };
-const BAD_OUTPUTS: Verdict = { isFirstDone: false, refusal: "outputs" };
+const ACCEPTED: Verdict = { isFirstDone: false, rejection: undefined };
+const FINISHED: Verdict = { isFirstDone: true, rejection: undefined };
+const ENDED: Verdict = { isFirstDone: false, rejection: "ended" };
+const BAD_OUTPUTS: Verdict = { isFirstDone: false, rejection: "outputs" };
 
 const DEFAULT_POLICY: RetryPolicy = {
   attempts: baseLimits.attemptsDefault,
@@ -28,7 +28,7 @@ const DEFAULT_POLICY: RetryPolicy = {
   delayMsMax: baseLimits.backoffMsMax,
 };
 
-/** With `outputsError`, a `done` cannot finish its record, and is a failure. */
+/** Applies a worker's result. If `outputsError` is set, a `done` counts as a failure and does not finish its record. */
 export function applyResult(
   group: Group,
   result: WorkResult,
@@ -36,9 +36,11 @@ export function applyResult(
   outputsError?: string,
 ): Verdict {
   const token = readToken(group, result.lease);
-  if (token === undefined) return { isFirstDone: false, refusal: "unknown" };
+  if (token === undefined) return { isFirstDone: false, rejection: "unknown" };
   const { offset, outcome } = result;
-  if (offset < token.from || offset >= token.to) return { isFirstDone: false, refusal: "outside" };
+  if (offset < token.from || offset >= token.to) {
+    return { isFirstDone: false, rejection: "outside" };
+  }
   const lane = token.source.lanes.get(token.key);
   const lease = lane?.lease;
   if (lane === undefined || lease?.serial !== token.serial || lease.to !== token.to) {
@@ -52,9 +54,11 @@ export function applyResult(
     return FINISHED;
   }
   if (offset > lane.from) finish(lane, offset, "done");
-  if (outcome === "extend") extendLease(lane, lease);
-  else if (outcome === "done" && !isUnfinished) continueAfter(lane, lease, offset);
-  else {
+  if (outcome === "extend") {
+    extendLease(lane, lease);
+  } else if (outcome === "done" && !isUnfinished) {
+    continueAfter(lane, lease, offset);
+  } else {
     endLease(lane);
     lane.endedSerial = lease.serial;
     const { isEndless, policy: kept = isEndless ? { attempts: Infinity } : {} } = lease.grant;
@@ -97,7 +101,7 @@ function applyLate(
   hasBadOutputs: boolean,
 ): Verdict {
   const isDone = outcome === "done";
-  // After any other result, the worker would continue with the lease.
+  // Only the final `done` is accepted silently. After any other result, the worker would keep using the ended lease.
   const isLast = isDone && offset + 1 === token.to;
   if (lane === undefined || offset < lane.from) return isLast ? ACCEPTED : ENDED;
   // After a failure within a run, a later `done` must not finish the failed record.
@@ -108,7 +112,7 @@ function applyLate(
     finish(lane, to, "done");
     requeue(lane);
   }
-  if (isFirstDone) return isLast ? FINISHED : { isFirstDone, refusal: "ended" };
+  if (isFirstDone) return isLast ? FINISHED : { isFirstDone, rejection: "ended" };
   if (outcome !== "extend") {
     lane.endedSerial = token.serial;
     lane.source.group.context.changes.lane(lane);
@@ -161,7 +165,7 @@ export function expire(lane: Lane, { to, isProbe, grant }: LaneLease): void {
 }
 
 /** Fails a first record that is too large for a response. The record is never skipped, because it still exists. */
-export function refuseFront(lane: Lane, reason: string, policy: RetryPolicy): void {
+export function rejectHead(lane: Lane, reason: string, policy: RetryPolicy): void {
   const { group } = lane.source;
   const { changes, wallMs } = group.context;
   lane.failures += 1;

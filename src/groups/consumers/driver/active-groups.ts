@@ -5,7 +5,7 @@ import { topicNameCharsMax } from "../../../base/limits.ts";
 import type { Call } from "./call.ts";
 import { Counters } from "./counters.ts";
 import { DeadTopics } from "./dead-topics.ts";
-import { GoneFronts } from "./gone-fronts.ts";
+import { GoneHeads } from "./gone-heads.ts";
 import { GroupRecords } from "./group-records.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
@@ -25,7 +25,7 @@ export interface ActiveGroup {
   heldPoll: { readonly worker: string; readonly untilMs: number } | undefined;
 }
 
-/** Connects the groups of the core with their topics, polls and workers. An idle group has nothing here. */
+/** Connects the groups of the core with their topics, polls and workers. An idle group has no state here. */
 export class ActiveGroups {
   readonly core: Dispatcher;
   readonly polls: Polls = new Polls();
@@ -37,9 +37,9 @@ export class ActiveGroups {
   /** Asks for a round. */
   readonly onChange: () => void;
   readonly #active = new Map<Group, ActiveGroup>();
-  /** The listed workers, by the owners of their groups. */
+  /** Counts the listed workers per group owner. */
   readonly #listed = new Quota(limits.workersListedMax);
-  readonly #gone = new WeakMap<Group, GoneFronts>();
+  readonly #gone = new WeakMap<Group, GoneHeads>();
 
   constructor(core: Dispatcher, deps: Dependencies, onChange: () => void) {
     this.core = core;
@@ -80,17 +80,20 @@ export class ActiveGroups {
     const { workers, usedAtMs } = active;
     if (heldMs !== undefined) {
       active.heldPoll = { worker, untilMs: usedAtMs + Math.min(heldMs, limits.heldPollKnownMs) };
-    } else if (active.heldPoll?.worker === worker) active.heldPoll = undefined;
+    } else if (active.heldPoll?.worker === worker) {
+      active.heldPoll = undefined;
+    }
     const wasListed = workers.delete(worker);
     if (wasListed) this.#listed.add(group.owner, -1);
-    // A closing worker ends its poll by a call without results, and may then report its last ones.
+    // Do not list a worker that is closing. It ends its poll with a call without results, and may report its last
+    // results afterwards.
     if (maxLeases === 0 && (!wasListed || request.results.length === 0)) return;
     if (worker === "" || !this.#listed.admits(group.owner, 1)) return;
     workers.set(worker, usedAtMs);
     this.#listed.add(group.owner, 1);
   }
 
-  /** The polls that wait here, and one more if some wait on followers. */
+  /** The number of polls waiting on this server, plus one if any are waiting on followers. */
   pollCountOf(group: Group): number {
     const heldUntilMs = this.peek(group)?.heldPoll?.untilMs ?? -Infinity;
     return this.polls.of(group).size + (this.deps.clock.monotonic() < heldUntilMs ? 1 : 0);
@@ -116,7 +119,7 @@ export class ActiveGroups {
     if (!isDerivedName(topic)) return undefined;
     const parts = topic.split(".");
     const name = parts.at(-2) ?? "";
-    // Only a name of the maximum length can have a hash in place of its topic.
+    // The topic part is replaced by a hash only in names of the maximum length, so shorter names can be parsed.
     if (topic.length < topicNameCharsMax) return this.find(name, parts.slice(0, -2).join("."));
     return [...this.core.named(name)].find(
       (group) => deadTopicOf(group) === topic && this.hasTopic(group),
@@ -128,8 +131,8 @@ export class ActiveGroups {
   }
 
   /**
-   * Follows the deletion of the group's topics. The progress in a deleted topic means nothing to a new
-   * one, which has another id. Returns whether the group still exists. Call it within a round.
+   * Updates the group if its topic or dead-letter topic was deleted. Progress does not carry over to a recreated topic,
+   * which has a new id. Returns whether the group still exists. Call it within a round.
    */
   refresh(group: Group): boolean {
     if (group.isDeleted) return false;
@@ -166,8 +169,8 @@ export class ActiveGroups {
     return gone.free(this.use(group).records.of);
   }
 
-  #goneIn(group: Group): GoneFronts {
-    const gone = this.#gone.get(group) ?? new GoneFronts(this.deps.topics);
+  #goneIn(group: Group): GoneHeads {
+    const gone = this.#gone.get(group) ?? new GoneHeads(this.deps.topics);
     this.#gone.set(group, gone);
     return gone;
   }
@@ -175,7 +178,7 @@ export class ActiveGroups {
   /** Checks for deleted topics and new partitions, for which there are no events. Call it within a round. */
   sweep(nowMs: number): void {
     const { core, polls } = this;
-    for (const group of core.all()) if (core.context.changes.hasRoom) this.refresh(group);
+    for (const group of core.all()) if (core.context.changes.hasCapacity) this.refresh(group);
     this.deadTopics.sweep();
     this.findGone();
     const sinceMs = nowMs - limits.workerListedMs;
@@ -188,8 +191,11 @@ export class ActiveGroups {
       if (polls.of(group).size > 0) {
         const count = this.deps.topics.withId(group.topicId)?.partitionCount ?? 0;
         if (count > group.partitions.length) group.wake();
-      } else if (usedAtMs <= sinceMs) this.#forget(group);
-      else if (usedAtMs <= nowMs - limits.consumerSweepMs) records.unwatch();
+      } else if (usedAtMs <= sinceMs) {
+        this.#forget(group);
+      } else if (usedAtMs <= nowMs - limits.consumerSweepMs) {
+        records.unwatch();
+      }
     }
   }
 

@@ -11,21 +11,21 @@ export interface Call {
   readonly caller: WorkCaller;
   readonly poll: Poll;
   readonly topicId: number;
-  /** Where the group begins, if this call may create it. */
+  /** The group's starting offsets, if this call may create the group. */
   readonly cursors: readonly number[] | undefined;
   readonly invalidOutputs?: InvalidOutputs | undefined;
-  /** Absent without delayed outputs. */
+  /** Absent if the call has no delayed outputs. */
   readonly outputTopics?: OutputTopics | undefined;
   readonly arrivedAtMs: number;
   /** The number of results applied so far. The results of a large call can span several entries. */
   applied: number;
-  readonly refused: WorkRefusal[];
+  readonly rejections: WorkRefusal[];
   readonly resolve: (response: WorkResponse | Promise<WorkResponse>) => void;
   readonly reject: (error: ProglogError) => void;
 }
 
 /** A response that is decided, and waits for the commit of its round. */
-export interface Answer {
+export interface PendingResponse {
   readonly call: Call;
   readonly group: Group | undefined;
   readonly offered: readonly Offered[];
@@ -35,14 +35,14 @@ export interface Answer {
 
 const REASONS = {
   unknown:
-    "the group has not given this lease: it is changed, or from another group, or from before a reset",
+    "the group does not recognize this lease: the token was modified, belongs to another group, or predates a reset",
   outside: "the lease does not include this offset",
-  ended: "the lease has ended, and another worker may have the record",
+  ended: "the lease has ended, and the record may have been delivered to another worker",
 } as const;
 
 export function leaseLost(
   { lease, offset }: WorkResult,
-  why: Exclude<Verdict["refusal"], "outputs" | undefined>,
+  why: Exclude<Verdict["rejection"], "outputs" | undefined>,
 ): WorkRefusal {
   const details = { offset: String(offset) };
   const error = new ProglogError("LEASE_LOST", `offset ${offset}: ${REASONS[why]}`, { details });

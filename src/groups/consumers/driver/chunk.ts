@@ -21,7 +21,7 @@ import * as limits from "./limits.ts";
 
 export const GONE: Found = { kind: "gone" };
 
-/** Lets a cursor read any one record. The chunk has its offset and time. */
+/** A dummy batch header that lets a cursor read a single record. The chunk stores the real offset and timestamp. */
 const ONE_RECORD: BatchHeader = {
   ...readBatchHeader(new Uint8Array(BATCH_OVERHEAD_BYTES)),
   recordCount: 1,
@@ -48,9 +48,9 @@ export class Chunk implements KeyRange {
   /** The positions of the records in `#bytes`. */
   readonly #starts: number[] = [];
   #bytes: Uint8Array = new Uint8Array(0);
-  #pieces: Uint8Array[] = [];
+  #parts: Uint8Array[] = [];
   #length = 0;
-  /** By offset, the records that are too large. They are not in `#bytes`. */
+  /** The records that are too large to deliver, keyed by offset. They are not in `#bytes`. */
   #unfit: Map<number, Found> | undefined;
   #unfitBytes = 0;
   /** The end of each gap, and the number of offsets in all gaps up to there. */
@@ -95,7 +95,7 @@ export class Chunk implements KeyRange {
     const unfit = this.#unfit?.get(offset);
     if (unfit !== undefined) return unfit;
     const cursor = recordCursor;
-    cursor.openInPieces(ONE_RECORD);
+    cursor.openInChunks(ONE_RECORD);
     cursor.continueIn(this.#bytes.subarray(this.#starts[at]));
     cursor.next();
     const record = {
@@ -106,10 +106,10 @@ export class Chunk implements KeyRange {
       value: cursor.value(),
       headers: cursor.headers(),
     };
-    return { kind: "record", record, bytes: answerBytes(cursor) };
+    return { kind: "record", record, bytes: responseBytes(cursor) };
   }
 
-  /** Takes records of a batch until this chunk is full. Returns whether it has reached their end. */
+  /** Takes records of a batch until this chunk is full. Returns whether it has reached the end of the batch. */
   fill(cursor: RecordCursor, term: number, log: Erased): boolean {
     const { bytes } = cursor;
     let copyFrom = bytes.length - cursor.unreadBytes;
@@ -129,23 +129,23 @@ export class Chunk implements KeyRange {
         this.#terms.push(term);
         this.#starts.push(this.#length);
       }
-      if (answerBytes(cursor) <= answerLimitOf(cursor)) {
+      if (responseBytes(cursor) <= responseLimitOf(cursor)) {
         this.#length += end - start;
       } else {
-        this.#pieces.push(bytes.subarray(copyFrom, start));
+        this.#parts.push(bytes.subarray(copyFrom, start));
         copyFrom = end;
         this.#addUnfit(cursor, term);
       }
       start = end;
       this.to = offset + 1;
     }
-    this.#pieces.push(bytes.subarray(copyFrom, start));
+    this.#parts.push(bytes.subarray(copyFrom, start));
     return !hasMore;
   }
 
   seal(): this {
-    this.#bytes = concatBytes(this.#pieces);
-    this.#pieces = [];
+    this.#bytes = concatBytes(this.#parts);
+    this.#parts = [];
     return this;
   }
 
@@ -154,27 +154,27 @@ export class Chunk implements KeyRange {
     const key =
       keyEnd - keyStart > limits.unfitKeyBytesMax ? null : (cursor.key()?.slice() ?? null);
     const record: LeasedRecord = { offset, term, timestampMs, key, value: null, headers: [] };
-    const reason = `the record needs ${answerBytes(cursor)} bytes, and a worker can get at most ${answerLimitOf(cursor)}`;
+    const reason = `the record needs ${responseBytes(cursor)} bytes, and a worker can get at most ${responseLimitOf(cursor)}`;
     (this.#unfit ??= new Map()).set(offset, { kind: "unfit", record, reason });
     this.#unfitBytes += limits.chunkBytesMin + (key?.length ?? 0);
   }
 }
 
 /** The server decodes all headers of a record in one step, so only a record with few headers may be large. */
-function answerLimitOf({ headerCount }: RecordCursor): number {
+function responseLimitOf({ headerCount }: RecordCursor): number {
   return headerCount > 2 * baseLimits.recordHeadersMax
     ? baseLimits.workRecordsBytesMax
     : baseLimits.largeBatchBytesMax;
 }
 
-function answerBytes({ contentBytes, headerCount }: RecordCursor): number {
+function responseBytes({ contentBytes, headerCount }: RecordCursor): number {
   const overhead = consumerLimits.leasedRecordOverheadBytes;
   return contentBytes + overhead + headerCount * consumerLimits.leasedHeaderOverheadBytes;
 }
 
 /**
- * The chunks of consecutive batches that were read for `offset`. One of them includes it. Each step is
- * short. Throws `CORRUPT_BATCH`.
+ * Splits consecutive batches into chunks, one of which contains `offset`. The work between yields is short. Throws
+ * `CORRUPT_BATCH`.
  */
 export function* chunksOf(
   log: Erased,

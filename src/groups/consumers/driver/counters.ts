@@ -1,21 +1,21 @@
 import type { Clock, GroupCounters } from "#base";
 import type { Group, Report } from "#groups/consumers/core";
 
-/** What each group has completed and failed under this leader. Clients compute rates from it. */
+/** Counts each group's completed records and failed attempts under this leader, so that clients can compute rates. */
 export class Counters {
   readonly #clock: Clock;
-  /** Weak, so that the limit on groups also bounds it. */
-  readonly #ofGroups = new WeakMap<Group, GroupCounters>();
+  /** A weak map, so that its size is bounded by the limit on groups. */
+  readonly #byGroup = new WeakMap<Group, GroupCounters>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
   of(group: Group): GroupCounters {
-    let counters = this.#ofGroups.get(group);
+    let counters = this.#byGroup.get(group);
     if (counters === undefined) {
       counters = { sinceMs: Math.floor(this.#clock.now()), completedRecords: 0, failedAttempts: 0 };
-      this.#ofGroups.set(group, counters);
+      this.#byGroup.set(group, counters);
     }
     return counters;
   }
@@ -23,10 +23,10 @@ export class Counters {
   committed(reports: ReadonlyMap<Group, Report>): void {
     for (const [group, { done, failed, expired }] of reports) {
       const { sinceMs, completedRecords, failedAttempts } = this.of(group);
-      this.#ofGroups.set(group, {
+      this.#byGroup.set(group, {
         sinceMs,
         completedRecords: completedRecords + done,
-        // A handler that crashes its worker reports no failure.
+        // Expiries count as failures, because a handler that crashes its worker cannot report one.
         failedAttempts: failedAttempts + failed + expired,
       });
     }

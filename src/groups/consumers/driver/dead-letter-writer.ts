@@ -14,7 +14,9 @@ import { deadLetterOf } from "./dead-letter.ts";
 import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 
-/** Returns the number of steps. If lanes remain, the group is woken again. */
+/**
+ * Adds the group's dead letters to the entry, and returns the steps used. If lanes remain, the group is woken again.
+ */
 export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Attachments): number {
   if (group.doomed.first === undefined) return 0;
   const topic = deadTopicOf(group);
@@ -39,7 +41,7 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
         ? []
         : [{ topic, partition: 0, record: deadLetterOf(lane, found, mayBeLarge) }];
     steps += limits.stepsPerCall;
-    if (steps > consumerLimits.groupStepsPerTurn || !changes.hasRoom || !entry.fit(letters)) {
+    if (steps > consumerLimits.groupStepsPerTurn || !changes.hasCapacity || !entry.fit(letters)) {
       group.wake();
       break;
     }

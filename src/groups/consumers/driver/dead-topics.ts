@@ -1,4 +1,4 @@
-/** The topics for dead letters: which of them a group may use, and what happens to them after its deletion. */
+/** Decides which dead-letter topic a group may use, and what happens to the topic after the group is deleted. */
 import {
   deadTopicOf,
   DEFAULT_TOPIC,
@@ -64,19 +64,20 @@ export class DeadTopics {
    * Why the group may not use the existing topic with its dead-letter topic's name; undefined if it may. A topic from
    * 0.3.0 is allowed: either the group is from that release too, or `checkNew` has admitted it.
    */
-  refusal(group: Owned): ProglogError | undefined {
+  rejection(group: Owned): ProglogError | undefined {
     const topic = this.#topicOf(group);
     const relation = topic && relationOf(topic, group.topic);
-    if (relation === undefined || relation === "derived" || relation === "unknown")
+    if (relation === undefined || relation === "derived" || relation === "unknown") {
       return undefined;
+    }
     return relation !== "taken" && this.#mayProduce(group) ? undefined : notOwn(group);
   }
 
   /** Rejects if a new group could not write its dead letters. */
   async checkNew(group: Owned, signal: AbortSignal | undefined): Promise<void> {
     const topic = this.#topicOf(group);
-    const refusal = this.refusal(group);
-    if (refusal !== undefined) throw refusal;
+    const rejection = this.rejection(group);
+    if (rejection !== undefined) throw rejection;
     if (topic === undefined || relationOf(topic, group.topic) !== "unknown") return;
     if (this.#mayProduce(group)) return;
     // Only the topic's records show whether 0.3.0 has created it for an earlier group with this name.
@@ -100,7 +101,7 @@ export class DeadTopics {
   isReady(group: Owned): boolean {
     const topic = this.#topicOf(group);
     if (topic === undefined || relationOf(topic, group.topic) === "foreign") return false;
-    return this.refusal(group) === undefined;
+    return this.rejection(group) === undefined;
   }
 
   /**
@@ -110,8 +111,8 @@ export class DeadTopics {
     const { topics, changeTopic, clock } = this.#deps;
     const name = deadTopicOf(group);
     for (let attempt = 0; !this.isReady(group); attempt++) {
-      const refusal = this.refusal(group);
-      if (refusal !== undefined) throw refusal;
+      const rejection = this.rejection(group);
+      if (rejection !== undefined) throw rejection;
       if (attempt === limits.deadTopicAttemptsMax) {
         throw new ProglogError("UNAVAILABLE", `the topic "${name}" was deleted again: try again`);
       }
@@ -121,7 +122,7 @@ export class DeadTopics {
       const hasLarge =
         recordLimitOf(topics.withId(group.topicId)?.settings) > baseLimits.recordBytesMax;
       const notes = {
-        // The server needs no setting for its letters, but a mirror or an import of them does.
+        // The server can write large dead letters without this setting, but mirroring or importing them requires it.
         ...(hasLarge && { "max.message.bytes": String(baseLimits.largeRecordBytesMax) }),
         ...notesOfCreation(group.owner, clock.now()),
         ...withPlannedExpiry({}, this.#planFor(group.topicId, {})),
@@ -131,7 +132,7 @@ export class DeadTopics {
           ? { kind: "create", name, settings: { ...settings, ...notes }, creator: group.owner }
           : { kind: "set", name, settings, topicId },
       ).catch((caught: unknown) => {
-        // A client has created or deleted it meanwhile.
+        // Retry if a client created or deleted the topic concurrently.
         if (!["TOPIC_EXISTS", "UNKNOWN_LOG"].includes(failureOf(caught).code)) throw caught;
       });
       await topics.readBarrier();
@@ -140,15 +141,15 @@ export class DeadTopics {
     }
   }
 
-  /** How long the topic is kept after the deletion of the group; undefined if that changes nothing. */
+  /** How long the dead-letter topic is kept after its group is deleted, or undefined if it would not expire. */
   keptMsOf(group: Group): number | undefined {
     const settings = this.#topicOf(group)?.settings ?? {};
     return mayExpire(settings) ? this.#planFor(group.topicId, settings)?.keptMs : undefined;
   }
 
   /**
-   * Starts the expiry after the deletion of the group. `sweep` does so if this fails or is not called, and
-   * undoes it if the group returns.
+   * Starts the dead-letter topic's expiry after its group is deleted. `sweep` starts it if this method fails or is not
+   * called, and cancels it if the group is recreated.
    */
   async leave(group: Group): Promise<void> {
     const topic = this.#topicOf(group);
@@ -232,7 +233,7 @@ export class DeadTopics {
       }
       const expiry = { atMs: Math.floor(clock.now()), keptMs, term: topics.servers().term };
       await this.#set(topic, { ...settingsOfExpiry(expiry), ...withoutPlan });
-      // Retention deletes only topics that had records.
+      // Delete a never-used topic now, because retention deletes only topics that have had records.
       if (topics.partition({ topic: name, partition: 0 })?.highWatermark === 0) {
         await changeTopic({ kind: "delete", name, ifEmptyId: id });
       }
@@ -243,7 +244,8 @@ export class DeadTopics {
   }
 
   /**
-   * Confirms an earlier leader's expiry for this term. This waits until it is due, so that elections cost no entries.
+   * Confirms an earlier leader's expiry for this term. Confirmation is deferred until the expiry is due, so that
+   * elections do not add log entries.
    */
   #confirmedExpiry({ settings }: TopicState): TopicSettings | undefined {
     const { topics, clock } = this.#deps;
@@ -285,7 +287,7 @@ function notOwn(group: Owned): ProglogError {
   const { name, owner } = group;
   return new ProglogError(
     "PERMISSION_DENIED",
-    `the group "${name}" cannot write dead letters: the topic "${deadTopicOf(group)}" was not made for them, and needs the permission to produce for ${owner || "the owner of the group"}. Choose another name for the group, or grant that permission`,
+    `the group "${name}" cannot write dead letters: the topic "${deadTopicOf(group)}" was not created as its dead-letter topic, so ${owner || "the owner of the group"} needs permission to produce to it. Choose another name for the group, or grant that permission`,
     { details: { group: name } },
   );
 }

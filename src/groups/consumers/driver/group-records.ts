@@ -37,7 +37,7 @@ export class GroupRecords implements RecordsOwner {
     return this.#group.owner;
   }
 
-  /** Smaller for many partitions, so that the cache has room for the cursors of all. */
+  /** Shrinks as the partition count grows, so that the cache can hold a read for every partition's cursor. */
   get readBytes(): number {
     const bytes = Math.floor(memoryPlan().cursorReadBytes / this.#group.partitions.length);
     return Math.min(bytes, limits.chunkBytesMax);
@@ -82,7 +82,10 @@ export class GroupRecords implements RecordsOwner {
       const all = [this.#letters, ...this.#partitions.values()];
       await Promise.all(all.map(async (records) => records?.settled()));
     }
-    throw new ProglogError("UNAVAILABLE", "the server has no memory for records: try again");
+    throw new ProglogError(
+      "UNAVAILABLE",
+      "the server does not have enough memory to read the records: try again",
+    );
   }
 
   /** The remaining records of an earlier lease. Any of its records that no longer exist are below `lostBelow`. */
@@ -97,14 +100,14 @@ export class GroupRecords implements RecordsOwner {
     for (let offset = from, at = 0; offset < to; at++) {
       const found = await this.fetch(source, offset);
       if (found.kind === "record") records.push(found.record);
-      // A result for a later record would finish this one.
+      // Stop at an undeliverable record, because a result for a later record would finish it too.
       else if (found.kind !== "gone") break;
       const hole =
         found.kind === "gone" && later === undefined
           ? holeAt(this.of(source), offset, "front")
           : undefined;
       offset = later === undefined ? (hole?.to ?? offset + 1) : (later[at] ?? to);
-      // Gaps in the run of a partition were never records.
+      // Gaps in a partition's run never held records, so they do not count as lost.
       const isGap = source.group.order === "partition" && hole?.isGap === true;
       if (found.kind === "gone" && !isGap) lostBelow = Math.min(offset, to);
     }
@@ -114,8 +117,9 @@ export class GroupRecords implements RecordsOwner {
   onRead(afterMs: number): void {
     const group = this.#group;
     if (group.isDeleted) return;
-    if (afterMs > 0) group.wakeAt(this.clock.monotonic() + afterMs);
-    else {
+    if (afterMs > 0) {
+      group.wakeAt(this.clock.monotonic() + afterMs);
+    } else {
       group.wake();
       this.#onChange();
     }
@@ -148,7 +152,7 @@ export class GroupRecords implements RecordsOwner {
     return new PartitionRecords(log, this);
   }
 
-  /** A letter without content is never delivered as it is, because it looks like a tombstone. */
+  /** Restores omitted content from the original record, because an empty dead letter would look like a tombstone. */
   #letterAt(letters: PartitionRecords, offset: number, purpose: Purpose): Found | undefined {
     const letter = letters.recordAt(offset, purpose);
     if (letter?.kind !== "record") return letter;
@@ -159,14 +163,15 @@ export class GroupRecords implements RecordsOwner {
     const records = isOwn ? this.#partition(origin.partition) : undefined;
     const exists = records !== undefined && origin.offset < records.end;
     const found = exists ? records.recordAt(origin.offset, purpose) : ({ kind: "gone" } as const);
-    if (found?.kind === "unfit")
+    if (found?.kind === "unfit") {
       return { kind: "unfit", record: letter.record, reason: found.reason };
+    }
     if (found?.kind !== "record") return found;
     const bytes = letter.bytes + found.bytes;
     if (bytes <= baseLimits.largeBatchBytesMax) {
       return { kind: "record", record: completed(letter.record, found.record), bytes };
     }
-    const reason = `the record and its origin need ${bytes} bytes, and a worker can get at most ${baseLimits.largeBatchBytesMax}`;
+    const reason = `the dead letter and its original record total ${bytes} bytes, but a worker can receive at most ${baseLimits.largeBatchBytesMax}`;
     return { kind: "unfit", record: letter.record, reason };
   }
 }

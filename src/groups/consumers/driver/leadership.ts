@@ -6,10 +6,10 @@ import { failureOf } from "#server/service";
 import type { LeaderSession } from "#server/service";
 import { ActiveGroups } from "./active-groups.ts";
 import { type Activity, activityOf, type GroupName } from "./activity.ts";
-import type { Answer, Call } from "./call.ts";
+import type { PendingResponse, Call } from "./call.ts";
 import { Delays } from "./delays/delays.ts";
 import { recordOfError } from "./error-records.ts";
-import { isErasedIn } from "./gone-fronts.ts";
+import { isErasedIn } from "./gone-heads.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import { Jobs } from "./jobs/jobs.ts";
 import * as limits from "./limits.ts";
@@ -39,8 +39,8 @@ interface Command {
 }
 
 /**
- * The groups from the time when this server has read them until it stops leading, or an append fails.
- * It works in rounds, with one entry in flight. Calls that arrive meanwhile share the next one.
+ * Runs the groups from the time this server has loaded them until it loses leadership or an append fails. Work proceeds
+ * in rounds, with one entry in flight. Calls that arrive meanwhile share the next entry.
  */
 export class Leadership {
   readonly groups: ActiveGroups;
@@ -79,15 +79,15 @@ export class Leadership {
   submit(call: Call): void {
     if (this.#ended !== undefined) throw this.#ended;
     const { subject } = call.caller;
-    if (!this.#backlog.calls.hasRoomFor(subject, limits.queuedCallsMax)) {
-      const full = limitError("consumer_calls", "too many calls of workers wait: try again");
+    if (!this.#backlog.calls.hasCapacityFor(subject, limits.queuedCallsMax)) {
+      const full = limitError("consumer_calls", "too many worker calls are queued: try again");
       throw reported(this.#options.deps.observer, full, subject);
     }
     this.#backlog.push(call);
     this.#requestRound();
   }
 
-  /** Runs a change within a round, and resolves when that is committed. It counts for the owner of its group. */
+  /** Runs a change within a round, and resolves once it is committed. Commands are queued fairly per group `owner`. */
   command<T>(run: () => T, owner = ""): Promise<T> {
     return new Promise((resolve, reject) => {
       if (this.#ended !== undefined) throw this.#ended;
@@ -131,7 +131,7 @@ export class Leadership {
     this.#requestRound();
   }
 
-  /** Rejects the calls of workers and the commands that are not answered. Their changes may be committed or not. */
+  /** Rejects all outstanding worker calls and commands. Their changes may or may not have been committed. */
   close(error: ProglogError): void {
     if (this.#ended !== undefined) return;
     this.#ended = error;
@@ -177,8 +177,10 @@ export class Leadership {
     const dueAtMs = Math.min(core.nextAtMs, polls.nextAtMs, isEmpty ? Infinity : this.#sweepAtMs);
     const atMs = Math.max(hasWork ? 0 : dueAtMs, notBeforeMs);
     const waitMs = atMs - deps.clock.monotonic();
-    if (waitMs <= 0) this.#requestRound();
-    // A timer that is too early only causes an empty round.
+    if (waitMs <= 0) {
+      this.#requestRound();
+    }
+    // Keep an earlier timer, because firing too early only causes an empty round.
     else if (atMs < (this.#timer?.atMs ?? Infinity)) {
       this.#timer?.cancel();
       const cancel = deps.clock.after(Math.ceil(waitMs), () => {
@@ -212,25 +214,26 @@ export class Leadership {
     try {
       round.run(this.#backlog);
     } finally {
-      for (const { call } of round.answers) waiting.push(call);
+      for (const { call } of round.responses) waiting.push(call);
     }
     const lags = new Map<Group, WorkerProgress>();
-    for (const answer of round.answers) settles.push(this.#settleOf(answer, lags));
+    for (const response of round.responses) settles.push(this.#settleOf(response, lags));
     const settle = (): void => {
       this.#unconfirmed.delete(waiting);
       for (const each of settles) each();
     };
     const mustFence = !this.#isFenced && log.exists && (round.hasCalls || command !== undefined);
-    // The entry is committed after the change of the topic, so the next round sees that.
+    // Force an entry if a topic change is pending: it commits after the change, so the next round sees the result.
     const { awaitsChange } = round.attachments;
-    // Without the fence, a late entry could add a pending record that this leader never releases.
+    // Without a fencing entry, a previous leader's late entry could add a pending record that this leader never
+    // releases.
     const hasDelays =
       changes.attachedBytes > 0 ||
-      this.delays.hasAnswers ||
+      this.delays.hasResponses ||
       (!this.#isFenced && !this.delays.topics.isEmpty);
     if (changes.bytes > 0 || hasDelays || mustFence || awaitsChange || this.#rewriter.isRunning) {
       const { errors, reports, ...record } = core.takeEntry();
-      // A handler can fail after the erasure of its record.
+      // Drop the errors of erased records, because a handler can fail after its record was erased.
       const kept = errors.filter(({ source, offset }) => !isErasedIn(deps.topics, source, offset));
       const batches = round.attachments.batches(wallMs);
       const appended = await log.append(record, kept.map(recordOfError), batches);
@@ -243,8 +246,11 @@ export class Leadership {
       this.#rewriter.afterCommit();
       this.jobs.committed();
       settle();
-    } else if (command !== undefined || round.answers.some(statesLeases)) this.#confirm(settle);
-    else settle();
+    } else if (command !== undefined || round.responses.some(statesLeases)) {
+      this.#confirm(settle);
+    } else {
+      settle();
+    }
     this.#runReads();
   }
 
@@ -276,7 +282,7 @@ export class Leadership {
    * A worker can neither use nor extend a lease while it waits for the response, so a slow commit or read must not use
    * up the lease. Returns a function that restarts the lease timers.
    */
-  #holdLeases({ call, group, offered, repeated }: Answer): () => void {
+  #holdLeases({ call, group, offered, repeated }: PendingResponse): () => void {
     const { core, deps } = this.#options;
     const decidedAtMs = core.context.nowMs;
     const tokens = extendedBy(call);
@@ -288,15 +294,16 @@ export class Leadership {
     return () => {
       const nowMs = deps.clock.monotonic();
       // New leases needed no hold, because no round runs before their commit.
-      if (nowMs - decidedAtMs > limits.promptAnswerMsMax)
+      if (nowMs - decidedAtMs > limits.promptResponseMsMax) {
         for (const { token } of offered) tokens.push(token);
+      }
       restart(nowMs);
     };
   }
 
-  #settleOf(answer: Answer, lags: Map<Group, WorkerProgress>): () => void {
-    const { call, group, offered, repeated } = answer;
-    const startLeases = this.#holdLeases(answer);
+  #settleOf(response: PendingResponse, lags: Map<Group, WorkerProgress>): () => void {
+    const { call, group, offered, repeated } = response;
+    const startLeases = this.#holdLeases(response);
     let progress: WorkerProgress = { lagRecords: 0 };
     if (group !== undefined) {
       progress = lags.get(group) ?? workerProgressOf(this.groups, group);
@@ -304,7 +311,7 @@ export class Leadership {
     }
     const topicEpoch = topicEpochOf(call.topicId);
     const responseOf = (leases: readonly Lease[]): WorkResponse => {
-      return { leases, refused: call.refused, topicEpoch, ...progress };
+      return { leases, refused: call.rejections, topicEpoch, ...progress };
     };
     if (group === undefined || repeated === undefined) {
       return () => {
@@ -330,7 +337,7 @@ export class Leadership {
     };
   }
 
-  /** The result for a later record finishes the lost ones too, possibly at the next leader. */
+  /** Commits unknown outcomes for lost records, because a later record's result would finish them, on any leader. */
   async #storeUnknown(source: Source, below: number): Promise<void> {
     if (below === 0) return;
     await this.command(() => {
@@ -346,15 +353,15 @@ function settleOf({ run, resolve, reject }: Command): () => void {
 }
 
 /** Whether the response says anything about leases. An empty response to a poll promises nothing. */
-function statesLeases({ call, repeated }: Answer): boolean {
+function statesLeases({ call, repeated }: PendingResponse): boolean {
   return call.request.results.length > 0 || repeated !== undefined;
 }
 
-function extendedBy({ request, refused }: Call): string[] {
+function extendedBy({ request, rejections }: Call): string[] {
   const tokens: string[] = [];
   for (const { outcome, lease } of request.results) if (outcome === "extend") tokens.push(lease);
-  if (refused.length === 0) return tokens;
-  const lost = new Set(refused.map(({ lease }) => lease));
+  if (rejections.length === 0) return tokens;
+  const lost = new Set(rejections.map(({ lease }) => lease));
   return tokens.filter((token) => !lost.has(token));
 }
 
@@ -364,5 +371,8 @@ function leaseOf({ token, source, attempt }: Leased, records: readonly LeasedRec
 }
 
 export function notLeader(): ProglogError {
-  return new ProglogError("NOT_LEADER", "this server does not lead, so it has no consumers");
+  return new ProglogError(
+    "NOT_LEADER",
+    "this server is not the leader, so it cannot serve consumers",
+  );
 }

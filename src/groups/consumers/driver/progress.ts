@@ -20,7 +20,7 @@ import type {
   Topics,
 } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
-import { isErasedIn } from "./gone-fronts.ts";
+import { isErasedIn } from "./gone-heads.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { unreadableWaitOf } from "./waits.ts";
@@ -32,10 +32,10 @@ export function workerProgressOf(groups: ActiveGroups, group: Group): WorkerProg
   const logs = partitionsOf(topics, group);
   const waits = groups.waits.forWorkers(group, logs, group.context.nowMs);
   waits.push(...unreadableWaitOf(group, groups.peek(group)?.records));
-  waits.push(...groups.waits.ofDeletion(group, topics));
+  waits.push(...groups.waits.deletionWaits(group, topics));
   const why = waits.length > 0 && { waits };
   // A worker may exit at a lag of 0. Before an open transaction, the count can be too low, so the lag is at least 1
-  // until the cursors have got there.
+  // until the cursors have reached the transaction.
   const isUnsure = ({ partition, stableOffset, highWatermark }: PartitionReader): boolean =>
     stableOffset < highWatermark && (group.partitions[partition]?.cursor ?? 0) < stableOffset;
   const lagRecords = lagOf(topics, group) || Number(logs.some(isUnsure));
@@ -67,7 +67,7 @@ export function progressIn(
   return all;
 }
 
-/** The unfinished records, with those of a redrive. */
+/** The number of unfinished records, including redriven dead letters. */
 function lagOf(topics: Topics, group: Group): number {
   let lag = 0;
   for (const [partition, log] of partitionsOf(topics, group).entries()) {
@@ -125,7 +125,7 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
     waitingLanes,
     oldestAgeMs,
     deadTopic: deadTopicOf(group),
-    deadRecords: deadTopics.refusal(group) === undefined ? deadRecordsOf(topics, group) : 0,
+    deadRecords: deadTopics.rejection(group) === undefined ? deadRecordsOf(topics, group) : 0,
     ...(deadKeptMs !== undefined && { deadKeptMs }),
     skippedRecords,
     ...(group.isPaused && { paused: true }),
@@ -155,7 +155,7 @@ export function descriptionOf(
   });
   const shown = group.sources
     .flatMap(({ lanes }) => [...lanes.values()])
-    .filter((lane) => lane.hasFront && (lane.lease !== undefined || isWaiting(lane)))
+    .filter((lane) => lane.hasHead && (lane.lease !== undefined || isWaiting(lane)))
     .sort(
       (one, other) =>
         Number(group.slow.has(other)) - Number(group.slow.has(one)) ||
@@ -207,7 +207,7 @@ function settledIn(letters: PartitionReader | undefined, group: Group): Ranges {
   return letters?.topicId === group.dead.redriveTopicId ? settledOf(group) : [];
 }
 
-/** Without erased letters, which a redrive skips. */
+/** Excludes erased dead letters, because a redrive skips them. */
 export function countLetters(topics: Topics, letters: PartitionReader, ranges: Ranges): number {
   let count = 0;
   for (const { from, to } of ranges) {
@@ -217,7 +217,7 @@ export function countLetters(topics: Topics, letters: PartitionReader, ranges: R
   return count;
 }
 
-/** The time of day by the clock of the latest round, to which the times of lanes refer. */
+/** The current wall-clock time, extrapolated from the latest round so that it is consistent with lane timestamps. */
 function wallMsOf({ context }: Group, nowMs: number): number {
   return context.wallMs + nowMs - context.nowMs;
 }
@@ -230,7 +230,7 @@ function workersOf(groups: ActiveGroups, group: Group): string[] {
   return [...workers];
 }
 
-/** A run can have gaps. */
+/** Counts a lane's leased records. This can be less than `to - from`, because a run can have gaps. */
 function leasedIn(lane: Lane, to: number): number {
   const { from, source } = lane;
   const count = source.group.order === "key" ? 1 + (lane.laterBelow(to)?.length ?? 0) : lane.count;

@@ -1,4 +1,4 @@
-/** The checks of a worker's call that need no state. */
+/** Stateless validation of a worker's call. */
 import {
   checkTopicName,
   CONSUMER_ORDERS,
@@ -13,7 +13,7 @@ import type { Plain } from "#api/methods";
 import type { Poll } from "#groups/consumers/core";
 import * as baseLimits from "../../../base/limits.ts";
 
-/** Without dots, because they separate the parts in the name of the dead letters' topic. */
+/** Dots are not allowed, because they separate the parts of a dead-letter topic's name. */
 const GROUP_NAME = /^[A-Za-z0-9_-]+$/;
 const OUTCOMES: readonly string[] = ["done", "fail", "reject", "release", "extend"];
 const ANY = Number.MAX_SAFE_INTEGER;
@@ -28,7 +28,7 @@ export function checkWorkRequest(request: WorkRequest): void {
   if (isInternalName(topic)) throw rejected(`consumers cannot read "${topic}", which is internal`);
   if (!GROUP_NAME.test(group) || group.length > baseLimits.consumerNameCharsMax) {
     throw rejected(
-      `${quoted(group)} cannot be the group of a consumer: a name has 1 to ${baseLimits.consumerNameCharsMax} of the characters A-Z, a-z, 0-9, "_" and "-"`,
+      `${quoted(group)} is not a valid consumer group name: use 1 to ${baseLimits.consumerNameCharsMax} of the characters A-Z, a-z, 0-9, "_" and "-"`,
     );
   }
   checkLength("worker", request.worker);
@@ -38,14 +38,14 @@ export function checkWorkRequest(request: WorkRequest): void {
   checkSettings(request);
   if (results.length > baseLimits.workResultsMax) {
     throw rejected(
-      `a call has ${results.length} results; at most ${baseLimits.workResultsMax} are allowed: send them in several calls`,
+      `the call contains ${results.length} results; at most ${baseLimits.workResultsMax} are allowed: send them in several calls`,
     );
   }
   for (const result of results) checkResult(result);
   checkOutputsTotal(results);
 }
 
-/** The call with all its settings, and with the defaults of those that have one. */
+/** Converts a request to a poll, filling in the default settings. */
 export function pollOf(request: WorkRequest): Poll {
   const { worker, requestId, maxLeases, runRecords, maxRecords, settings } = request;
   const { attempts = baseLimits.attemptsDefault, leaseMs = baseLimits.leaseMsDefault } = settings;
@@ -71,7 +71,7 @@ export function pollOf(request: WorkRequest): Poll {
   });
 }
 
-/** Whether outputs are more than one call may have. */
+/** Whether the outputs exceed the limits of one call. */
 export function exceedsCall(outputs: readonly WorkOutput[]): boolean {
   return (
     outputs.length > baseLimits.workOutputsMax || bytesOf(outputs) > baseLimits.workOutputsBytesMax
@@ -85,11 +85,11 @@ export function checkOrder(order: string | undefined): void {
 
 export function checkRange(name: string, value: number, min: number, max: number): void {
   if (Number.isSafeInteger(value) && value >= min && value <= max) return;
-  const range = max === ANY ? `from ${min}` : `from ${min} to ${max}`;
+  const range = max === ANY ? `of at least ${min}` : `from ${min} to ${max}`;
   throw rejected(`${name} must be a whole number ${range}, not ${value}`);
 }
 
-/** Checks the numbers for which the shape of the message has a range. */
+/** Checks the numeric fields for which the message's schema defines a range. */
 function checkRanges(message: string, values: object): void {
   for (const field of fieldsOf(message)) {
     const rule = field.max === undefined ? undefined : unmetRuleOf(field, values as Plain);
@@ -105,7 +105,9 @@ function checkSettings({ settings, maxRecords, requestId }: WorkRequest): void {
   if (attempts !== Infinity) checkRange("attempts", attempts, 1, ANY);
   checkRanges("WorkSettings", settings);
   if (groupConcurrency !== undefined && maxRecords !== undefined && requestId === "") {
-    throw rejected("with max_records, group_concurrency counts calls by their ids: set request_id");
+    throw rejected(
+      "set request_id when combining max_records with group_concurrency, because concurrent calls are counted by request id",
+    );
   }
 }
 
@@ -115,7 +117,7 @@ function checkStart(from: WorkSettings["from"]): void {
     throw rejected(`from must be "start", "end", a time or offsets, not ${quoted(String(from))}`);
   }
   if ("getTime" in from) {
-    if (!(from.getTime() >= 0)) throw rejected("from must be a valid time since 1970");
+    if (!(from.getTime() >= 0)) throw rejected("from must be a valid time in 1970 or later");
     return;
   }
   checkRange("the number of offsets in from", from.length, 1, baseLimits.topicPartitionsMax);
@@ -124,11 +126,11 @@ function checkStart(from: WorkSettings["from"]): void {
 
 function checkResult(result: WorkResult): void {
   const { lease, offset, outcome, outputs } = result;
-  if (lease === "") throw rejected("a result needs the token of its lease");
-  checkLength("the lease of a result", lease);
+  if (lease === "") throw rejected("each result must include its lease token");
+  checkLength("a result's lease token", lease);
   checkRange("the offset of a result", offset, 0, ANY);
   if (!OUTCOMES.includes(outcome)) {
-    throw rejected(`an outcome is one of ${OUTCOMES.join(", ")}, not ${quoted(outcome)}`);
+    throw rejected(`the outcome must be one of ${OUTCOMES.join(", ")}, not ${quoted(outcome)}`);
   }
   checkRanges("WorkResult", result);
   if (outcome !== "done" && outputs !== undefined && outputs.length > 0) {
@@ -136,7 +138,7 @@ function checkResult(result: WorkResult): void {
   }
 }
 
-/** A result that is above the limit by itself fails its record, unless its topics allow more. */
+/** Ignores a result that exceeds the limit by itself: it fails only its own record, unless its topics allow more. */
 function checkOutputsTotal(results: readonly WorkResult[]): void {
   let count = 0;
   let bytes = 0;
@@ -147,7 +149,7 @@ function checkOutputsTotal(results: readonly WorkResult[]): void {
   }
   if (count <= baseLimits.workOutputsMax && bytes <= baseLimits.workOutputsBytesMax) return;
   throw rejected(
-    `a call has ${count} outputs with ${bytes} bytes; at most ${baseLimits.workOutputsMax} with ${baseLimits.workOutputsBytesMax} bytes are allowed: send the results in several calls`,
+    `the call contains ${count} outputs totalling ${bytes} bytes; at most ${baseLimits.workOutputsMax} outputs and ${baseLimits.workOutputsBytesMax} bytes are allowed: send the results in several calls`,
   );
 }
 

@@ -14,26 +14,26 @@ import { topicDeleted } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
 import { Attachments, placeOutputs } from "./attachments.ts";
 import { leaseLost } from "./call.ts";
-import type { Answer, Call } from "./call.ts";
+import type { PendingResponse, Call } from "./call.ts";
 import { writeDeadLetters } from "./dead-letter-writer.ts";
 import type { Delays } from "./delays/delays.ts";
 import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 
 /**
- * What waits for a round. Subjects are served round robin in both queues, and continue in the next round where they
- * stopped.
+ * The calls and groups that are waiting for a round. Subjects are served round robin in both queues, and continue in
+ * the next round where they stopped.
  */
 export class Backlog {
   readonly calls: RoundRobinQueue<Call> = new RoundRobinQueue();
   /** The number of queued calls for each group, by `keyOf`. */
   readonly #counts = new UsageBySubject();
-  /** The groups that were awake at the start of a round, and the same as a set. */
+  /** The groups that were awake at the start of a round, as a queue and as a set. */
   readonly groups: RoundRobinQueue<Group> = new RoundRobinQueue();
   readonly queued: Set<Group> = new Set();
-  /** Calls have filled the last entry, so that no group was served. */
+  /** Set if calls filled the last entry before any group was served, so that groups go first in the next round. */
   areGroupsFirst = false;
-  /** Delays and consumers come first alternately, so that large records of one cannot keep the other out. */
+  /** Delays and consumers take turns going first, so that neither can starve the other with large records. */
   areDelaysFirst = false;
 
   push(call: Call): void {
@@ -56,12 +56,12 @@ function keyOf(topic: string, group: string): string {
 }
 
 /**
- * The decisions for one entry, in one turn of the event loop: results first, then expiries, dead letters
- * and leases. What does not fit into the entry or the turn waits for the next round.
+ * The decisions for one entry, in one turn of the event loop: results first, then expiries, dead letters and leases.
+ * Work that does not fit into the entry or the turn waits for the next round.
  */
 export class ConsumerRound {
   readonly attachments: Attachments;
-  readonly answers: Answer[] = [];
+  readonly responses: PendingResponse[] = [];
   hasCalls = false;
   readonly #groups: ActiveGroups;
   readonly #delays: Delays;
@@ -92,7 +92,7 @@ export class ConsumerRound {
       backlog.areGroupsFirst = false;
     } else {
       this.#admitCalls(backlog);
-      backlog.areGroupsFirst = !this.#changes.hasRoom;
+      backlog.areGroupsFirst = !this.#changes.hasCapacity;
       this.#serveGroups(backlog);
     }
     if (!backlog.areDelaysFirst) this.#delays.run(this.attachments);
@@ -102,9 +102,9 @@ export class ConsumerRound {
   #admitCalls(backlog: Backlog): void {
     const { calls } = backlog;
     this.#steps = limits.roundStepsMax;
-    // A call that must wait holds up only the later ones of its subject.
+    // A call that must wait blocks only later calls from the same subject.
     const held = new Set<string>();
-    while (held.size < calls.subjectCount && this.#hasRoom()) {
+    while (held.size < calls.subjectCount && this.#hasCapacity()) {
       const call = calls.peek() as Call;
       const { subject } = call.caller;
       if (held.has(subject)) {
@@ -112,8 +112,9 @@ export class ConsumerRound {
         continue;
       }
       const used = this.#used;
-      if (this.#admit(call)) backlog.shift(this.#used - used);
-      else {
+      if (this.#admit(call)) {
+        backlog.shift(this.#used - used);
+      } else {
         held.add(subject);
         calls.charge(this.#used - used);
       }
@@ -123,7 +124,7 @@ export class ConsumerRound {
   #serveGroups(backlog: Backlog): void {
     const { calls, groups, queued } = backlog;
     const { core } = this.#groups;
-    // A call that waits may extend a lease of its group.
+    // Defer the expiry of a lease if a queued call for its group may have arrived in time to extend it.
     let untilMs = this.#nowMs;
     for (const { arrivedAtMs } of calls.firsts()) untilMs = Math.min(untilMs, arrivedAtMs);
     core.expire(this.#nowMs, (group, dueAtMs) => dueAtMs > untilMs && backlog.hasCallsFor(group));
@@ -134,7 +135,11 @@ export class ConsumerRound {
       if (!queued.has(group)) groups.push(group.owner, group);
       queued.add(group);
     }
-    for (let group = groups.peek(); group !== undefined && this.#hasRoom(); group = groups.peek()) {
+    for (
+      let group = groups.peek();
+      group !== undefined && this.#hasCapacity();
+      group = groups.peek()
+    ) {
       const used = this.#used;
       queued.delete(group);
       if (awake.delete(group)) this.#serve(group);
@@ -149,8 +154,8 @@ export class ConsumerRound {
     return steps / limits.quantumSteps + (bytes + attachedBytes) / limits.quantumEntryBytes;
   }
 
-  #hasRoom(): boolean {
-    return this.#steps > 0 && this.#changes.hasRoom;
+  #hasCapacity(): boolean {
+    return this.#steps > 0 && this.#changes.hasCapacity;
   }
 
   /** Returns false if the call, or the rest of its results, must wait for the next round. */
@@ -165,10 +170,10 @@ export class ConsumerRound {
     const { results } = call.request;
     for (; call.applied < results.length; call.applied++) {
       const result = results[call.applied] as WorkResult;
-      if (group === undefined) call.refused.push(leaseLost(result, "unknown"));
-      else if (!this.#hasRoom() || !this.#apply(group, call, result)) return false;
+      if (group === undefined) call.rejections.push(leaseLost(result, "unknown"));
+      else if (!this.#hasCapacity() || !this.#apply(group, call, result)) return false;
     }
-    if (group === undefined) this.answers.push({ call, group, offered: [] });
+    if (group === undefined) this.responses.push({ call, group, offered: [] });
     else this.#enter(group, call);
     return true;
   }
@@ -183,7 +188,7 @@ export class ConsumerRound {
     const order = group?.order ?? settings.order ?? "key";
     if (order !== (settings.order ?? order)) {
       return rejected(
-        `the group "${name}" has the order "${order}", not "${settings.order}": pass the order "${order}" (on the command line, --order ${order}), use another group, or change the order with proglog group reset --order`,
+        `the group "${name}" uses the ordering mode "${order}", not "${settings.order}": set order to "${order}" (on the command line, --order ${order}), use another group, or change the mode with proglog group reset --order`,
       );
     }
     if (request.runRecords > 1 && order === "none") {
@@ -223,13 +228,13 @@ export class ConsumerRound {
     const error = placed instanceof ProglogError ? placed : undefined;
     const attachments = placed instanceof ProglogError ? undefined : placed;
     if (attachments !== undefined && !this.attachments.fit(attachments)) return false;
-    const { isFirstDone, refusal } = applyResult(group, result, call.poll.policy, error?.message);
+    const { isFirstDone, rejection } = applyResult(group, result, call.poll.policy, error?.message);
     if (isFirstDone && attachments !== undefined) this.attachments.add(attachments);
-    if (refusal === undefined) return true;
+    if (rejection === undefined) return true;
     // Creating an error with a stack trace costs as much CPU time as applying many results.
     this.#steps -= limits.stepsPerCall;
-    if (refusal !== "outputs") call.refused.push(leaseLost(result, refusal));
-    else if (error !== undefined) call.refused.push({ lease, error });
+    if (rejection !== "outputs") call.rejections.push(leaseLost(result, rejection));
+    else if (error !== undefined) call.rejections.push({ lease, error });
     return true;
   }
 
@@ -238,11 +243,11 @@ export class ConsumerRound {
     const { poll } = call;
     this.#groups.noteCall(group, call);
     const earlier = polls.repeatedBy(group, call);
-    if (earlier !== undefined) this.#answerEmpty(earlier);
+    if (earlier !== undefined) this.#respondEmpty(earlier);
     const repeated = leasesOfRequest(group, poll);
     this.#steps -= consumerLimits.stepsPerLease * (repeated?.length ?? 0);
     if (repeated !== undefined || poll.maxLeases === 0) {
-      this.answers.push({ call, group, offered: [], repeated });
+      this.responses.push({ call, group, offered: [], repeated });
       return;
     }
     polls.add(group, call);
@@ -269,7 +274,7 @@ export class ConsumerRound {
       const offered = offer.take(call.poll);
       if (offered.length > 0) {
         groups.polls.remove(call);
-        this.answers.push({ call, group, offered });
+        this.responses.push({ call, group, offered });
       }
       if (offer.isExhausted) break;
     }
@@ -293,29 +298,29 @@ export class ConsumerRound {
   #endWaits(): void {
     const { polls, deps } = this.#groups;
     for (const group of this.#idle) {
-      for (const call of polls.withoutWait(group)) this.#answerEmpty(call);
+      for (const call of polls.withoutWait(group)) this.#respondEmpty(call);
     }
     for (const call of this.#arrived) {
       if (polls.groupOf(call) === undefined) continue;
       const { results, waitMs } = call.request;
-      if (results.length > 0) this.#answerEmpty(call);
+      if (results.length > 0) this.#respondEmpty(call);
       else polls.keep(call, call.arrivedAtMs + (waitMs || limits.pollGraceMs), deps.observer);
     }
     for (let steps = 0; steps < limits.roundStepsMax; steps += limits.stepsPerCall) {
       const call = polls.takeDue(this.#nowMs);
       if (call === undefined) return;
-      this.#answerEmpty(call);
+      this.#respondEmpty(call);
     }
   }
 
-  #answerEmpty(call: Call): void {
+  #respondEmpty(call: Call): void {
     const { polls } = this.#groups;
-    this.answers.push({ call, group: polls.groupOf(call), offered: [] });
+    this.responses.push({ call, group: polls.groupOf(call), offered: [] });
     polls.remove(call);
   }
 }
 
-/** The last results of a worker do not bring back a group that was deleted. */
+/** Whether a call may create its group. A worker's final results must not recreate a deleted group. */
 export function createsGroup({ maxLeases, results }: Call["request"]): boolean {
   return maxLeases > 0 || results.length === 0;
 }

@@ -16,12 +16,12 @@ import type { Dependencies } from "./options.ts";
 
 const POLICIES_HEADER = "policies";
 const OUTCOMES_HEADER = "outcomes";
-/** Outputs were checked at the arrival of their call, and dead letters are kept whatever they contain. */
+/** Skips validation: outputs were checked when their call arrived, and dead letters are kept whatever they contain. */
 const CHECKED = { isChecked: true, isOfServer: true };
 const DAMAGE: readonly string[] = ["DATA_LOSS", "CORRUPT_BATCH", "UNSUPPORTED_FORMAT"];
 
 /**
- * The state of all groups, as records of a topic. Only the leader writes to it, and states the offset of
+ * The state of all groups, as records of a topic. Only the leader writes to it, and specifies the expected offset of
  * each record. If another server has written since, the append is rejected.
  */
 export class StateLog {
@@ -30,11 +30,11 @@ export class StateLog {
   exists = false;
   /** The offset of the next record. */
   next = 0;
-  /** The records since the end of the latest rewrite, or all that were read. */
+  /** The bytes appended since the last rewrite. Until the first rewrite, the loaded bytes count too. */
   readonly growth: StateGrowth;
   /**
-   * While the state is read: the time of the latest record, and the sum of all steps back between records.
-   * Such a step comes from a wrong clock, and must not prolong the waits that began before it.
+   * Used during loading: the latest record's timestamp, and the sum of all backward clock steps between records. Such a
+   * step comes from a wrong clock, and must not prolong the waits that began before it.
    */
   #latestMs = 0;
   #setBackMs = 0;
@@ -66,14 +66,17 @@ export class StateLog {
     }
   }
 
-  /** Commits a record and its errors together with other batches, whose results it returns. After a failure, load the state again. */
+  /**
+   * Commits a state record and its error records together with `attached`, and returns the results for `attached`.
+   * After a failure, the state must be reloaded.
+   */
   async append(
     record: StateRecord,
     errors: readonly RecordInput[],
     attached: readonly TargetedBatch[],
   ): Promise<readonly AppendedBatch[]> {
     const { topics, clock } = this.#deps;
-    // If the topic was deleted, a new one must not continue with a part of the state.
+    // Never recreate a deleted topic here, because it would then hold only part of the state.
     const to = { topic: CONSUMERS_TOPIC, partition: 0, create: !this.exists };
     const batch = encodeBatch([recordOfState(record), ...errors], {
       nowMs: Math.floor(clock.now()),
@@ -97,7 +100,7 @@ export class StateLog {
     const turn = (): Promise<void> => nextTurn(this.#deps);
     this.next = await scanTopic(log, signal, turn, (batch, from) => {
       for (const { offset, value, headers, timestampMs } of decodeBatch(batch)) {
-        // After a restore to an earlier time, the state can have errors that are erased.
+        // After a point-in-time restore, the state can contain error records that were erased.
         const isErasedError = value === null && offset > batchBaseOffset(batch);
         if (offset < from || isErasedError) continue;
         replay(stored, value ?? new Uint8Array(0), offset, {
@@ -126,7 +129,7 @@ export function recordOfState({ record: value, policies, outcomes }: StateRecord
   return { value, headers };
 }
 
-/** Whether reading the state again does not help, until it is repaired or deleted. */
+/** Whether the error is permanent: reloading cannot help until the state is repaired or deleted. */
 export function isDamage(error: unknown): error is ProglogError {
   return error instanceof ProglogError && DAMAGE.includes(error.code);
 }
@@ -137,13 +140,13 @@ export function isDamage(error: unknown): error is ProglogError {
 function damaged(cause: ProglogError): ProglogError {
   const remedy =
     cause.code === "UNSUPPORTED_FORMAT"
-      ? "If a newer version has written it, upgrade this server"
+      ? "If a newer version wrote the state, upgrade this server"
       : "cold" in cause.details
-        ? "Servers that joined before that loss still have the state: make one of them the leader with proglog cluster transfer-leader"
-        : "Other servers of the cluster repair it if they have a copy";
+        ? "Servers that joined before the data was lost still have the state: make one of them the leader with proglog cluster transfer-leader"
+        : "The state will be repaired automatically if another server has a copy";
   return new ProglogError(
     cause.code,
-    `the state of all consumers, in the topic ${CONSUMERS_TOPIC}, cannot be read: ${cause.message}. ${remedy}. Otherwise restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force, after which all consumers begin as new groups, and the dead letters of those that do not return can expire. Before that, remove the limits of topics with retention.unfinished=keep, which forget their groups too`,
+    `the consumer state in the topic ${CONSUMERS_TOPIC} cannot be read: ${cause.message}. ${remedy}. Otherwise restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force. If you delete the topic, all consumers will start as new groups, and the dead letters of groups that are not recreated may expire. Before you do so, remove the retention limits of topics with retention.unfinished=keep, because the deleted groups will no longer hold back retention`,
     { cause, details: { topic: CONSUMERS_TOPIC } },
   );
 }

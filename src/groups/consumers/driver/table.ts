@@ -42,7 +42,7 @@ export class OperatorTable implements ConsumerTable {
   readonly #leadership: Leadership;
   readonly #groups: ActiveGroups;
   readonly #keys: LaneKeys;
-  /** By name, the groups that calls are about to create. */
+  /** The groups that calls are about to create, keyed by name. */
   readonly #reserved = new Map<string, Set<ConsumerKey>>();
 
   constructor(leadership: Leadership) {
@@ -55,7 +55,7 @@ export class OperatorTable implements ConsumerTable {
     return [...this.#groups.core.names].filter((name) => this.isStored(name));
   }
 
-  /** Whether a group has the name, and not only a reservation. */
+  /** Whether a group with this name exists. A reservation does not count. */
   isStored(name: string): boolean {
     return this.#storedTopicsOf(name).length > 0;
   }
@@ -113,8 +113,9 @@ export class OperatorTable implements ConsumerTable {
       const cursors = new Map<Source, number>();
       for (const { partition, offset } of request.offsets) {
         const source = group.partitions[partition];
-        if (source === undefined)
+        if (source === undefined) {
           throw unknownPartition({ topic, partition }, group.partitions.length);
+        }
         checkRange("an offset", offset, 0, Number.MAX_SAFE_INTEGER);
         const log = findPartition(deps.topics, { topic, partition });
         if (offset > log.highWatermark) throw inPartition(offsetOutOfRange(offset, log), partition);
@@ -134,7 +135,7 @@ export class OperatorTable implements ConsumerTable {
       const cause = failureOf(caught);
       throw new ProglogError(
         "UNAVAILABLE",
-        `the group "${key.group}" was deleted, but the topic "${deadTopicOf(deleted)}" may not have got its retention (${cause.message}): delete it when it is no longer needed`,
+        `the group "${key.group}" was deleted, but the retention of the topic "${deadTopicOf(deleted)}" may not have been set (${cause.message}): delete the topic when it is no longer needed`,
         { cause, details: { retryable: "false" } },
       );
     });
@@ -158,18 +159,18 @@ export class OperatorTable implements ConsumerTable {
 
   async change(request: ConsumerChange): Promise<ChangeGroupResponse> {
     const { topic, paused, retry, retryAll = false } = request;
-    // A request with a wrong name must not raise the level.
+    // Look up the group first, because a request with a wrong name must not raise the feature level.
     const named = this.#find(request);
     if (retry !== undefined) laneAt(named, retry);
     await this.raiseLevel();
     let lanes: Lane[] = [];
     let retried = 0;
     const retrySome = ({ context }: Group): void => {
-      while (lanes.length > 0 && context.changes.hasRoom) {
+      while (lanes.length > 0 && context.changes.hasCapacity) {
         if (retryNow(lanes.pop() as Lane)) retried += 1;
       }
     };
-    const answer = await this.#change(request, (group) => {
+    const response = await this.#change(request, (group) => {
       if (retry !== undefined) lanes = [laneAt(group, retry)];
       if (retryAll) lanes = group.sources.flatMap((source) => [...source.lanes.values()]).reverse();
       const counts = this.#choose(group, request);
@@ -178,13 +179,13 @@ export class OperatorTable implements ConsumerTable {
       return { topic, paused: group.isPaused, ...counts };
     });
     while (lanes.length > 0) await this.#change(request, retrySome);
-    return { ...answer, retried };
+    return { ...response, retried };
   }
 
   async raiseLevel(): Promise<void> {
     const { changeTopic } = this.#groups.deps;
     if (this.#groups.hasControls) return;
-    // The entry of the first group creates the topic.
+    // Wait for a round, because the state topic does not exist until the first group's entry is committed.
     await this.#leadership.command(() => undefined);
     await changeTopic({ kind: "set", name: CONSUMERS_TOPIC, settings: CONTROLS_SETTINGS });
   }
@@ -209,8 +210,8 @@ export class OperatorTable implements ConsumerTable {
   }
 
   #lettersOf(group: Group): PartitionReader | undefined {
-    const refusal = this.#groups.deadTopics.refusal(group);
-    if (refusal !== undefined) throw refusal;
+    const rejection = this.#groups.deadTopics.rejection(group);
+    if (rejection !== undefined) throw rejection;
     return lettersOf(this.#groups.deps.topics, group);
   }
 
@@ -242,7 +243,7 @@ export class OperatorTable implements ConsumerTable {
   #find({ group: name, topic }: ConsumerKey): Group {
     const group = this.#groups.find(name, topic);
     if (group !== undefined) return group;
-    const message = `there is no group "${name}" of consumers for the topic "${topic}"`;
+    const message = `there is no consumer group "${name}" for the topic "${topic}"`;
     throw new ProglogError("UNKNOWN_GROUP", message, { details: { group: name, topic } });
   }
 
@@ -267,9 +268,9 @@ function laneAt(group: Group, { topic, partition, offset }: LanePosition): Lane 
     (each) => Math.max(0, each.partition) === partition && topicOf(each) === topic,
   );
   for (const lane of source?.lanes.values() ?? []) {
-    if (lane.hasFront && lane.from === offset) return lane;
+    if (lane.hasHead && lane.from === offset) return lane;
   }
   throw rejected(
-    `offset ${offset} in partition ${partition} of "${topic}" is not a record that the group "${group.name}" is handling or waiting for: proglog group describe shows those`,
+    `offset ${offset} in partition ${partition} of "${topic}" is not a record that the group "${group.name}" is handling or waiting for: run proglog group describe to list those records`,
   );
 }

@@ -1,9 +1,9 @@
-/** Why records of a group are not delivered. The messages quote nothing of a record, so erasure need not find them. */
+/** Explains why a group's records are not delivered. The messages never quote records, so erasure can ignore them. */
 import type { GroupWait } from "#base";
-import { DEAD_LETTERS, hasRoomForLane, isRedriveDue } from "#groups/consumers/core";
+import { DEAD_LETTERS, hasCapacityForLane, isRedriveDue } from "#groups/consumers/core";
 import type { Group, Source } from "#groups/consumers/core";
 import type { PartitionReader, Topics } from "#server/service";
-import { logOf } from "./gone-fronts.ts";
+import { logOf } from "./gone-heads.ts";
 import type { GroupRecords } from "./group-records.ts";
 import * as limits from "./limits.ts";
 
@@ -16,7 +16,7 @@ export class Waits {
     { readonly wait: GroupWait; readonly untilMs: number }
   >();
 
-  /** Without the waits that are part of normal work. `nowMs` is monotonic. */
+  /** The waits to report to workers, excluding those that occur in normal operation. `nowMs` is monotonic. */
   forWorkers(group: Group, logs: readonly PartitionReader[], nowMs: number): GroupWait[] {
     const stopped = logs.filter(
       (log) => this.#stoppedMs(group, log, nowMs) >= limits.transactionWaitMsMin,
@@ -24,13 +24,16 @@ export class Waits {
     return waitsOf(group, stopped[0], nowMs);
   }
 
-  /** Call it for each response to a worker. Erasure and compaction are meant to remove records, so they do not count. */
-  ofDeletion(group: Group, topics: Topics): GroupWait[] {
+  /**
+   * Reports that unfinished records were recently deleted. Call it for each response to a worker. Erasure and
+   * compaction remove records intentionally, so they are not reported.
+   */
+  deletionWaits(group: Group, topics: Topics): GroupWait[] {
     const { lastSkip, name, context } = group;
     group.lastSkip = undefined;
     const log = lastSkip && logOf(topics, lastSkip.source);
     if (lastSkip !== undefined && log !== undefined && lastSkip.offset < log.lowestOffset) {
-      const message = `records below offset ${log.lowestOffset} of partition ${log.partition} of "${log.topic}" were deleted before the group "${name}" had finished them: if retention deleted them, raise its limits, or set retention.unfinished=keep`;
+      const message = `records below offset ${log.lowestOffset} of partition ${log.partition} of "${log.topic}" were deleted before the group "${name}" had finished them: if retention deleted them, raise the retention limits or set retention.unfinished=keep`;
       const untilMs = context.nowMs + limits.deletionNoticeMs;
       this.#deletions.set(group, { wait: { reason: "records-deleted", message }, untilMs });
     }
@@ -43,13 +46,13 @@ export class Waits {
     const waits = waitsOf(group, stopped, nowMs);
     const { dead, parked, name } = group;
     if (parked.size > 0 || (dead.cursor < dead.redriveTo && !isRedriveDue(group))) {
-      const message = `redriven dead letters of the group "${name}" wait for records that were appended before the redrive: if one of those is stuck, retry or skip it`;
+      const message = `redriven dead letters of the group "${name}" are waiting for records that were appended before the redrive: if one of those records is stuck, retry or skip it`;
       waits.push({ reason: "redrive-behind", message });
     }
     return waits;
   }
 
-  /** Negative if no transaction stops the cursor. */
+  /** How long an open transaction has blocked the cursor, or -1 if none blocks it. */
   #stoppedMs(group: Group, log: PartitionReader, nowMs: number): number {
     const { partition, stableOffset: offset, highWatermark } = log;
     const source = group.partitions[partition];
@@ -75,7 +78,7 @@ export function unreadableWaitOf(group: Group, records: GroupRecords | undefined
       error.retryable || isLetters
         ? ""
         : ". To continue without these records, stop the workers and use proglog group reset";
-    const message = `the group "${group.name}" waits until it can read ${where}: ${error.message}${remedy}`;
+    const message = `the group "${group.name}" is blocked until it can read ${where}: ${error.message}${remedy}`;
     return [{ reason: "unreadable", message }];
   }
   return [];
@@ -85,15 +88,15 @@ function waitsOf(group: Group, stopped: PartitionReader | undefined, nowMs: numb
   const { name, laneCount } = group;
   const waits: GroupWait[] = [];
   if (group.isPaused) {
-    const message = `the group "${name}" is paused: continue it with proglog group resume`;
+    const message = `the group "${name}" is paused: resume it with proglog group resume`;
     waits.push({ reason: "paused", message });
   }
-  if (group.lacksLane && !hasRoomForLane(group)) {
+  if (group.lacksLane && !hasCapacityForLane(group)) {
     const limit =
       laneCount < group.context.limits.groupLanesMax
         ? "its share of the server's limit"
         : "its limit";
-    const message = `the group "${name}" has reached ${limit} with ${laneCount} keys that are running, postponed or failing, so later records wait: repair the handler, postpone fewer records, or end their waits with proglog group retry`;
+    const message = `the group "${name}" has reached ${limit} on active keys (${laneCount} are running, postponed or failing), so later records are blocked: fix the handler, postpone fewer records, or retry them now with proglog group retry`;
     waits.push({ reason: "keys-full", message });
   }
   const [slow] = group.slow;
@@ -104,11 +107,11 @@ function waitsOf(group: Group, stopped: PartitionReader | undefined, nowMs: numb
         ? `the dead letter at offset ${slow.from}`
         : `offset ${slow.from} of partition ${partition}`;
     const others = group.slow.size > 1 ? ` (${group.slow.size} handlers are slow)` : "";
-    const message = `a handler of the group "${name}" has run for ${Math.floor((nowMs - slow.runsSinceMs) / 1_000)} s with ${record}${others}: if it hangs, give it a time limit, or use proglog group skip`;
+    const message = `a handler in the group "${name}" has been running for ${Math.floor((nowMs - slow.runsSinceMs) / 1_000)} s on ${record}${others}: if it is stuck, set a handler timeout or run proglog group skip`;
     waits.push({ reason: "slow-handler", message });
   }
   if (stopped !== undefined) {
-    const message = `the group "${name}" waits for an open transaction at offset ${stopped.stableOffset} of partition ${stopped.partition}: proglog transaction list shows it`;
+    const message = `the group "${name}" is waiting for an open transaction at offset ${stopped.stableOffset} of partition ${stopped.partition}: run proglog transaction list for details`;
     waits.push({ reason: "open-transaction", message });
   }
   return waits;

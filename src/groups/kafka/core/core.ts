@@ -16,11 +16,11 @@ import { endReplacements, join } from "./join.ts";
 import { ModernGroup } from "./modern/group.ts";
 import { consumerHeartbeat } from "./modern/heartbeat.ts";
 import { renewSession } from "./modern/sessions.ts";
-import { endMembers, flushMembers, refuseWaiting } from "./modern/storing.ts";
+import { endMembers, flushMembers, rejectWaiting } from "./modern/storing.ts";
 import { isAssigning, updateTargets } from "./modern/targets.ts";
-import { commit, deleteOffsets, endOffsets, flushOffsets, refuse } from "./offsets.ts";
+import { commit, deleteOffsets, endOffsets, flushOffsets, rejectOffsets } from "./offsets.ts";
 import { claim, type GroupUse, storeOwner, useOf } from "./owner.ts";
-import { refusalOf, refuseParked } from "./replies.ts";
+import { rejectionOf, rejectParked } from "./replies.ts";
 import type { StoredGroup } from "./stored.ts";
 import { endAssignment, heartbeat, sync } from "./sync.ts";
 
@@ -33,7 +33,7 @@ export class GroupCore {
   /** The time of the last `wakeAt`, until it has passed. */
   #wakeAtMs = Infinity;
 
-  /** `modern`: the stored members, if they are decoded already. */
+  /** `modern` holds the stored members, if the caller has already decoded them. */
   constructor(groupId: string, host: GroupHost, modern?: ModernGroup) {
     this.#group = new GroupContext(groupId, host);
     this.#group.owner = host.table.owner(groupId);
@@ -56,7 +56,7 @@ export class GroupCore {
     return useOf(this.#group);
   }
 
-  /** The bytes by which its entries in flight enlarge the table. */
+  /** The bytes by which the group's in-flight entries enlarge the table. */
   get reservedBytes(): number {
     return this.#group.reserved.bytes;
   }
@@ -93,7 +93,7 @@ export class GroupCore {
     return this.modern && describeModern(this.#group, this.modern);
   }
 
-  /** `subject`: the client of a request, if clients have identities. */
+  /** `subject` identifies the requesting client, if clients are authenticated. */
   handle(event: GroupEvent, nowMs: number, subject = ""): GroupAction[] {
     const group = this.#group;
     group.nowMs = nowMs;
@@ -105,7 +105,7 @@ export class GroupCore {
     // Only requests store the owner, so that a rejected append is not retried in a tight loop.
     if ("request" in event) storeOwner(group);
     const nextAtMs = group.deadlines.firstAtMs;
-    // A later deadline is announced when the earlier one has passed: not after each heartbeat.
+    // Request a wake-up only for an earlier deadline, so that heartbeats do not keep resetting the timer.
     if (nextAtMs < this.#wakeAtMs) {
       this.#wakeAtMs = nextAtMs;
       group.actions.push({ kind: "wakeAt", atMs: nextAtMs });
@@ -146,11 +146,11 @@ export class GroupCore {
         break;
       case "deleteOffsets":
         if (group.isKnown) deleteOffsets(group, event);
-        else this.#refuseUnknown(event);
+        else this.#rejectUnknown(event);
         break;
       case "delete":
         if (group.isKnown) this.#delete(event);
-        else this.#refuseUnknown(event);
+        else this.#rejectUnknown(event);
         break;
       case "tick":
         expire(group);
@@ -166,21 +166,21 @@ export class GroupCore {
     }
   }
 
-  #refuseUnknown(event: GroupRequest): void {
-    this.#group.reply(event.request, refusalOf(event, GROUP_ERROR.groupNotFound));
+  #rejectUnknown(event: GroupRequest): void {
+    this.#group.reply(event.request, rejectionOf(event, GROUP_ERROR.groupNotFound));
   }
 
   #delete(event: DeleteEvent): void {
     const group = this.#group;
     if (group.state !== "empty" || group.hasMembers) {
-      group.reply(event.request, refusalOf(event, GROUP_ERROR.groupNotEmpty));
+      group.reply(event.request, rejectionOf(event, GROUP_ERROR.groupNotEmpty));
       return;
     }
     if (group.hasJournal) {
-      group.reply(event.request, refusalOf(event, GROUP_ERROR.coordinatorLoading));
+      group.reply(event.request, rejectionOf(event, GROUP_ERROR.coordinatorLoading));
       return;
     }
-    // Offsets that were committed before are deleted too.
+    // Flush queued offset commits first, so that the deletion removes them too.
     flushOffsets(group);
     group.append(encodeDeletedEntry(group.id), { kind: "deletion", request: event.request });
   }
@@ -220,7 +220,7 @@ export class GroupCore {
     const errorCode = isCommitted ? GROUP_ERROR.none : GROUP_ERROR.notCoordinator;
     group.reply(request, { kind: "delete", errorCode });
     if (!isCommitted) return;
-    // An earlier state does not matter any more, whether it was stored or not.
+    // The deletion supersedes an earlier "emptied" entry, whether or not that entry was stored.
     if (group.emptying !== undefined && group.emptying < token) group.emptying = undefined;
     if (this.isIdle) group.isKnown = false;
   }
@@ -249,15 +249,15 @@ export class GroupCore {
   #depose(): void {
     const group = this.#group;
     const errorCode = GROUP_ERROR.notCoordinator;
-    for (const member of group.members) refuseParked(group, member, errorCode);
-    if (group.modern !== undefined) refuseWaiting(group, group.modern);
+    for (const member of group.members) rejectParked(group, member, errorCode);
+    if (group.modern !== undefined) rejectWaiting(group, group.modern);
     const offsets = [...group.waiting.requests];
     for (const purpose of group.appends.values()) {
       if (purpose.kind === "offsets") offsets.push(...purpose.waiting);
       if (purpose.kind !== "deletion") continue;
       group.reply(purpose.request, { kind: "delete", errorCode });
     }
-    for (const waiting of offsets) refuse(group, waiting, errorCode);
+    for (const waiting of offsets) rejectOffsets(group, waiting, errorCode);
     group.appends.clear();
     group.pending.clear();
     group.deadlines.clear();

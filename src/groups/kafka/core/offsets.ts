@@ -9,7 +9,7 @@ import type {
   NamedPartition,
 } from "./event.ts";
 import * as limits from "./limits.ts";
-import { refusalOfMemberCommit } from "./modern/fencing.ts";
+import { rejectionOfMemberCommit } from "./modern/fencing.ts";
 import { offsetsReply, subscriptionOf } from "./replies.ts";
 import type { OffsetChange } from "./stored.ts";
 import { CONSUMER, topicsIn } from "./subscription.ts";
@@ -22,11 +22,11 @@ const TRANSACTIONAL_NOT_FOUND_SINCE = 6;
 
 /** OffsetCommit. Partitions of unknown topics are rejected, and the others are stored. */
 export function commit(group: GroupContext, event: CommitEvent): void {
-  const refusal = refusalOfCommit(group, event);
+  const rejection = rejectionOfCommit(group, event);
   const errorCodes = event.offsets.map((offset) => {
     // The topic is checked before the group.
     if (offset.topicId === undefined) return GROUP_ERROR.unknownTopicOrPartition;
-    return refusal ?? refusalOfOffset(offset);
+    return rejection ?? rejectionOfOffset(offset);
   });
   const changes = accepted(event.offsets, errorCodes).map(changeOf);
   const waiting: WaitingOffsets = { kind: "commit", request: event.request, errorCodes };
@@ -36,7 +36,7 @@ export function commit(group: GroupContext, event: CommitEvent): void {
     !quota.admits(group, "offsets", growth) ||
     !quota.admitsSize(group, sizeOf(changes), limits.groupEntryBytesMax)
   ) {
-    refuse(group, waiting, GROUP_ERROR.invalidCommitSize);
+    rejectOffsets(group, waiting, GROUP_ERROR.invalidCommitSize);
   } else if (event.isTransactional === true && changes.length > 0) {
     group.reply(event.request, { kind: "commit", errorCodes, entry: entryOf(group, changes) });
   } else {
@@ -49,7 +49,7 @@ export function commit(group: GroupContext, event: CommitEvent): void {
  * exceed a share.
  */
 function entryOf({ id, owner }: GroupContext, changes: readonly OffsetChange[]): Uint8Array {
-  // The commit can create the group, also one that has been deleted or forgotten meanwhile.
+  // Include the owner, because the commit can create the group, or recreate one that was deleted or expired meanwhile.
   const all = owner === "" ? changes : [ownerChange(owner), ...changes];
   return encodeOffsetsEntry(id, all);
 }
@@ -85,18 +85,22 @@ export function endOffsets(
 ): void {
   for (const waiting of requests) {
     if (isCommitted) group.reply(waiting.request, offsetsReply(waiting.kind, waiting.errorCodes));
-    else refuse(group, waiting, GROUP_ERROR.notCoordinator);
+    else rejectOffsets(group, waiting, GROUP_ERROR.notCoordinator);
   }
   if (!group.isAppending("offsets")) flushOffsets(group);
 }
 
-/** Gives the error to all partitions that had none. */
-export function refuse(group: GroupContext, waiting: WaitingOffsets, errorCode: number): void {
+/** Responds with `errorCode` for every partition that has no error yet. */
+export function rejectOffsets(
+  group: GroupContext,
+  waiting: WaitingOffsets,
+  errorCode: number,
+): void {
   const errorCodes = waiting.errorCodes.map((code) => (code === 0 ? errorCode : code));
   group.reply(waiting.request, offsetsReply(waiting.kind, errorCodes));
 }
 
-function refusalOfCommit(group: GroupContext, event: CommitEvent): number | undefined {
+function rejectionOfCommit(group: GroupContext, event: CommitEvent): number | undefined {
   const isMember = event.generationId >= 0;
   if (!isMember && !group.hasMembers) return undefined;
   const { isTransactional = false } = event;
@@ -108,19 +112,20 @@ function refusalOfCommit(group: GroupContext, event: CommitEvent): number | unde
     const since = isTransactional ? TRANSACTIONAL_NOT_FOUND_SINCE : NOT_FOUND_SINCE;
     return event.version >= since ? GROUP_ERROR.groupNotFound : GROUP_ERROR.illegalGeneration;
   }
-  if (group.modern !== undefined) return refusalOfMemberCommit(group.modern, event);
+  if (group.modern !== undefined) return rejectionOfMemberCommit(group.modern, event);
   const sender = group.senderOf(event);
   if (typeof sender === "number") return sender;
   if (!isMember && !isTransactional) return GROUP_ERROR.unknownMember;
   if (event.generationId !== group.generation) return GROUP_ERROR.illegalGeneration;
-  // Java's producer does not recover from `rebalanceInProgress`.
+  // Accept a transactional commit during a rebalance, because the Java producer cannot recover from
+  // `rebalanceInProgress`.
   if (isTransactional) return undefined;
   group.renew(sender);
-  // While members join again, they commit before they give their partitions up.
+  // Commits are accepted in `preparing`, because rejoining members commit before they give up their partitions.
   return group.state === "completing" ? GROUP_ERROR.rebalanceInProgress : undefined;
 }
 
-function refusalOfOffset({ metadata }: CommittedPartition): number {
+function rejectionOfOffset({ metadata }: CommittedPartition): number {
   const bytes = metadata === null ? 0 : textFieldBytes(metadata) - textFieldBytes("");
   return bytes > limits.groupOffsetTextBytesMax ? GROUP_ERROR.offsetTextTooLarge : GROUP_ERROR.none;
 }
@@ -170,13 +175,13 @@ function sizeOf(changes: readonly OffsetChange[]): number {
   let bytes = 0;
   for (const { offset, metadata } of changes) {
     bytes += CHANGE_BYTES + textFieldBytes(metadata ?? "");
-    // A negative offset follows a removal.
+    // A negative offset is stored with an extra removal before it (see `NEGATIVE_TOPIC_IDS`).
     if (offset < 0) bytes += CHANGE_BYTES + textFieldBytes("");
   }
   return bytes;
 }
 
-/** The topics of the present protocol; undefined if a subscription cannot be read, and could mean any. */
+/** The topics subscribed to under the current protocol. Undefined if a subscription is unreadable. */
 function subscribedIn(group: GroupContext): ReadonlySet<string> | undefined {
   const subscribed = new Set(group.modern?.subscribers.topics);
   for (const member of group.members) {

@@ -20,7 +20,7 @@ export interface GroupOffsets {
   all(): Iterable<GroupPartition>;
 }
 
-/** The names of consumers as Kafka's clients see them: groups without members, which they cannot change. */
+/** Presents native consumer groups to Kafka clients as read-only groups without members. */
 export class ConsumerNames {
   readonly #options: ConsumerNamesOptions;
   /** The names whose rejection was logged since `#loggedSinceMs`. */
@@ -33,7 +33,7 @@ export class ConsumerNames {
   }
 
   /**
-   * Whether the groups of consumers are loaded; until then, every name looks unused. Damaged state counts as empty:
+   * Whether the native consumer groups are loaded; until then, every name looks unused. Damaged state counts as empty:
    * letting both kinds of clients use a name does less harm than rejecting all new groups.
    */
   get isLoaded(): boolean {
@@ -51,14 +51,14 @@ export class ConsumerNames {
   }
 
   /** Why a Kafka client cannot take a name that no Kafka group has; undefined if it can. */
-  refusal(name: string, subject: string): number | undefined {
+  rejection(name: string, subject: string): number | undefined {
     if (!this.isLoaded) return GROUP_ERROR.coordinatorLoading;
     if (this.#topicsOf(name).length === 0) return undefined;
-    this.#logRefusal(name, subject);
+    this.#logRejection(name, subject);
     return GROUP_ERROR.invalidGroupId;
   }
 
-  /** Undefined if consumers do not have the name. */
+  /** Undefined if no native consumer group has this name. */
   claimsOf(name: string): GroupClaims | undefined {
     // A copy, because permission decisions are cached by the identity of the list.
     const topics = [...this.#topicsOf(name)];
@@ -97,19 +97,19 @@ export class ConsumerNames {
   }
 
   /** Logging is rate-limited, because some clients retry forever. */
-  #logRefusal(group: string, subject: string): void {
+  #logRejection(group: string, subject: string): void {
     const nowMs = this.#options.clock.monotonic();
-    if (nowMs - this.#loggedSinceMs >= limits.groupRefusalLogEveryMs) {
+    if (nowMs - this.#loggedSinceMs >= limits.groupRejectionLogEveryMs) {
       this.#logged.clear();
       this.#loggedSinceMs = nowMs;
     }
-    if (this.#logged.has(group) || this.#logged.size >= limits.groupRefusalsLoggedMax) return;
+    if (this.#logged.has(group) || this.#logged.size >= limits.groupRejectionsLoggedMax) return;
     this.#logged.add(group);
     this.#options.observer.log("warn", "kafka.group-refused", {
       group,
       subject: subject || undefined,
       reason:
-        "consumers use this name, so Kafka's clients can only read the group: give them another group id, or change the group with proglog group",
+        "proglog consumers use this name, so the group is read-only for Kafka clients: use another group id, or change the group with proglog group",
     });
   }
 }

@@ -16,7 +16,7 @@ import {
   EPOCH,
   GROUP_ERROR,
   Groups,
-  refusalOf,
+  rejectionOf,
   topicsOf,
 } from "#groups/kafka/core";
 import type {
@@ -52,7 +52,7 @@ import { TransactionCoordinator } from "./transaction-coordinator.ts";
 export interface CoordinatorOptions {
   readonly topics: Topics;
   readonly transactions: Transactions;
-  /** The groups of consumers share one namespace with Kafka groups. */
+  /** Native consumer groups share one namespace with Kafka groups. */
   readonly consumers: ConsumerControl;
   /** Calls back when another server may lead. Returns a function that unsubscribes. */
   readonly onLeaderChange: (listener: () => void) => () => void;
@@ -81,9 +81,8 @@ type Unnumbered<Request> = Request extends unknown ? Omit<Request, "request"> : 
 type ReplyTo<Kind> = Extract<GroupReply, { readonly kind: Kind }>;
 
 /**
- * Coordinates the consumer groups while this server leads the cluster: connects `Groups`, which
- * decides, with the topic that stores the groups, and with the clock. The groups of consumers appear
- * among them, without members, and cannot be changed here.
+ * Coordinates Kafka groups while this server is the leader. It connects the `Groups` state machine to the topic that
+ * stores the groups, and to the clock. Native consumer groups are listed too, without members, and are read-only here.
  */
 export class Coordinator {
   readonly transactions: TransactionCoordinator;
@@ -117,7 +116,7 @@ export class Coordinator {
       initialDelayMs: options.initialDelayMs,
       sessionMs: options.sessionMs,
       topicNamed: (name) => options.topics.named(name),
-      onRefused: (limit, subject) => reportLimit(options.observer, limit, subject),
+      onRejected: (limit, subject) => reportLimit(options.observer, limit, subject),
     });
     this.#consumers = new ConsumerNames(options);
     this.#patterns = new PatternMatches(options.topics);
@@ -158,7 +157,10 @@ export class Coordinator {
     return [...this.#appending.values(), ...this.transactions.pendingEntries()];
   }
 
-  /** Calls back whenever this server has become the leader. The one listener is Kafka's server, which needs this object. */
+  /**
+   * Sets the callback for when this server becomes the leader. The only listener is the Kafka server, which itself
+   * depends on this object.
+   */
   onElected(listener: () => void): void {
     this.#onElected = listener;
   }
@@ -188,7 +190,7 @@ export class Coordinator {
     });
     // No other request may change the group between this check and the request.
     const isDenied = (): boolean =>
-      access.groupRefusal(groupId, this.#claimsOf(groupId), own) !== undefined;
+      access.groupRejection(groupId, this.#claimsOf(groupId), own) !== undefined;
     const reply = isDenied()
       ? undefined
       : await this.#pass<Kind>(groupId, request, subject, onPassed);
@@ -196,12 +198,13 @@ export class Coordinator {
     const isRevoked =
       reply?.kind === "join" && (reply as JoinReply).members.length > 0 && isDenied();
     if (reply !== undefined && !isRevoked) return reply;
-    // After `groupDenied`, Java's consumer sends no further heartbeat, even if it gets the permission.
+    // Prefer `topicDenied`: after `groupDenied`, the Java consumer stops heartbeating even if it is granted access
+    // later.
     const lacksTopic =
       request.kind === "consumerHeartbeat" &&
       [this.#claimsOf(groupId), own].some((claims) => access.lacksTopicOf(claims));
     const errorCode = lacksTopic ? GROUP_ERROR.topicDenied : GROUP_ERROR.groupDenied;
-    return refusalOf(request, errorCode) as ReplyTo<Kind>;
+    return rejectionOf(request, errorCode) as ReplyTo<Kind>;
   }
 
   /** Like `handle`. It first matches the member's pattern, and raises the feature level for the first member. */
@@ -226,7 +229,7 @@ export class Coordinator {
     return this.handle<"consumerHeartbeat">(groupId, { ...event, ...added }, client);
   }
 
-  /** An older coordinator would ignore modern members, and give their partitions to classic ones. */
+  /** Raises the feature level, as an older coordinator would ignore modern members and give their partitions away. */
   async #raiseLevel(): Promise<void> {
     const { topics, allowModernGroups } = this.#options;
     if (allowsModernGroups(topics.named(GROUPS_TOPIC)?.settings ?? {})) return;
@@ -250,13 +253,15 @@ export class Coordinator {
   ): Promise<ReplyTo<Kind>> {
     this.#state.follow();
     const isOther = this.table !== undefined && !this.has(groupId);
-    const errorCode = isOther ? this.#consumers.refusal(groupId, subject) : undefined;
+    const errorCode = isOther ? this.#consumers.rejection(groupId, subject) : undefined;
     if (errorCode !== undefined) {
-      return Promise.resolve(refusalOf(request, errorCode) as ReplyTo<Kind>);
+      return Promise.resolve(rejectionOf(request, errorCode) as ReplyTo<Kind>);
     }
     const reply = new Promise<ReplyTo<Kind>>((resolve) => {
       this.#replies.set(request.request, resolve as (reply: GroupReply) => void);
-      if (canGrowBy(request) && this.#groups.isShortOfRoom(groupId, subject)) this.updateUsage();
+      if (canGrowBy(request) && this.#groups.isShortOfCapacity(groupId, subject)) {
+        this.updateUsage();
+      }
       this.#carryOut(this.#groups.handle(groupId, request, this.#nowMs, subject));
     });
     if (request.kind === "commit" && this.#replies.has(request.request)) {
@@ -269,29 +274,29 @@ export class Coordinator {
     return reply;
   }
 
-  /** Resolves when the commits that the group has got so far are answered; undefined if they are. */
+  /** Resolves once all of the group's commits so far have a response. Undefined if none is outstanding. */
   commitsOf(groupId: string): Promise<unknown> | undefined {
     return this.#lastCommits.get(groupId);
   }
 
-  /** Whether Kafka's clients have the name. Only valid while there is a `table`. */
+  /** Whether a Kafka group has this name. Only valid while there is a `table`. */
   has(groupId: string): boolean {
     this.#forgetUnused();
     return this.#groups.has(groupId);
   }
 
-  /** Whether a response about one group, or about all groups, must wait for the stored groups of consumers. */
+  /** Whether a response about one group, or about all groups, must wait for the native consumer groups to load. */
   #isUndecided(groupId?: string): boolean {
     if (this.#consumers.isLoaded || this.table === undefined) return false;
     return groupId === undefined || !this.has(groupId);
   }
 
-  /** Waits until `list` has the groups of consumers too, for a limited time. */
+  /** Waits until `list` includes the native consumer groups, for a limited time. */
   async prepareList(): Promise<void> {
     if (this.#isUndecided()) await this.#consumers.load();
   }
 
-  /** Whether this server can answer about a group now; by default, about all. */
+  /** Whether this server can serve requests for the group now or, without `groupId`, for all groups. */
   knows(groupId?: string): boolean {
     return this.table !== undefined && !this.#isUndecided(groupId);
   }
@@ -308,13 +313,13 @@ export class Coordinator {
   }
 
   /** Why a client may not read about a group; undefined if it may. Logs a denial. */
-  async refusalToRead(
+  async readRejection(
     groupId: string,
     access: CallAccess | undefined,
   ): Promise<ProglogError | undefined> {
     if (this.#isUndecided(groupId)) await this.#consumers.load();
     await access?.prepareFor({ topics: this.#claimsOf(groupId)?.topics ?? [] });
-    return access?.groupRefusal(groupId, this.#claimsOf(groupId));
+    return access?.groupRejection(groupId, this.#claimsOf(groupId));
   }
 
   /** Whether a request with this permission may use the group. Logs nothing. */
@@ -327,14 +332,14 @@ export class Coordinator {
     return access.allowsToSee(isFree ? { ...claims, owner: access.caller.subject } : claims);
   }
 
-  /** Whether a list for this client has the group. */
+  /** Whether the client may see the group in a list. */
   isListedFor(groupId: string, access: CallAccess | undefined): boolean {
     return (
       access === undefined || access.allowsAllGroups || access.allowsToSee(this.#claimsOf(groupId))
     );
   }
 
-  /** What decides about the permission for a group; undefined if there is no such group here. */
+  /** The facts that determine who may use a group, or undefined if there is no such group here. */
   #claimsOf(groupId: string): GroupClaims | undefined {
     this.#forgetUnused();
     const use = this.#groups.useOf(groupId);
@@ -391,7 +396,7 @@ export class Coordinator {
     for (const group of this.#consumers.list()) if (!this.#groups.has(group.groupId)) yield group;
   }
 
-  /** The names that Kafka's clients have. */
+  /** The names of all Kafka groups. */
   *names(): Generator<string, void> {
     this.#forgetUnused();
     for (const { groupId } of this.#groups.list()) yield groupId;
@@ -441,8 +446,9 @@ export class Coordinator {
     for (const action of actions) {
       if (action.kind === "reply") {
         const { body } = action;
-        if (body.kind === "commit" && body.entry !== undefined)
+        if (body.kind === "commit" && body.entry !== undefined) {
           this.transactions.accept(body.entry);
+        }
         this.#replies.get(action.request)?.(body);
         this.#replies.delete(action.request);
       } else {
@@ -476,7 +482,7 @@ export class Coordinator {
     }
   }
 
-  /** The outcome of `append` counts even if the groups cannot be read afterwards. */
+  /** Returns the outcome of `append` even if the groups cannot be read afterwards. */
   async #letAppend<Result>(append: () => Promise<Result>): Promise<Result> {
     let outcome: Promise<Result> | undefined;
     const settle = async (): Promise<void> => {
@@ -516,8 +522,8 @@ export class Coordinator {
     if (this.#log === undefined || this.#hasWarnedOfFullTable) return;
     this.#hasWarnedOfFullTable = true;
     const reason =
-      "the offsets of a client's consumer groups have reached its share, and those of further partitions are rejected: " +
-      "delete groups that are not used any more with proglog group delete";
+      "a client has used up its quota for committed offsets, so commits for additional partitions are rejected: " +
+      "delete unused groups with proglog group delete";
     this.#options.observer.log("warn", "kafka.groups-full", {
       reason,
       subject: subject || undefined,
@@ -533,7 +539,7 @@ export class Coordinator {
     const waitMs = Math.min(Math.max(0, atMs - this.#nowMs), baseLimits.timerMsMax);
     this.#cancelTimer = this.#options.clock.after(waitMs, () => {
       this.#cancelTimer = undefined;
-      // After a pause of the process, requests that have arrived meanwhile renew sessions first.
+      // Defer the tick, so that requests that arrived during a process pause can renew their sessions first.
       setImmediate(() => {
         if (this.#log !== undefined) this.#carryOut(this.#groups.tick(this.#nowMs));
       });
@@ -543,13 +549,14 @@ export class Coordinator {
 
 /** The topics that a request asks for. They are not decoded for a client without any permission. */
 function subscriptionIn(request: GroupRequest, access: CallAccess): Iterable<string> | undefined {
-  if (request.kind === "consumerHeartbeat")
+  if (request.kind === "consumerHeartbeat") {
     return request.names?.filter((name) => isTopicName(name));
+  }
   const isConsumer = request.kind === "join" && request.protocolType === CONSUMER;
   return isConsumer && access.allowsSomething ? topicsOf(request.protocols) : undefined;
 }
 
-/** Whether the groups in memory are still the stored ones. After a wrong offset, another server may coordinate. */
+/** Whether memory still matches the log after a failed append. An offset mismatch may mean a new coordinator. */
 function isUnchangedBy(failure: unknown): boolean {
   const { code, notAppended } = ProglogError.from(failure);
   return notAppended && code !== "OFFSET_MISMATCH";

@@ -1,4 +1,4 @@
-/** The part of the OpenAPI document that follows from the table of methods and the proto file. */
+/** The part of the OpenAPI document that is derived from the method table and the proto file. */
 import {
   httpFieldsOf,
   METHOD_NAMES,
@@ -9,11 +9,11 @@ import {
 } from "#api/methods";
 import type { ControlMethodName, Field } from "#api/methods";
 import { COMMENTS } from "./gen/comments.ts";
-import { answerOf, bodyOf, valueOf } from "./messages.ts";
+import { responseSchemaOf, bodyOf, valueOf } from "./messages.ts";
 import { inQuery, NOT_APPENDED, operation, ref, TEXT } from "./parts.ts";
 import type { Json } from "./parts.ts";
 
-/** Generated clients depend on these names of operations and schemas. Empty: the schema has no name. */
+/** Generated clients depend on these operation and schema names. An empty name means that the schema is inlined. */
 const RELEASED_NAMES: Readonly<Record<string, string>> = {
   GetServerStatus: "getStatus",
   ListReaders: "getTopicReaders",
@@ -39,7 +39,7 @@ const ERRORS = {
   404: "There is no such topic, partition, offset or consumer group.",
   409: "The group has members or workers.",
   413: "The body is too large.",
-  429: "The log has no room for the change.",
+  429: "The log has no capacity for the change.",
   504: "The leader did not respond in time.",
 } as const;
 
@@ -53,7 +53,7 @@ export const TOPIC_NAME: Json = {
  */
 export function withMethods(paths: Readonly<Record<string, Json>>): { paths: Json; schemas: Json } {
   const all = { ...paths };
-  const schemas: Record<string, Json> = { DurationCounts: answerOf("DurationCounts") };
+  const schemas: Record<string, Json> = { DurationCounts: responseSchemaOf("DurationCounts") };
   const contentOf = (message: string, schema: Json): Json => {
     const name = RELEASED_NAMES[message] ?? message;
     if (name !== "") schemas[name] = schema;
@@ -98,7 +98,7 @@ function operationOf(
           content: contentOf(request, bodyOf(request, {}, fields)),
         },
       }),
-    content: contentOf(response, answerOf(response, {}, echo)),
+    content: contentOf(response, responseSchemaOf(response, {}, echo)),
     errors: Object.fromEntries(statuses.map((status) => [status, ERRORS[status]])),
     ...(hasBody && { errorHeaders: NOT_APPENDED }),
   });

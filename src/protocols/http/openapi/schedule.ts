@@ -1,16 +1,19 @@
 /** The part of the OpenAPI document about delayed records. */
 import * as baseLimits from "../../../base/limits.ts";
-import { answerOf, bodyOf } from "./messages.ts";
+import { responseSchemaOf, bodyOf } from "./messages.ts";
 import { inQuery, json, NOT_APPENDED, operation, WHOLE } from "./parts.ts";
 import type { Json } from "./parts.ts";
 
 const SHORT_TEXT = { minLength: 1, maxLength: baseLimits.scheduleTextBytesMax };
 
-/** For the fields that outputs of workers have too. */
-export const OF_DELAY: Readonly<Record<string, Json>> = { partition: WHOLE, id: SHORT_TEXT };
+/** Schema refinements for the fields that schedule changes share with worker outputs. */
+export const DELAY_REFINEMENTS: Readonly<Record<string, Json>> = {
+  partition: WHOLE,
+  id: SHORT_TEXT,
+};
 
 const change = bodyOf("ScheduleChange", {
-  ...OF_DELAY,
+  ...DELAY_REFINEMENTS,
   cron: SHORT_TEXT,
   time_zone: SHORT_TEXT,
   overlap: { enum: ["skip"] },
@@ -22,15 +25,15 @@ export const SCHEDULE_SCHEMAS: Json = {
   ScheduleRequest: bodyOf("ScheduleRequest", {
     changes: { minItems: 1, maxItems: baseLimits.scheduleChangesMax, items: change },
   }),
-  ScheduleResponse: answerOf("ScheduleResponse"),
+  ScheduleResponse: responseSchemaOf("ScheduleResponse"),
 };
 
 const post = operation("schedule", {
   tag: "Records",
   summary: "Append delayed, cron or deduplicated records, or cancel pending ones",
-  description: "The changes are applied in their order, all or none.",
+  description: "The changes are applied atomically and in order.",
   parameters: [
-    { ...inQuery("topic", "It cannot be `default`.", { type: "string" }), required: true },
+    { ...inQuery("topic", "The topic, other than `default`.", { type: "string" }), required: true },
     inQuery("create", "Create the topic if it does not exist.", { type: "boolean" }),
   ],
   requestBody: { required: true, content: json("ScheduleRequest") },
@@ -38,8 +41,8 @@ const post = operation("schedule", {
   errors: {
     404: "There is no such topic or partition.",
     413: "A record or the body is too large.",
-    429: "There is no room for another `dedupe_id` or call, or the disk is full.",
-    504: "The time limit passed. Changes with `dedupe_id` can be repeated.",
+    429: "There are too many deduplication ids or calls, or the disk is full.",
+    504: "The request timed out. Changes with `dedupe_id` are safe to retry.",
   },
   errorHeaders: NOT_APPENDED,
 });

@@ -1,6 +1,6 @@
 /** The part of the OpenAPI document for the routes of `topic-routes.ts`. */
 import * as baseLimits from "../../../base/limits.ts";
-import { answerOf } from "./messages.ts";
+import { responseSchemaOf } from "./messages.ts";
 import { TOPIC_NAME } from "./methods.ts";
 import { described, inQuery, json, NOT_APPENDED, operation, ref } from "./parts.ts";
 import type { Json } from "./parts.ts";
@@ -18,7 +18,7 @@ const changeFields = {
     type: "integer",
     minimum: 1,
     maximum: baseLimits.topicPartitionsMax,
-    description: "It cannot decrease. Default for a new topic: 1.",
+    description: "The number of partitions, which cannot decrease. Default for a new topic: 1.",
   },
   retention: {
     type: "object",
@@ -35,13 +35,14 @@ const changeFields = {
     additionalProperties: false,
   },
   settings: {
-    description: "With Kafka's names. In a change, an empty value removes one.",
+    description:
+      "Topic settings, by their Kafka names. In a change, an empty value removes the setting.",
     ...settings,
   },
 };
 
 export const TOPIC_SCHEMAS: Json = {
-  Topic: answerOf("Topic", { id: { format: "uuid" } }),
+  Topic: responseSchemaOf("Topic", { id: { format: "uuid" } }),
   TopicChange: { type: "object", properties: changeFields, additionalProperties: false },
   TopicCreation: {
     type: "object",
@@ -51,22 +52,23 @@ export const TOPIC_SCHEMAS: Json = {
     },
     additionalProperties: false,
   },
-  Topics: answerOf("ListTopicsResponse"),
+  Topics: responseSchemaOf("ListTopicsResponse"),
 };
 
 const NAME = [TOPIC_NAME];
 const UNKNOWN = { 404: "There is no such topic." };
-const TOO_MANY = { 429: "The cluster has no room for more partitions." };
+const TOO_MANY = { 429: "The cluster has no capacity for more partitions." };
 
 const WARNINGS = {
   warnings: {
     type: "array",
     items: { type: "string" },
-    description: "The settings that are stored and have no effect, and a retention of 0.",
+    description:
+      "Warnings about settings that are stored but have no effect, and about a retention of 0.",
   },
 };
 
-function answerWith(required: Json, optional: Json = {}): Json {
+function responseWith(required: Json, optional: Json = {}): Json {
   const properties = { ...required, ...optional };
   const schema = { type: "object", required: Object.keys(required), properties };
   return { "application/json": { schema } };
@@ -92,7 +94,7 @@ const createTopic = operation("createTopic", {
   summary: "Create a topic",
   parameters: NAME,
   requestBody: { required: false, content: json("TopicCreation") },
-  content: answerWith(
+  content: responseWith(
     {
       topic: described("The topic name.", { type: "string" }),
       created: described("False if `if_missing` was set and the topic already existed.", {
@@ -101,7 +103,7 @@ const createTopic = operation("createTopic", {
     },
     WARNINGS,
   ),
-  errors: { 409: "The topic exists.", ...TOO_MANY },
+  errors: { 409: "The topic already exists.", ...TOO_MANY },
   errorHeaders: NOT_APPENDED,
 });
 
@@ -118,7 +120,7 @@ const changeTopic = operation("changeTopic", {
   summary: "Add partitions to a topic, or change some of its settings",
   parameters: NAME,
   requestBody: { required: true, content: json("TopicChange") },
-  content: answerWith(
+  content: responseWith(
     { changed: described("The name of the changed topic.", { type: "string" }) },
     WARNINGS,
   ),

@@ -1,10 +1,10 @@
-/** The part of the OpenAPI document about the call of workers. */
+/** The part of the OpenAPI document for `POST /v1/work`. */
 import * as baseLimits from "../../../base/limits.ts";
 import { OUTPUT_FIELDS } from "../work.ts";
-import { answerOf, bodyOf } from "./messages.ts";
+import { responseSchemaOf, bodyOf } from "./messages.ts";
 import { complete, described, inQuery, json, operation, ref, TEXT } from "./parts.ts";
 import type { Json } from "./parts.ts";
-import { OF_DELAY } from "./schedule.ts";
+import { DELAY_REFINEMENTS } from "./schedule.ts";
 
 const NAME = { maxLength: baseLimits.consumerNameCharsMax };
 
@@ -18,13 +18,16 @@ const settings = bodyOf("WorkSettings", {
     ],
   },
   attempts: {
-    description: `The failures after which a record becomes a dead letter. Default: ${baseLimits.attemptsDefault}. With \`unlimited\`, a failing record holds up its key or partition instead.`,
+    description: `The number of failures after which a record becomes a dead letter. Default: ${baseLimits.attemptsDefault}. With \`unlimited\`, a failing record holds up its key or partition instead.`,
     oneOf: [{ type: "integer", minimum: 1 }, { const: "unlimited" }],
   },
 });
 
 const withRecord = OUTPUT_FIELDS.filter(({ name }) => name !== "cancel");
-const output = { ...bodyOf("WorkOutput", OF_DELAY, withRecord), required: ["topic", "record"] };
+const output = {
+  ...bodyOf("WorkOutput", DELAY_REFINEMENTS, withRecord),
+  required: ["topic", "record"],
+};
 
 const cancellation = {
   description: "Removes a pending record together with the result.",
@@ -44,8 +47,8 @@ const request = bodyOf("WorkRequest", {
   settings,
 });
 
-const response = answerOf("WorkResponse", {
-  leases: { items: answerOf("Lease", { records: { minItems: 1 } }) },
+const response = responseSchemaOf("WorkResponse", {
+  leases: { items: responseSchemaOf("Lease", { records: { minItems: 1 } }) },
   refused: {
     items: {
       allOf: [
@@ -71,7 +74,7 @@ const work = operation("work", {
     { ...inQuery("group", "The name of the group.", { type: "string" }), required: true },
     inQuery(
       "topic_epoch",
-      "Only the topic with this epoch. If another one has its name now, the request fails.",
+      "Require this topic epoch. The request fails if the topic has been recreated.",
       ref("Offset"),
     ),
   ],
@@ -80,8 +83,8 @@ const work = operation("work", {
   errors: {
     404: "There is no such topic.",
     413: "The body is too large.",
-    429: "There is no room for another group or waiting call, or the disk is full.",
-    504: "The time limit passed. Repeat the call with the same `request_id`.",
+    429: "There are too many groups or waiting calls, or the disk is full.",
+    504: "The request timed out. Retry with the same `request_id`.",
   },
 });
 

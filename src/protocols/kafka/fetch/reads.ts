@@ -31,7 +31,7 @@ export class FetchReads {
   readonly #conditions: FetchConditions;
   readonly #context: ReadContext;
   readonly #byPartition = new Map<WatchedPartition, PartitionRead>();
-  /** In the order in which they are served. */
+  /** All partition reads, in the order in which they are served. */
   #all: PartitionRead[] = [];
   readonly #minBytes: number;
   readonly #maxBytes: number;
@@ -79,7 +79,7 @@ export class FetchReads {
     const { connection, services, subject } = this.#call;
     const watched = this.#watched;
     connection.fetchSession.revalidate(this.#conditions);
-    // The audit log has a line for each topic of each request.
+    // Resolve all partitions again, because the audit log needs a line for each topic of each request.
     if (services.gate?.auditsAll === true) watched.invalidate();
     const pacer = new Pacer(subject);
     // A full fetch is served in the order of the request (KIP-74).
@@ -141,7 +141,7 @@ export class FetchReads {
     return bytes >= this.#minBytes;
   }
 
-  /** Reads what has been committed since the last call. */
+  /** Reads the records committed since the last call. */
   async advance(): Promise<void> {
     const endMs = performance.now() + limits.kafkaFetchReadsMs;
     const pacer = new Pacer(this.#call.subject);
@@ -162,8 +162,8 @@ export class FetchReads {
       const batches = this.#next(read, this.#bytes === 0 ? Infinity : endMs, beforeDiskRead);
       const missingBytes = this.#add(read, batches instanceof Promise ? await batches : batches);
       if (missingBytes === 0) continue;
-      // The batch is read again, because a request holds no records while it waits for room.
-      await this.#memory.waitToAnswer(missingBytes);
+      // The batch is read again, because a request holds no records while it waits for memory.
+      await this.#memory.waitToRespond(missingBytes);
       this.#add(read, await this.#next(read, Infinity));
     }
   }
@@ -225,7 +225,7 @@ export class FetchReads {
     let bytesMax = Math.min(freeBytes, ownBytes);
     const firstBytes = batchSizeAt(first, 0);
     if (isFirst && firstBytes > bytesMax) {
-      if (!this.#memory.tryToAnswer(firstBytes)) return firstBytes;
+      if (!this.#memory.tryToRespond(firstBytes)) return firstBytes;
       bytesMax = firstBytes;
       // Respond now. Only the first batch may exceed the limits, and after a wait an earlier partition could precede
       // it.
@@ -233,19 +233,20 @@ export class FetchReads {
     }
     const { bytes, leftOut } = read.add(batches, bytesMax);
     this.#bytes += bytes;
-    this.#memory.growAnswerTo(this.#bytes);
+    this.#memory.growResponseTo(this.#bytes);
     if (leftOut !== undefined) {
       this.#droppedBytes += leftOut.length;
       if (bytes + leftOut.length > ownBytes) read.close();
       else this.#isFull = true;
     }
-    // Only a read shows the size of a batch, and thousands of partitions can have one that is too large.
+    // Dropped bytes are limited too: only a read reveals a batch's size, and thousands of partitions may each have a
+    // batch that is too large.
     this.#isFull ||= this.#freeBytes <= 0 || this.#droppedBytes >= limits.kafkaFetchBytesMax;
     return 0;
   }
 
   get #freeBytes(): number {
-    return Math.min(this.#maxBytes, this.#memory.answerBytesMax) - this.#bytes;
+    return Math.min(this.#maxBytes, this.#memory.responseBytesMax) - this.#bytes;
   }
 
   /** Resolves after the next commit to one of the partitions, and at the latest after `ms`. */
@@ -299,26 +300,31 @@ export class FetchReads {
         const response = this.#finish(partition);
         if (listing !== undefined || hasNews(response, lastResponse)) partitions.push(response);
       }
-      if (listing !== undefined || partitions.length > 0)
+      if (listing !== undefined || partitions.length > 0) {
         responses.push({ topic, topicId, partitions });
+      }
     }
     return responses;
   }
 
-  /** After a full response, the next one has the partitions that were left out, and then those that were served. */
+  /**
+   * Plans the read-ahead. If this response is full, the next starts with the omitted partitions, followed by the served
+   * ones.
+   */
   #readAhead(): void {
     const maxBytes = this.#maxBytes;
     const served = this.#all.filter(({ isFromDisk }) => isFromDisk);
     if (served.length === 0) return;
     const leftOut = this.#isFull ? this.#inNextOrder().filter(({ isLeftOut }) => isLeftOut) : [];
     if (leftOut.length === 0) {
-      for (const read of served) read.noteAnswered(maxBytes);
+      for (const read of served) read.noteServed(maxBytes);
       return;
     }
     for (const { log } of served) this.#context.ahead.drop(log as PartitionReader);
     let bytes = 0;
-    for (const read of [...leftOut, ...served].slice(0, limits.kafkaAheadPartitionsMax))
+    for (const read of [...leftOut, ...served].slice(0, limits.kafkaAheadPartitionsMax)) {
       if (bytes < maxBytes) bytes += read.expectNext(maxBytes);
+    }
   }
 
   /** The fetch that opens a session follows the order of its request, but the next one follows the session's queue. */
@@ -361,8 +367,9 @@ export class FetchReads {
     const log = this.#all.find(({ isLeftOut }) => isLeftOut)?.log;
     if (log === undefined) return;
     const starts = this.#call.connection.fetchSession.starts.add(log);
-    if (starts.size > limits.kafkaFetchStartsMax)
+    if (starts.size > limits.kafkaFetchStartsMax) {
       starts.delete(starts.values().next().value as PartitionReader);
+    }
   }
 }
 

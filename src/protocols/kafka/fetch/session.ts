@@ -29,7 +29,7 @@ const TOPIC_IDS_SINCE = 13;
 
 interface FetchCall {
   readonly version: number;
-  /** The connection's account still has the previous subject if the request directly follows a login. */
+  /** Passed explicitly, because right after a login the connection's account still has the previous subject. */
   readonly subject: string;
 }
 
@@ -37,7 +37,7 @@ interface FetchCall {
 export interface FetchContext {
   readonly sessionId: number;
   readonly watched: WatchedPartitions;
-  /** What a full fetch lists. Undefined for an incremental fetch. */
+  /** The partitions listed by a full fetch. Undefined for an incremental fetch. */
   readonly listing: Listing | undefined;
 }
 
@@ -88,7 +88,7 @@ export class FetchSession {
     return this.#reservedBytes;
   }
 
-  /** Whether it holds memory that requests need. */
+  /** Whether the session holds memory that requests need. */
   get isInTheWay(): boolean {
     return this.#reservedBytes > 0 && this.#memory.isLow;
   }
@@ -126,7 +126,7 @@ export class FetchSession {
     else this.#idleTimer = setTimeout(() => this.#markIdle(), limits.kafkaSessionIdleMs).unref();
   }
 
-  /** Does nothing during a fetch, which needs the partitions. `end` then decides. */
+  /** Drops the session, unless a running fetch needs its partitions. In that case, `end` decides whether to keep it. */
   evict(): void {
     if (!this.#isFetching) this.#clear();
   }
@@ -150,8 +150,9 @@ export class FetchSession {
 
   async #beginIncremental(request: Request, usesTopicIds: boolean): Promise<FetchContext | number> {
     const watched = this.#watched;
-    if (watched === undefined || this.#id === NO_SESSION_ID || request.sessionId !== this.#id)
+    if (watched === undefined || this.#id === NO_SESSION_ID || request.sessionId !== this.#id) {
       return KAFKA_ERROR.unknownFetchSession;
+    }
     if (request.sessionEpoch !== this.#nextEpoch) return KAFKA_ERROR.invalidFetchSessionEpoch;
     if (watched.usesTopicIds !== usesTopicIds) return KAFKA_ERROR.fetchSessionTopicId;
     await watched.update(request);
@@ -167,7 +168,7 @@ export class FetchSession {
   #tryToReserve(bytes: number): boolean {
     const change = bytes - this.#reservedBytes;
     if (change === 0) return true;
-    if (change > 0 && !this.#memory.makeRoomForSession(this.#subject, change)) return false;
+    if (change > 0 && !this.#memory.makeSpaceForSession(this.#subject, change)) return false;
     this.#reservedBytes = bytes;
     this.#memory.sessions.add(this.#subject, change);
     this.#account.hold(change);

@@ -5,11 +5,11 @@ import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import type { CREATE_ACLS, DELETE_ACLS, DESCRIBE_ACLS } from "../messages/index.ts";
 import { OPERATION } from "./authorized-operations.ts";
-import { answerEach } from "./elements.ts";
+import { mapElements } from "./elements.ts";
 
 type Filter = RequestOf<typeof DESCRIBE_ACLS>;
 
-/** In a filter, for the type of a resource, a pattern, an operation or a permission. */
+/** The filter value that matches any resource type, pattern type, operation or permission type. */
 const ANY = 1;
 const RESOURCE = { topic: 2, cluster: 4 } as const;
 /** `match` asks for all bindings that apply to a name. */
@@ -18,15 +18,18 @@ const ALLOW = 3;
 const WILDCARD = "*";
 const CLUSTER = "kafka-cluster";
 
-/** What each action allows. `administer` is not Kafka's `ALL`, which includes reading and writing. */
-const OF_TOPICS: ReadonlyMap<string, readonly number[]> = new Map<string, number[]>([
+/**
+ * The Kafka topic operations that each ACL action allows. `administer` is not Kafka's `ALL`, which includes reading and
+ * writing.
+ */
+const TOPIC_OPERATIONS: ReadonlyMap<string, readonly number[]> = new Map<string, number[]>([
   ["produce", [OPERATION.write]],
   ["consume", [OPERATION.read]],
   ["monitor", [OPERATION.describe, OPERATION.describeConfigs]],
   ["administer", [OPERATION.create, OPERATION.delete, OPERATION.alter, OPERATION.alterConfigs]],
 ]);
 /** In Kafka, `clusterAction` lets a client copy all partitions. */
-const OF_CLUSTER: ReadonlyMap<string, number> = new Map([
+const CLUSTER_OPERATIONS: ReadonlyMap<string, number> = new Map([
   ["monitor", OPERATION.describe],
   ["administer", OPERATION.alter],
   ["backup", OPERATION.clusterAction],
@@ -35,8 +38,7 @@ const OF_CLUSTER: ReadonlyMap<string, number> = new Map([
 /** Tools hide their pages about permissions after this error. */
 const NO_ACLS = {
   errorCode: KAFKA_ERROR.securityDisabled,
-  errorMessage:
-    "the access list of proglog is kept in a file: edit --acl-policy-file on each server",
+  errorMessage: "proglog's ACL is kept in a file: edit --acl-policy-file on each server",
 } as const;
 
 interface Binding {
@@ -59,7 +61,7 @@ export async function describeAcls(
   const lines = call.services.accessLines?.();
   if (lines === undefined) return { ...NO_ACLS, resources: [] };
   if (!call.isAllowedSomewhere) {
-    const errorMessage = "the client needs the permission to administer the cluster";
+    const errorMessage = "the client needs permission to administer the cluster";
     return { errorCode: KAFKA_ERROR.clusterDenied, errorMessage, resources: [] };
   }
   const resources = new Map<
@@ -67,7 +69,7 @@ export async function describeAcls(
     { resourceType: number; resourceName: string; acls: Binding[] }
   >();
   const listed = new Set<string>();
-  await answerEach(call, lines, (line) => {
+  await mapElements(call, lines, (line) => {
     for (const binding of bindingsOf(line)) {
       const { resourceType, resourceName, principal, operation } = binding;
       const resourceKey = `${resourceType} ${resourceName}`;
@@ -95,12 +97,13 @@ function bindingsOf([subject = "", object = "", action = ""]: readonly string[])
     };
   };
   const onTopic = (name: string): Binding[] =>
-    (OF_TOPICS.get(action) ?? []).map((operation) => bind(RESOURCE.topic, name, operation));
-  const ofCluster = OF_CLUSTER.get(action);
-  if (ofCluster === undefined || (object !== WILDCARD && object !== DEFAULT_TOPIC))
+    (TOPIC_OPERATIONS.get(action) ?? []).map((operation) => bind(RESOURCE.topic, name, operation));
+  const clusterOperation = CLUSTER_OPERATIONS.get(action);
+  if (clusterOperation === undefined || (object !== WILDCARD && object !== DEFAULT_TOPIC)) {
     return onTopic(object);
+  }
   // A cluster operator is also an operator of all topics.
-  return [bind(RESOURCE.cluster, CLUSTER, ofCluster), ...onTopic(WILDCARD)];
+  return [bind(RESOURCE.cluster, CLUSTER, clusterOperation), ...onTopic(WILDCARD)];
 }
 
 function matches(filter: Filter, binding: Binding): boolean {

@@ -1,6 +1,6 @@
 /**
- * The operations that a client may use, as Kafka's tools show them (KIP-430): a bit for each. An operation
- * is allowed if the request that stands for it is.
+ * The operations that a client may use, as Kafka's tools show them (KIP-430): a bit for each. An operation is allowed
+ * if a representative request is allowed.
  */
 import { DEFAULT_TOPIC } from "#base";
 import { permissionOfKafka } from "#server/service";
@@ -23,7 +23,7 @@ export const OPERATION = {
 
 type Requests = Partial<Record<keyof typeof OPERATION, KafkaApiName>>;
 
-const OF_TOPICS: Requests = {
+const TOPIC_REQUESTS: Requests = {
   read: "Fetch",
   write: "Produce",
   create: "CreateTopics",
@@ -35,7 +35,7 @@ const OF_TOPICS: Requests = {
 };
 
 /** Groups have no settings here, so `describeConfigs` and `alterConfigs` follow `describe` and `delete`. */
-const OF_GROUPS: Requests = {
+const GROUP_REQUESTS: Requests = {
   read: "JoinGroup",
   delete: "DeleteGroups",
   describe: "DescribeGroups",
@@ -44,21 +44,21 @@ const OF_GROUPS: Requests = {
 };
 
 /** Cluster operations that are allowed if the client has the permission for at least one topic. */
-const OF_CLUSTER_USERS: Requests = {
+const CLUSTER_USER_REQUESTS: Requests = {
   describe: "DescribeCluster",
   describeConfigs: "DescribeConfigs",
   idempotentWrite: "InitProducerId",
 };
 
-/** Allowed for the topic `default`, which stands for the whole cluster. */
-const OF_CLUSTER_OPERATORS: Requests = {
+/** Cluster operations that need the permission for the topic `default`, which stands for the whole cluster. */
+const CLUSTER_OPERATOR_REQUESTS: Requests = {
   create: "CreateTopics",
   alter: "AlterConfigs",
   clusterAction: "AlterConfigs",
   alterConfigs: "AlterConfigs",
 };
 
-/** The operations that need one permission. */
+/** The operations that need the same permission. */
 interface Check {
   /** Undefined if every client has all permissions. */
   readonly access: CallAccess | undefined;
@@ -69,13 +69,13 @@ interface Check {
  * Returns a function that computes a topic's operation bits. Logs no denials, because the client has attempted nothing.
  */
 export function topicOperations(call: KafkaCall): (topic: string) => number {
-  const checks = checksOf(OF_TOPICS, call);
+  const checks = checksOf(TOPIC_REQUESTS, call);
   return (topic) => allowedBits(checks, (access) => access.allows(topic));
 }
 
 export async function groupOperations(groupId: string, call: KafkaCall): Promise<number> {
   let allowed = 0;
-  for (const { access, bits } of checksOf(OF_GROUPS, call)) {
+  for (const { access, bits } of checksOf(GROUP_REQUESTS, call)) {
     if (await call.coordinator.allows(groupId, access)) allowed |= bits;
   }
   return allowed;
@@ -83,8 +83,8 @@ export async function groupOperations(groupId: string, call: KafkaCall): Promise
 
 export function clusterOperations(call: KafkaCall): number {
   return (
-    allowedBits(checksOf(OF_CLUSTER_USERS, call), (access) => access.allowsSomething) |
-    allowedBits(checksOf(OF_CLUSTER_OPERATORS, call), (access) => access.allows(DEFAULT_TOPIC))
+    allowedBits(checksOf(CLUSTER_USER_REQUESTS, call), (access) => access.allowsSomething) |
+    allowedBits(checksOf(CLUSTER_OPERATOR_REQUESTS, call), (access) => access.allows(DEFAULT_TOPIC))
   );
 }
 
@@ -101,7 +101,8 @@ function checksOf(requests: Requests, call: KafkaCall): Check[] {
 
 function allowedBits(checks: readonly Check[], allows: (access: CallAccess) => boolean): number {
   let allowed = 0;
-  for (const { access, bits } of checks)
+  for (const { access, bits } of checks) {
     if (access === undefined || allows(access)) allowed |= bits;
+  }
   return allowed;
 }

@@ -6,10 +6,10 @@ import { createByAppend } from "#server/service";
 import type { KafkaCall } from "../call.ts";
 import { inheritedSettings } from "../default-retention.ts";
 import * as limits from "../limits.ts";
-import { answerEach } from "./elements.ts";
+import { mapElements } from "./elements.ts";
 
 const OWN_PREFIX = "__proglog_";
-/** Tools would take a topic with such a name for the state of a Kafka broker. */
+/** Kafka's internal topics. Tools would mistake a topic with such a name for broker state. */
 const KAFKA_INTERNAL: ReadonlySet<string> = new Set([
   "__cluster_metadata",
   "__consumer_offsets",
@@ -27,7 +27,7 @@ export async function createMissing(names: ReadonlySet<string>, call: KafkaCall)
   const isMissing = (name: string): boolean =>
     call.topics.named(name) === undefined && isTopicName(name) && access?.allows(name) !== false;
   let ended: Promise<boolean> | undefined;
-  const wereMissing = await answerEach(call, names, async (name) => {
+  const wereMissing = await mapElements(call, names, async (name) => {
     if (!isMissing(name)) return false;
     if (name.startsWith(OWN_PREFIX) || KAFKA_INTERNAL.has(name)) {
       reportReserved(name, call.services.observer);
@@ -43,8 +43,9 @@ export async function createMissing(names: ReadonlySet<string>, call: KafkaCall)
 }
 
 /**
- * A client may have closed after its request, and then deleted the topic. Node reports the end of a socket one poll
- * after its last data. The first turn completes the current poll, and the second one the next.
+ * Whether the client has closed the connection since its request. It may then have deleted the topic, which must not be
+ * recreated. Node reports EOF one poll phase after the last data, so this waits two turns: one to finish the current
+ * poll, and one for the next.
  */
 async function hasEnded(call: KafkaCall): Promise<boolean> {
   await nextTurn();
@@ -56,24 +57,25 @@ async function create(name: string, call: KafkaCall): Promise<void> {
   const { control, newTopics } = call.services;
   const { partitions } = newTopics;
   const settings = inheritedSettings(newTopics.settings);
-  if (partitions === 1 && Object.keys(settings).length === 0)
+  if (partitions === 1 && Object.keys(settings).length === 0) {
     return createByAppend(call.topics, name, call.origin);
+  }
   try {
     // Create all partitions in one entry: a producer that saw fewer partitions would send its keys to the wrong ones.
     const request = { name, partitions, settings };
     await control
       .ask("CreateTopic", { ...request, creator: call.subject })
       .catch((error: unknown) => {
-        // A leader of 0.2.0 does not count topics.
+        // Retry without `creator`, because a 0.2.0 leader does not count topics per creator.
         if (ProglogError.from(error).code !== "UNKNOWN_METHOD") throw error;
         return control.ask("CreateTopic", request, call.access());
       });
   } catch (caught) {
     const error = ProglogError.from(caught);
     if (error.code !== "RESOURCE_EXHAUSTED") throw error;
-    // The reserve of a full table has room only for topics with one partition and no settings.
+    // The topic table is full, and its reserve accepts only topics with one partition and no settings.
     await createByAppend(call.topics, name, call.origin);
-    const reason = `"${name}" has one partition and no retention: ${error.message}`;
+    const reason = `"${name}" was created with one partition and no retention limit: ${error.message}`;
     call.services.observer.log("warn", "kafka.topic-not-created", { code: error.code, reason });
   }
 }
@@ -83,11 +85,11 @@ function report({ code, message }: ProglogError, call: KafkaCall): void {
   call.services.observer.log("warn", "kafka.topic-not-created", { code, reason: message });
 }
 
-/** Clients retry without end, so each name is logged only once. */
+/** Clients retry forever, so each name is logged only once. */
 function reportReserved(name: string, observer: Observer): void {
   const logged = loggedNames.get(observer) ?? new Set();
   if (logged.has(name) || logged.size >= limits.kafkaReservedNamesLoggedMax) return;
   loggedNames.set(observer, logged.add(name));
-  const reason = `"${name}" is not created on first use, because the name is reserved for internal topics: use another name`;
+  const reason = `"${name}" was not created automatically because the name is reserved for internal topics: use another name`;
   observer.log("warn", "kafka.topic-not-created", { code: "INVALID_ARGUMENT", reason });
 }

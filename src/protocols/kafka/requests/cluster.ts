@@ -9,27 +9,27 @@ import type {
 } from "../messages/index.ts";
 import { clusterOperations } from "./authorized-operations.ts";
 import { controllerOf } from "./controller.ts";
-import { answerEach, answerPartitions } from "./elements.ts";
+import { mapElements, mapPartitions } from "./elements.ts";
 
 const ENDPOINT = { brokers: 1, controllers: 2 } as const;
-/** Stands for the data directory, whose path clients do not get. */
+/** A placeholder for the data directory, whose real path is not revealed to clients. */
 const LOG_DIRECTORY = "/proglog";
 
 export async function describeCluster(
   { includeClusterAuthorizedOperations, endpointType }: RequestOf<typeof DESCRIBE_CLUSTER>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DESCRIBE_CLUSTER>> {
-  const refuse = (errorCode: number, errorMessage: string): ResponseOf<typeof DESCRIBE_CLUSTER> => {
+  const reject = (errorCode: number, errorMessage: string): ResponseOf<typeof DESCRIBE_CLUSTER> => {
     return { errorCode, errorMessage, clusterId: "", brokers: [] };
   };
   if (!call.isAllowedSomewhere) {
-    return refuse(KAFKA_ERROR.clusterDenied, "the client may not use any topic");
+    return reject(KAFKA_ERROR.clusterDenied, "the client is not permitted to access any topic");
   }
   if (endpointType === ENDPOINT.controllers) {
-    return refuse(KAFKA_ERROR.mismatchedEndpointType, "this is a broker, not a controller");
+    return reject(KAFKA_ERROR.mismatchedEndpointType, "this is a broker, not a controller");
   }
   if (endpointType !== ENDPOINT.brokers) {
-    return refuse(KAFKA_ERROR.unsupportedEndpointType, `there is no endpoint type ${endpointType}`);
+    return reject(KAFKA_ERROR.unsupportedEndpointType, `unknown endpoint type ${endpointType}`);
   }
   const { clusterId, live } = await call.currentBrokers();
   return {
@@ -56,7 +56,7 @@ export async function describeLogDirs(
     else lists.push(partitions);
   }
   const names = topics !== null ? asked.keys() : [...call.topics.listed.names];
-  const described = await answerEach(call, names, (name) => {
+  const described = await mapElements(call, names, (name) => {
     const topic = call.topics.listed.named(name);
     if (topic === undefined || access?.allows(name) === false) return [];
     const sizes = topic.partitions.map(({ sizeBytes }, partitionIndex) => ({
@@ -74,7 +74,9 @@ export async function describeLogDirs(
   return { results: [log] };
 }
 
-/** A server has one directory. The answer has no field for a text, so the reason is logged. */
+/**
+ * Rejects moves, because a server has one data directory. The response has no message field, so the reason is logged.
+ */
 export async function alterReplicaLogDirs(
   { dirs }: RequestOf<typeof ALTER_REPLICA_LOG_DIRS>,
   call: KafkaCall,
@@ -82,7 +84,7 @@ export async function alterReplicaLogDirs(
   const isOperator = call.isAllowedSomewhere;
   if (isOperator && dirs.some(({ path }) => path !== LOG_DIRECTORY)) {
     const reason =
-      "a server keeps all partitions in --data-dir: to move them, stop it and move that directory";
+      "a server keeps all partitions in --data-dir: to move them, stop the server and move that directory";
     call.services.observer.log("warn", "kafka.move-refused", { reason });
   }
   const errorOf = (path: string, topic: string, partition: number): number => {
@@ -93,25 +95,25 @@ export async function alterReplicaLogDirs(
   const asked = dirs.flatMap(({ path, topics }) =>
     topics.map(({ name: topicName, partitions }) => ({ path, topicName, partitions })),
   );
-  const results = await answerPartitions(call, asked, (partitionIndex, { path, topicName }) => ({
+  const results = await mapPartitions(call, asked, (partitionIndex, { path, topicName }) => ({
     partitionIndex,
     errorCode: errorOf(path, topicName, partitionIndex),
   }));
   return { results };
 }
 
-/** The leader is the first replica of each partition, and so already the preferred one. */
+/** Never elects anything, because the leader is already the first (preferred) replica of every partition. */
 export async function electLeaders(
   { topicPartitions }: RequestOf<typeof ELECT_LEADERS>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof ELECT_LEADERS>> {
   const denial = call.isAllowedSomewhere ? undefined : KAFKA_ERROR.clusterDenied;
-  const ofKnown =
+  const knownPartitionCode =
     call.brokers.leaderId === -1 ? KAFKA_ERROR.leaderNotAvailable : KAFKA_ERROR.electionNotNeeded;
-  // An answer about all partitions omits those that need no election.
-  const topics = await answerPartitions(call, topicPartitions ?? [], (partitionId, { topic }) => ({
+  // A request for all partitions gets an empty list, because partitions that need no election are omitted.
+  const topics = await mapPartitions(call, topicPartitions ?? [], (partitionId, { topic }) => ({
     partitionId,
-    errorCode: denial ?? partitionError(call, topic, partitionId) ?? ofKnown,
+    errorCode: denial ?? partitionError(call, topic, partitionId) ?? knownPartitionCode,
   }));
   return {
     errorCode: denial ?? KAFKA_ERROR.none,

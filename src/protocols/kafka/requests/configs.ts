@@ -20,20 +20,25 @@ import type {
   LIST_CONFIG_RESOURCES,
 } from "../messages/index.ts";
 import { inSyncMin, isListConfig, TOPIC_CONFIGS, TYPE, visibleNames } from "../topic-configs.ts";
-import { ANSWER_ELEMENTS_MAX, answerEach, checkElementCount, withoutRepeats } from "./elements.ts";
+import {
+  RESPONSE_ELEMENTS_MAX,
+  mapElements,
+  checkElementCount,
+  withoutRepeats,
+} from "./elements.ts";
 import { shownNames } from "./metadata.ts";
 import {
   attemptEach,
   checkMayChange,
   checkSettings,
-  refusal,
+  rejection,
   settingsForLog,
   settingsOf,
 } from "./topic-changes.ts";
 
 const RESOURCE = { topic: 2, broker: 4, brokerLogger: 8, clientMetrics: 16, group: 32 } as const;
 const KINDS: ReadonlySet<number> = new Set(Object.values(RESOURCE));
-/** Where a value comes from: the topic, the configuration of the server, or nowhere. */
+/** Where a value comes from: the topic, the configuration of the server, or the default. */
 const SOURCE = { topic: 1, server: 4, default: 5 } as const;
 const OPERATION = { set: 0, delete: 1, append: 2, subtract: 3 } as const;
 
@@ -50,9 +55,9 @@ export async function describeConfigs(
   const own = String(brokerId(call.services.name));
   const shown = new ShownSettings();
   const asked = withoutRepeats(resources, nameOf);
-  const results = await answerEach(call, asked, (each): Result => {
+  const results = await mapElements(call, asked, (each): Result => {
     const { resourceType, resourceName, configurationKeys } = each;
-    const refuse = (errorCode: number, errorMessage: string): Result => ({
+    const reject = (errorCode: number, errorMessage: string): Result => ({
       resourceType,
       resourceName,
       errorCode,
@@ -60,7 +65,7 @@ export async function describeConfigs(
       configs: [],
     });
     const keys = new Set(configurationKeys);
-    const answer = (configs: readonly Config[]): Result => {
+    const respond = (configs: readonly Config[]): Result => {
       const wanted = configs.filter(({ name }) => keys.size === 0 || keys.has(name));
       return {
         resourceType,
@@ -70,35 +75,36 @@ export async function describeConfigs(
       };
     };
     if (!KINDS.has(resourceType)) {
-      return refuse(KAFKA_ERROR.invalidRequest, `there is no resource type ${resourceType}`);
+      return reject(KAFKA_ERROR.invalidRequest, `unknown resource type ${resourceType}`);
     }
     if (resourceType !== RESOURCE.topic) {
-      if (!call.isAllowedSomewhere)
-        return refuse(KAFKA_ERROR.clusterDenied, "the client may not use any topic");
-      // Without a name, the request is about settings that were changed for all servers.
-      if (resourceType !== RESOURCE.broker || resourceName === "") return answer([]);
-      if (resourceName === own) return answer(brokerConfigs(call, votersCount));
-      return refuse(KAFKA_ERROR.invalidRequest, `this is server ${own}, not "${resourceName}"`);
+      if (!call.isAllowedSomewhere) {
+        return reject(KAFKA_ERROR.clusterDenied, "the client is not permitted to access any topic");
+      }
+      // An empty broker name asks for the cluster-wide dynamic settings, of which there are none.
+      if (resourceType !== RESOURCE.broker || resourceName === "") return respond([]);
+      if (resourceName === own) return respond(brokerConfigs(call, votersCount));
+      return reject(KAFKA_ERROR.invalidRequest, `this is server ${own}, not "${resourceName}"`);
     }
     if (!isAllowed(access, resourceName)) {
-      return refuse(KAFKA_ERROR.topicDenied, "the client may not use this topic");
+      return reject(KAFKA_ERROR.topicDenied, "the client is not permitted to access this topic");
     }
     if (!isTopicName(resourceName)) {
-      return refuse(KAFKA_ERROR.invalidTopic, "a topic cannot have this name");
+      return reject(KAFKA_ERROR.invalidTopic, "the topic name is invalid");
     }
     const topic = call.topics.named(resourceName);
     if (topic === undefined) {
-      return refuse(KAFKA_ERROR.unknownTopicOrPartition, "there is no such topic");
+      return reject(KAFKA_ERROR.unknownTopicOrPartition, "there is no such topic");
     }
     if (shown.isFull) {
-      const text = `an answer has at most ${ANSWER_ELEMENTS_MAX} settings: ask for fewer topics at once`;
-      return refuse(KAFKA_ERROR.policyViolation, text);
+      const text = `a response is limited to ${RESPONSE_ELEMENTS_MAX} settings: request fewer topics at a time`;
+      return reject(KAFKA_ERROR.policyViolation, text);
     }
     const configs = topicConfigs(
       { ...topic.settings, ...shownExpiry(topic.settings) },
       votersCount,
     );
-    return answer(
+    return respond(
       includeSynonyms ? configs : configs.map((one) => Object.assign({}, one, { synonyms: [] })),
     );
   });
@@ -112,8 +118,9 @@ export async function listConfigResources(
   { resourceTypes }: RequestOf<typeof LIST_CONFIG_RESOURCES>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof LIST_CONFIG_RESOURCES>> {
-  if (!call.isAllowedSomewhere)
+  if (!call.isAllowedSomewhere) {
     return { errorCode: KAFKA_ERROR.clusterDenied, configResources: [] };
+  }
   checkElementCount("ListConfigResources", [resourceTypes], ({ length }) => length);
   if (!resourceTypes.every((type) => KINDS.has(type))) {
     return { errorCode: KAFKA_ERROR.unsupportedVersion, configResources: [] };
@@ -142,7 +149,7 @@ export class ShownSettings {
   #count = 0;
 
   get isFull(): boolean {
-    return this.#count >= ANSWER_ELEMENTS_MAX;
+    return this.#count >= RESPONSE_ELEMENTS_MAX;
   }
 
   add(configs: Config[]): Config[] {
@@ -151,7 +158,7 @@ export class ShownSettings {
   }
 }
 
-/** All settings that a topic can have, with the values of this one. */
+/** All settings that a topic can have, with this topic's values. */
 export function topicConfigs(
   settings: Readonly<Record<string, string>>,
   votersCount: number,
@@ -173,7 +180,7 @@ export function topicConfigs(
       configSource: inForce.source,
       isSensitive: false,
       configType: known?.type ?? 0,
-      // All values that the topic has or would have, the one in force first.
+      // The effective value first, then the default that it overrides.
       synonyms: isOwn ? [inForce, { name, value: fallback, source: SOURCE.default }] : [inForce],
     };
   });
@@ -242,16 +249,16 @@ function changedBy(
   const changed = new Map<string, string | null>();
   for (const { name, value, configOperation } of operations) {
     if (changed.has(name)) {
-      throw refusal(KAFKA_ERROR.invalidRequest, `the request has ${name} more than once`);
+      throw rejection(KAFKA_ERROR.invalidRequest, `the request lists ${name} more than once`);
     }
     if (configOperation === OPERATION.delete) {
       changed.set(name, null);
     } else if (value === null) {
-      throw refusal(KAFKA_ERROR.invalidRequest, `${name} has no value`);
+      throw rejection(KAFKA_ERROR.invalidRequest, `${name} has no value`);
     } else if (configOperation === OPERATION.set) {
       changed.set(name, value);
     } else if (configOperation !== OPERATION.append && configOperation !== OPERATION.subtract) {
-      throw refusal(KAFKA_ERROR.invalidConfig, `there is no operation ${configOperation}`);
+      throw rejection(KAFKA_ERROR.invalidConfig, `unknown config operation ${configOperation}`);
     } else if (isListConfig(name)) {
       const given = new Set(settingItems(value));
       const items = settingItems(present[name] ?? TOPIC_CONFIGS.get(name)?.value ?? "");
@@ -261,7 +268,7 @@ function changedBy(
           : items.filter((item) => !given.has(item));
       changed.set(name, [...next].join(","));
     } else {
-      throw refusal(KAFKA_ERROR.invalidConfig, `${name} is not a list`);
+      throw rejection(KAFKA_ERROR.invalidConfig, `${name} is not a list`);
     }
   }
   return settingsOf(Array.from(changed, ([name, value]) => ({ name, value })));
@@ -279,11 +286,12 @@ async function alterEach<Asked extends Resource>(
   const outcomes = await attemptEach(call, items, async ({ resource }) => {
     const { resourceType, resourceName: name } = resource;
     if (resourceType !== RESOURCE.topic) {
-      const text = "only settings of topics can be changed: a server has a configuration file";
-      throw refusal(KAFKA_ERROR.invalidRequest, text);
+      const text =
+        "only topic settings can be changed: set server settings in the server's configuration file";
+      throw rejection(KAFKA_ERROR.invalidRequest, text);
     }
     checkMayChange(call, name);
-    // What a reset does depends on the present settings, and a follower can be behind.
+    // Catch up first, because the effect of a reset depends on the current settings, and a follower can be behind.
     await call.readBarrier();
     const present = call.topics.named(name)?.settings;
     if (present === undefined) throw unknownTopic(name);
@@ -300,7 +308,7 @@ async function alterEach<Asked extends Resource>(
     const all = settingsForLog({ ...settings, ...retention.settings });
     await control.ask("SetTopic", { name, partitions: 0, settings: all }, call.access());
     for (const setting of retention.kept) {
-      const reason = `${setting} of "${name}" was reset, but the server's default would delete more records: to apply it, set that value`;
+      const reason = `a client reset ${setting} on "${name}", but the server's default was not applied because it would delete more records: to apply the default, set its value explicitly`;
       observer.log("warn", "kafka.retention-kept", { topic: name, reason });
     }
     await call.topics.readBarrier(call.ending);

@@ -1,4 +1,4 @@
-/** What Kafka's tools ask about transactions and producers. */
+/** The admin requests that describe transactions and producers. */
 import { ProglogError, systemClock } from "#base";
 import type { PartitionProducer, TransactionInfo } from "#base";
 import { compileNamePattern } from "#server/service";
@@ -13,7 +13,7 @@ import type {
   DESCRIBE_TRANSACTIONS,
   LIST_TRANSACTIONS,
 } from "../messages/index.ts";
-import { answerEach, answerPartitions } from "./elements.ts";
+import { mapElements, mapPartitions } from "./elements.ts";
 
 type Described = ResponseOf<typeof DESCRIBE_TRANSACTIONS>["transactionStates"][number];
 
@@ -23,13 +23,13 @@ const STATES: Readonly<Record<TransactionInfo["state"], string>> = {
   committed: "CompleteCommit",
   aborted: "CompleteAbort",
 };
-/** A filter can also name those of Kafka's states that do not occur here. */
+/** The states that a filter may name, including Kafka states that never occur here. */
 const KNOWN_STATES: ReadonlySet<string> = new Set([
   ...Object.values(STATES),
   ...["PrepareCommit", "PrepareAbort", "PrepareEpochFence", "Dead"],
 ]);
 
-/** A producer sees its own transactional ids, and an operator all. */
+/** A producer sees its own transactional ids, and an operator sees all ids. */
 function viewOf(call: KafkaCall): (info: TransactionInfo | undefined) => boolean {
   if (call.mayUseCluster("monitor")) return () => true;
   if (!call.isAllowedSomewhere) return () => false;
@@ -42,13 +42,19 @@ export async function describeTransactions(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DESCRIBE_TRANSACTIONS>> {
   const maySee = viewOf(call);
-  const transactionStates = await answerEach(call, new Set(transactionalIds), (transactionalId) => {
-    const refuse = (errorCode: number): Described => ({ errorCode, transactionalId });
-    const info = call.services.transactions.describe(transactionalId);
-    if (!maySee(info)) return refuse(KAFKA_ERROR.transactionalIdDenied);
-    if (!call.topics.isLeading) return refuse(KAFKA_ERROR.notCoordinator);
-    return info === undefined ? refuse(KAFKA_ERROR.unknownTransactionalId) : described(info, call);
-  });
+  const transactionStates = await mapElements(
+    call,
+    new Set(transactionalIds),
+    (transactionalId) => {
+      const reject = (errorCode: number): Described => ({ errorCode, transactionalId });
+      const info = call.services.transactions.describe(transactionalId);
+      if (!maySee(info)) return reject(KAFKA_ERROR.transactionalIdDenied);
+      if (!call.topics.isLeading) return reject(KAFKA_ERROR.notCoordinator);
+      return info === undefined
+        ? reject(KAFKA_ERROR.unknownTransactionalId)
+        : described(info, call);
+    },
+  );
   return { transactionStates };
 }
 
@@ -83,7 +89,7 @@ export async function listTransactions(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof LIST_TRANSACTIONS>> {
   const { topics, transactions } = call.services;
-  // Clients ask all servers, and each lists what it coordinates. Without a leader, they must ask again.
+  // Clients ask all servers, and each lists the transactions that it coordinates. Without a leader, clients must retry.
   if (!topics.isLeading) {
     const { leaderId } = call.brokers;
     const isElsewhere = leaderId !== -1 && leaderId !== brokerId(call.services.name);
@@ -98,7 +104,7 @@ export async function listTransactions(
     (producerIds.size === 0 || producerIds.has(info.producer.id)) &&
     (durationFilter < 0 || (info.open?.startedAtMs ?? Infinity) < beforeMs) &&
     maySee(info);
-  const listed = await answerEach(call, [...transactions.list("all")], (info) => {
+  const listed = await mapElements(call, [...transactions.list("all")], (info) => {
     const { transactionalId, producer, state } = info;
     const row = { transactionalId, producerId: producer.id, transactionState: STATES[state] };
     return isWanted(info) ? [row] : [];
@@ -112,14 +118,14 @@ export async function listTransactions(
   };
 }
 
-/** Undefined if the pattern cannot be used. An empty one matches all ids. */
+/** Filters the rows by transactional id. An empty pattern matches all ids. Returns undefined for an invalid pattern. */
 async function matching<Row extends { readonly transactionalId: string }>(
   rows: Row[],
   text: string,
   call: KafkaCall,
 ): Promise<Row[] | undefined> {
   if (text === "") return rows;
-  // Compiling is a long step.
+  // Compiling the pattern is slow, so it gets its own event loop turn.
   await ownTurn(call.subject);
   try {
     const pattern = await compileNamePattern(text);
@@ -141,7 +147,7 @@ export async function describeProducers(
   }));
   const access = call.access();
   const lists = new Map<PartitionReader, ActiveProducer[]>();
-  const topics = await answerPartitions(call, asked, (partitionIndex, { name }) => {
+  const topics = await mapPartitions(call, asked, (partitionIndex, { name }) => {
     const log = call.partition(name, partitionIndex, access);
     if (typeof log === "number") return { partitionIndex, errorCode: log };
     const activeProducers: ActiveProducer[] = [];

@@ -1,4 +1,4 @@
-/** What requests about many topics, partitions or groups share. */
+/** Helpers for requests that list many topics, partitions or groups. */
 import { invalid } from "#base";
 import type { KafkaCall } from "../call.ts";
 import * as baseLimits from "../../../base/limits.ts";
@@ -6,10 +6,10 @@ import * as limits from "../limits.ts";
 import { ownTurn, Pacer } from "../long-steps.ts";
 
 /**
- * Elements of an answer that are not in its request, such as the settings of a topic. An element can need
- * more than a hundred bytes of memory.
+ * The most elements that a response may have beyond those of its request, such as the settings of a topic. An element
+ * can need more than a hundred bytes of memory.
  */
-export const ANSWER_ELEMENTS_MAX: number = 3 * baseLimits.partitionsMax;
+export const RESPONSE_ELEMENTS_MAX: number = 3 * baseLimits.partitionsMax;
 
 /**
  * Returns the total length of lists of numbers, or throws if it is too large. A number counts little when a
@@ -21,40 +21,41 @@ export function checkElementCount<List>(
   lengthOf: (list: List) => number,
 ): number {
   const count = lists.reduce((sum, list) => sum + lengthOf(list), 0);
-  if (count <= ANSWER_ELEMENTS_MAX) return count;
-  throw invalid(`${api} names ${count} elements; the limit is ${ANSWER_ELEMENTS_MAX}`);
+  if (count <= RESPONSE_ELEMENTS_MAX) return count;
+  throw invalid(
+    `the ${api} request contains ${count} elements; the limit is ${RESPONSE_ELEMENTS_MAX}`,
+  );
 }
 
 /**
- * Answers the elements in their order. A request can have 400,000 of them, so only
- * `limits.kafkaElementsPerTurn` are begun in one turn of the event loop. The next ones follow when
- * these are answered.
+ * Maps the elements to their results, in order. A request can have 400,000 elements, so only
+ * `limits.kafkaElementsPerTurn` start in one event loop turn, and the next group starts when they have finished.
  */
-export async function answerEach<Element, Answer>(
+export async function mapElements<Element, Result>(
   call: Pick<KafkaCall, "subject">,
   elements: Iterable<Element>,
-  answer: (element: Element) => Answer | Promise<Answer>,
-): Promise<Answer[]> {
-  const answers: Answer[] = [];
-  let begun: (Answer | Promise<Answer>)[] = [];
+  resultOf: (element: Element) => Result | Promise<Result>,
+): Promise<Result[]> {
+  const results: Result[] = [];
+  let begun: (Result | Promise<Result>)[] = [];
   for (const element of elements) {
     if (begun.length === limits.kafkaElementsPerTurn) {
-      answers.push(...(await settled(begun)));
+      results.push(...(await settled(begun)));
       begun = [];
       await ownTurn(call.subject);
     }
-    begun.push(answer(element));
+    begun.push(resultOf(element));
   }
-  answers.push(...(await settled(begun)));
-  return answers;
+  results.push(...(await settled(begun)));
+  return results;
 }
 
 /** Avoids `Promise.all` if all results are synchronous, because it creates a promise for every element. */
-function settled<Answer>(begun: (Answer | Promise<Answer>)[]): Answer[] | Promise<Answer[]> {
-  return begun.some((each) => each instanceof Promise) ? Promise.all(begun) : (begun as Answer[]);
+function settled<Result>(begun: (Result | Promise<Result>)[]): Result[] | Promise<Result[]> {
+  return begun.some((each) => each instanceof Promise) ? Promise.all(begun) : (begun as Result[]);
 }
 
-/** Sums a number over the elements, and yields to the event loop as often as `answerEach`. */
+/** Sums a number over the elements, and yields to the event loop as often as `mapElements`. */
 export async function sumEach<Element>(
   call: Pick<KafkaCall, "subject">,
   elements: Iterable<Element>,
@@ -73,20 +74,20 @@ interface Partitioned {
   readonly partitions: readonly unknown[];
 }
 
-/** Like `answerEach`, for all partitions of several topics. */
-export async function answerPartitions<Topic extends Partitioned, Answer>(
+/** Like `mapElements`, for all partitions of several topics. */
+export async function mapPartitions<Topic extends Partitioned, Result>(
   call: Pick<KafkaCall, "subject">,
   topics: readonly Topic[],
-  answer: (partition: Topic["partitions"][number], topic: Topic) => Answer | Promise<Answer>,
-): Promise<(Omit<Topic, "partitions"> & { readonly partitions: Answer[] })[]> {
-  const answers = await answerEach(call, pairsOf(topics), ([partition, topic]) =>
-    answer(partition, topic),
+  resultOf: (partition: Topic["partitions"][number], topic: Topic) => Result | Promise<Result>,
+): Promise<(Omit<Topic, "partitions"> & { readonly partitions: Result[] })[]> {
+  const results = await mapElements(call, pairsOf(topics), ([partition, topic]) =>
+    resultOf(partition, topic),
   );
   let at = 0;
   return topics.map((topic) => {
     const from = at;
     at += topic.partitions.length;
-    return Object.assign({}, topic, { partitions: answers.slice(from, at) });
+    return Object.assign({}, topic, { partitions: results.slice(from, at) });
   });
 }
 
@@ -99,8 +100,8 @@ function* pairsOf<Topic extends Partitioned>(
 }
 
 /**
- * The first element with each name. A request that repeats a short name would otherwise get a long
- * answer for each of them.
+ * The first element with each name. A request that repeats a short name would otherwise get a long response for each
+ * repetition.
  */
 export function withoutRepeats<Element>(
   elements: readonly Element[],

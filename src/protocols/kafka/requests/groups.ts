@@ -22,7 +22,7 @@ import type {
 } from "../messages/index.ts";
 import { groupOperations } from "./authorized-operations.ts";
 import { untilLeaderReached } from "./controller.ts";
-import { answerEach, answerPartitions, checkElementCount } from "./elements.ts";
+import { mapElements, mapPartitions, checkElementCount } from "./elements.ts";
 import {
   byPermission,
   committedIn,
@@ -53,7 +53,7 @@ export async function findCoordinator(
   { keyType, coordinatorKeys }: RequestOf<typeof FIND_COORDINATOR>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof FIND_COORDINATOR>> {
-  // franz-go would keep a dead leader as its coordinator, and after an error it asks again without a pause.
+  // Wait for a leader, because franz-go would keep a dead one as its coordinator, and retries errors without backoff.
   await untilLeaderReached(call, limits.kafkaLeaderWaitMsMax);
   const found = coordinatorOf(keyType, call);
   if (call.version < SEVERAL_COORDINATORS_SINCE) return { ...found, coordinators: [] };
@@ -66,7 +66,7 @@ interface Found extends Broker {
 }
 
 function coordinatorOf(keyType: number, call: KafkaCall): Found {
-  const refuse = (errorCode: number, errorMessage: string): Found => ({
+  const reject = (errorCode: number, errorMessage: string): Found => ({
     errorCode,
     errorMessage,
     nodeId: -1,
@@ -75,20 +75,21 @@ function coordinatorOf(keyType: number, call: KafkaCall): Found {
   });
   if (keyType === TRANSACTION) {
     const isDenied =
-      !call.mayUseCluster("monitor") && call.access("EndTxn")?.refusalAtStart() !== undefined;
-    if (isDenied) return refuse(KAFKA_ERROR.transactionalIdDenied, "the client may not produce");
+      !call.mayUseCluster("monitor") && call.access("EndTxn")?.rejectionAtStart() !== undefined;
+    if (isDenied)
+      return reject(KAFKA_ERROR.transactionalIdDenied, "the client is not permitted to produce");
   } else if (keyType !== GROUP) {
-    return refuse(KAFKA_ERROR.invalidRequest, "this is no kind of coordinator");
+    return reject(KAFKA_ERROR.invalidRequest, `unknown coordinator key type ${keyType}`);
   } else if (!call.isAllowedSomewhere) {
-    return refuse(KAFKA_ERROR.groupDenied, "the client may not consume");
+    return reject(KAFKA_ERROR.groupDenied, "the client is not permitted to consume");
   }
   const { live, leaderId } = call.brokers;
   const leader = live.find(({ nodeId }) => nodeId === leaderId);
   if (leader === undefined) {
     const reason = call.topics.servers().servers.some(({ isLeader }) => isLeader)
-      ? "the leader has announced no address for the clients of this port: check that all servers have it"
+      ? "the leader does not advertise an address for this listener: check that the listener is configured on all servers"
       : "the cluster has no leader at the moment";
-    return refuse(KAFKA_ERROR.coordinatorNotAvailable, reason);
+    return reject(KAFKA_ERROR.coordinatorNotAvailable, reason);
   }
   return { errorCode: KAFKA_ERROR.none, errorMessage: null, ...leader };
 }
@@ -213,7 +214,7 @@ export async function offsetDelete(
 ): Promise<ResponseOf<typeof OFFSET_DELETE>> {
   if (!call.isAllowedSomewhere) return { errorCode: KAFKA_ERROR.groupDenied, topics: [] };
   const { allowed, denied } = await byPermission(call, topics);
-  const placed = await answerPartitions(call, allowed, ({ partitionIndex }, topic) => ({
+  const placed = await mapPartitions(call, allowed, ({ partitionIndex }, topic) => ({
     topic: topic.name,
     ...partitionOf(call, topic, partitionIndex),
   }));
@@ -233,7 +234,7 @@ type FetchedTopics = NonNullable<ResponseOf<typeof OFFSET_FETCH>["groups"]>[numb
 
 interface AskedGroup {
   readonly groupId: string;
-  /** Null: all topics with a committed offset. */
+  /** Null selects all topics with a committed offset. */
   readonly topics: readonly (TopicKey & { readonly partitionIndexes: readonly number[] })[] | null;
 }
 
@@ -253,7 +254,7 @@ export async function offsetFetch(
   checkElementCount("OffsetFetch", named, ({ partitionIndexes }) => partitionIndexes.length);
   // A deposed leader may not have the latest commits.
   const barrierError = await call.topics.readBarrier(call.ending).then(
-    () => refusalOf(call),
+    () => rejectionOf(call),
     () => KAFKA_ERROR.notCoordinator,
   );
   const mustWait = requireStable && barrierError === KAFKA_ERROR.none;
@@ -268,20 +269,20 @@ export async function offsetFetch(
   const members = new Map(
     groups.filter((each) => each.memberEpoch >= 0).map((each) => [each.groupId, each]),
   );
-  const readable = await answerEach(call, asked, async (each) => {
+  const readable = await mapElements(call, asked, async (each) => {
     // Applications read offsets right after a commit that they do not await. That works in Kafka, where a commit needs
     // no fsync, so wait for the commits in flight.
     const commits =
       errorCode === KAFKA_ERROR.none ? call.coordinator.commitsOf(each.groupId) : undefined;
     if (commits !== undefined) await commits;
-    const refusal =
+    const rejection =
       errorCode ||
       (await errorAbout(each.groupId, call)) ||
       memberErrorOf(members.get(each.groupId), call);
-    if (refusal !== KAFKA_ERROR.none) return { code: refusal, topics: [], offsets: undefined };
+    if (rejection !== KAFKA_ERROR.none) return { code: rejection, topics: [], offsets: undefined };
     const offsets = call.coordinator.offsetsOf(each.groupId);
     if (offsets === undefined) return { code: KAFKA_ERROR.notCoordinator, topics: [], offsets };
-    return { code: refusal, topics: each.topics, offsets, pending: pending?.get(each.groupId) };
+    return { code: rejection, topics: each.topics, offsets, pending: pending?.get(each.groupId) };
   });
   const codes = readable.map(({ code }) => code);
   const found = await fetched(call, readable);
@@ -297,11 +298,11 @@ export async function offsetFetch(
   const [code = errorCode] = codes;
   if (code === KAFKA_ERROR.none) return { errorCode: code, topics: found[0] ?? [] };
   // Version 1 has only per-partition error codes.
-  const refused = (topics ?? []).map(({ name, partitionIndexes }) => ({
+  const rejected = (topics ?? []).map(({ name, partitionIndexes }) => ({
     name,
     partitions: partitionIndexes.map((partitionIndex) => nothingAt(partitionIndex, code)),
   }));
-  return { errorCode: code, topics: refused };
+  return { errorCode: code, topics: rejected };
 }
 
 function memberErrorOf(
@@ -312,7 +313,7 @@ function memberErrorOf(
   return coordinator.modern.fetchErrorOf(member.groupId, member.memberId ?? "", member.memberEpoch);
 }
 
-/** A repeated group gets one answer, with all topics that were asked for. */
+/** Merges repeated groups, so that each gets one response with all requested topics. */
 function mergedById(groups: readonly AskedGroup[]): AskedGroup[] {
   const byId = new Map<string, AskedGroup["topics"][]>();
   for (const { groupId, topics } of groups) {
@@ -339,7 +340,7 @@ async function fetched(
   call: KafkaCall,
   groups: readonly ReadableGroup[],
 ): Promise<FetchedTopics[]> {
-  const asked = await answerEach(call, groups, ({ offsets, topics, pending }) => {
+  const asked = await mapElements(call, groups, ({ offsets, topics, pending }) => {
     const unstable = pending && new Set(pending.map(keyOf));
     return (topics === null ? storedTopics(call, offsets) : withoutRepeatedPartitions(topics)).map(
       ({ name, topicId, partitionIndexes: partitions }) => ({
@@ -353,10 +354,10 @@ async function fetched(
   });
   const all = asked.flat();
   const errorCodes = await topicErrors(call, all);
-  const checked = all.map((topic, at) => ({ ...topic, refusal: errorCodes[at] as number }));
-  const answers = await answerPartitions(call, checked, (partitionIndex, topic) => {
-    const { offsets, unstable, refusal } = topic;
-    if (refusal !== KAFKA_ERROR.none) return nothingAt(partitionIndex, refusal);
+  const checked = all.map((topic, at) => ({ ...topic, rejection: errorCodes[at] as number }));
+  const responses = await mapPartitions(call, checked, (partitionIndex, topic) => {
+    const { offsets, unstable, rejection: rejection } = topic;
+    if (rejection !== KAFKA_ERROR.none) return nothingAt(partitionIndex, rejection);
     const { topicId } = partitionOf(call, topic, partitionIndex);
     if (topicId === undefined) return nothingAt(partitionIndex, KAFKA_ERROR.none);
     const topicPartition = { topicId, partition: partitionIndex };
@@ -370,7 +371,7 @@ async function fetched(
     return { partitionIndex, committedOffset, committedLeaderEpoch, metadata, errorCode };
   });
   let at = 0;
-  return asked.map(({ length }) => answers.slice(at, (at += length)));
+  return asked.map(({ length }) => responses.slice(at, (at += length)));
 }
 
 /**
@@ -398,7 +399,7 @@ function nothingAt(partitionIndex: number, errorCode: number): FetchedTopics[0][
   return { partitionIndex, ...nothing, errorCode };
 }
 
-/** The topics with a committed offset that the client may use. Deleted ones have no name any more. */
+/** The topics with a committed offset that the client may use. Deleted topics have no name, and are omitted. */
 function storedTopics(
   call: KafkaCall,
   offsets: GroupOffsets | undefined,
@@ -424,16 +425,16 @@ export async function describeGroups(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DESCRIBE_GROUPS>> {
   const unknown = { groupState: "Dead", protocolType: "", protocolData: "", members: [] };
-  const refusal = refusalOf(call);
+  const rejection = rejectionOf(call);
   const { coordinator } = call;
-  const described = await answerEach(call, new Set(groups), async (groupId) => {
-    const errorCode = refusal === KAFKA_ERROR.none ? await errorAbout(groupId, call) : refusal;
+  const described = await mapElements(call, new Set(groups), async (groupId) => {
+    const errorCode = rejection === KAFKA_ERROR.none ? await errorAbout(groupId, call) : rejection;
     if (errorCode !== KAFKA_ERROR.none) return { errorCode, groupId, ...unknown };
     const group = coordinator.describe(groupId);
     const known = group?.isModern === true ? undefined : group;
     if (known === undefined && call.version >= NOT_FOUND_SINCE) {
       const errorMessage =
-        group === undefined ? "there is no such group" : "this is no classic group";
+        group === undefined ? "there is no such group" : "the group is not a classic group";
       return { errorCode: GROUP_ERROR.groupNotFound, errorMessage, groupId, ...unknown };
     }
     const authorizedOperations = includeAuthorizedOperations
@@ -448,11 +449,11 @@ export async function listGroups(
   { statesFilter, typesFilter }: RequestOf<typeof LIST_GROUPS>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof LIST_GROUPS>> {
-  const refusal = refusalOf(call);
-  const isElsewhere = refusal === KAFKA_ERROR.notCoordinator;
+  const rejection = rejectionOf(call);
+  const isElsewhere = rejection === KAFKA_ERROR.notCoordinator;
   // Clients ask all servers, and each lists the groups that it coordinates. Without a leader, the groups would be
   // missing, so clients must retry.
-  const errorCode = isElsewhere ? coordinatorOf(GROUP, call).errorCode : refusal;
+  const errorCode = isElsewhere ? coordinatorOf(GROUP, call).errorCode : rejection;
   if (isElsewhere || errorCode !== KAFKA_ERROR.none) return { errorCode, groups: [] };
   const states = new Set(statesFilter.map((state) => state.trim().toLowerCase()));
   const types = new Set(typesFilter.map((type) => type.toLowerCase()));
@@ -464,7 +465,7 @@ export async function listGroups(
   const { table } = coordinator;
   await coordinator.prepareList();
   const isComplete = coordinator.knows();
-  const groups = await answerEach(call, coordinator.list(), (group) =>
+  const groups = await mapElements(call, coordinator.list(), (group) =>
     isWanted(group) ? [{ ...group, groupType: typeOf(group) }] : [],
   );
   // The list is incomplete if this server lost the leadership while building it.
@@ -481,7 +482,7 @@ export async function deleteGroups(
   { groupsNames }: RequestOf<typeof DELETE_GROUPS>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DELETE_GROUPS>> {
-  const results = await answerEach(call, new Set(groupsNames), async (groupId) => {
+  const results = await mapElements(call, new Set(groupsNames), async (groupId) => {
     const { errorCode } = await call.coordinator.handle<"delete">(
       groupId,
       { kind: "delete" },
@@ -492,18 +493,18 @@ export async function deleteGroups(
   return { results };
 }
 
-/** Why this group cannot be read, after `refusalOf` has found no reason. */
+/** The error code for reading one group, or `none`. Call it after the general checks of `rejectionOf` have passed. */
 export async function errorAbout(groupId: string, call: KafkaCall): Promise<number> {
   const { coordinator } = call;
-  const refusal = await coordinator.refusalToRead(groupId, call.access());
+  const rejection = await coordinator.readRejection(groupId, call.access());
   // Leadership may have moved since the last turn, and without the group table all groups would seem unknown.
   if (coordinator.table === undefined) return KAFKA_ERROR.notCoordinator;
   if (!coordinator.knows(groupId)) return KAFKA_ERROR.coordinatorLoading;
-  return refusal === undefined ? KAFKA_ERROR.none : KAFKA_ERROR.groupDenied;
+  return rejection === undefined ? KAFKA_ERROR.none : KAFKA_ERROR.groupDenied;
 }
 
-/** Why a request that reads the groups cannot be answered here. */
-export function refusalOf(call: KafkaCall): number {
+/** The error code if this server cannot serve the client's group reads, or `none`. */
+export function rejectionOf(call: KafkaCall): number {
   const { coordinator } = call;
   if (!call.isAllowedSomewhere) return KAFKA_ERROR.groupDenied;
   if (!call.topics.isLeading) return KAFKA_ERROR.notCoordinator;

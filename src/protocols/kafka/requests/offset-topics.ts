@@ -5,9 +5,9 @@ import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import type { OFFSET_COMMIT } from "../messages/index.ts";
-import { answerEach, answerPartitions } from "./elements.ts";
+import { mapElements, mapPartitions } from "./elements.ts";
 
-/** The first versions that name topics by id: of OffsetCommit and OffsetFetch, and of TxnOffsetCommit. */
+/** The first versions that use topic ids: 10 for OffsetCommit and OffsetFetch, and 6 for TxnOffsetCommit. */
 const TOPIC_IDS_SINCE = 10;
 const TRANSACTIONAL_TOPIC_IDS_SINCE = 6;
 
@@ -25,15 +25,15 @@ interface AskedTopic extends TopicKey {
   readonly partitions: readonly { readonly partitionIndex: number }[];
 }
 
-interface AnsweredTopic extends TopicKey {
+interface TopicResponse extends TopicKey {
   readonly partitions: readonly { readonly partitionIndex: number; readonly errorCode: number }[];
 }
 
-/** The topics that the client may use, and the answers for the others. */
+/** The topics that the client may use, and the error responses for the others. */
 export async function byPermission<Topic extends AskedTopic>(
   call: KafkaCall,
   topics: readonly Topic[],
-): Promise<{ readonly allowed: readonly Topic[]; readonly denied: readonly AnsweredTopic[] }> {
+): Promise<{ readonly allowed: readonly Topic[]; readonly denied: readonly TopicResponse[] }> {
   const errorCodes = await topicErrors(call, topics);
   return {
     allowed: topics.filter((_, at) => errorCodes[at] === KAFKA_ERROR.none),
@@ -50,7 +50,7 @@ export async function byPermission<Topic extends AskedTopic>(
 export function topicErrors(call: KafkaCall, topics: readonly TopicKey[]): Promise<number[]> {
   const access = call.access();
   const decided = new Map<string, boolean>();
-  return answerEach(call, topics, (topic) => {
+  return mapElements(call, topics, (topic) => {
     const name = nameOf(call, topic);
     if (name === undefined) return KAFKA_ERROR.unknownTopicId;
     if (access === undefined) return KAFKA_ERROR.none;
@@ -64,7 +64,7 @@ function nameOf(call: KafkaCall, { name, topicId = "" }: TopicKey): string | und
   return hasTopicIds(call) ? call.topicWithId(topicId) : name;
 }
 
-export function withError(topics: readonly AskedTopic[], errorCode: number): AnsweredTopic[] {
+export function withError(topics: readonly AskedTopic[], errorCode: number): TopicResponse[] {
   return topics.map(({ name, topicId, partitions }) => ({
     name,
     topicId,
@@ -72,11 +72,11 @@ export function withError(topics: readonly AskedTopic[], errorCode: number): Ans
   }));
 }
 
-/** The codes have the order of the partitions in the request. */
+/** `errorCodes` has one code per partition, in request order. */
 export function withErrors(
   topics: readonly AskedTopic[],
   errorCodes: readonly number[],
-): AnsweredTopic[] {
+): TopicResponse[] {
   let at = 0;
   return topics.map(({ name, topicId, partitions }) => ({
     name,
@@ -99,7 +99,7 @@ export async function committedIn(
   call: KafkaCall,
   topics: RequestOf<typeof OFFSET_COMMIT>["topics"],
 ): Promise<CommittedPartition[]> {
-  const placed = await answerPartitions(call, topics, (each, topic) => ({
+  const placed = await mapPartitions(call, topics, (each, topic) => ({
     topicId: partitionOf(call, topic, each.partitionIndex).topicId,
     partition: each.partitionIndex,
     offset: each.committedOffset,

@@ -7,11 +7,11 @@ import type { KafkaCall } from "../call.ts";
 import { dataErrorOf, KAFKA_ERROR } from "../errors.ts";
 import * as serviceLimits from "../../../server/service/limits.ts";
 import type { LIST_OFFSETS, OFFSET_FOR_LEADER_EPOCH } from "../messages/index.ts";
-import { answerPartitions } from "./elements.ts";
+import { mapPartitions } from "./elements.ts";
 import { isolationOf } from "../isolation.ts";
 
 const NO_EPOCH = -1;
-/** The time in an answer whose offset was not looked up by time. */
+/** The timestamp in a response whose offset was not looked up by time. */
 const NO_TIME = -1;
 const NOTHING: TimedOffset = { offset: -1, timestamp: NO_TIME };
 
@@ -26,20 +26,20 @@ const end: Find = (log, { isolation }) => ({
   timestamp: NO_TIME,
 });
 
-/** What negative times ask for, and the first version with each. Cold records count as local. */
+/** The special negative timestamps, and the first version that supports each. Archived records count as local. */
 const SPECIAL_TIMES: ReadonlyMap<number, { readonly since: number; readonly find: Find }> = new Map(
   [
     [-1, { since: 1, find: end }],
     [-2, { since: 1, find: start }],
     [-3, { since: 7, find: newestRecord }],
-    // The first offset on the local disk, the last one in remote storage, and the next one to upload.
+    // −4, −5 and −6 ask for the first local offset, the last offset in remote storage, and the next offset to upload.
     [-4, { since: 8, find: start }],
     [-5, { since: 9, find: () => NOTHING }],
     [-6, { since: 11, find: () => NOTHING }],
   ],
 );
 
-/** The first offset at or after a time, or that of a special time, for each partition. */
+/** Returns each partition's first offset at or after a timestamp, or the offset for one of `SPECIAL_TIMES`. */
 export async function listOffsets(
   { topics, isolationLevel }: RequestOf<typeof LIST_OFFSETS>,
   call: KafkaCall,
@@ -54,13 +54,13 @@ export async function listOffsets(
     turns: new Semaphore(1),
   };
   const { term } = call.topics.servers();
-  const answers = await answerPartitions(call, topics, async (asked, { name }) => {
+  const responses = await mapPartitions(call, topics, async (asked, { name }) => {
     const { partitionIndex, currentLeaderEpoch, timestamp } = asked;
     const log = call.partition(name, partitionIndex, access);
     const stale = epochError(currentLeaderEpoch, term);
-    const refusal = typeof log === "number" ? log : stale;
-    if (typeof log === "number" || refusal !== KAFKA_ERROR.none) {
-      return { partitionIndex, errorCode: refusal };
+    const rejection = typeof log === "number" ? log : stale;
+    if (typeof log === "number" || rejection !== KAFKA_ERROR.none) {
+      return { partitionIndex, errorCode: rejection };
     }
     const special = SPECIAL_TIMES.get(timestamp);
     if (timestamp < 0 && (special === undefined || call.version < special.since)) {
@@ -75,7 +75,7 @@ export async function listOffsets(
       return { partitionIndex, errorCode: dataErrorOf(ProglogError.from(error)) };
     }
   });
-  return { topics: answers };
+  return { topics: responses };
 }
 
 /**
@@ -88,7 +88,7 @@ export async function offsetForLeaderEpoch(
 ): Promise<ResponseOf<typeof OFFSET_FOR_LEADER_EPOCH>> {
   const access = call.access();
   const { term } = call.topics.servers();
-  const answers = await answerPartitions(call, topics, (asked, { topic }) => {
+  const responses = await mapPartitions(call, topics, (asked, { topic }) => {
     const { partition, currentLeaderEpoch, leaderEpoch } = asked;
     const log = call.partition(topic, partition, access);
     if (typeof log === "number") return { partition, errorCode: log };
@@ -97,5 +97,5 @@ export async function offsetForLeaderEpoch(
     const endOffset = log.highWatermark;
     return { partition, errorCode, leaderEpoch: Math.min(leaderEpoch, term), endOffset };
   });
-  return { topics: answers };
+  return { topics: responses };
 }

@@ -14,7 +14,7 @@ import {
   ProglogError,
   readBatchHeader,
   settingOf,
-  transactionRefusalOf,
+  transactionRejectionOf,
 } from "#base";
 import type { TopicSettings, TransactionalAppend } from "#base";
 import type { CallAccess, PartitionReader } from "#server/service";
@@ -23,11 +23,11 @@ import type { KafkaCall } from "../call.ts";
 import { batchErrorOf, KAFKA_ERROR } from "../errors.ts";
 import * as limits from "../limits.ts";
 import type { INIT_PRODUCER_ID, PRODUCE } from "../messages/index.ts";
-import { blamedOnce, isRefusedRecord } from "../producer-order.ts";
+import { blamedOnce, isRejectedRecord } from "../producer-order.ts";
 import { initTransactions } from "./transactions.ts";
 
 type Topics = ResponseOf<typeof PRODUCE>["responses"];
-type PartitionAnswer = Topics[number]["partitionResponses"][number];
+type PartitionResponse = Topics[number]["partitionResponses"][number];
 
 /** Earlier versions have records in a format that no current client writes. */
 const VERSION_MIN = 3;
@@ -39,11 +39,11 @@ const ABORTABLE_SINCE = 11;
 const ADDS_PARTITION_SINCE = 12;
 /** From this version on, requests name topics by their ids. */
 const TOPIC_IDS_SINCE = 13;
-const NO_ANSWER = 0;
+const NO_RESPONSE = 0;
 /** The errors with which the log rejects a batch if the producer's previous batch is missing. */
 const IS_MISSING: ReadonlySet<string> = new Set(["UNKNOWN_PRODUCER", "SEQUENCE_GAP"]);
-/** The committed records are on a majority of the disks in any case, so 1 means the same as −1. */
-const ACKS: readonly number[] = [-1, 1, NO_ANSWER];
+/** Records are always committed on a majority of the disks, so acks=1 behaves like acks=−1. */
+const ACKS: readonly number[] = [-1, 1, NO_RESPONSE];
 
 /**
  * Appends one batch to each partition. With acks=0 there is no response, and the result is undefined. A failure is then
@@ -56,7 +56,7 @@ export async function produce(
   const { transactionalId, acks, timeoutMs, topicData } = request;
   const addsPartition = call.version >= ADDS_PARTITION_SINCE;
   const transaction = transactionalId === null ? undefined : { transactionalId, addsPartition };
-  const refusal = refusalOf(call.version, acks);
+  const rejection = rejectionOf(call.version, acks);
   const access = call.access();
   // Kafka's timeout begins after its own write, so a single broker appends even with a timeout of 0.
   const waitMs = timeoutMs > 0 ? timeoutMs : limits.kafkaWaitMsMax;
@@ -67,14 +67,14 @@ export async function produce(
     const { appends, client } = call.connection;
     const { signal } = timeout;
     // All appends are queued now, and in the order of the request.
-    const answers = topicData.map(({ topicId, name, partitionData }) => {
+    const pendingTopics = topicData.map(({ topicId, name, partitionData }) => {
       const partitions = partitionData.map(({ index, records }) =>
         appends.run(records?.length ?? 0, call.subject, signal, () => {
           const topic = call.version < TOPIC_IDS_SINCE ? name : call.topicWithId(topicId);
           // After a disconnect, the client resends these batches on another connection. They must not be appended after
           // its later batches.
           const lost = client.isConnected ? undefined : KAFKA_ERROR.requestTimedOut;
-          const log = refusal ?? lost ?? partitionOf(call, topic, index, access);
+          const log = rejection ?? lost ?? partitionOf(call, topic, index, access);
           if (!isCopied(records, log)) inUse.add(records);
           const sent = { topic: topic ?? topicId, index, records, transaction, timeout: signal };
           return append(call, log, sent);
@@ -82,7 +82,7 @@ export async function produce(
       );
       return { topicId, name, partitions };
     });
-    for (const { topicId, name, partitions } of answers) {
+    for (const { topicId, name, partitions } of pendingTopics) {
       responses.push({ topicId, name, partitionResponses: await Promise.all(partitions) });
     }
   } finally {
@@ -91,16 +91,16 @@ export async function produce(
   const failed = responses
     .flatMap(({ partitionResponses }) => partitionResponses)
     .find(({ errorCode }) => errorCode !== KAFKA_ERROR.none);
-  // After a timeout, the log may still append a batch.
+  // Keep the buffer after any failure, because the log may still append a batch that has timed out.
   if (failed === undefined && inUse.size === 0) freeBatches(request, call);
-  if (acks !== NO_ANSWER) return { responses };
+  if (acks !== NO_RESPONSE) return { responses };
   if (failed === undefined) return undefined;
   const reason = failed.errorMessage ?? `error ${failed.errorCode}`;
   throw new ProglogError("INVALID_ARGUMENT", `a batch with acks=0 was rejected: ${reason}`);
 }
 
 /**
- * Whether nothing reads a batch after it is appended. The log copies it into an entry, except for `default`. A
+ * Whether a batch's buffer is unused after the append. The log copies the batch into an entry, except for `default`. A
  * decompression that was abandoned may still read its input on another thread.
  */
 function isCopied(batch: Uint8Array | null, log: PartitionReader | number): boolean {
@@ -108,7 +108,7 @@ function isCopied(batch: Uint8Array | null, log: PartitionReader | number): bool
   return log.topicId !== DEFAULT_TOPIC_ID && !isCompressed(batch);
 }
 
-/** Frees the buffer of which all batches are views, unless it also holds other requests. */
+/** Frees the buffer that backs all batches, unless it also holds other requests. */
 function freeBatches({ topicData }: RequestOf<typeof PRODUCE>, { frameBytes }: KafkaCall): void {
   const buffer = topicData[0]?.partitionData[0]?.records?.buffer;
   if (buffer?.byteLength === frameBytes) freeBuffer(buffer);
@@ -126,7 +126,7 @@ function partitionOf(
   return call.partition(topic, index, access);
 }
 
-function refusalOf(version: number, acks: number): number | undefined {
+function rejectionOf(version: number, acks: number): number | undefined {
   if (version < VERSION_MIN) return KAFKA_ERROR.unsupportedVersion;
   return ACKS.includes(acks) ? undefined : KAFKA_ERROR.invalidRequiredAcks;
 }
@@ -145,25 +145,26 @@ async function append(
   call: KafkaCall,
   log: PartitionReader | number,
   { topic, index, records, transaction, timeout }: PartitionRecords,
-): Promise<PartitionAnswer> {
+): Promise<PartitionResponse> {
   const batch = records ?? new Uint8Array();
-  const refused =
+  const rejected =
     typeof log === "number" ? undefined : batchError(batch, call.version, transaction);
-  if (refused !== undefined) {
-    const { errorCode, errorMessage } = refused;
+  if (rejected !== undefined) {
+    const { errorCode, errorMessage } = rejected;
     return { index, errorCode, baseOffset: -1, errorMessage };
   }
-  if (batch.length < BATCH_OVERHEAD_BYTES)
+  if (batch.length < BATCH_OVERHEAD_BYTES) {
     return { index, errorCode: log as number, baseOffset: -1 };
+  }
   const { order } = call.connection;
   const partition = `${topic}/${index}`;
   const header = readBatchHeader(batch);
-  const { stream, refusal } = order.begin(partition, header);
+  const { stream, rejection } = order.begin(partition, header);
   try {
-    if (typeof log === "number") throw refusalWith(log);
+    if (typeof log === "number") throw rejectionWith(log);
     checkSize(batch, settingsOf(call, log));
     const { origin } = call;
-    const adoptsProducer = refusal === undefined;
+    const adoptsProducer = rejection === undefined;
     const options = {
       to: log,
       stream,
@@ -180,12 +181,12 @@ async function append(
   } catch (caught) {
     const own = call.shown(caught);
     order.end(partition, header, stream, own);
-    // The refused batch is still missing, so the client must send both again.
-    const error = blamedOnce(refusal !== undefined && IS_MISSING.has(own.code) ? refusal : own);
+    // If the batch that was rejected earlier is still missing, repeat its error, so that the client resends both.
+    const error = blamedOnce(rejection !== undefined && IS_MISSING.has(own.code) ? rejection : own);
     const { message: errorMessage } = error;
     // The Java client then reports the message for this record, and fails the other records as part of an invalid
     // batch.
-    const recordErrors = isRefusedRecord(error)
+    const recordErrors = isRejectedRecord(error)
       ? [{ batchIndex: Number(error.details["position"]), batchIndexErrorMessage: errorMessage }]
       : [];
     return {
@@ -206,13 +207,13 @@ function settingsOf(call: KafkaCall, { topicId }: PartitionReader): TopicSetting
 function checkSize({ length }: Uint8Array, settings: TopicSettings): void {
   const bytesMax = Number(settingOf(settings, "max.message.bytes"));
   if (length <= bytesMax) return;
-  const message = `a batch has ${length} bytes; the topic's max.message.bytes is ${bytesMax}`;
+  const message = `the batch is ${length} bytes, but the topic's max.message.bytes is ${bytesMax}`;
   throw new ProglogError("BATCH_TOO_LARGE", message, { notAppended: true });
 }
 
-/** The error of a partition that was refused before its batch was looked at. */
-function refusalWith(errorCode: number): ProglogError {
-  const message = `the partition was refused with error ${errorCode}`;
+/** The error for a partition that was rejected before its batch was examined. */
+function rejectionWith(errorCode: number): ProglogError {
+  const message = `the batch was rejected with Kafka error ${errorCode}`;
   const details = { kafka: String(errorCode) };
   return new ProglogError("UNAVAILABLE", message, { details, notAppended: true });
 }
@@ -221,11 +222,13 @@ function produceErrorOf(error: ProglogError, batch: Uint8Array, version: number)
   const { kafka } = error.details;
   if (kafka !== undefined) return Number(kafka);
   // The record may be valid, but its check is too costly. Clients do not retry after this code.
-  if (isRefusedRecord(error) && error.code === "RESOURCE_EXHAUSTED")
+  if (isRejectedRecord(error) && error.code === "RESOURCE_EXHAUSTED") {
     return KAFKA_ERROR.policyViolation;
+  }
   // This batch was rejected because an earlier batch was a duplicate. Clients would treat that code as success.
   if (error.code === "DUPLICATE_SEQUENCE" && error.notAppended) return KAFKA_ERROR.requestTimedOut;
-  const isOutside = transactionRefusalOf(error) === "invalid-state" && isTransactionalBatch(batch);
+  const isOutside =
+    transactionRejectionOf(error) === "invalid-state" && isTransactionalBatch(batch);
   if (isOutside && version >= ABORTABLE_SINCE) return KAFKA_ERROR.transactionAbortable;
   return hasWrongChecksum(error, batch) ? KAFKA_ERROR.corruptMessage : batchErrorOf(error);
 }
@@ -245,14 +248,15 @@ function batchError(
     errorCode: KAFKA_ERROR.invalidRecord,
     errorMessage,
   });
-  if (batch.length < BATCH_OVERHEAD_BYTES) return invalid("there is no record batch");
+  if (batch.length < BATCH_OVERHEAD_BYTES)
+    return invalid("the record batch is missing or truncated");
   const { baseOffset, magic } = readBatchHeader(batch);
   if (magic !== BATCH_MAGIC) {
-    return invalid(`a batch has magic ${magic}; only ${BATCH_MAGIC} is supported`);
+    return invalid(`the batch has magic byte ${magic}; only ${BATCH_MAGIC} is supported`);
   }
   if (baseOffset !== 0) return invalid(`a batch begins with offset ${baseOffset} instead of 0`);
   if (version < ZSTD_SINCE && batchCodec(batch) === BATCH_CODEC.zstd) {
-    const errorMessage = `a client needs version ${ZSTD_SINCE} of Produce for zstd`;
+    const errorMessage = `zstd compression requires Produce version ${ZSTD_SINCE} or later`;
     return { errorCode: KAFKA_ERROR.unsupportedCompression, errorMessage };
   }
   if (transaction !== undefined || !isTransactionalBatch(batch)) return undefined;
@@ -280,16 +284,16 @@ export async function initProducerId(
 ): Promise<ResponseOf<typeof INIT_PRODUCER_ID>> {
   const { transactionalId } = request;
   if (transactionalId !== null) return initTransactions({ ...request, transactionalId }, call);
-  const refuse = (errorCode: number): ResponseOf<typeof INIT_PRODUCER_ID> => ({
+  const reject = (errorCode: number): ResponseOf<typeof INIT_PRODUCER_ID> => ({
     errorCode,
     producerEpoch: -1,
   });
-  if (!call.isAllowedSomewhere) return refuse(KAFKA_ERROR.clusterDenied);
+  if (!call.isAllowedSomewhere) return reject(KAFKA_ERROR.clusterDenied);
   try {
     const { id, epoch } = await call.topics.createProducer("", call.ending, call.origin);
     return { errorCode: KAFKA_ERROR.none, producerId: id, producerEpoch: epoch };
   } catch {
-    // Clients ask again after this error.
-    return refuse(KAFKA_ERROR.coordinatorLoading);
+    // Clients retry after this error.
+    return reject(KAFKA_ERROR.coordinatorLoading);
   }
 }

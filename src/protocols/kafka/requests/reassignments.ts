@@ -9,7 +9,7 @@ import type {
   LIST_PARTITION_REASSIGNMENTS,
 } from "../messages/index.ts";
 import { factorSettings, factorsOf } from "../replicas.ts";
-import { answerEach, answerPartitions } from "./elements.ts";
+import { mapElements, mapPartitions } from "./elements.ts";
 import { attemptEach, checkMayChange, replicasProblem } from "./topic-changes.ts";
 import type { Outcome } from "./topic-changes.ts";
 
@@ -31,7 +31,7 @@ export async function alterPartitionReassignments(
       const topic = call.topics.named(name);
       if (topic === undefined) throw unknownTopic(name);
       const factors = factorsOf(topic, voters.length);
-      const accepted = await answerEach(call, partitions, (each) => {
+      const accepted = await mapElements(call, partitions, (each) => {
         const factor = factors[each.partitionIndex];
         const problem = problemOf(each, factor, voters, allowReplicationFactorChange);
         if (problem !== undefined) problems.set(each, problem);
@@ -46,9 +46,9 @@ export async function alterPartitionReassignments(
     return {};
   });
   const byName = new Map<string, Problem>(outcomes.map((each) => [each.name, each]));
-  const responses = await answerPartitions(call, topics, (each, { name }) => {
-    const ofTopic = byName.get(name) as Problem;
-    const { errorCode, errorMessage } = problems.get(each) ?? ofTopic;
+  const responses = await mapPartitions(call, topics, (each, { name }) => {
+    const topicOutcome = byName.get(name) as Problem;
+    const { errorCode, errorMessage } = problems.get(each) ?? topicOutcome;
     return { partitionIndex: each.partitionIndex, errorCode, errorMessage };
   });
   return { allowReplicationFactorChange, errorCode: KAFKA_ERROR.none, responses };
@@ -70,17 +70,23 @@ function problemOf(
   const invalid = replicasProblem(replicas, voters);
   if (invalid !== undefined) return problem(KAFKA_ERROR.invalidReplicaAssignment, invalid);
   if (new Set(replicas).size < replicas.length) {
-    return problem(KAFKA_ERROR.invalidReplicaAssignment, "the replicas have a server twice");
+    return problem(
+      KAFKA_ERROR.invalidReplicaAssignment,
+      "the replica list contains a duplicate broker id",
+    );
   }
   if (allowsOtherFactor || replicas.length === factor) return undefined;
-  const text = `the request does not allow a change of the replication factor, which is ${factor}`;
+  const text = `the request does not allow changing the replication factor, which is ${factor}`;
   return problem(KAFKA_ERROR.invalidReplicationFactor, text);
 }
 
 /** For each server, the last queued change of each topic with changes in progress. The open requests bound the size. */
 const running = new WeakMap<Topics, Map<string, Promise<unknown>>>();
 
-/** One setting has the factors of all partitions, so concurrent changes would overwrite each other. */
+/**
+ * Serializes a topic's reassignments. One setting holds all its replication factors, so concurrent changes would
+ * overwrite each other.
+ */
 async function afterEarlierChanges(
   topics: Topics,
   topic: string,
@@ -101,6 +107,6 @@ export function listPartitionReassignments(
   call: KafkaCall,
 ): ResponseOf<typeof LIST_PARTITION_REASSIGNMENTS> {
   if (call.isAllowedSomewhere) return { errorCode: KAFKA_ERROR.none, topics: [] };
-  const errorMessage = "the client may not use any topic";
+  const errorMessage = "the client is not permitted to access any topic";
   return { errorCode: KAFKA_ERROR.clusterDenied, errorMessage, topics: [] };
 }

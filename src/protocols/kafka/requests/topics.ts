@@ -12,14 +12,14 @@ import { adminErrorOf, KAFKA_ERROR } from "../errors.ts";
 import type { CREATE_PARTITIONS, CREATE_TOPICS, DELETE_RECORDS } from "../messages/index.ts";
 import { factorSettings, factorsOf } from "../replicas.ts";
 import { ShownSettings, topicConfigs } from "./configs.ts";
-import { answerEach, answerPartitions } from "./elements.ts";
+import { mapElements, mapPartitions } from "./elements.ts";
 import {
   assignedFactor,
   attemptEach,
   checkAs,
   checkMayChange,
   checkSettings,
-  refusal,
+  rejection,
   settingsForLog,
   settingsOf,
 } from "./topic-changes.ts";
@@ -42,13 +42,15 @@ export async function createTopics(
     const { name, configs } = topic;
     checkMayChange(call, name);
     checkAs(KAFKA_ERROR.invalidTopic, () => checkTopicName(name));
-    // Before the other checks: a program that creates its topics at each start ignores only this error.
+    // Check this first, because a program that creates its topics at each start ignores only this error.
     if (call.topics.named(name) !== undefined) {
-      throw new ProglogError("TOPIC_EXISTS", `the topic "${name}" exists`);
+      throw new ProglogError("TOPIC_EXISTS", `the topic "${name}" already exists`);
     }
     const { partitions, factors } = shapeOf(topic, voters, newTopics.partitions);
     const empty = configs.find(({ value }) => value === null);
-    if (empty !== undefined) throw refusal(KAFKA_ERROR.invalidConfig, `${empty.name} has no value`);
+    if (empty !== undefined) {
+      throw rejection(KAFKA_ERROR.invalidConfig, `${empty.name} has no value`);
+    }
     const given = settingsOf(configs);
     checkSettings(given, voters.length);
     const settings = {
@@ -56,8 +58,9 @@ export async function createTopics(
       ...inheritedSettings(newTopics.settings, given),
       ...factorSettings(factors),
     };
-    if (!validateOnly)
+    if (!validateOnly) {
       await call.services.control.ask("CreateTopic", { name, partitions, settings }, call.access());
+    }
     const counts = { numPartitions: partitions, replicationFactor: factors[0] ?? voters.length };
     return shown.isFull
       ? { ...counts, configs: null, topicConfigErrorCode: KAFKA_ERROR.policyViolation }
@@ -69,7 +72,7 @@ export async function createTopics(
   if (validateOnly) return { topics: created };
   await call.catchUp();
   return {
-    topics: await answerEach(call, created, (topic) =>
+    topics: await mapElements(call, created, (topic) =>
       topic.errorCode === KAFKA_ERROR.none
         ? { ...topic, topicId: call.topicId(topic.name) }
         : topic,
@@ -83,8 +86,8 @@ function asSent(configs: NewTopic["configs"]): Record<string, string> {
 }
 
 /**
- * The number of partitions, and their factors if the request states any. Throws unless it states both in
- * one valid way.
+ * Returns the partition count, and the replication factors if the request gives any. Throws unless the request has
+ * either valid counts or a valid replica assignment.
  */
 function shapeOf(
   topic: NewTopic,
@@ -99,12 +102,16 @@ function shapeOf(
     return { partitions: count, factors: replicationFactor === DEFAULT ? [] : [replicationFactor] };
   }
   if (numPartitions !== DEFAULT || replicationFactor !== DEFAULT) {
-    const text = "a request with replicas cannot have a number of partitions or replicas";
-    throw refusal(KAFKA_ERROR.invalidRequest, text);
+    const text =
+      "a replica assignment cannot be combined with a partition count or replication factor";
+    throw rejection(KAFKA_ERROR.invalidRequest, text);
   }
   const indexes = new Set(assignments.map(({ partitionIndex }) => partitionIndex));
   if (assignments.some((_, index) => !indexes.has(index))) {
-    throw refusal(KAFKA_ERROR.invalidReplicaAssignment, "the partitions must be 0, 1, 2 and so on");
+    throw rejection(
+      KAFKA_ERROR.invalidReplicaAssignment,
+      "the assigned partitions must be numbered consecutively from 0",
+    );
   }
   const factors = assignments
     .toSorted((a, b) => a.partitionIndex - b.partitionIndex)
@@ -115,9 +122,9 @@ function shapeOf(
 
 function checkReplicationFactor(factor: number, votersCount: number): void {
   if (factor === DEFAULT || (factor >= 1 && factor <= votersCount)) return;
-  throw refusal(
+  throw rejection(
     KAFKA_ERROR.invalidReplicationFactor,
-    `the replication factor must be from 1 to ${votersCount}, the number of servers that vote, not ${factor}`,
+    `the replication factor must be from 1 to ${votersCount}, the number of voters, not ${factor}`,
   );
 }
 
@@ -132,7 +139,7 @@ export async function createPartitions(
     checkAs(KAFKA_ERROR.invalidPartitions, () => checkPartitionCount(count));
     if (call.topics.partition({ topic: name, partition: count - 1 }) !== undefined) {
       const text = `the topic "${name}" already has ${count} or more partitions`;
-      throw refusal(KAFKA_ERROR.invalidPartitions, text);
+      throw rejection(KAFKA_ERROR.invalidPartitions, text);
     }
     const { voters } = call.brokers;
     const added = (assignments ?? []).map(({ brokerIds }) => assignedFactor(brokerIds, voters));
@@ -155,26 +162,26 @@ export async function deleteRecords(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DELETE_RECORDS>> {
   const access = call.access();
-  const answers = await answerPartitions(
+  const responses = await mapPartitions(
     call,
     lastOfEach(topics),
     async ({ partitionIndex, offset }, { name }) => {
       const log = call.partition(name, partitionIndex, access);
-      const refuse = (errorCode: number) => ({ partitionIndex, lowWatermark: -1, errorCode });
-      if (typeof log === "number") return refuse(log);
-      if (isKept(call, name)) return refuse(KAFKA_ERROR.policyViolation);
-      if (offset < END) return refuse(KAFKA_ERROR.offsetOutOfRange);
+      const reject = (errorCode: number) => ({ partitionIndex, lowWatermark: -1, errorCode });
+      if (typeof log === "number") return reject(log);
+      if (isKept(call, name)) return reject(KAFKA_ERROR.policyViolation);
+      if (offset < END) return reject(KAFKA_ERROR.offsetOutOfRange);
       try {
         const before = offset === END ? log.highWatermark : offset;
         const request = { log: name, offset: before, partition: partitionIndex };
         const { lowest } = await call.services.control.ask("DeleteBefore", request, call.access());
         return { partitionIndex, lowWatermark: lowest, errorCode: KAFKA_ERROR.none };
       } catch (error) {
-        return refuse(adminErrorOf(ProglogError.from(error)));
+        return reject(adminErrorOf(ProglogError.from(error)));
       }
     },
   );
-  return { topics: answers };
+  return { topics: responses };
 }
 
 type Deletions = RequestOf<typeof DELETE_RECORDS>["topics"];
@@ -192,8 +199,8 @@ function lastOfEach(topics: Deletions): Deletions {
 }
 
 /**
- * Whether the records of a topic are deleted only when a later one has the same key, as in Kafka. Tools
- * store their state in such topics.
+ * Whether DeleteRecords is forbidden: for internal topics and, as in Kafka, for compact-only topics, in which tools
+ * store their state.
  */
 function isKept(call: KafkaCall, name: string): boolean {
   if (isInternalName(name, call.topics)) return true;

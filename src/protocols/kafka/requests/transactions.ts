@@ -1,5 +1,5 @@
 /** The requests of transactional producers, apart from Produce. */
-import { DEFAULT_TOPIC, isInternalName, ProglogError, transactionRefusalOf } from "#base";
+import { DEFAULT_TOPIC, isInternalName, ProglogError, transactionRejectionOf } from "#base";
 import type { AddToTransaction, TopicPartition } from "#base";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
@@ -11,7 +11,7 @@ import type {
   INIT_PRODUCER_ID,
   TXN_OFFSET_COMMIT,
 } from "../messages/index.ts";
-import { answerPartitions } from "./elements.ts";
+import { mapPartitions } from "./elements.ts";
 import { byPermission, committedIn, withError, withErrors } from "./offset-topics.ts";
 
 /** The first versions that have a dedicated error code for a fenced producer. */
@@ -34,14 +34,14 @@ export async function initTransactions(
   request: RequestOf<typeof INIT_PRODUCER_ID> & ProducerRequest,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof INIT_PRODUCER_ID>> {
-  const refuse = (errorCode: number): ResponseOf<typeof INIT_PRODUCER_ID> => ({
+  const reject = (errorCode: number): ResponseOf<typeof INIT_PRODUCER_ID> => ({
     errorCode,
     producerEpoch: -1,
   });
   const isOperator = call.mayUseCluster("administerCluster");
-  if (!isOperator && !call.isAllowedSomewhere) return refuse(KAFKA_ERROR.transactionalIdDenied);
+  if (!isOperator && !call.isAllowedSomewhere) return reject(KAFKA_ERROR.transactionalIdDenied);
   const isNew = request.producerId === NO_PRODUCER;
-  if (isNew !== (request.producerEpoch === NO_PRODUCER)) return refuse(KAFKA_ERROR.invalidRequest);
+  if (isNew !== (request.producerEpoch === NO_PRODUCER)) return reject(KAFKA_ERROR.invalidRequest);
   const { producer, ...sender } = senderOf(request, call, false);
   try {
     const { id, epoch } = await call.coordinator.transactions.init(
@@ -56,7 +56,7 @@ export async function initTransactions(
     );
     return { errorCode: KAFKA_ERROR.none, producerId: id, producerEpoch: epoch };
   } catch (error) {
-    return refuse(errorCodeOf(error, call, INIT_FENCED_SINCE));
+    return reject(errorCodeOf(error, call, INIT_FENCED_SINCE));
   }
 }
 
@@ -68,7 +68,7 @@ export async function addPartitionsToTxn(
   const access = call.access();
   const isProducer = call.isAllowedSomewhere;
   const partitions: TopicPartition[] = [];
-  const topics = await answerPartitions(call, request.topics, (partitionIndex, { name: topic }) => {
+  const topics = await mapPartitions(call, request.topics, (partitionIndex, { name: topic }) => {
     const errorCode = isProducer
       ? partitionError(call, topic, call.partition(topic, partitionIndex, access))
       : KAFKA_ERROR.transactionalIdDenied;
@@ -78,8 +78,10 @@ export async function addPartitionsToTxn(
   const isComplete = topics.every((topic) =>
     topic.partitions.every(({ errorCode }) => errorCode === KAFKA_ERROR.none),
   );
-  const ofOthers = isComplete ? await add(request, partitions, call) : KAFKA_ERROR.notAttempted;
-  for (const topic of topics) for (const each of topic.partitions) each.errorCode ||= ofOthers;
+  const remainingCode = isComplete
+    ? await add(request, partitions, call)
+    : KAFKA_ERROR.notAttempted;
+  for (const topic of topics) for (const each of topic.partitions) each.errorCode ||= remainingCode;
   return { topics };
 }
 
@@ -101,8 +103,8 @@ export async function addOffsetsToTxn(
 ): Promise<ResponseOf<typeof ADD_OFFSETS_TO_TXN>> {
   if (!call.isAllowedSomewhere) return { errorCode: KAFKA_ERROR.transactionalIdDenied };
   const access = call.access("TxnOffsetCommit");
-  const refusal = access && (await call.coordinator.refusalToRead(request.groupId, access));
-  if (refusal !== undefined) return { errorCode: KAFKA_ERROR.groupDenied };
+  const rejection = access && (await call.coordinator.readRejection(request.groupId, access));
+  if (rejection !== undefined) return { errorCode: KAFKA_ERROR.groupDenied };
   return { errorCode: await add(request, [], call) };
 }
 
@@ -130,7 +132,7 @@ export async function txnOffsetCommit(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof TXN_OFFSET_COMMIT>> {
   const { groupId, topics, memberId, groupInstanceId: instanceId } = request;
-  if (call.access("EndTxn")?.refusalAtStart() !== undefined) {
+  if (call.access("EndTxn")?.rejectionAtStart() !== undefined) {
     return { topics: withError(topics, KAFKA_ERROR.transactionalIdDenied) };
   }
   if (!call.isAllowedSomewhere) return { topics: withError(topics, KAFKA_ERROR.groupDenied) };
@@ -145,10 +147,10 @@ export async function txnOffsetCommit(
       coordinator.handle<"commit">(groupId, { kind: "commit", ...commit }, call.client),
     )
     .catch((error: unknown) => ({ errorCodes: offsets.map(() => KAFKA_ERROR.none), error }));
-  const ofLog = error === undefined ? KAFKA_ERROR.none : errorCodeOf(error, call, Infinity);
-  const isAbortable = ofLog === KAFKA_ERROR.invalidTransactionState && version >= ABORTABLE_SINCE;
-  const ofAccepted = isAbortable ? KAFKA_ERROR.transactionAbortable : ofLog;
-  const codes = errorCodes.map((code) => code || ofAccepted);
+  const logCode = error === undefined ? KAFKA_ERROR.none : errorCodeOf(error, call, Infinity);
+  const isAbortable = logCode === KAFKA_ERROR.invalidTransactionState && version >= ABORTABLE_SINCE;
+  const acceptedCode = isAbortable ? KAFKA_ERROR.transactionAbortable : logCode;
+  const codes = errorCodes.map((code) => code || acceptedCode);
   return { topics: [...withErrors(allowed, codes), ...denied] };
 }
 
@@ -182,7 +184,7 @@ function senderOf(
 /** Maps an error to Kafka's code. If the client has abandoned this connection, throws instead, which closes it. */
 function errorCodeOf(caught: unknown, call: KafkaCall, fencedSince: number): number {
   const error = ProglogError.from(caught);
-  if (transactionRefusalOf(error) === "old-connection") throw error;
+  if (transactionRejectionOf(error) === "old-connection") throw error;
   const errorCode = coordinatorErrorOf(error);
   // Log the reason, because clients show only a missing permission or an unavailable coordinator.
   if (errorCode === KAFKA_ERROR.transactionalIdDenied || "servers" in error.details) {

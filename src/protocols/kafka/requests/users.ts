@@ -1,4 +1,4 @@
-/** What Kafka's tools ask about users and their quotas. Users are in a file, and there are no quotas. */
+/** The admin requests for users and quotas. Users are defined in a file, and proglog has no quotas. */
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
@@ -8,32 +8,32 @@ import type {
   DESCRIBE_CLIENT_QUOTAS,
   DESCRIBE_USER_SCRAM_CREDENTIALS,
 } from "../messages/index.ts";
-import { answerEach } from "./elements.ts";
+import { mapElements } from "./elements.ts";
 
 const MECHANISMS = [
   ["SCRAM-SHA-256", 1],
   ["SCRAM-SHA-512", 2],
 ] as const;
 
-/** A request without names is about all users. */
+/** A request without names describes all users. */
 export async function describeUserScramCredentials(
   request: RequestOf<typeof DESCRIBE_USER_SCRAM_CREDENTIALS>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DESCRIBE_USER_SCRAM_CREDENTIALS>> {
   if (!call.isAllowedSomewhere) {
-    const errorMessage = "the client needs the permission to administer the cluster";
+    const errorMessage = "the client needs permission to administer the cluster";
     return { errorCode: KAFKA_ERROR.clusterDenied, errorMessage, results: [] };
   }
   const users = call.services.authentication?.users();
   const asked = request.users ?? [];
   const repeats = new Map<string, boolean>();
-  await answerEach(call, asked.length > 0 ? asked : (users?.values() ?? []), ({ name }) =>
+  await mapElements(call, asked.length > 0 ? asked : (users?.values() ?? []), ({ name }) =>
     repeats.set(name, repeats.has(name)),
   );
-  const results = await answerEach(call, repeats, ([user, isRepeated]) => {
+  const results = await mapElements(call, repeats, ([user, isRepeated]) => {
     const keys = users?.get(user)?.keys;
     if (isRepeated) {
-      const errorMessage = "the request has this user more than once";
+      const errorMessage = "the request lists this user more than once";
       return { user, errorCode: KAFKA_ERROR.repeatedResource, errorMessage };
     }
     if (keys === undefined) {
@@ -58,9 +58,9 @@ export async function alterUserScramCredentials(
 ): Promise<ResponseOf<typeof ALTER_USER_SCRAM_CREDENTIALS>> {
   const errorCode = KAFKA_ERROR.policyViolation;
   const errorMessage =
-    "the users of proglog are kept in a file: edit --kafka-users-file on each server, with lines from proglog kafka-user";
+    "proglog's users are kept in a file: edit --kafka-users-file on each server, and generate its lines with proglog kafka-user";
   const users = new Set<string>();
-  await answerEach(call, [...deletions, ...upsertions], ({ name }) => users.add(name));
+  await mapElements(call, [...deletions, ...upsertions], ({ name }) => users.add(name));
   return { results: Array.from(users, (user) => ({ user, errorCode, errorMessage })) };
 }
 
@@ -73,6 +73,6 @@ export function alterClientQuotas({
 }: RequestOf<typeof ALTER_CLIENT_QUOTAS>): ResponseOf<typeof ALTER_CLIENT_QUOTAS> {
   const errorCode = KAFKA_ERROR.policyViolation;
   const errorMessage =
-    "proglog has no quotas: each authenticated client gets a share of the server's memory and connections, without a setting";
+    "proglog has no quotas: each authenticated client automatically gets a share of the server's memory and connections";
   return { entries: entries.map(({ entity }) => ({ errorCode, errorMessage, entity })) };
 }

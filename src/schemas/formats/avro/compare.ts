@@ -1,11 +1,11 @@
-/** "Schema Resolution" of Avro's specification. */
+/** Checks compatibility by the "Schema Resolution" rules of the Avro specification. */
 import { Pairs, reasonAt } from "../format.ts";
 import type { Path } from "../format.ts";
 import { isLargeNumber, isList, isObject } from "../json-text.ts";
 import { shortName } from "./schema.ts";
 import type { AvroField, AvroSchema, AvroType } from "./schema.ts";
 
-/** The other types as which a written type can be read. */
+/** For each writer type, the reader types that it can be promoted to. */
 const PROMOTIONS: Partial<Record<AvroType["kind"], readonly string[]>> = {
   int: ["long", "float", "double"],
   long: ["float", "double"],
@@ -34,8 +34,9 @@ export function compareAvro(readerSchema: AvroSchema, writerSchema: AvroSchema):
     } else if (reader.kind === "enum" && reader.json["default"] === undefined) {
       const known = new Set(reader.json["symbols"] as string[]);
       const missing = (writer.json["symbols"] as string[]).filter((symbol) => !known.has(symbol));
-      if (missing.length > 0)
+      if (missing.length > 0) {
         report(path, `the reader's ${label(reader)} lacks ${missing.join(", ")}`);
+      }
     } else if (reader.members[0] !== undefined) {
       compare(reader.members[0], writer.members[0] as AvroType, path);
     }
@@ -46,9 +47,13 @@ export function compareAvro(readerSchema: AvroSchema, writerSchema: AvroSchema):
     for (const field of reader.fields) {
       const path = [...outer, field.name];
       const type = written.get(namesOf(field).find((name) => written.has(name)) ?? "");
-      if (type !== undefined) compare(field.type, type, path);
-      else if (!isDefaultOf(field.type, field.json["default"])) {
-        report(path, "the writer lacks it, and the reader has no default of its type");
+      if (type !== undefined) {
+        compare(field.type, type, path);
+      } else if (!isDefaultOf(field.type, field.json["default"])) {
+        report(
+          path,
+          "the field is missing from the writer schema, and the reader schema has no valid default for it",
+        );
       }
     }
   }
@@ -74,7 +79,7 @@ function label({ kind, name, json, owner }: AvroType): string {
   return owner === undefined ? kind : `${kind} ${name}`;
 }
 
-/** Many schemas in use have wrong defaults. They do harm only if a reader needs them. */
+/** Many real schemas have invalid defaults. They are harmless until a reader needs them, so they are checked here. */
 function isDefaultOf({ kind, members, fields, json }: AvroType, value: unknown): boolean {
   const isMember = (item: unknown): boolean => members.some((member) => isDefaultOf(member, item));
   if (kind === "union") return isMember(value);

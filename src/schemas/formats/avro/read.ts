@@ -1,6 +1,6 @@
 /** Avro's binary encoding. One walk validates and decodes, so that both accept the same records. */
 import { readZigzag, skip, skipText } from "../binary.ts";
-import { checkDecodedLength, checkDepth, checkValueCount, refuse, within } from "../format.ts";
+import { checkDecodedLength, checkDepth, checkValueCount, reject, within } from "../format.ts";
 import type { Payload } from "../format.ts";
 import * as limits from "../limits.ts";
 import type { AvroSchema, AvroType } from "./schema.ts";
@@ -43,7 +43,8 @@ class AvroReader {
     // Confluent's serializers write the schema "bytes" without a length.
     if (type.kind === "bytes") this.#readBytes(type, input.end - input.at);
     else this.#read(type, 0);
-    if (input.at < input.end) refuse(`${input.end - input.at} bytes follow the end of the data`);
+    if (input.at < input.end)
+      reject(`there are ${input.end - input.at} unexpected bytes after the end of the data`);
   }
 
   #read(type: AvroType, depth: number): void {
@@ -58,7 +59,7 @@ class AvroReader {
       case "int":
       case "long": {
         const value = readZigzag(input);
-        if (type.kind === "int" && value !== (value | 0)) refuse("an int has more than 32 bits");
+        if (type.kind === "int" && value !== (value | 0)) reject("an int does not fit in 32 bits");
         output?.add(input.at - at < 8 ? String(value) : longToJson(bytes.subarray(at, input.at)));
         break;
       }
@@ -67,7 +68,7 @@ class AvroReader {
         break;
       case "union":
         this.#read(
-          type.members[readZigzag(input)] ?? refuse("the union has no such branch"),
+          type.members[readZigzag(input)] ?? reject("the union branch index is out of range"),
           depth,
         );
         break;
@@ -75,7 +76,7 @@ class AvroReader {
         output?.add("null");
         break;
       case "boolean":
-        if ((bytes[skip(input, 1)] as number) > 1) refuse("a boolean is neither 0 nor 1");
+        if ((bytes[skip(input, 1)] as number) > 1) reject("a boolean is neither 0 nor 1");
         output?.add(String(bytes[at] === 1));
         break;
       case "float":
@@ -88,7 +89,8 @@ class AvroReader {
         break;
       case "enum": {
         const symbol = (type.json["symbols"] as string[])[readZigzag(input)];
-        if (symbol === undefined) refuse(`the enum ${type.name} has no such symbol`);
+        if (symbol === undefined)
+          reject(`the symbol index is out of range for the enum ${type.name}`);
         output?.add(`"${symbol}"`);
         break;
       }
@@ -135,7 +137,7 @@ class AvroReader {
     const input = this.#input;
     this.#output?.add(isMap ? "{" : "[");
     for (let index = 0, count = readZigzag(input); count !== 0; count = readZigzag(input)) {
-      // A negative count is followed by the size of the block, by which other readers skip it.
+      // A negative count is followed by the block's size in bytes, which lets other readers skip the block.
       const end = count < 0 ? readZigzag(input) + input.at : undefined;
       try {
         for (const last = index + Math.abs(count); index < last; index++) {
@@ -149,13 +151,15 @@ class AvroReader {
       } catch (caught) {
         throw within(index, caught);
       }
-      if (end !== undefined && end !== input.at) refuse("a block has a wrong size");
+      if (end !== undefined && end !== input.at) {
+        reject("the declared size of an array or map block does not match its contents");
+      }
     }
     this.#output?.add(isMap ? "}" : "]");
   }
 }
 
-/** A string if `JSON.parse` would round the number. */
+/** Formats a long as a JSON number, or as a string if `JSON.parse` would round it. */
 function longToJson(varint: Buffer): string {
   const zigzag = varint.reduceRight((high, byte) => (high << 7n) | BigInt(byte & 127), 0n);
   const value = (zigzag >> 1n) ^ -(zigzag & 1n);
@@ -166,7 +170,7 @@ function numberToJson(value: number): string {
   return Number.isFinite(value) ? String(value) : `"${value}"`;
 }
 
-/** 0.1 instead of 0.10000000149011612. */
+/** The shortest decimal that rounds to the same 32-bit float: 0.1 instead of 0.10000000149011612. */
 function shortestFloat(value: number): number {
   const rounded = [6, 7, 8, 9].map((digits) => Number(value.toPrecision(digits)));
   return rounded.find((each) => Math.fround(each) === value) ?? value;
@@ -176,7 +180,7 @@ function bytesToText({ json }: AvroType, bytes: Buffer): string {
   const scale = (json["scale"] ?? 0) as number;
   const isDecimal = json["logicalType"] === "decimal" && Number.isInteger(scale) && scale >= 0;
   if (!isDecimal) return bytes.toString("base64");
-  if (Math.max(scale, bytes.length) > DECIMAL_SIZE_MAX) refuse("a decimal is too long");
+  if (Math.max(scale, bytes.length) > DECIMAL_SIZE_MAX) reject("a decimal is too long");
   const value = BigInt.asIntN(8 * bytes.length, BigInt(`0x0${bytes.toString("hex")}`));
   const digits = String(value < 0 ? -value : value).padStart(scale + 1, "0");
   const text = scale === 0 ? digits : `${digits.slice(0, -scale)}.${digits.slice(-scale)}`;

@@ -1,5 +1,5 @@
-/** Avro's schemas, by "Schema Declaration" of its specification. */
-import { checkDepth, checkUnique, refuse, within } from "../format.ts";
+/** Parses and prints Avro schemas, following "Schema Declaration" in the Avro specification. */
+import { checkDepth, checkUnique, reject, within } from "../format.ts";
 import type { Schema } from "../format.ts";
 import {
   isList,
@@ -14,15 +14,15 @@ import type { JsonObject } from "../json-text.ts";
 type Primitive = "null" | "boolean" | "int" | "long" | "float" | "double" | "bytes" | "string";
 type Kind = Primitive | "record" | "enum" | "fixed" | "array" | "map" | "union";
 
-/** All kinds have one shape, which keeps the reader fast. */
+/** All kinds of types share one object shape, which keeps property access in the reader fast. */
 export interface AvroType {
   readonly kind: Kind;
-  /** The full name, or else the kind. */
+  /** The full name of a named type. For other types, this equals `kind`. */
   readonly name: string;
   readonly json: JsonObject;
   /** The schema that defines a named type. */
   readonly owner: Schema | undefined;
-  /** The branches of a union, or the one type in an array or map. */
+  /** The branches of a union, or the element type of an array or map. */
   members: readonly AvroType[];
   fields: readonly AvroField[];
 }
@@ -45,15 +45,17 @@ interface Scope {
 }
 
 const PRIMITIVE = /^(null|boolean|int|long|float|double|bytes|string)$/;
-/** Java accepts all letters, and schemas from there must be importable. */
+/** Avro's Java library accepts any Unicode letter in a name, and its schemas must be importable. */
 const NAME = /^[\p{L}_][\p{L}\p{N}_]*$/u;
 /**
- * Java's parser accepts both kinds of comments. An unterminated string or comment is one token, which keeps the search
+ * Java's parser accepts line and block comments. An unterminated string or comment is one token, which keeps the search
  * linear.
  */
 const STRING_OR_COMMENT = /"[^"\\]*(?:\\[^][^"\\]*)*"?|(\/\/[^\n\r]*|\/\*[^]*?\*\/)|\/\*[^]*/g;
 
-/** The types of a list of references, by name and by text. Schemas with the same list share them. */
+/**
+ * Caches the types that a reference list defines, by name and by schema text. Schemas with the same list share them.
+ */
 const referenced = new WeakMap<object, Record<"named" | "roots", ReadonlyMap<string, AvroType>>>();
 
 export function parseAvro(source: Schema): AvroSchema {
@@ -95,7 +97,8 @@ function parseType(given: unknown, scope: Scope, depth: number): AvroType {
   checkDepth(depth);
   if (isList(given)) {
     const branches = given.map((branch) => parseType(branch, scope, depth + 1));
-    if (branches.some(({ kind }) => kind === "union")) refuse("a union contains a union");
+    if (branches.some(({ kind }) => kind === "union"))
+      reject("a union cannot directly contain another union");
     checkUnique(
       "branch",
       branches.map(({ name }) => name),
@@ -104,42 +107,44 @@ function parseType(given: unknown, scope: Scope, depth: number): AvroType {
   }
   const json = isObject(given) ? given : { type: given };
   const { type } = json;
-  if (typeof type !== "string") refuse(`"type" must name a type, but is ${printJson(type)}`);
+  if (typeof type !== "string") reject(`"type" must name a type, but is ${printJson(type)}`);
   if (PRIMITIVE.test(type)) return typeOf(type as Primitive, json);
   if (json === given && (type === "array" || type === "map")) {
-    const member = json[memberKey(type)] ?? refuse(`the ${type} has no "${memberKey(type)}"`);
+    const member = json[memberKey(type)] ?? reject(`the ${type} has no "${memberKey(type)}"`);
     return typeOf(type, json, [parseType(member, scope, depth + 1)]);
   }
   if (json === given && /^(record|error|enum|fixed)$/.test(type)) {
     return parseNamed(type === "error" ? "record" : (type as Kind), json, scope, depth);
   }
   const known = scope.named.get(fullName(type, scope.namespace)) ?? scope.named.get(type);
-  return known ?? refuse(`the type "${type}" is not defined here or in a reference`);
+  return known ?? reject(`the type "${type}" is not defined here or in a reference`);
 }
 
 function parseNamed(kind: Kind, json: JsonObject, outer: Scope, depth: number): AvroType {
   const { name: given, size, symbols, fields, default: fallback } = json;
   const namespace = json["namespace"] ?? outer.namespace;
-  if (typeof given !== "string") refuse(`the ${kind} has no "name"`);
-  if (typeof namespace !== "string") refuse(`the namespace of "${given}" is not a string`);
+  if (typeof given !== "string") reject(`the ${kind} has no "name"`);
+  if (typeof namespace !== "string") reject(`the namespace of "${given}" is not a string`);
   const name = fullName(given, namespace);
   checkName(shortName(name), json);
-  if (PRIMITIVE.test(name) || outer.named.has(name)) refuse(`the type "${name}" is defined twice`);
+  if (PRIMITIVE.test(name) || outer.named.has(name)) reject(`the type "${name}" is defined twice`);
   const type: AvroType = { kind, name, json, owner: outer.owner, members: [], fields: [] };
   outer.named.set(name, type);
   if (kind === "fixed") {
-    if (!Number.isInteger(size) || (size as number) < 0) refuse(`"${name}" has no valid "size"`);
+    if (!Number.isInteger(size) || (size as number) < 0)
+      reject(`"${name}" must have a non-negative integer "size"`);
   } else if (kind === "enum") {
-    if (!isStrings(symbols)) refuse(`the enum "${name}" has no list of "symbols"`);
+    if (!isStrings(symbols)) reject(`the enum "${name}" must have a "symbols" array of strings`);
     checkUnique(
       "symbol",
       symbols.map((symbol) => checkName(symbol)),
     );
     if (fallback !== undefined && !symbols.includes(fallback as string)) {
-      refuse(`the default of the enum "${name}" is not one of its symbols`);
+      reject(`the default of the enum "${name}" is not one of its symbols`);
     }
   } else {
-    if (!isList(fields) || !fields.every(isObject)) refuse(`"${name}" has no list of "fields"`);
+    if (!isList(fields) || !fields.every(isObject))
+      reject(`"${name}" must have a "fields" array of objects`);
     const scope = { ...outer, namespace: namespaceOf(name) };
     type.fields = fields.map((field) => parseField(field, scope, depth));
     checkUnique(
@@ -160,9 +165,10 @@ function parseField(json: JsonObject, scope: Scope, depth: number): AvroField {
 }
 
 function checkName(name: unknown, { aliases = [] }: JsonObject = {}): string {
-  if (typeof name !== "string" || !NAME.test(name))
-    refuse(`${printJson(name)} is not a valid name`);
-  if (!isStrings(aliases)) refuse(`the aliases of "${name}" are not a list of names`);
+  if (typeof name !== "string" || !NAME.test(name)) {
+    reject(`${printJson(name)} is not a valid name`);
+  }
+  if (!isStrings(aliases)) reject(`the aliases of "${name}" are not a list of names`);
   return name;
 }
 
@@ -185,7 +191,7 @@ export function shortName(name: string): string {
 /** Unlike Avro's "Parsing Canonical Form", this keeps defaults, documentation and logical types. */
 export function printAvro({ source, root }: AvroSchema, isSorted: boolean): string {
   const printed = new Set<AvroType>();
-  /** The keys of `first` come first, with its values. */
+  /** Merges two objects. The keys of `first` come first, and its values take precedence. */
   const merged = (first: JsonObject, json: JsonObject): JsonObject => {
     const rest = Object.fromEntries(
       Object.entries(json).filter(([key]) => !Object.hasOwn(first, key)),
@@ -197,9 +203,11 @@ export function printAvro({ source, root }: AvroSchema, isSorted: boolean): stri
     const members = type.members.map((member) => print(member, outer));
     if (kind === "union") return members;
     if (members.length > 0) return merged({ type: kind, [memberKey(kind)]: members[0] }, json);
-    if (owner === undefined)
+    if (owner === undefined) {
       return Object.keys(json).length > 1 ? merged({ type: kind }, json) : kind;
-    const [namespace, short] = [namespaceOf(name), shortName(name)];
+    }
+    const namespace = namespaceOf(name);
+    const short = shortName(name);
     if (owner !== source || printed.has(type)) {
       return namespace === outer && !PRIMITIVE.test(short) ? short : name;
     }

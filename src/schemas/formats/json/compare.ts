@@ -1,7 +1,7 @@
 /**
- * Whether the reader accepts every value that the writer accepts. A change that these rules cannot
- * judge is incompatible. As in Confluent's registry, a required property with a default may be missing,
- * and the branches of `oneOf` are taken to exclude each other.
+ * Checks whether the reader schema accepts every value that the writer schema accepts. If these rules cannot decide,
+ * the change counts as incompatible. As in Confluent's registry, a required property with a default may be missing, and
+ * the branches of `oneOf` are assumed to be mutually exclusive.
  */
 import { Pairs, reasonAt } from "../format.ts";
 import type { Leniency, Path } from "../format.ts";
@@ -13,7 +13,7 @@ import type { Bound, JsonSchema, Rules } from "./schema.ts";
 import { outlineOf, Union } from "./unions.ts";
 import { BOUNDS, checkOf, isMultiple } from "./validate.ts";
 
-/** Keywords that a reader may drop, but not add or change, after the type to which they apply. */
+/** Keywords that a reader may drop, but not add or change. Each row starts with the type that they apply to. */
 const FIXED: readonly (readonly [string | undefined, keyof Rules, ...(keyof Rules)[]])[] = [
   [undefined, "if", "then", "else"],
   ["array", "uniqueItems"],
@@ -30,7 +30,7 @@ class Comparison {
   readonly #withDefault: ReadonlySet<Rules>;
   readonly #leniency: Leniency;
   readonly #differences: Differences = new Map();
-  /** For each union of the reader, the branch that has fitted last. */
+  /** For each union of the reader, the branch that matched most recently. */
   readonly #lastFits = new Map<readonly Rules[], Rules>();
 
   constructor(withDefault: ReadonlySet<Rules>, leniency: Leniency) {
@@ -45,13 +45,13 @@ class Comparison {
     return this.#results.once(reader, writer, [], () => {
       const reasons = isSame(reader, writer, this.#differences)
         ? []
-        : this.#ofWriter(reader, writer, path);
+        : this.#compareAlternatives(reader, writer, path);
       return [...new Set(reasons)].slice(0, limits.reasonsMax);
     });
   }
 
-  /** Takes the writer apart, until it has no alternatives. */
-  #ofWriter(reader: Rules, writer: Rules, path: Path): string[] {
+  /** Splits the writer schema recursively into its alternatives, and compares each one with the reader. */
+  #compareAlternatives(reader: Rules, writer: Rules, path: Path): string[] {
     const { $ref, allOf = [], ...own } = writer;
     const parts = $ref === undefined ? allOf : [$ref, ...allOf];
     if (parts.length > 0) return this.of(reader, parts.reduce(both, own), path);
@@ -64,23 +64,25 @@ class Comparison {
     const { [key]: branches, ...rest } = writer;
     if (branches) return branches.flatMap((branch) => this.of(reader, both(rest, branch), path));
     const { type: types = TYPES } = writer;
-    if (types.length === 1) return [...this.#ofType(reader, writer, types[0] as string, path)];
+    if (types.length === 1) return [...this.#compareType(reader, writer, types[0] as string, path)];
     return types.flatMap((type) => this.of(reader, { ...writer, type: [type] }, path));
   }
 
-  *#ofType(reader: Rules, writer: Rules, type: string, path: Path): Generator<string> {
+  *#compareType(reader: Rules, writer: Rules, type: string, path: Path): Generator<string> {
     const kind = type === "integer" ? "number" : type;
     if (reader.type?.some((each) => each === type || each === kind) === false) {
       const reason = `${type} cannot be read as ${reader.type.join(" or ")}`;
       yield reasonAt(
         path,
-        reader.type.length > 0 ? reason : "the writer allows it, and the reader does not",
+        reader.type.length > 0
+          ? reason
+          : "the writer schema allows a value here, but the reader schema does not",
       );
       return;
     }
     for (const part of [reader.$ref, ...(reader.allOf ?? [])]) yield* this.of(part, writer, path);
     for (const branches of [reader.anyOf, reader.oneOf]) {
-      if (branches !== undefined) yield* this.#ofUnion(branches, writer, kind, path);
+      if (branches !== undefined) yield* this.#compareUnion(branches, writer, kind, path);
     }
     const isStrict = this.#leniency === "none";
     if (!isStrict) writer = withImpliedLimits(writer, reader);
@@ -88,18 +90,19 @@ class Comparison {
       (writer.patterns ?? []).some(
         (own) => own.source === pattern.source || (!isStrict && isRespelled(own, pattern)),
       );
-    if (type === "string" && reader.patterns?.every(isKept) === false)
-      yield reasonAt(path, `the reader's "pattern" may refuse values of the writer`);
+    if (type === "string" && reader.patterns?.every(isKept) === false) {
+      yield reasonAt(path, `the reader's "pattern" may reject values that the writer allows`);
+    }
     for (const key of narrowedKeys(reader, writer, type)) {
-      yield reasonAt(path, `the reader's "${key}" may refuse values of the writer`);
+      yield reasonAt(path, `the reader's "${key}" may reject values that the writer allows`);
     }
     if (
       reader.not &&
       (!writer.not || new Comparison(new Set(), "none").of(writer.not, reader.not).length > 0)
     ) {
-      yield reasonAt(path, `the reader's "not" may refuse values of the writer`);
+      yield reasonAt(path, `the reader's "not" may reject values that the writer allows`);
     }
-    if (type === "object") yield* this.#ofObjects(reader, writer, path);
+    if (type === "object") yield* this.#compareObjects(reader, writer, path);
     if (type !== "array") return;
     const count = Math.max(reader.prefixItems?.length ?? 0, writer.prefixItems?.length ?? 0);
     for (let at = 0; at <= count && at < (writer.maxItems ?? Infinity); at++) {
@@ -108,8 +111,8 @@ class Comparison {
     }
   }
 
-  /** The reasons of the branch that fits best. */
-  #ofUnion(branches: readonly Rules[], writer: Rules, kind: string, path: Path): string[] {
+  /** Returns the incompatibilities of the reader's best-matching branch. */
+  #compareUnion(branches: readonly Rules[], writer: Rules, kind: string, path: Path): string[] {
     const union = Union.of(branches);
     // A branch must accept all constants of the writer, so any one of them selects the candidates.
     const constants = new Map<string, string | undefined>();
@@ -121,13 +124,14 @@ class Comparison {
     let candidates = union.candidates(kind, (name) => constants.get(name));
     if (candidates.length === 0) {
       const { tag } = union;
-      if (tag !== undefined && union.lacks(constants.get(tag)))
+      if (tag !== undefined && union.lacks(constants.get(tag))) {
         return [reasonAt([...path, tag], `the reader does not accept ${constants.get(tag)}`)];
-      const ofKind = union.candidates(kind);
-      candidates = ofKind.length > 0 ? ofKind : branches;
+      }
+      const sameKindBranches = union.candidates(kind);
+      candidates = sameKindBranches.length > 0 ? sameKindBranches : branches;
     }
-    // Versions mostly keep the order of their branches. So where no constants tell the branches apart,
-    // the one after the last fit is the most likely.
+    // Schema versions usually keep their branch order. If no constants distinguish the branches, the one after the
+    // previous match is the most likely, so try it first.
     const first = candidates.indexOf(this.#lastFits.get(branches) ?? ANYTHING) + 1;
     let best: string[] | undefined;
     for (const branch of [...candidates.slice(first), ...candidates.slice(0, first)]) {
@@ -140,22 +144,28 @@ class Comparison {
     return best ?? [];
   }
 
-  *#ofObjects(reader: Rules, writer: Rules, path: Path): Generator<string> {
+  *#compareObjects(reader: Rules, writer: Rules, path: Path): Generator<string> {
     const written = new Set(writer.required);
     for (const name of reader.required ?? []) {
-      if (written.has(name) || this.#withDefault.has(reader.properties?.get(name) ?? ANYTHING))
+      if (written.has(name) || this.#withDefault.has(reader.properties?.get(name) ?? ANYTHING)) {
         continue;
-      yield reasonAt([...path, name], "the reader requires it, and the writer does not");
+      }
+      yield reasonAt(
+        [...path, name],
+        "the reader schema requires this property, but the writer schema does not",
+      );
     }
     const keysOf = (key: "properties" | "patternProperties"): Set<string> =>
       new Set([reader, writer].flatMap((rules) => [...(rules[key]?.keys() ?? [])]));
     for (const name of keysOf("properties")) {
-      const [own, at] = [rulesFor(writer, name).reduce(both), [...path, name]];
+      const own = rulesFor(writer, name).reduce(both);
+      const at = [...path, name];
       const reasons = rulesFor(reader, name).flatMap((rules) => this.of(rules, own, at));
-      if (writer.properties?.has(name) === true || !isEmpty(own)) yield* reasons;
-      else if (reasons.length > 0 && this.#leniency !== "all") {
+      if (writer.properties?.has(name) === true || !isEmpty(own)) {
+        yield* reasons;
+      } else if (reasons.length > 0 && this.#leniency !== "all") {
         const reason =
-          'only the reader declares it, and the writer allows any value there; use "additionalProperties": false, or the compatibilityPolicy LENIENT';
+          'only the reader schema declares this property, and the writer schema allows any value for it; use "additionalProperties": false, or set compatibilityPolicy to LENIENT';
         yield reasonAt(at, reason);
       }
     }
@@ -199,8 +209,9 @@ function* narrowedKeys(reader: Rules, writer: Rules, type: string): Generator<st
     if (!fits) yield key;
   }
   const step = writer.multipleOf ?? (type === "integer" ? 1 : NaN);
-  if (kind === "number" && reader.multipleOf && !isMultiple(step, reader.multipleOf))
+  if (kind === "number" && reader.multipleOf && !isMultiple(step, reader.multipleOf)) {
     yield "multipleOf";
+  }
 }
 
 function takes(rules: Rules, text: string): boolean {
@@ -232,7 +243,10 @@ const GROUPS = [
   /^(pattern|additional)Properties$/,
 ];
 
-/** Rules that accept at least what both accept: of two keywords that cannot be joined, the first stays. */
+/**
+ * Approximates the intersection: the result accepts at least every value that both `a` and `b` accept. If two keywords
+ * cannot be merged, the one from `a` wins.
+ */
 function both(a: Rules, b: Rules): Rules {
   if (isEmpty(a) || isEmpty(b)) return isEmpty(a) ? b : a;
   const taken = GROUPS.filter((group) => Object.keys(a).some((key) => group.test(key)));
@@ -243,20 +257,23 @@ function both(a: Rules, b: Rules): Rules {
   if (a.required && b.required) joined.required = [...new Set(a.required.concat(b.required))];
   if (a.patterns && b.patterns) joined.patterns = [...a.patterns, ...b.patterns];
   if (a.type && b.type && b.type.length < a.type.length) joined.type = b.type;
-  if (a.$ref ?? a.allOf)
+  if (a.$ref ?? a.allOf) {
     joined.allOf = [a.allOf ?? [], b.allOf ?? [], (a.$ref && b.$ref) ?? []].flat();
+  }
   if (a.properties && b.properties) {
     const properties = new Map(b.properties);
-    for (const [name, rules] of a.properties)
+    for (const [name, rules] of a.properties) {
       properties.set(name, both(rules, properties.get(name) ?? ANYTHING));
+    }
     joined.properties = properties;
   }
   return joined;
 }
 
 /**
- * Pairs that differ. They are kept for a whole comparison, because each branch of a recursive union leads
- * to all others. Equality is not kept: within a cycle, it rests on an assumption that can fail later.
+ * Pairs that are known to differ. They are cached for a whole comparison, because each branch of a recursive union
+ * leads to all the others. Equal pairs are not cached: within a cycle, equality rests on an assumption that may prove
+ * false.
  */
 type Differences = Map<object, Set<object>>;
 
@@ -271,7 +288,8 @@ function isSame(
   const result = pairs.once(a, b, true, () => {
     const entriesOf = (of: object): Map<unknown, unknown> =>
       of instanceof Map ? of : new Map(Object.entries(of));
-    const [first, second] = [entriesOf(a), entriesOf(b)];
+    const first = entriesOf(a);
+    const second = entriesOf(b);
     return (
       first.size === second.size &&
       [...first].every(([key, value]) => isSame(value, second.get(key), differences, pairs))

@@ -1,5 +1,5 @@
-/** Reads JSON Schema of the drafts 4 to 2020-12 into the terms of the newest, with resolved references. */
-import { checkDepth, refuse, within } from "../format.ts";
+/** Parses JSON Schema drafts 4 to 2020-12, converts their keywords to the newest draft, and resolves references. */
+import { checkDepth, reject, within } from "../format.ts";
 import type { Schema } from "../format.ts";
 import { isList, isObject, isStrings, parseJson, printJson, withSortedKeys } from "../json-text.ts";
 import type { JsonObject } from "../json-text.ts";
@@ -22,14 +22,14 @@ type Single =
 /** The keywords of a schema that restrict values. */
 export type Rules = Partial<
   Record<Bound | "multipleOf" | "minContains" | "maxContains", number> &
-    // `enum` and `const` have the results of `identityOf`.
+    // The values of `enum` and `const` are stored as canonical JSON (see `identityOf`).
     Record<"type" | "required" | "enum" | "const", readonly string[]>
 > & { [Key in Single]?: Rules } & {
   [Key in "allOf" | "anyOf" | "oneOf" | "prefixItems"]?: readonly Rules[];
 } & {
   [Key in "properties" | "patternProperties" | "dependentSchemas"]?: ReadonlyMap<string, Rules>;
 } & {
-  /** A schema has one `pattern`, but the comparison joins schemas. */
+  /** A schema has at most one `pattern`. This is a list because the comparison merges schemas. */
   patterns?: readonly Pattern[];
   uniqueItems?: boolean;
 };
@@ -38,8 +38,8 @@ export interface JsonSchema {
   readonly text: string;
   readonly root: Rules;
   readonly withDefault: ReadonlySet<Rules>;
-  /** The first `Pattern.doubt` in the schema. */
-  readonly doubt: string | undefined;
+  /** The first `Pattern.ambiguity` in the schema. */
+  readonly ambiguity: string | undefined;
 }
 
 export const ANYTHING: Rules = {};
@@ -67,7 +67,7 @@ interface Scope {
   readonly depth: number;
 }
 
-/** Only resolves relative names. Nothing is fetched. */
+/** A placeholder base URL for resolving relative references. Nothing is fetched from it. */
 const ROOT_URL = "schema://registry/";
 const SINCE_2019 = /^(dependent|unevaluated|prefixItems|m..Contains)/;
 
@@ -90,7 +90,7 @@ export function parseJsonSchema(schema: Schema): JsonSchema {
     text: schema.text,
     root,
     withDefault: parser.withDefault,
-    doubt: parser.doubts.get(schema),
+    ambiguity: parser.ambiguities.get(schema),
   };
 }
 
@@ -101,7 +101,7 @@ interface Located {
 
 class JsonSchemaParser {
   readonly withDefault = new Set<Rules>();
-  readonly doubts = new Map<Schema, string>();
+  readonly ambiguities = new Map<Schema, string>();
   readonly #documents = new Map<Schema, Located>();
   readonly #byUrl = new Map<string, Located>();
   readonly #parsed = new Map<unknown, { rules: Rules; scope: Scope }>();
@@ -126,12 +126,14 @@ class JsonSchemaParser {
   }
 
   resolveReferences(): void {
-    // The list grows if a target is under an unknown keyword.
+    // The list can grow during the loop, because a target under an unknown keyword is not parsed until now.
     for (const { rules, target, scope } of this.#references) rules.$ref = this.#find(target, scope);
     const finished = new Map<Rules, boolean>();
     const visit = (rules: Rules | undefined): void => {
       if (rules === undefined || finished.get(rules) === true) return;
-      if (finished.has(rules)) refuse('a "$ref" leads back to itself for the same value');
+      if (finished.has(rules)) {
+        reject('a "$ref" leads back to itself without descending into a property or item');
+      }
       finished.set(rules, false);
       const { $ref, not, allOf, anyOf, oneOf } = rules;
       [$ref, not, rules.if, allOf, anyOf, oneOf].flat().forEach(visit);
@@ -142,7 +144,7 @@ class JsonSchemaParser {
 
   #find(target: string, from: Scope): Rules {
     const missing = (): never =>
-      refuse(`the "$ref" ${target} is not in the schema or its references; URLs are not fetched`);
+      reject(`the "$ref" ${target} is not in the schema or its references; URLs are not fetched`);
     const [path] = target.split("#");
     const named = from.owner.references.find(({ name }) => name === path)?.schema;
     const [url, fragment] = urlOf(target, named === undefined ? from.base : ROOT_URL);
@@ -161,7 +163,7 @@ class JsonSchemaParser {
 
   parse(json: unknown, outer: Scope): Rules {
     if (typeof json === "boolean") return json ? ANYTHING : NOTHING;
-    if (!isObject(json)) refuse(`a schema must be an object or a boolean, not ${printJson(json)}`);
+    if (!isObject(json)) reject(`a schema must be an object or a boolean, not ${printJson(json)}`);
     const known = this.#parsed.get(json);
     if (known !== undefined) return known.rules;
     checkDepth(outer.depth);
@@ -191,11 +193,13 @@ class JsonSchemaParser {
 
   #pattern(text: unknown, format: unknown, { owner }: Scope): Pattern {
     const pattern = new Pattern(text as string, format);
-    if (pattern.doubt && !this.doubts.has(owner)) this.doubts.set(owner, pattern.doubt);
+    if (pattern.ambiguity && !this.ambiguities.has(owner)) {
+      this.ambiguities.set(owner, pattern.ambiguity);
+    }
     return pattern;
   }
 
-  /** Registers the URLs of a schema, and sets the base for those within it. */
+  /** Registers the URLs of a schema, and sets the base URL for its subschemas. */
   #identify(json: JsonObject, scope: Scope & { base: string }): void {
     const id = json[scope.draft === 4 ? "id" : "$id"];
     const [base, fragment] = typeof id === "string" ? urlOf(id, scope.base) : [scope.base, ""];
@@ -206,10 +210,10 @@ class JsonSchemaParser {
     }
   }
 
-  /** Checks what the metaschemas demand. Returns undefined for a keyword that restricts nothing. */
+  /** Validates a keyword's value as the metaschemas require. Returns undefined for a keyword that restricts nothing. */
   #readKeyword(key: string, value: unknown, scope: Scope): unknown {
     const must = (isValid: boolean, what: string): unknown =>
-      isValid ? value : refuse(`must be ${what}`);
+      isValid ? value : reject(`must be ${what}`);
     const child = (json: unknown, step: string | number): Rules => {
       try {
         const isNames = isStrings(json) && /^dependen(cies|tRequired)$/.test(key);
@@ -221,15 +225,17 @@ class JsonSchemaParser {
     };
     if (key === "items" && isList(value)) return value.map(child);
     if (TAKES_SCHEMA.test(key)) return this.parse(value, scope);
-    if (TAKES_SCHEMA_LIST.test(key))
+    if (TAKES_SCHEMA_LIST.test(key)) {
       return (must(isList(value) && value.length > 0, "a list of schemas") as unknown[]).map(child);
+    }
     if (TAKES_SCHEMA_MAP.test(key)) {
       const entries = Object.entries(must(isObject(value), "an object") as JsonObject);
       const children = new Map(entries.map(([name, json]) => [name, child(json, name)]));
       return key === "definitions" || key === "$defs" ? undefined : children;
     }
-    if (TAKES_COUNT.test(key))
-      return must(Number.isInteger(value) && (value as number) >= 0, "a whole number from 0");
+    if (TAKES_COUNT.test(key)) {
+      return must(Number.isInteger(value) && (value as number) >= 0, "a non-negative integer");
+    }
     if (TAKES_NUMBER.test(key)) {
       const mayBeFlag = key.startsWith("exclusive") && (scope.draft ?? 4) === 4;
       return must(
@@ -259,7 +265,7 @@ class JsonSchemaParser {
         return [identityOf(value)];
       case "$dynamicRef":
       case "$recursiveRef":
-        return refuse('this keyword is not supported; use "$ref"');
+        return reject('this keyword is not supported; use "$ref"');
       default:
         return undefined;
     }
@@ -272,8 +278,9 @@ function modernized({
   dependentRequired,
   ...read
 }: JsonObject): Rules {
-  if (isList(read["items"]))
+  if (isList(read["items"])) {
     [read["prefixItems"], read["items"]] = [read["items"], additionalItems];
+  }
   for (const [flag, bound] of [
     ["exclusiveMinimum", "minimum"],
     ["exclusiveMaximum", "maximum"],
@@ -294,11 +301,11 @@ function modernized({
 function draftOf(url: unknown): number | undefined {
   const found = typeof url === "string" ? /json-schema\.org\/draft[-/](\d+)/.exec(url) : null;
   if (found === null) return undefined;
-  return Number(found[1]) >= 4 ? Number(found[1]) : refuse("drafts before 4 are not supported");
+  return Number(found[1]) >= 4 ? Number(found[1]) : reject("drafts before 4 are not supported");
 }
 
 function urlOf(reference: string, base: string): [url: string, fragment: string] {
   const [path = "", fragment = ""] = reference.split("#");
-  if (path !== "" && !URL.canParse(path, base)) refuse(`"${reference}" is not a valid URL`);
+  if (path !== "" && !URL.canParse(path, base)) reject(`"${reference}" is not a valid URL`);
   return [path === "" ? base : new URL(path, base).href, decodeURIComponent(fragment)];
 }

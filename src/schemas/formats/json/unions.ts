@@ -1,17 +1,17 @@
 /**
- * Finds the branches of `anyOf` or `oneOf` that a value can match, by its type and its constants, such as
- * `"kind": "refund"`. Trying each branch would cost their number for each level of a recursive union.
+ * Finds the branches of `anyOf` or `oneOf` that a value can match, by its type and its constants, such as `"kind":
+ * "refund"`. Otherwise every branch would have to be tried at each level of a recursive union.
  */
 import type { Rules } from "./schema.ts";
 
-/** What all values of some rules have in common. Values are results of `identityOf`. */
+/** The types and values that a schema can accept. Values are canonical JSON (see `identityOf`). */
 interface Outline {
-  /** Without "integer", which counts as "number". */
+  /** Never contains "integer", which counts as "number". */
   readonly types: ReadonlySet<string> | undefined;
   readonly values: ReadonlySet<string> | undefined;
 }
 
-/** The values that properties can have, if an object has them. */
+/** For each property that is restricted to constants, the values that it may have if it is present. */
 type Constants = ReadonlyMap<string, ReadonlySet<string>>;
 
 interface Branch extends Outline {
@@ -19,13 +19,13 @@ interface Branch extends Outline {
   readonly constants: Constants;
 }
 
-/** The constant that an object has for a property; undefined if it has none, or if that is not known. */
+/** Returns the constant value of an object's property, or undefined if there is none or it is unknown. */
 export type ConstantOf = (name: string) => string | undefined;
 
 export class Union {
   static readonly #known = new WeakMap<readonly Rules[], Union>();
 
-  /** The property for which the branches have the most constants. */
+  /** The discriminator: the property whose constants distinguish the most branches. */
   readonly tag: string | undefined;
   readonly #branches: readonly Branch[];
   readonly #byType = new Map<string, readonly Rules[]>();
@@ -69,7 +69,7 @@ export class Union {
     return found;
   }
 
-  /** Whether branches have constants for the tag, but none has this one. */
+  /** Whether a discriminator value is given, but no branch lists it. */
   lacks(tag: string | undefined): boolean {
     return tag !== undefined && !this.#byTag.has(tag);
   }
@@ -84,9 +84,10 @@ function agrees(constants: Constants, constantOf: ConstantOf): boolean {
 }
 
 function tagOf(branches: readonly Branch[]): string | undefined {
-  // Equal lists count once: an enum that all branches share tells none of them from another.
+  // Equal lists count once: an enum that all branches share does not distinguish them.
   const lists = new Map<string, Set<string>>();
-  let [tag, most]: [string | undefined, number] = [undefined, 0];
+  let tag: string | undefined = undefined;
+  let most: number = 0;
   for (const { constants } of branches) {
     for (const [name, values] of constants) {
       const { size } = remembered(lists, name, () => new Set<string>()).add([...values].join());
@@ -120,8 +121,9 @@ function constantsOf(rules: Rules): Constants {
       if (values !== undefined) found.set(name, intersection([values, found.get(name)]) ?? values);
     };
     for (const [name, property] of rules.properties ?? []) add(name, outlineOf(property).values);
-    for (const part of partsOf(rules))
+    for (const part of partsOf(rules)) {
       constantsOf(part).forEach((values, name) => add(name, values));
+    }
     for (const branches of unionsOf(rules)) {
       const all = branches.map(constantsOf);
       for (const name of all[0]?.keys() ?? []) add(name, union(all.map((each) => each.get(name))));

@@ -1,6 +1,6 @@
 /** Validates JSON. Each schema becomes a list of closures, so a value pays only for the keywords in use. */
 import { skipText } from "../binary.ts";
-import { Refusal, refuse } from "../format.ts";
+import { Rejection, reject } from "../format.ts";
 import type { Path, Payload } from "../format.ts";
 import { checkJsonSize, isList, isObject } from "../json-text.ts";
 import type { JsonObject } from "../json-text.ts";
@@ -10,21 +10,21 @@ import { identityOf } from "./schema.ts";
 import type { Bound, JsonSchema, Rules } from "./schema.ts";
 import { Union } from "./unions.ts";
 
-/** Not thrown, because the branches of valid records fail too. */
+/** A failure is returned rather than thrown, because even valid records fail some branches of a union. */
 interface Failure {
   readonly path: Path;
   readonly reason: string;
 }
 
-/** The properties or items that have been evaluated. Only `unevaluated…` asks for them. */
+/** The properties or items that have been evaluated. They are tracked only for the `unevaluated…` keywords. */
 type Seen = Set<string | number> | undefined;
 type Check = (value: unknown, seen?: Seen) => Failure | undefined;
 
 const checks = new WeakMap<Rules, Check>();
-/** Unions remember their result for an object. It holds only within the round in which it was found. */
+/** Union checks memoize their result per object. Incrementing this counter invalidates all those results. */
 let round = 0;
 
-/** Call it before the check of an object that may have changed since an earlier check. */
+/** Invalidates the memoized results. Call it before checking an object that may have changed since its last check. */
 export function forgetResults(): void {
   round += 1;
 }
@@ -38,14 +38,15 @@ export function readJson(payload: Payload): { text: string; value: unknown } {
     return { text, value: JSON.parse(text) };
   } catch {
     // The parser's message quotes the record, which must not get into logs.
-    return refuse("it is not JSON");
+    return reject("it is not JSON");
   }
 }
 
 export function checkJson({ root }: JsonSchema, payload: Payload): void {
   const failure = checkOf(root)(readJson(payload).value);
-  if (failure !== undefined)
-    throw Object.assign(new Refusal(failure.reason), { path: failure.path });
+  if (failure !== undefined) {
+    throw Object.assign(new Rejection(failure.reason), { path: failure.path });
+  }
 }
 
 export function checkOf(rules: Rules): Check {
@@ -113,12 +114,13 @@ export const BOUNDS: Readonly<Record<Bound, string>> = {
 
 function sizeOf(value: unknown): number {
   if (typeof value === "number") return value;
-  if (typeof value === "string")
+  if (typeof value === "string") {
     return value.replace(/[\ud800-\udbff][\udc00-\udfff]/g, "_").length;
+  }
   return (isList(value) ? value : Object.keys(value as object)).length;
 }
 
-/** In decimal, because 19.99 / 0.01 is not a whole number in binary. */
+/** Uses decimal arithmetic, because 19.99 / 0.01 is not an integer in binary floating point. */
 export function isMultiple(value: number, divisor: number): boolean {
   if (!Number.isFinite(value)) return false;
   if (Number.isSafeInteger(value) && Number.isInteger(divisor)) return value % divisor === 0;
@@ -126,7 +128,8 @@ export function isMultiple(value: number, divisor: number): boolean {
     const [digits = "", exponent] = Math.abs(number).toExponential().replace(".", "").split("e");
     return [BigInt(digits), Number(exponent) - digits.length];
   };
-  const [[a, aExponent], [b, bExponent]] = [split(value), split(divisor)];
+  const [a, aExponent] = split(value);
+  const [b, bExponent] = split(divisor);
   const scale = 10n ** BigInt(Math.abs(aExponent - bExponent));
   return (aExponent > bExponent ? (a * scale) % b : a % (b * scale)) === 0n;
 }
@@ -136,8 +139,9 @@ function* valueChecks(rules: Rules): Generator<Check> {
   if (type !== undefined) {
     const takesIntegers = type.includes("integer");
     yield (value) => {
-      if ((takesIntegers && Number.isInteger(value)) || type.includes(typeOf(value)))
+      if ((takesIntegers && Number.isInteger(value)) || type.includes(typeOf(value))) {
         return undefined;
+      }
       return fail(
         type.length === 0 ? "is not allowed" : `must be ${type.join(" or ")}, not ${typeOf(value)}`,
       );
@@ -145,13 +149,15 @@ function* valueChecks(rules: Rules): Generator<Check> {
   }
   for (const values of [rules.enum, rules.const]) {
     if (values === undefined) continue;
-    const [allowed, reason] = [new Set(values), `must be ${values.join(" or ")}`];
+    const allowed = new Set(values);
+    const reason = `must be ${values.join(" or ")}`;
     yield (value) => (allowed.has(identityOf(value)) ? undefined : fail(reason));
   }
   for (const [key, boundType] of Object.entries(BOUNDS)) {
     const bound = rules[key as Bound];
     if (bound === undefined) continue;
-    const [isLower, isInclusive] = [/min/i.test(key), !key.startsWith("exclusive")];
+    const isLower = /min/i.test(key);
+    const isInclusive = !key.startsWith("exclusive");
     yield (value) => {
       if (typeOf(value) !== boundType) return undefined;
       const size = sizeOf(value);
@@ -165,7 +171,7 @@ function* valueChecks(rules: Rules): Generator<Check> {
       typeof value !== "number" || isMultiple(value, multipleOf) ? undefined : fail(reason);
   }
   for (const pattern of patterns) {
-    const reason = pattern.doubt ?? `must match ${pattern.text}`;
+    const reason = pattern.ambiguity ?? `must match ${pattern.text}`;
     yield (value) => (typeof value !== "string" || pattern.test(value) ? undefined : fail(reason));
   }
 }
@@ -204,7 +210,8 @@ function* objectChecks(rules: Rules): Generator<Check> {
 function* arrayChecks(rules: Rules): Generator<Check> {
   const { prefixItems = [], items, contains, minContains = 1, maxContains = Infinity } = rules;
   if (prefixItems.length > 0 || items !== undefined) {
-    const [first, others] = [prefixItems.map(checkOf), items && checkOf(items)];
+    const first = prefixItems.map(checkOf);
+    const others = items && checkOf(items);
     yield (value, seen) => {
       let failure: Failure | undefined;
       for (let at = 0; isList(value) && at < value.length && failure === undefined; at++) {
@@ -226,12 +233,12 @@ function* arrayChecks(rules: Rules): Generator<Check> {
   if (rules.uniqueItems === true) {
     yield (value) =>
       isList(value) && new Set(value.map(identityOf)).size < value.length
-        ? fail("has equal items")
+        ? fail("has duplicate items")
         : undefined;
   }
 }
 
-/** What a branch has evaluated counts only if it succeeds. */
+/** Checks one branch. The properties or items that it evaluates are added to `seen` only if it succeeds. */
 function attempt(check: Check, value: unknown, seen: Seen): Failure | undefined {
   const own: Seen = seen && new Set();
   const failure = check(value, own);
@@ -252,15 +259,16 @@ function* combinedChecks(rules: Rules): Generator<Check> {
   const [not, condition, then, otherwise] = [rules.not, rules.if, rules.then, rules.else].map(
     (each) => each && checkOf(each),
   );
-  if (not) yield (value) => (not(value) ? undefined : fail('matches the schema of "not"'));
-  if (condition)
+  if (not) yield (value) => (not(value) ? undefined : fail('must not match the "not" schema'));
+  if (condition) {
     yield (value, seen) => (attempt(condition, value, seen) ? otherwise : then)?.(value, seen);
+  }
 }
 
 function unionCheck(key: "anyOf" | "oneOf", branches: readonly Rules[]): Check {
   const union = Union.of(branches);
   const checksOf = new Map(branches.map((branch) => [branch, checkOf(branch)]));
-  const reason = `matches no schema of "${key}"`;
+  const reason = `does not match any schema in "${key}"`;
   const among = (candidates: readonly Rules[], value: unknown, seen: Seen): Failure | undefined => {
     let matches = 0;
     let deepest: Failure | undefined;
@@ -271,9 +279,11 @@ function unionCheck(key: "anyOf" | "oneOf", branches: readonly Rules[]): Check {
       if (matches > 0 && key === "anyOf" && seen === undefined) break;
     }
     if (matches === 0) return deepest ?? fail(reason);
-    return matches > 1 && key === "oneOf" ? fail('matches several schemas of "oneOf"') : undefined;
+    return matches > 1 && key === "oneOf"
+      ? fail('matches more than one schema in "oneOf"')
+      : undefined;
   };
-  // If constants leave several branches, each may check the same children. Without memoization, the time would grow
+  // If several candidate branches remain, each may check the same children. Without memoization, the time would grow
   // exponentially with the depth of the record.
   const results = new WeakMap<
     object,
@@ -282,10 +292,16 @@ function unionCheck(key: "anyOf" | "oneOf", branches: readonly Rules[]): Check {
   return (value, seen) => {
     const constantOf = isObject(value) ? (name: string) => constantIn(value, name) : undefined;
     const candidates = union.candidates(typeOf(value), constantOf);
-    if (candidates.length === 0 && union.tag !== undefined && union.lacks(constantOf?.(union.tag)))
+    if (
+      candidates.length === 0 &&
+      union.tag !== undefined &&
+      union.lacks(constantOf?.(union.tag))
+    ) {
       return fail(reason, union.tag);
-    if (candidates.length < 2 || typeof value !== "object" || value === null)
+    }
+    if (candidates.length < 2 || typeof value !== "object" || value === null) {
       return among(candidates, value, seen);
+    }
     let result = results.get(value);
     if (result?.round !== round || (seen && !result.steps)) {
       const steps: Seen = seen && new Set();

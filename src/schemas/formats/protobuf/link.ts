@@ -1,12 +1,12 @@
-/** Joins a file with its imports, and checks what the grammar cannot. */
+/** Links a file with its imports, and performs the semantic checks that the parser cannot. */
 import { create, createFileRegistry, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { DescFile, FileRegistry } from "@bufbuild/protobuf";
 import { mergeFromText } from "@bufbuild/protobuf/txtpb";
 import * as pb from "@bufbuild/protobuf/wkt";
-import { checkUnique, refuse, within } from "../format.ts";
+import { checkUnique, reject, within } from "../format.ts";
 import type { Schema } from "../format.ts";
 import { builtInFile, isMetaOption, META_FILE } from "./built-in.ts";
-import { Names, refuseUndefined, scopesOf } from "./names.ts";
+import { Names, rejectUndefined, scopesOf } from "./names.ts";
 import { FIELD_NUMBER_MAX, parseProto } from "./parse.ts";
 import type { ParsedFile, WrittenOption } from "./parse.ts";
 
@@ -16,7 +16,7 @@ export interface ProtoSchema {
   readonly names: Names;
 }
 
-/** Text has no file name. Confluent's clients expect this one. */
+/** A registered schema has no file name. Confluent's clients expect this one. */
 const ROOT_NAME = "default";
 
 type Linked = Map<string, ProtoSchema | undefined>;
@@ -29,12 +29,12 @@ export function parseProtobuf(root: Schema): ProtoSchema {
   const byImports = imported.get(root.references) ?? new Map<string, Linked>();
   imported.set(root.references, byImports);
   const load = (name: string, schema: Schema | undefined): ProtoSchema => {
-    if (linked.has(name)) return linked.get(name) ?? refuse(`"${name}" imports itself`);
+    if (linked.has(name)) return linked.get(name) ?? reject(`"${name}" imports itself`);
     linked.set(name, undefined);
     const text =
       schema?.text ??
       builtInFile(name) ??
-      refuse(`the import "${name}" is not among the references`);
+      reject(`the import "${name}" is not among the references`);
     const parsed = readFile(text);
     parsed.file.name = name;
     checkUnique("import", parsed.file.dependency);
@@ -60,21 +60,21 @@ export function serializeProtobuf({ file }: ProtoSchema): string {
 }
 
 function readFile(text: string): ParsedFile {
-  if (text.trim() === "") refuse("it is empty");
+  if (text.trim() === "") reject("it is empty");
   if (!/^[\w+/]+=*$/.test(text)) return parseProto(text);
   let file: pb.FileDescriptorProto;
   try {
     file = fromBinary(pb.FileDescriptorProtoSchema, Buffer.from(text, "base64"));
   } catch {
-    refuse("it is neither the text of a .proto file nor a descriptor in base64");
+    reject("it is neither the text of a .proto file nor a descriptor in base64");
   }
-  if (file.syntax === "editions") refuse("editions are not supported; use proto2 or proto3");
+  if (file.syntax === "editions") reject("editions are not supported; use proto2 or proto3");
   return { file, options: [] };
 }
 
 /**
- * Confluent's converter for Kafka Connect uses these options without their import, and its registry knows them anyway.
- * With the import, the stored text is also valid for `protoc`.
+ * Confluent's converter for Kafka Connect uses the options of `META_FILE` without importing it, and Confluent's
+ * registry accepts that. Adding the import makes the stored text valid for `protoc` too.
  */
 function lacksMetaImport({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): boolean {
   const used = options.filter(({ names: [first = ""] }) => isMetaOption(first.slice(1, -1)));
@@ -97,8 +97,9 @@ function namesFor(file: pb.FileDescriptorProto, imports: readonly ProtoSchema[])
   const files = filesOf(imports);
   const visible = new Set(imports.map((each) => each.file.proto));
   for (const { dependency, publicDependency } of visible) {
-    for (const at of publicDependency)
+    for (const at of publicDependency) {
       visible.add(files.get(dependency[at] as string) as typeof file);
+    }
   }
   return new Names([...visible, file]);
 }
@@ -119,16 +120,17 @@ function link({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): P
     method.inputType = names.resolve(method.inputType, top, ["message"]);
     method.outputType = names.resolve(method.outputType, top, ["message"]);
   }
-  // Standard options shape the types, and custom options need the types.
+  // Set standard options first, because they affect the types. Custom options come last, because they need the types.
   const isCustom = (option: WrittenOption): boolean =>
     option.names.some((name) => name.startsWith("("));
   for (const option of options) if (!isCustom(option)) setOption(option, file, names);
   for (const [, of] of scopesOf(file)) {
     if ("field" in of) checkMembers(of, of.field, [...of.reservedRange, ...of.extensionRange], 1);
     for (const type of of.enumType) {
-      const first = type.value[0] ?? refuse(`the enum "${type.name}" has no values`);
-      if (file.syntax === "proto3" && first.number !== 0)
-        refuse(`the enum "${type.name}" must begin with 0`);
+      const first = type.value[0] ?? reject(`the enum "${type.name}" has no values`);
+      if (file.syntax === "proto3" && first.number !== 0) {
+        reject(`the first value of the enum "${type.name}" must be 0 in proto3`);
+      }
       checkMembers(type, type.value, type.reservedRange, 0);
     }
   }
@@ -138,8 +140,8 @@ function link({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): P
 }
 
 /**
- * The registry of a file shares the types of its imports. The library would visit a file once for each path of
- * imports that leads to it, so it gets them as a flat list.
+ * Lets a file's type registry reuse the types of an import. The library would visit a file once per import path that
+ * leads to it, so the transitive dependencies are flattened into one list.
  */
 function describedImport(imports: readonly ProtoSchema[], name: string): DescFile {
   const { file, registry } = imports.find((each) => each.file.proto.name === name) as ProtoSchema;
@@ -151,9 +153,9 @@ function linkField(field: pb.FieldDescriptorProto, scope: string, names: Names):
   const { ENUM, GROUP, MESSAGE } = pb.FieldDescriptorProto_Type;
   const { number } = field;
   if (number < 1 || number > FIELD_NUMBER_MAX || (number >= 19_000 && number < 20_000)) {
-    refuse(`${number} is not a valid number for a field`);
+    reject(`${number} is not a valid field number`);
   }
-  if (field.type === GROUP) refuse("groups are not supported; use a message");
+  if (field.type === GROUP) reject("groups are not supported; use a message");
   if (field.extendee !== "") field.extendee = names.resolve(field.extendee, scope, ["message"]);
   if (field.typeName === "") return;
   field.typeName = names.resolve(field.typeName, scope);
@@ -177,7 +179,7 @@ function checkMembers(
       type.reservedName.includes(name) ||
       ranges.some(({ start, end }) => number >= start && number <= end - past)
     ) {
-      refuse(`the name or the number of "${type.name}.${name}" is reserved`);
+      reject(`the name or the number of "${type.name}.${name}" is reserved`);
     }
   }
 }
@@ -206,7 +208,7 @@ function setOption(
 ): void {
   const path = option.names.map((name) => {
     if (!name.startsWith("(")) return name;
-    const full = findOption(name, option, file, names) ?? refuseUndefined(name.slice(1, -1));
+    const full = findOption(name, option, file, names) ?? rejectUndefined(name.slice(1, -1));
     return `[${full.slice(1)}]`;
   });
   const text = `${path.join(" { ")}: ${option.value}${" }".repeat(path.length - 1)}`;

@@ -1,5 +1,5 @@
 import type { DescriptorProto, FileDescriptorProto } from "@bufbuild/protobuf/wkt";
-import { checkDepth, refuse } from "../format.ts";
+import { checkDepth, reject } from "../format.ts";
 import { IDENTIFIER } from "./tokens.ts";
 
 type Kind = "package" | "message" | "enum" | "extension" | "member";
@@ -14,8 +14,9 @@ export function* scopesOf(
   checkDepth(depth);
   const scope = "field" in of ? `${outer}.${of.name}` : of.package && `.${of.package}`;
   yield [scope, of];
-  for (const inner of "field" in of ? of.nestedType : of.messageType)
+  for (const inner of "field" in of ? of.nestedType : of.messageType) {
     yield* scopesOf(inner, scope, depth + 1);
+  }
 }
 
 /** The names that a file can use: its own, and those of its imports. */
@@ -35,7 +36,7 @@ export class Names {
         this.#add(scope, "member", "field" in of ? [...of.field, ...of.oneofDecl] : of.service);
         this.#add(scope, "extension", of.extension);
         this.#add(scope, "enum", of.enumType);
-        // As in C++, the values of an enum are in the scope around it.
+        // As in C++, the values of an enum are in its enclosing scope.
         for (const { value } of of.enumType) this.#add(scope, "member", value);
       }
     }
@@ -43,11 +44,12 @@ export class Names {
 
   #add(scope: string, kind: Kind, list: readonly { readonly name: string }[]): void {
     for (const { name } of list) {
-      if (!IDENTIFIER.test(name)) refuse(`"${name}" is not a valid name`);
+      if (!IDENTIFIER.test(name)) reject(`"${name}" is not a valid name`);
       const full = `${scope}.${name}`;
       const known = this.#kinds.get(full);
-      if (known && (known !== kind || kind !== "package"))
-        refuse(`"${full.slice(1)}" is defined twice`);
+      if (known && (known !== kind || kind !== "package")) {
+        reject(`"${full.slice(1)}" is defined twice`);
+      }
       this.#kinds.set(full, kind);
     }
   }
@@ -56,7 +58,7 @@ export class Names {
     return kinds.includes(this.#kinds.get(full) as Kind);
   }
 
-  /** The innermost scope that has the first part of the name must have all of it. */
+  /** Resolves a name. The innermost scope that defines its first component must define the whole name. */
   find(name: string, from: string, kinds: readonly Kind[] = TYPE_KINDS): string | undefined {
     const [first] = name.split(".");
     if (first === "") return this.isA(name, kinds) ? name : undefined;
@@ -68,10 +70,10 @@ export class Names {
   }
 
   resolve(name: string, from: string, kinds?: readonly Kind[]): string {
-    return this.find(name, from, kinds) ?? refuseUndefined(name);
+    return this.find(name, from, kinds) ?? rejectUndefined(name);
   }
 }
 
-export function refuseUndefined(name: string): never {
-  refuse(`"${name}" is not defined here or in an import`);
+export function rejectUndefined(name: string): never {
+  reject(`"${name}" is not defined here or in an import`);
 }

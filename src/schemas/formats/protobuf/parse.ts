@@ -13,7 +13,7 @@ export const FIELD_NUMBER_MAX: number = 2 ** 29 - 1;
 export interface WrittenOption {
   readonly owner: { options?: Message | undefined };
   readonly type: DescMessage;
-  /** The messages around it. */
+  /** The names of the enclosing messages. */
   readonly scope: readonly string[];
   readonly names: readonly string[];
   readonly value: string;
@@ -43,7 +43,8 @@ class ProtoParser {
   }
 
   parse(): ParsedFile {
-    const [tokens, file] = [this.#tokens, this.#file];
+    const tokens = this.#tokens;
+    const file = this.#file;
     if (tokens.skip("edition")) tokens.fail("editions are not supported; use proto2 or proto3");
     if (tokens.skip("syntax")) {
       tokens.expect("=");
@@ -57,13 +58,17 @@ class ProtoParser {
         this.#service();
         continue;
       }
-      if (file.package === "" && tokens.skip("package")) file.package = tokens.dottedName();
-      else if (tokens.skip("option")) this.#option(file, pb.FileOptionsSchema);
-      else if (tokens.skip("import")) {
+      if (file.package === "" && tokens.skip("package")) {
+        file.package = tokens.dottedName();
+      } else if (tokens.skip("option")) {
+        this.#option(file, pb.FileOptionsSchema);
+      } else if (tokens.skip("import")) {
         if (tokens.skip("public")) file.publicDependency.push(file.dependency.length);
         else if (tokens.skip("weak")) file.weakDependency.push(file.dependency.length);
         file.dependency.push(this.#string().toString());
-      } else if (tokens.next !== ";") tokens.unexpected("a definition");
+      } else if (tokens.next !== ";") {
+        tokens.unexpected("a definition");
+      }
       tokens.expect(";");
     }
     return { file, options: this.#options };
@@ -85,23 +90,25 @@ class ProtoParser {
       if (type !== undefined && tokens.skip("option")) {
         this.#option(owner, type);
         tokens.expect(";");
-      } else if (!tokens.skip(";")) statement();
+      } else if (!tokens.skip(";")) {
+        statement();
+      }
     }
   }
 
   #option(owner: WrittenOption["owner"], type: DescMessage): void {
     const tokens = this.#tokens;
     const names: string[] = [];
-    do
+    do {
       names.push(
         tokens.skip("(") ? `(${tokens.dottedName()}${tokens.take(/^\)$/, '")"')}` : tokens.name(),
       );
-    while (tokens.skip("."));
+    } while (tokens.skip("."));
     tokens.expect("=");
     this.#options.push({ owner, type, scope: this.#scope, names, value: tokens.value() });
   }
 
-  /** The end of a statement that may have options in brackets. */
+  /** Parses the end of a statement: any options in brackets, then the semicolon. */
   #end(option: () => void): void {
     if (this.#tokens.skip("[")) {
       do option();
@@ -111,25 +118,30 @@ class ProtoParser {
     this.#tokens.expect(";");
   }
 
-  /** Reads what both a file and a message can contain, if that comes next. */
+  /** Parses a `message`, `enum` or `extend` block, and returns false if none comes next. */
   #definition(
     parent: pb.FileDescriptorProto | pb.DescriptorProto,
     messages: pb.DescriptorProto[],
   ): boolean {
     const tokens = this.#tokens;
-    if (tokens.skip("message")) messages.push(this.#message());
-    else if (tokens.skip("enum")) parent.enumType.push(this.#enum());
-    else if (tokens.skip("extend")) {
+    if (tokens.skip("message")) {
+      messages.push(this.#message());
+    } else if (tokens.skip("enum")) {
+      parent.enumType.push(this.#enum());
+    } else if (tokens.skip("extend")) {
       const extendee = tokens.dottedName();
       this.#block({}, undefined, () =>
         parent.extension.push(Object.assign(this.#field(), { extendee })),
       );
-    } else return false;
+    } else {
+      return false;
+    }
     return true;
   }
 
   #message(): pb.DescriptorProto {
-    const [tokens, outer] = [this.#tokens, this.#scope];
+    const tokens = this.#tokens;
+    const outer = this.#scope;
     const message = create(pb.DescriptorProtoSchema, { name: tokens.name() });
     const { field: fields, oneofDecl: oneofs } = message;
     this.#scope = [...outer, message.name];
@@ -151,7 +163,9 @@ class ProtoParser {
         for (const range of this.#ranges(FIELD_NUMBER_MAX, 1)) {
           message.extensionRange.push(create(pb.DescriptorProto_ExtensionRangeSchema, range));
         }
-      } else if (!this.#definition(message, message.nestedType)) fields.push(this.#field(message));
+      } else if (!this.#definition(message, message.nestedType)) {
+        fields.push(this.#field(message));
+      }
     });
     // In proto3, an optional field is the only member of a hidden oneof.
     const names = new Set([...fields, ...oneofs].map(({ name }) => name));
@@ -169,8 +183,9 @@ class ProtoParser {
   *#ranges(max: number, past: number, names?: string[]): Generator<{ start: number; end: number }> {
     const tokens = this.#tokens;
     do {
-      if (names !== undefined && tokens.isAtString) names.push(this.#string().toString());
-      else {
+      if (names !== undefined && tokens.isAtString) {
+        names.push(this.#string().toString());
+      } else {
         const start = tokens.integer();
         const last = !tokens.skip("to") ? start : tokens.skip("max") ? max : tokens.integer();
         if (last < start || last > max) tokens.fail(`${start} to ${last} is not a valid range`);
@@ -180,7 +195,9 @@ class ProtoParser {
     tokens.expect(";");
   }
 
-  /** A map is allowed only with the `parent` that gets the type of its entries. */
+  /**
+   * Parses a field. A map field is allowed only if `parent` is given, because its entry type is added to that message.
+   */
   #field(parent?: pb.DescriptorProto, isInOneof = false): pb.FieldDescriptorProto {
     const tokens = this.#tokens;
     const isProto3 = this.#file.syntax === "proto3";
@@ -191,12 +208,16 @@ class ProtoParser {
     let entry: pb.FieldDescriptorProto[] | undefined;
     if (type === "group") tokens.fail("groups are not supported; use a message");
     if (type === "map" && parent !== undefined && label === undefined && tokens.skip("<")) {
-      const key = tokens.take(/^(([su]?int|s?fixed)(32|64)|bool|string)$/, "the type of a key");
+      const key = tokens.take(/^(([su]?int|s?fixed)(32|64)|bool|string)$/, "a map key type");
       tokens.expect(",");
       entry = [fieldOf(key, "key", 1), fieldOf(tokens.dottedName(), "value", 2)];
       tokens.expect(">");
     } else if (isProto3 ? label === "required" : label === undefined && !isInOneof) {
-      tokens.fail(isProto3 ? "proto3 has no required fields" : "in proto2, a field needs a label");
+      tokens.fail(
+        isProto3
+          ? "required fields are not allowed in proto3"
+          : "in proto2, a field must be declared optional, required or repeated",
+      );
     }
     const name = tokens.name();
     if (entry !== undefined) {
@@ -218,7 +239,7 @@ class ProtoParser {
       }
       tokens.expect("=");
       if (key === "json_name") field.jsonName = this.#string().toString();
-      else if (isProto3) tokens.fail("proto3 has no defaults");
+      else if (isProto3) tokens.fail("default values are not allowed in proto3");
       else field.defaultValue = this.#default(type);
     });
     return field;
@@ -231,9 +252,10 @@ class ProtoParser {
     let pattern = /^\w+$/;
     if (type === "bool") pattern = /^(true|false)$/;
     if (type === "float" || type === "double") pattern = /^(\.?\d|inf$|nan$)/;
-    const text = this.#tokens.take(pattern, `a value of ${type}`);
-    if (!/^([su]?int|s?fixed)(32|64)$/.test(type))
+    const text = this.#tokens.take(pattern, `a value of type ${type}`);
+    if (!/^([su]?int|s?fixed)(32|64)$/.test(type)) {
       return sign + (/^[\d.]/.test(text) ? String(Number(text)) : text);
+    }
     return sign + String(BigInt(text.replace(/^0(?=\d)/, "0o")));
   }
 
@@ -270,8 +292,9 @@ class ProtoParser {
       if (tokens.skip("stream")) method.serverStreaming = true;
       method.outputType = tokens.dottedName();
       tokens.expect(")");
-      if (!tokens.skip(";"))
+      if (!tokens.skip(";")) {
         this.#block(method, pb.MethodOptionsSchema, () => tokens.unexpected("an option"));
+      }
       service.method.push(method);
     });
   }

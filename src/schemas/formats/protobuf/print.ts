@@ -39,7 +39,7 @@ export function printProtobuf(
 
   function optionsOf(type: DescMessage, options: Message | undefined, scope: string): Lines {
     const text = options === undefined ? "" : toText(type, options, { registry });
-    // Only the first line of an option begins with a name.
+    // Split the text into options: only the first line of each begins with a name.
     return [...text.matchAll(/(\S+): ([^\n]*(?:\n[ }][^\n]*)*)/g)].map(
       ([, key = "", value = ""]) => {
         const name = key.startsWith("[")
@@ -58,8 +58,9 @@ export function printProtobuf(
       typeName === "" ? String(ScalarType[type as number]).toLowerCase() : nameOf(typeName, scope);
     const { name, jsonName, defaultValue: value } = field;
     const options = [...optionsOf(pb.FieldOptionsSchema, field.options, scope)];
-    if (jsonName !== "" && jsonName !== jsonNameOf(name))
+    if (jsonName !== "" && jsonName !== jsonNameOf(name)) {
       options.unshift(`json_name = ${quote(jsonName)}`);
+    }
     if (Object.hasOwn(field, "defaultValue")) {
       options.unshift(
         `default = ${field.type === Type.STRING ? quote(value) : field.type === Type.BYTES ? `"${value}"` : value}`,
@@ -83,7 +84,7 @@ export function printProtobuf(
         (range) => `extensions ${rangeText(range, FIELD_NUMBER_MAX, 1)};`,
       ),
     ];
-    // The entries of a map count among the nested messages, at the position of the map.
+    // A map's entry type counts as a nested message at the map's position, so sorting could change message indexes.
     const isMixed = new Set(nested.map((type) => type.options?.mapEntry === true)).size > 1;
     const fields = isMixed ? message.field : byNumber(message.field);
     for (const field of fields) {
@@ -121,7 +122,7 @@ export function printProtobuf(
   }
 
   function enumLines(type: pb.EnumDescriptorProto, scope: string): Lines {
-    // The first value is the default.
+    // The first value is the default, so it must stay first.
     const values = [...type.value.slice(0, 1), ...byNumber(type.value.slice(1))].map(
       ({ name, number, options }) =>
         `${name} = ${number}${brackets(optionsOf(pb.EnumValueOptionsSchema, options, scope))};`,

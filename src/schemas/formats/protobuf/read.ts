@@ -1,4 +1,4 @@
-/** Checks Protobuf's binary encoding, which the library reads without looking at wire types. */
+/** Validates Protobuf's binary encoding, because the library decodes it without checking wire types. */
 import { fromBinary, ScalarType, toJson } from "@bufbuild/protobuf";
 import type { DescField, DescMessage } from "@bufbuild/protobuf";
 import { FieldDescriptorProto_Label as Label } from "@bufbuild/protobuf/wkt";
@@ -7,8 +7,8 @@ import {
   checkDecodedLength,
   checkDepth,
   checkValueCount,
-  Refusal,
-  refuse,
+  Rejection,
+  reject,
   within,
 } from "../format.ts";
 import type { Payload } from "../format.ts";
@@ -16,10 +16,13 @@ import * as limits from "../limits.ts";
 import type { ProtoSchema } from "./link.ts";
 import { FIELD_NUMBER_MAX } from "./parse.ts";
 
-const [VARINT, FIXED64, DELIMITED, FIXED32] = [0, 1, 2, 5];
+const VARINT = 0;
+const FIXED64 = 1;
+const DELIMITED = 2;
+const FIXED32 = 5;
 const ANY = "google.protobuf.Any";
 
-/** A message, or the entry of a map. */
+/** The wire layout of a message or a map entry. */
 interface Layout {
   readonly fields: Map<number, Field>;
   readonly required: Field[];
@@ -35,14 +38,14 @@ interface Field {
   readonly isText: boolean;
   readonly isAny: boolean;
   readonly layout: Layout | undefined;
-  /** The values of an enum of proto2. Those of proto3 allow all numbers. */
+  /** The allowed values of a proto2 enum. A proto3 enum allows any number. */
   readonly values: ReadonlySet<number> | undefined;
 }
 
 const layouts = new WeakMap<DescMessage, Layout>();
-/** The values that were checked. Each byte of an extension or an `Any` may be one. */
+/** The number of values checked so far. Extensions and `Any` count one value per byte, as an upper bound. */
 let valueCount = 0;
-/** A reader ignores the fields, and the values of enums, that its schema lacks. */
+/** Set while decoding, because a reader ignores fields and enum values that are not in its schema. */
 let skipsUnknown = false;
 
 export function checkProtobuf(schema: ProtoSchema, payload: Payload): void {
@@ -56,7 +59,7 @@ export function decodeProtobuf(schema: ProtoSchema, payload: Payload): string {
   valueCount = 0;
   skipsUnknown = true;
   checkMessage(layoutOf(type), payload, 1);
-  // The limit of the heap cannot stop a single huge list or string.
+  // Check before decoding, because the heap limit cannot prevent the allocation of a single huge list or string.
   checkValueCount(valueCount);
   const options = { registry: schema.registry, useProtoFieldName: true, alwaysEmitImplicit: true };
   let chars = 0;
@@ -73,11 +76,14 @@ export function decodeProtobuf(schema: ProtoSchema, payload: Payload): string {
  */
 function messageOf(schema: ProtoSchema, payload: Payload): DescMessage {
   const { indexes, at, end } = payload;
-  const first = schema.file.messages[0] ?? refuse("the schema has no message");
+  const first = schema.file.messages[0] ?? reject("the schema does not define a message");
   if (indexes !== undefined) {
     if ((indexes[0] ?? 0) === 0) return first;
     const input = { bytes: Buffer.from(indexes), at: 0, end: indexes.length };
-    return readIndexes(schema, input) ?? refuse("its header names no message of the schema");
+    return (
+      readIndexes(schema, input) ??
+      reject("the message indexes in its header do not match any message in the schema")
+    );
   }
   const found = at < end ? readIndexes(schema, payload) : undefined;
   if (found === undefined) payload.at = at;
@@ -165,8 +171,9 @@ function checkMessage(
     if (field === undefined) {
       const isExtension = isInRanges(extensions, number);
       const isSkipped = skipsUnknown && !isEntry && number > 0 && number <= FIELD_NUMBER_MAX;
-      // A record names the schema with which it was written. Without this, almost any message would be valid.
-      if (!isExtension && !isSkipped) refuse(`the schema has no field with the number ${number}`);
+      // A record names the schema it was written with, so reject unknown fields. Otherwise almost any message would
+      // pass.
+      if (!isExtension && !isSkipped) reject(`field number ${number} is not defined in the schema`);
       const start = input.at;
       skipValue(wireType, input);
       valueCount += isExtension ? input.at - start : 1;
@@ -174,15 +181,18 @@ function checkMessage(
     }
     missing?.delete(field);
     try {
-      if (wireType === field.wireType) checkValue(field, input, depth);
-      else if (wireType === DELIMITED && field.isList) {
+      if (wireType === field.wireType) {
+        checkValue(field, input, depth);
+      } else if (wireType === DELIMITED && field.isList) {
         for (const list = delimited(input); list.at < list.end;) checkValue(field, list, depth);
-      } else refuse(`has the wire type ${wireType} instead of ${field.wireType}`);
+      } else {
+        reject(`has wire type ${wireType} instead of ${field.wireType}`);
+      }
     } catch (caught) {
       throw within(field.name, caught);
     }
   }
-  if (missing) for (const { name } of missing) throw within(name, new Refusal("is required"));
+  if (missing) for (const { name } of missing) throw within(name, new Rejection("is required"));
 }
 
 function isInRanges(ranges: Layout["extensions"], number: number): boolean {
@@ -203,14 +213,14 @@ function checkValue(
   const int32 = input.bytes
     .subarray(start, input.at)
     .reduceRight((high, byte) => (high << 7) | (byte & 127), 0);
-  if (!values.has(int32)) refuse("the enum has no such value");
+  if (!values.has(int32)) reject("the value is not defined in the enum");
 }
 
 function skipValue(wireType: number, input: Payload): void {
   if (wireType === VARINT) readVarint(input);
   else if (wireType === DELIMITED) skip(input, readVarint(input));
   else if (wireType === FIXED32 || wireType === FIXED64) skip(input, wireType === FIXED32 ? 4 : 8);
-  else refuse(`the wire type ${wireType} is not supported`);
+  else reject(`wire type ${wireType} is not supported`);
 }
 
 function delimited(input: Payload): Payload {

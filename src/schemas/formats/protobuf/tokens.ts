@@ -1,4 +1,4 @@
-import { refuse } from "../format.ts";
+import { reject } from "../format.ts";
 
 /** White space or a comment; or else a string, a number, a word or any other character. */
 const TOKEN =
@@ -7,7 +7,7 @@ export const IDENTIFIER: RegExp = /^[A-Za-z_]\w*$/;
 
 /** The tokens of a `.proto` file. */
 export class Tokens {
-  /** Empty at the end of the text. */
+  /** The next token, or an empty string at the end of the text. */
   next = "";
   readonly #text: string;
   #at = 0;
@@ -27,7 +27,7 @@ export class Tokens {
   }
 
   fail(reason: string): never {
-    refuse(`line ${this.#text.slice(0, this.#at).split("\n").length}: ${reason}`);
+    reject(`line ${this.#text.slice(0, this.#at).split("\n").length}: ${reason}`);
   }
 
   unexpected(expected: string): never {
@@ -65,7 +65,7 @@ export class Tokens {
     const isNegative = this.skip("-");
     const digits = this.take(/^(0x[\da-f]+|0[0-7]*|[1-9]\d*)$/i, "a whole number");
     const value = Number(digits.replace(/^0(?=\d)/, "0o")) * (isNegative ? -1 : 1);
-    return value === (value | 0) ? value | 0 : this.fail(`${digits} has more than 32 bits`);
+    return value === (value | 0) ? value | 0 : this.fail(`${digits} does not fit in 32 bits`);
   }
 
   get isAtString(): boolean {

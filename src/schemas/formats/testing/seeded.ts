@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { fromJson, toBinary } from "@bufbuild/protobuf";
 import { below, seededRandom } from "#base";
-import { Refusal } from "../format.ts";
+import { Rejection } from "../format.ts";
 import { parseProtobuf } from "../protobuf/link.ts";
 import { jobs, readerOf, reasons, schemaOf } from "./direct.ts";
 import type { DirectReader } from "./direct.ts";
@@ -10,7 +10,7 @@ import { avroCase, avscType } from "./random-avro.ts";
 import type { AvroCase } from "./random-avro.ts";
 import { PROTO3 } from "./samples.ts";
 
-/** Returns the case with our canonical text as its schema. */
+/** Checks a random case against avsc, and returns the case with our canonical form of its schema. */
 export function agreeWithAvsc(seed: number): AvroCase {
   const { schema, bytes, json } = avroCase(seed);
   const given = schemaOf("AVRO", schema);
@@ -21,10 +21,10 @@ export function agreeWithAvsc(seed: number): AvroCase {
   return { schema: canonical, bytes, json };
 }
 
-/** Changes a valid payload. Each result must be refused, or be valid and decode. Returns the number of refusals. */
+/** Mutates a valid payload. Each mutation must be rejected, or else decode. Returns the number of rejections. */
 function fuzz(reader: DirectReader, valid: Uint8Array, seed: number, count: number): number {
   const random = seededRandom(seed);
-  let refusals = 0;
+  let rejections = 0;
   reader.check(valid);
   for (let round = 0; round < count; round++) {
     const bytes = [...valid];
@@ -37,13 +37,15 @@ function fuzz(reader: DirectReader, valid: Uint8Array, seed: number, count: numb
       JSON.parse(reader.decode(bytes));
     } catch (caught) {
       // Protobuf's JSON has no form for a time outside of the years 1 to 9999.
-      const isExpected = caught instanceof Refusal || String(caught).includes("Timestamp to JSON");
-      if (!isExpected)
+      const isExpected =
+        caught instanceof Rejection || String(caught).includes("Timestamp to JSON");
+      if (!isExpected) {
         assert.fail(`seed ${seed}, ${Buffer.from(bytes).toString("hex")}: ${String(caught)}`);
-      refusals += 1;
+      }
+      rejections += 1;
     }
   }
-  return refusals;
+  return rejections;
 }
 
 export function fuzzAvro(seed: number, count: number): number {

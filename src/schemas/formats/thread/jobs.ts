@@ -2,7 +2,7 @@
 import { compareAvro } from "../avro/compare.ts";
 import { checkAvro, decodeAvro } from "../avro/read.ts";
 import { parseAvro, printAvro } from "../avro/schema.ts";
-import { checkDecodedLength, pathText, Refusal } from "../format.ts";
+import { checkDecodedLength, pathText, Rejection } from "../format.ts";
 import type { Format, Leniency, ParsedTexts, Payload, Schema, SchemaType } from "../format.ts";
 import { parseExactly, printJson, withSortedKeys } from "../json-text.ts";
 import { compareJson } from "../json/compare.ts";
@@ -24,7 +24,7 @@ export const FORMATS: Readonly<Record<SchemaType, Format<unknown>>> = {
   },
   JSON: {
     parse: parseJsonSchema,
-    doubt: ({ doubt }: JsonSchema) => doubt,
+    ambiguity: ({ ambiguity }: JsonSchema) => ambiguity,
     print: ({ text }: { text: string }, isSorted) =>
       printJson(isSorted ? withSortedKeys(parseExactly(text)) : parseExactly(text)),
     compare: compareJson,
@@ -41,12 +41,15 @@ export const FORMATS: Readonly<Record<SchemaType, Format<unknown>>> = {
 };
 
 export interface Problem {
-  /** A record is `costly` if its check exceeds a limit, and `unchecked` if earlier ones took the time of its batch. */
+  /**
+   * A record is `costly` if its check exceeds a limit, and `unchecked` if earlier records used up the batch's time
+   * budget.
+   */
   readonly kind: "invalid" | "costly" | "unchecked";
   readonly field: string;
-  /** With `*` for each name that is not in the schema: the keys of a map are content of the record. */
+  /** `field` with `*` in place of each name that is not in the schema, because map keys are record content. */
   readonly maskedField: string;
-  /** It never quotes the record. */
+  /** The reason never quotes the record. */
   readonly reason: string;
 }
 
@@ -70,15 +73,17 @@ export interface ReadResult {
 }
 
 /**
- * Any error counts as invalid input: libraries throw plain errors, and input can exhaust the stack. Only a lack of
- * memory in the machine says nothing about the input. It is thrown again, and ends the thread.
+ * Any error counts as invalid input: libraries throw plain errors, and input can exhaust the stack. The exception is
+ * the machine running out of memory, which says nothing about the input. That error is rethrown and terminates the
+ * thread.
  */
 export function problemOf(caught: unknown, isNamed = (_name: string): boolean => true): Problem {
   const { message } = caught as Error;
-  const isRefusal = caught instanceof Refusal;
-  if (!isRefusal && /^(Array buffer allocation failed|Failed to allocate memory)/.test(message))
+  const isRejection = caught instanceof Rejection;
+  if (!isRejection && /^(Array buffer allocation failed|Failed to allocate memory)/.test(message)) {
     throw caught;
-  const path = isRefusal ? caught.path : [];
+  }
+  const path = isRejection ? caught.path : [];
   const masked = path.map((step) => (typeof step === "number" || isNamed(step) ? step : "*"));
   return {
     kind: "invalid",
@@ -115,11 +120,11 @@ interface Loaded {
 export class Jobs {
   readonly #loaded: Loaded[] = [];
   readonly #progress: Int32Array;
-  /** A number for each text, and each list of references by its names and numbers. */
+  /** Interning tables: an id for each schema text, and each reference list keyed by its names and text ids. */
   readonly #textIds = new Map<string, number>();
   readonly #lists = new Map<string, Schema["references"]>();
 
-  /** `progress` is shared with the server, and has the payload that is being read. */
+  /** `progress` is shared with the server's main thread, and holds the index of the payload being read. */
   constructor(progress: Int32Array) {
     this.#progress = progress;
   }
@@ -136,15 +141,16 @@ export class Jobs {
   }
 
   /**
-   * Each message brings its own copy of the references, and many schemas can refer to a large one. Equal lists
-   * become one object, by which parsers recognize what they have read before.
+   * Interns a reference list. Each message to the thread carries its own copy, and many schemas can reference the same
+   * large schema. Equal lists map to one object, which the parsers use as a cache key.
    */
   #sharedReferences(root: Schema): Schema["references"] {
     const positions = new Map([[root, 0]]);
     const description: unknown[] = [root.type];
     for (const schema of positions.keys()) {
-      for (const { schema: each } of schema.references)
+      for (const { schema: each } of schema.references) {
         if (!positions.has(each)) positions.set(each, positions.size);
+      }
       description.push(
         schema === root ? null : this.#idOf(schema.text),
         schema.references.map((each) => [each.name, positions.get(each.schema)]),
@@ -165,14 +171,15 @@ export class Jobs {
   parse(schema: Schema): ParsedTexts {
     const format = FORMATS[schema.type];
     const text = format.print(format.parse(schema), false);
-    // The canonical text is stored, so it must be valid itself. A descriptor can say what text cannot.
+    // Reparse the canonical text, because it is stored and must be valid: a descriptor can express things that `.proto`
+    // source cannot.
     const parsed = format.parse({ ...schema, text });
     const texts = {
       canonical: format.print(parsed, false),
       normalized: format.print(parsed, true),
     };
-    const doubt = format.doubt?.(parsed);
-    return doubt === undefined ? texts : { ...texts, doubt: shortened(doubt) };
+    const ambiguity = format.ambiguity?.(parsed);
+    return ambiguity === undefined ? texts : { ...texts, ambiguity: shortened(ambiguity) };
   }
 
   serialize(schema: Schema): string {
@@ -203,8 +210,9 @@ export class Jobs {
         const at = spans[3 * index] as number;
         const end = spans[3 * index + 1] as number;
         const payload = { bytes, at, end, indexes: schema.indexes };
-        if (goal === "check") format.check(parsed, payload);
-        else {
+        if (goal === "check") {
+          format.check(parsed, payload);
+        } else {
           checkDecodedLength(end - at);
           const json = format.decode(parsed, payload);
           checkDecodedLength(json.length);

@@ -1,6 +1,6 @@
 /**
- * What the text of a Casbin expression says: a model's matcher, or a rule for `eval` in a policy
- * line. Casbin writes `r.sub` as `r_sub`.
+ * Static checks of a Casbin expression, which is a model's matcher, or a rule for `eval` in a policy line. Casbin
+ * writes `r.sub` as `r_sub`.
  */
 import { shown } from "../untrusted-text.ts";
 
@@ -14,9 +14,9 @@ const REPLACEMENT = "[^/]+";
 const LITERAL = /"[^"]*"|'[^']*'/g;
 
 /**
- * Returns what Casbin would not report about an expression, or undefined. Casbin takes an unknown
- * function's result and an unknown attribute for undefined: `!isBlocked(r.sub)` is true for every
- * subject, and a line that denies by `r.sub.Team` never matches.
+ * Returns a mistake in the expression that Casbin would silently accept, or undefined. Casbin treats an unknown
+ * function's result and an unknown attribute as undefined: `!isBlocked(r.sub)` is true for every subject, and a line
+ * that denies by `r.sub.Team` never matches.
  */
 export function problemOfExpression(
   expression: string,
@@ -25,11 +25,11 @@ export function problemOfExpression(
   const code = expression.replaceAll(LITERAL, "''");
   for (const [, name = ""] of code.matchAll(/(?<![\w$.])([A-Za-z_$][\w$]*)\s*\(/g)) {
     if (name === "in" || name === "eval" || functions.has(name)) continue;
-    return `calls ${shown(name)}, which is neither a function of Casbin nor a role definition`;
+    return `calls ${shown(name)}, which is neither a Casbin function nor a role definition`;
   }
   for (const [attribute, name = ""] of code.matchAll(/\b[rp]\d*[._]\w+\.(\w+)/g)) {
     if (name in String.prototype) continue;
-    return `reads ${shown(attribute.replace("_", "."))}, but names have no attributes`;
+    return `reads ${shown(attribute.replace("_", "."))}, but request and policy fields are plain strings without attributes`;
   }
   return (expression.match(LITERAL) ?? [])
     .map((literal) => problemOfPattern(expression, literal.slice(1, -1)))

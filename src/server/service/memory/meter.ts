@@ -4,7 +4,8 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
 /** The reason for closing a connection, as it is logged. */
-const REASON = "the memory held for callers exceeds the limit, and this connection holds the most";
+const REASON =
+  "client connections have exceeded their shared memory limit, and this connection is using the most memory";
 /** When the limit is exceeded, connections are closed until this fraction of it is in use. */
 const GOAL_FRACTION = 15 / 16;
 /** This share of the memory for calls is reserved for connections with few calls. */
@@ -77,7 +78,7 @@ export class Meter {
     return account;
   }
 
-  /** Counts memory for short work, which cannot give it back before its end. */
+  /** Charges `bytes` while `work` runs. The memory cannot be reclaimed earlier, so the work must be short. */
   async during<T>(bytes: number, work: () => Promise<T>): Promise<T> {
     const account = this.open(() => undefined);
     try {
@@ -99,7 +100,7 @@ export class Meter {
    * of it. So one connection with very many calls cannot block the others. A subject can have many
    * connections, so it has a share too.
    */
-  hasRoomFor(bytes: number, callsBytes: number, subject = ""): boolean {
+  hasCapacityFor(bytes: number, callsBytes: number, subject = ""): boolean {
     if (!this.#calls.admits(subject, 1) || !this.#callsBytes.admits(subject, bytes)) return false;
     const free = this.callsBytesMax - this.#callsBytes.total - bytes;
     return (
@@ -108,20 +109,20 @@ export class Meter {
     );
   }
 
-  /** For accounts: changes the number of running calls and their initial cost. */
+  /** Called by accounts to adjust the number of running calls and their initial cost. */
   changeCalls(subject: string, calls: number, bytes: number): void {
     this.#calls.add(subject, calls);
     this.#callsBytes.add(subject, bytes);
   }
 
-  /** For accounts: changes the growth of calls, in bytes. */
+  /** Called by accounts to adjust the bytes held for requests and unsent responses. */
   change(bytes: number): void {
     this.#changes += 1;
     this.#bytes += bytes;
-    if (bytes > 0 && this.#bytes > this.bytesMax) this.#makeRoom();
+    if (bytes > 0 && this.#bytes > this.bytesMax) this.#reclaimMemory();
   }
 
-  #makeRoom(): void {
+  #reclaimMemory(): void {
     const goal = GOAL_FRACTION * this.bytesMax;
     while (this.#bytes > goal && this.#accounts.size > 0) {
       const usage = new UsageBySubject();
@@ -143,7 +144,7 @@ export class Meter {
 /** The memory held for one connection. Nothing is counted after `close`. */
 export class Account {
   readonly meter: Meter;
-  /** Empty for the server itself, and for clients without a name. */
+  /** Empty for the server itself, and for anonymous clients. */
   #subject: string;
   readonly #onCut: () => void;
   #calls = 0;
@@ -166,7 +167,7 @@ export class Account {
     return this.#subject;
   }
 
-  /** The open calls move to the new subject. */
+  /** Transfers the cost of the open calls to the new subject. */
   set subject(subject: string) {
     if (this.#isClosed) return;
     this.meter.changeCalls(this.#subject, -this.#calls, -this.#callsBytes);
@@ -174,7 +175,7 @@ export class Account {
     this.#subject = subject;
   }
 
-  /** The growth of the connection's calls in bytes, including responses. */
+  /** The bytes held for the connection's requests and unsent responses. */
   get held(): number {
     return this.#held;
   }
@@ -193,8 +194,9 @@ export class Account {
    * is no memory for it.
    */
   begin(bytes: number): boolean {
-    if (this.#isClosed || !this.meter.hasRoomFor(bytes, this.#callsBytes, this.subject))
+    if (this.#isClosed || !this.meter.hasCapacityFor(bytes, this.#callsBytes, this.subject)) {
       return false;
+    }
     this.#calls += 1;
     this.#callsBytes += bytes;
     this.meter.changeCalls(this.subject, 1, bytes);
@@ -209,7 +211,7 @@ export class Account {
     this.meter.changeCalls(this.subject, -1, -bytes);
   }
 
-  /** Changes the held memory. */
+  /** Adds to the held memory. A negative value releases memory. */
   hold(bytes: number): void {
     if (this.#isClosed || bytes === 0) return;
     this.#held += bytes;
@@ -217,7 +219,7 @@ export class Account {
   }
 
   /** Like `hold`, for a response: positive when it is created, negative when it is sent. */
-  holdAnswer(bytes: number): void {
+  holdResponse(bytes: number): void {
     if (this.#isClosed || bytes === 0) return;
     this.#unread += bytes;
     this.hold(bytes);
@@ -228,7 +230,7 @@ export class Account {
 
   /**
    * Calls back when responses were sent, which may have freed memory for others. The only listener is the connection's
-   * `AnswerSlots`, which itself needs this account.
+   * `ResponseSlots`, which itself needs this account.
    */
   onSent(listener: () => void): void {
     this.#onSent = listener;
@@ -253,8 +255,8 @@ export class Account {
 export class Holding {
   readonly #account: Account;
   readonly #callBytes: number;
-  /** There was no memory for the call. It must be answered with an error, or closed. */
-  readonly isRefused: boolean;
+  /** True if there was no memory for the call, which must then be failed with an error or closed. */
+  readonly isRejected: boolean;
   #held = 0;
   #unread = 0;
   #isOver = false;
@@ -263,12 +265,13 @@ export class Holding {
   constructor(account: Account, bytes: number) {
     this.#account = account;
     this.#callBytes = bytes;
-    this.isRefused = !account.begin(bytes);
-    // Rejected calls count as growth. Otherwise a client that does not read the errors could fill the memory.
-    if (this.isRefused) this.hold(bytes);
+    this.isRejected = !account.begin(bytes);
+    // A rejected call still counts as held memory. Otherwise a client that does not read the errors could fill the
+    // memory.
+    if (this.isRejected) this.hold(bytes);
   }
 
-  /** Changes the held memory. */
+  /** Adds to the held memory. A negative value releases memory. */
   hold(bytes: number): void {
     if (this.#isOver) return;
     this.#held += bytes;
@@ -276,19 +279,19 @@ export class Holding {
   }
 
   /** Like `hold`, for a response: positive when it is created, negative when it is sent. */
-  holdAnswer(bytes: number): void {
+  holdResponse(bytes: number): void {
     if (this.#isOver) return;
     this.#unread += bytes;
-    this.#account.holdAnswer(bytes);
+    this.#account.holdResponse(bytes);
   }
 
   /** Releases all memory of the call. */
   end(): void {
     if (this.#isOver) return;
     this.#isOver = true;
-    if (!this.isRefused) this.#account.end(this.#callBytes);
+    if (!this.isRejected) this.#account.end(this.#callBytes);
     this.#account.hold(-this.#held);
-    this.#account.holdAnswer(-this.#unread);
+    this.#account.holdResponse(-this.#unread);
   }
 }
 
@@ -300,12 +303,12 @@ export function processMeter(): Meter {
 }
 
 /**
- * The name and value as strings, an entry in a map, and a list. Measured: 120 to 200 bytes plus the
+ * The heap overhead of one header: two strings, an entry in a map, and a list. Measured: 120 to 200 bytes plus the
  * text.
  */
 const HEADER_BYTES = 200;
 
-/** The heap memory of parsed headers. `raw`: names and values alternately. */
+/** The heap memory of parsed headers. `raw` alternates between names and values. */
 export function headersCost(raw: readonly string[]): number {
   let chars = 0;
   for (let at = 0; at < raw.length; at++) chars += (raw[at] as string).length;

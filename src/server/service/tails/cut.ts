@@ -1,9 +1,9 @@
 /**
- * Compaction packs records into other batches, so a stream of batches can find its position within one.
- * The client of release 0.2.0 would return the earlier records of that batch again.
+ * Compaction repacks records into new batches, so a batch stream's position can fall in the middle of a batch. Unless
+ * the batch is split there, the 0.2.0 client would return the earlier records of that batch again.
  *
- * After a reconnect, clients request the last offset that they have. They drop the first batch if it ends
- * there, and compare its checksum with their last one, unless it has the attribute `erased`.
+ * After a reconnect, clients request the last offset that they have. They drop the first batch if it ends there, and
+ * compare its checksum with that of their last batch, unless it has the attribute `erased`.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
@@ -41,8 +41,8 @@ import type { Run } from "./page.ts";
 const largeLock = new Semaphore(1);
 
 /**
- * The batches of a read at `offset`. The first one is replaced by one for `offset` alone, and one for
- * the later offsets, if it has any. Both have the attribute `erased`.
+ * Returns the batches of a read at `offset`, with the first batch split in two: a batch for `offset` alone, and a batch
+ * for its later offsets, if any. Both have the `erased` attribute.
  */
 export async function cutRun(
   read: readonly Uint8Array[],
@@ -50,26 +50,26 @@ export async function cutRun(
   subject?: string,
 ): Promise<Run> {
   const [first, ...later] = read;
-  const pieces = first === undefined ? [] : await cut(first, offset, subject);
-  const all = [...pieces, ...later];
-  const batches = sizeOf(all) <= baseLimits.batchBytesMax ? all : pieces;
+  const chunks = first === undefined ? [] : await cut(first, offset, subject);
+  const all = [...chunks, ...later];
+  const batches = sizeOf(all) <= baseLimits.batchBytesMax ? all : chunks;
   return { batches, inflated: undefined, isCut: true };
 }
 
 /**
- * A batch stays whole if clients cannot decode it, or if its pieces do not fit into a message. Neither happens to a
+ * A batch stays whole if clients cannot decode it, or if its chunks do not fit into a message. Neither happens to a
  * batch of several records that compaction has produced.
  */
 async function cut(batch: Uint8Array, offset: number, subject?: string): Promise<Uint8Array[]> {
   if (isGapBatch(batch)) return [batch];
   if (batchEndOffset(batch) - batchBaseOffset(batch) === 1) return [marked(batch)];
-  if (!isCompressed(batch)) return piecesOf(batch, undefined, offset);
+  if (!isCompressed(batch)) return chunksOf(batch, undefined, offset);
   try {
     const small = await inflateSmallBatch(batch, subject);
-    const pieces = await (small === undefined
+    const chunks = await (small === undefined
       ? largeLock.run(() => cutLarge(batch, offset, subject), subject)
-      : piecesOf(batch, small.records, offset));
-    return sizeOf(pieces) <= baseLimits.batchBytesMax ? pieces : [marked(batch)];
+      : chunksOf(batch, small.records, offset));
+    return sizeOf(chunks) <= baseLimits.batchBytesMax ? chunks : [marked(batch)];
   } catch (caught) {
     if (isUnreadable(caught)) return [marked(batch)];
     throw caught;
@@ -82,21 +82,21 @@ async function cutLarge(
   subject?: string,
 ): Promise<Uint8Array[]> {
   const bytesMax = baseLimits.inflatedBatchBytesMax - BATCH_OVERHEAD_BYTES;
-  return piecesOf(batch, (await inflateBatch(batch, bytesMax, subject)).records, offset);
+  return chunksOf(batch, (await inflateBatch(batch, bytesMax, subject)).records, offset);
 }
 
-async function piecesOf(
+async function chunksOf(
   batch: Uint8Array,
   inflated: Uint8Array | undefined,
   offset: number,
 ): Promise<Uint8Array[]> {
   const end = batchEndOffset(batch);
-  const first = await pieceOf(batch, inflated, offset, offset + 1);
-  return end === offset + 1 ? [first] : [first, await pieceOf(batch, inflated, offset + 1, end)];
+  const first = await chunkOf(batch, inflated, offset, offset + 1);
+  return end === offset + 1 ? [first] : [first, await chunkOf(batch, inflated, offset + 1, end)];
 }
 
 /** The records of a batch from `from` to before `to`, as a batch of their own. */
-async function pieceOf(
+async function chunkOf(
   batch: Uint8Array,
   inflated: Uint8Array | undefined,
   from: number,
@@ -105,7 +105,7 @@ async function pieceOf(
   const cursor = cursorIn(batch, inflated);
   cursor.skipTo(from);
   const { bytes } = cursor;
-  // Offset deltas only get smaller.
+  // The original size is enough, because the rewritten offset deltas can only be smaller.
   const block = new Uint8Array(to === from + 1 ? cursor.nextRecordBytes || 0 : cursor.unreadBytes);
   let length = 0;
   let count = 0;
@@ -120,7 +120,7 @@ async function pieceOf(
   }
   const { leaderEpoch } = readBatchHeader(batch);
   if (count === 0) return gapBatch(from, to, leaderEpoch);
-  // The producer's sequence does not fit a piece.
+  // Clear the producer fields, because the sequence number is not valid for a part of the batch.
   const header = portableBatch(batch.subarray(0, BATCH_OVERHEAD_BYTES));
   const view = new DataView(header.buffer);
   view.setInt32(23, to - from - 1);

@@ -16,7 +16,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Account, Meter } from "../memory/meter.ts";
 
-/** Whether a batch is too large for a page even as it is stored. */
+/** Whether a batch is too large for a page even without decompression. */
 export function isStoredLarge(batch: Uint8Array): boolean {
   return batch.length > baseLimits.batchBytesMax;
 }
@@ -38,7 +38,7 @@ export interface Content {
   readonly records: Uint8Array;
 }
 
-/** A batch for all of its readers: waiting for memory, in memory, or failed. */
+/** A large batch, shared by all of its readers. It is waiting for memory, loaded, or failed. */
 export class LargeBatch {
   readonly log: PartitionReader;
   /** The offset of one of its records. */
@@ -47,13 +47,13 @@ export class LargeBatch {
   /** Readers with the same key can share the batch. */
   readonly key: string;
   readonly readers: Set<LargeReader> = new Set<LargeReader>();
-  /** The subjects in whose queues it waits. */
+  /** The subjects in whose queues the batch waits. */
   readonly subjects: Set<string> = new Set<string>();
   content: Content | undefined;
   failure: { readonly error: unknown } | undefined;
   /** The log has replaced this batch by another batch. */
   #isGone = false;
-  /** `erasures` of the log at a time at which the batch was not outdated. */
+  /** The value of `log.erasures` when the batch was last known to be current. */
   #erasures: number;
   readonly #isRaw: boolean;
   chargedBytes = 0;
@@ -72,12 +72,12 @@ export class LargeBatch {
   get isOutdated(): boolean {
     const { log, content } = this;
     if (isOutdated(log, this.#erasures, content === undefined ? [] : [content.batch])) return true;
-    // This is asked for each record, so each change is compared only once.
+    // This getter runs for every record, so remember the value in order to check each change only once.
     this.#erasures = log.erasures;
     return false;
   }
 
-  /** Whether compaction has moved `offset` into another batch, so that its reader must look again. */
+  /** Whether compaction has moved `offset` into another batch, so that its reader must look up its batch again. */
   lacks(offset: number): boolean {
     const { content } = this;
     return this.#isGone || (content !== undefined && offset < batchBaseOffset(content.batch));
@@ -93,7 +93,7 @@ export class LargeBatch {
     this.#isGone =
       batchEndOffset(stored) !== endOffset || !(isCompressed(stored) || isStoredLarge(stored));
     if (this.#isGone) return undefined;
-    // A copy, because a small view would keep the whole buffer of the read.
+    // Copy a small batch, because a view would keep the whole read buffer alive.
     const batch = isStoredLarge(stored) ? stored : new Uint8Array(stored);
     if (this.#isRaw || !isCompressed(batch)) return { batch, records: new Uint8Array(0) };
     const [subject] = this.subjects;
@@ -112,11 +112,11 @@ export class LargeBatch {
  *   readers then wait for it again, so that a slow reader blocks no other one.
  */
 export class LargeBatches {
-  /** Lets one call for a single record continue in each turn of the event loop. */
+  /** Lets only one single-record read resume per event loop turn. */
   readonly turns: Semaphore = new Semaphore(1);
   readonly #clock: Clock;
   readonly #meter: Meter;
-  readonly #onRefused: (subject: string) => void;
+  readonly #onRejected: (subject: string) => void;
   /** The most memory that one batch or response waits for. */
   readonly #batchBytesMax: number;
   readonly #known = new WeakMap<PartitionReader, Map<string, LargeBatch>>();
@@ -127,24 +127,27 @@ export class LargeBatches {
   #loading: LargeBatch | undefined;
   #account: Account | undefined;
   /** Readers that wait for memory for a response, with its size; and readers that were woken to produce theirs. */
-  readonly #answers = new Map<LargeReader, number>();
+  readonly #waitingResponses = new Map<LargeReader, number>();
   readonly #called = new Set<LargeReader>();
   /** The bytes of responses that were allowed since the last check, and that the meter may not count yet. */
   #promisedBytes = 0;
   /** Since when the first waiting batch, and the first waiting response, have been blocked by lack of memory. */
   #batchStuckAtMs: number | undefined;
-  #answerStuckAtMs: number | undefined;
+  #responseStuckAtMs: number | undefined;
   #next: { readonly inMs: number; readonly cancel: () => void } | undefined;
 
-  /** `onRefused` is called for each subject whose read fails for lack of memory. */
-  constructor(clock: Clock, meter: Meter, onRefused: (subject: string) => void = () => undefined) {
-    this.#onRefused = onRefused;
+  /** `onRejected` is called for each subject whose read fails for lack of memory. */
+  constructor(clock: Clock, meter: Meter, onRejected: (subject: string) => void = () => undefined) {
+    this.#onRejected = onRejected;
     this.#clock = clock;
     this.#meter = meter;
     this.#batchBytesMax = meter.largeBatchBytes;
   }
 
-  /** The batch that has `offset` and ends at `endOffset`. If it is not in memory, `wake` follows. */
+  /**
+   * Registers a reader of the batch that contains `offset` and ends at `endOffset`. If the batch is not in memory yet,
+   * `reader.wake` is called later.
+   */
   join(reader: LargeReader, log: PartitionReader, offset: number, endOffset: number): LargeBatch {
     const known = this.#known.get(log) ?? new Map<string, LargeBatch>();
     this.#known.set(log, known);
@@ -164,7 +167,7 @@ export class LargeBatches {
   }
 
   leave(reader: LargeReader, large: LargeBatch | undefined): void {
-    this.#answers.delete(reader);
+    this.#waitingResponses.delete(reader);
     this.#called.delete(reader);
     if (large?.readers.delete(reader) !== true || large.readers.size > 0) return;
     if (this.#waiting.has(large)) this.#drop(large);
@@ -175,17 +178,17 @@ export class LargeBatches {
   }
 
   /**
-   * Whether a reader may make a response of this size now. If not, `wake` follows. The meter would close connections if
-   * all readers of a large record got it at once.
+   * Whether a reader may build a response of this size now. If not, `reader.wake` is called later. The meter would
+   * close connections if all readers of a large record received it at the same time.
    */
-  hasRoomFor(reader: LargeReader, answerBytes: number): boolean {
+  hasCapacityFor(reader: LargeReader, responseBytes: number): boolean {
     if (this.#called.delete(reader)) return true;
-    const bytes = Math.min(answerBytes, this.#batchBytesMax);
-    const hasRoom = this.#answers.size === 0 && this.#freeBytes >= bytes;
-    if (hasRoom) this.#promisedBytes += bytes;
-    else this.#answers.set(reader, bytes);
+    const bytes = Math.min(responseBytes, this.#batchBytesMax);
+    const hasCapacity = this.#waitingResponses.size === 0 && this.#freeBytes >= bytes;
+    if (hasCapacity) this.#promisedBytes += bytes;
+    else this.#waitingResponses.set(reader, bytes);
     this.#schedule();
-    return hasRoom;
+    return hasCapacity;
   }
 
   get #freeBytes(): number {
@@ -197,26 +200,26 @@ export class LargeBatches {
     for (const large of this.#held) {
       if (nowMs - large.usedAtMs >= limits.largeBatchIdleMs) this.#drop(large);
     }
-    this.#callAnswers(nowMs);
+    this.#admitResponses(nowMs);
     this.#loadNext();
     this.#schedule();
   }
 
-  #callAnswers(nowMs: number): void {
+  #admitResponses(nowMs: number): void {
     // A reader that was woken but has not used its allowance since the last check must ask again.
     this.#called.clear();
     this.#promisedBytes = 0;
-    for (const [reader, bytes] of this.#answers) {
-      this.#answerStuckAtMs ??= nowMs;
-      const isPatient = nowMs - this.#answerStuckAtMs < limits.largeBatchPatienceMs;
+    for (const [reader, bytes] of this.#waitingResponses) {
+      this.#responseStuckAtMs ??= nowMs;
+      const isPatient = nowMs - this.#responseStuckAtMs < limits.largeBatchPatienceMs;
       if (this.#freeBytes < bytes && isPatient) return;
-      this.#answerStuckAtMs = undefined;
+      this.#responseStuckAtMs = undefined;
       this.#promisedBytes += bytes;
-      this.#answers.delete(reader);
+      this.#waitingResponses.delete(reader);
       this.#called.add(reader);
       reader.wake();
     }
-    this.#answerStuckAtMs = undefined;
+    this.#responseStuckAtMs = undefined;
   }
 
   #loadNext(): void {
@@ -224,7 +227,7 @@ export class LargeBatches {
     while (order.length > 0 && !this.#waiting.has(order.peek() as LargeBatch)) order.shift(0);
     const large = order.peek();
     if (large === undefined) this.#batchStuckAtMs = undefined;
-    if (large === undefined || this.#loading !== undefined || !this.#makeRoom()) return;
+    if (large === undefined || this.#loading !== undefined || !this.#ensureCapacity()) return;
     this.#batchStuckAtMs = undefined;
     order.shift();
     this.#waiting.delete(large);
@@ -232,19 +235,21 @@ export class LargeBatches {
   }
 
   /** The size of a batch is not known in advance, so it needs memory for the largest possible batch. */
-  #makeRoom(): boolean {
+  #ensureCapacity(): boolean {
     const nowMs = this.#clock.monotonic();
-    const hasRoom = (): boolean =>
+    const hasCapacity = (): boolean =>
       this.#freeBytes >= this.#batchBytesMax &&
       (this.#account?.held ?? 0) <= (limits.largeBatchesMax - 1) * this.#batchBytesMax;
-    for (const large of this.#held) if (large.readers.size === 0 && !hasRoom()) this.#drop(large);
+    for (const large of this.#held) {
+      if (large.readers.size === 0 && !hasCapacity()) this.#drop(large);
+    }
     for (const large of this.#held) {
       const endsAtMs = Math.min(large.stayEndsAtMs, large.usedAtMs + limits.largeBatchStayMs);
-      if (nowMs >= endsAtMs && !hasRoom()) this.#drop(large);
+      if (nowMs >= endsAtMs && !hasCapacity()) this.#drop(large);
     }
-    if (this.#held.size > 0) return hasRoom();
+    if (this.#held.size > 0) return hasCapacity();
     this.#batchStuckAtMs ??= nowMs;
-    return hasRoom() || nowMs - this.#batchStuckAtMs >= limits.largeBatchPatienceMs;
+    return hasCapacity() || nowMs - this.#batchStuckAtMs >= limits.largeBatchPatienceMs;
   }
 
   async #load(large: LargeBatch): Promise<void> {
@@ -256,7 +261,7 @@ export class LargeBatches {
       const content = await large.read();
       if (account.isClosed) {
         const subjects = new Set([...large.readers].map(({ subject }) => subject));
-        for (const subject of subjects) this.#onRefused(subject);
+        for (const subject of subjects) this.#onRejected(subject);
         throw noMemory();
       }
       if (content === undefined) this.#forget(large);
@@ -307,9 +312,9 @@ export class LargeBatches {
     this.#charge(large, 0);
   }
 
-  /** The meter does not report free memory, so it is checked at intervals. */
+  /** The meter does not signal when memory becomes free, so it is polled. */
   #schedule(): void {
-    const isBusy = this.#waiting.size + this.#answers.size + this.#promisedBytes > 0;
+    const isBusy = this.#waiting.size + this.#waitingResponses.size + this.#promisedBytes > 0;
     if (this.#held.size === 0 && this.#loading === undefined) {
       this.#account?.close();
       this.#account = undefined;
@@ -327,6 +332,7 @@ export class LargeBatches {
 }
 
 function noMemory(): ProglogError {
-  const message = "the server has no memory for a large batch: retry later or on another server";
+  const message =
+    "the server does not have enough memory for a large batch: retry later or on another server";
   return new ProglogError("RESOURCE_EXHAUSTED", message);
 }

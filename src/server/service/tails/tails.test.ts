@@ -176,7 +176,8 @@ async function startWithGaps(cached = true): Promise<{ log: ServedLog; removed: 
   const asLeft = (batch: Uint8Array): Uint8Array =>
     withoutRecords(batch, (offset) => removed.has(offset));
   const { reader } = log;
-  const [read, readCached] = [reader.read.bind(reader), reader.readCached.bind(reader)];
+  const read = reader.read.bind(reader);
+  const readCached = reader.readCached.bind(reader);
   reader.read = async (...given) => (await read(...given)).map(asLeft);
   reader.readCached = (...given) => readCached(...given)?.map(asLeft);
   return { log, removed };
@@ -240,8 +241,8 @@ test("a stream without records to send gives its room for them back", async () =
   for (const offset of [0, 1, 2]) removed.add(offset);
   let reserved = 0;
   const sink = Object.assign(new Sink(), {
-    hasRoom: (): boolean => (reserved += 1) > 0,
-    releaseRoom: (): void => void (reserved -= 1),
+    hasCapacity: (): boolean => (reserved += 1) > 0,
+    releaseCapacity: (): void => void (reserved -= 1),
   });
   tails.follow(sink, { ...records, offset: 0 });
   await settle();

@@ -54,7 +54,7 @@ export interface HeadSummary {
 }
 
 export interface Head extends HeadSummary {
-  /** The log's commit index at the last claim. If the archive ends before it, a run is unfinished. */
+  /** The log's commit index at the last claim. If the archive ends before it, a backup or upload is unfinished. */
   readonly goalIndex: number;
   /** Whether the archive had never reached a `goalIndex` before the last claim. */
   readonly isFirstUpload: boolean;
@@ -65,7 +65,7 @@ export interface Head extends HeadSummary {
   /** The rows of all packs: first those in the pages, then these. */
   readonly pages: readonly PageLink[];
   readonly rows: readonly Row[];
-  /** The epochs whose tail objects count, oldest first. */
+  /** The epochs whose tail objects are part of the archive, oldest first. */
   readonly tails: readonly TailEpoch[];
   /** Erasures whose records can still be in packs. */
   readonly erasures: readonly KnownErasure[];
@@ -81,13 +81,13 @@ export interface PageLink extends RowName {
 
 export interface TailEpoch {
   readonly epoch: number;
-  /** The index after its last entry that counts; `Infinity` until the next claim has ended it. */
+  /** The index after the epoch's last valid entry; `Infinity` until the next claim closes the epoch. */
   readonly end: number;
 }
 
 export interface StoredHead {
   readonly head: Head;
-  /** For `swap`. */
+  /** The store's version of the object, which `swap` takes as its condition. */
   readonly version: string;
 }
 
@@ -150,7 +150,7 @@ export function encodeHead(head: Head): Uint8Array {
   if (SUMMARY_BYTES + rest.length <= limits.headBytesMax) return concatBytes([bytes, rest]);
   throw new ProglogError(
     "RESOURCE_EXHAUSTED",
-    `the head of the archive has no room for ${head.erasures.length} pending erasures: resolve the error that keeps packs from being rewritten${head.isOnlyCopy ? "" : ", or use a new archive"}`,
+    `the head of the archive cannot hold ${head.erasures.length} pending erasures: resolve the error that keeps packs from being rewritten${head.isOnlyCopy ? "" : ", or use a new archive"}`,
   );
 }
 
@@ -187,7 +187,7 @@ function encodeRest(head: Head): Uint8Array {
 function damaged(store: NamedStore, why: string): ProglogError {
   return new ProglogError(
     "DATA_LOSS",
-    `${HEAD_KEY} in the archive ${store.location} is damaged: it ${why}. To write it again, ${rebuildSteps(store, { hasHead: true })}`,
+    `${HEAD_KEY} in the archive ${store.location} is damaged: it ${why}. To rebuild it, ${rebuildSteps(store, { hasHead: true })}`,
     { details: { key: HEAD_KEY } },
   );
 }
@@ -210,7 +210,7 @@ function decodeSummary(bytes: Uint8Array, store: NamedStore): HeadSummary {
   const kind = KINDS[bytes[AT.kind] as number];
   if (!VERSIONS.includes(version) || kind === undefined) {
     throw unsupportedFormat(
-      `the archive ${store.location} has version ${version} and kind ${bytes[AT.kind] ?? 0}, which this version of proglog does not support: use a newer one`,
+      `the archive ${store.location} has version ${version} and kind ${bytes[AT.kind] ?? 0}, which this version of proglog does not support: upgrade proglog`,
     );
   }
   const featureLevel = getU32(bytes, AT.featureLevel);

@@ -11,18 +11,18 @@ import type { Catalog, CommandOptions } from "./catalog.ts";
 import { NO_OWNER, readHeadSummary } from "./head.ts";
 import type { HeadSummary } from "./head.ts";
 
-/** A second copy of the archive's id. The servers would reject a rebuilt `head` with another one. */
+/** The key of a second copy of the archive's id. Servers would reject a rebuilt `head` with a different id. */
 const ID_KEY = "tiering";
 /** Sixteen digits, plus a line ending if an operator wrote the object by hand. */
 const ID_BYTES_MAX = 18;
 
-/** What a server with cold segments needs of its archive. */
+/** Describes how a server with cold segments depends on its archive. */
 export interface Reliance {
-  /** The id of the archive that has their entries; undefined while no segment is cold. */
+  /** The id of the archive that holds the cold entries; undefined while no segment is cold. */
   readonly archiveId: string | undefined;
   isCold(fromIndex: number, toIndex: number): boolean;
   /** The indexes of the entries that a server has failed to find in the archive since the last call. */
-  takeDoubted(): readonly number[];
+  takeSuspectIndexes(): readonly number[];
 }
 
 /**
@@ -37,7 +37,7 @@ export async function markOnlyCopy(catalog: Catalog): Promise<void> {
   await catalog.update(() => ({ isOnlyCopy: true }));
 }
 
-/** Undefined unless the archive was marked. */
+/** Reads the archive id that `markOnlyCopy` stored; undefined if there is none. */
 export async function readOnlyCopyId({ store, signal }: ReadAccess): Promise<number | undefined> {
   const object = await store.get(ID_KEY, { signal });
   const id = object && Number(new TextDecoder().decode(await bytesOf(object, ID_BYTES_MAX)));
@@ -61,20 +61,23 @@ export function wrongArchive(
   const what = `the older records of this server are only in the archive ${archiveId}, and ${store.location} has ${found}. `;
   if (head?.owner === NO_OWNER) {
     return misconfigured(
-      `${what}Its head was rebuilt, and gets another id if the object "${ID_KEY}" is lost too. If its packs are of this cluster, ` +
+      `${what}Its head was rebuilt, which assigns a new id if the object "${ID_KEY}" is also lost. If its packs belong to this cluster, ` +
         `store an object "${ID_KEY}" with the text ${archiveId} there, then ${rebuildSteps(store, { hasHead: true })}. ` +
-        'Otherwise set --archive to the former location. If that is lost for good, use an empty one, and run "proglog archive give-up"',
+        'Otherwise set --archive to the previous location. If that archive is permanently lost, use an empty location, and run "proglog archive give-up"',
     );
   }
   return misconfigured(
     what +
-      "Set --archive to the former location, or copy all objects from there. " +
-      "To begin a new archive, first run with the former one and --local-bytes 0, until the server has no cold bytes. " +
-      'If the former one is lost for good, use an empty location, and run "proglog archive give-up"',
+      "Set --archive to the previous location, or copy all objects from there. " +
+      "To start a new archive, first run with the previous archive and --local-bytes 0, until the server has no cold bytes. " +
+      'If the previous archive is permanently lost, use an empty location, and run "proglog archive give-up"',
   );
 }
 
-/** Throws `CONFIGURATION` unless a server may write to the location. It cannot upload what it has evicted. */
+/**
+ * Throws `CONFIGURATION` unless a server may write to the location. The location must already hold all evicted entries,
+ * because the server cannot upload them again.
+ */
 export function checkReliance(
   store: NamedStore,
   head: HeadSummary | undefined,
@@ -112,10 +115,10 @@ export function stepsIfBehind(
   const download =
     reliance?.archiveId === undefined
       ? ""
-      : "first run it with this archive and --local-bytes 0 until it has no cold bytes, which needs a disk for all records. Then ";
+      : "first run it with this archive and --local-bytes 0 until it has no cold bytes, which needs disk space for all records. Then ";
   return (
     `continue with the archive's records: run ${commandText("restore", store, flags)}, and start the server there. ` +
-    "Keep the present directory, because only it has the records that were appended after the recovery. " +
+    "Keep the current directory, because only it has the records that were appended after the recovery. " +
     `To continue with the log of the recovered server instead, ${download}give it another --archive`
   );
 }
@@ -125,6 +128,6 @@ export function checkTakeOver({ location }: NamedStore, head: HeadSummary, isFor
   if (!head.isOnlyCopy || isForced) return;
   throw misconfigured(
     `${location} has the only copy of its cluster's older records, because that cluster has used --local-bytes. ` +
-      "After a take-over, the retention of the new owner deletes them. If the former servers have ended for good, add --force",
+      "After a take-over, the retention of the new owner deletes them. If the original servers are permanently shut down, add --force",
   );
 }

@@ -1,4 +1,4 @@
-/** Pages hold the older rows of the catalog, so that `head` stays small. A page is only rows. */
+/** Pages hold the older rows of the catalog, so that `head` stays small. A page contains nothing but rows. */
 import { crc32 } from "node:zlib";
 import { concatBytes, ProglogError } from "#base";
 import { decodeRow, encodeRow, ROW_BYTES } from "../packs/row.ts";
@@ -19,7 +19,7 @@ export async function readPage({ store, signal }: ReadAccess, link: PageLink): P
   const lost = (what: string): ProglogError =>
     new ProglogError(
       "DATA_LOSS",
-      `${key} in the archive ${store.location} is ${what}. To write it again, ${rebuildSteps(store, { hasHead: true })}`,
+      `${key} in the archive ${store.location} is ${what}. To rebuild it, ${rebuildSteps(store, { hasHead: true })}`,
       { details: { key } },
     );
   const object = await store.get(key, { signal });
@@ -45,18 +45,18 @@ export function newPage(
 }
 
 /**
- * Divides the rows among pages and `head`. Each former page keeps its range of indexes, so that one
- * changed row changes one page. `same` is that page if its rows have not changed. Merges and retention shorten
- * pages, so neighbours are joined where they fit into one, or into `head`.
+ * Divides the rows among pages and `head`. Each existing page keeps its range of indexes, so that one changed row
+ * changes one page. `same` is that page if its rows have not changed. Merges and retention shorten pages, so neighbours
+ * are joined where they fit into one, or into `head`.
  */
 export function paginate(
   all: readonly Row[],
-  former: readonly Page[],
+  previous: readonly Page[],
   rowsMax: number,
 ): { readonly pages: { rows: readonly Row[]; same?: Page }[]; readonly rest: readonly Row[] } {
   const pages: { rows: readonly Row[]; same?: Page }[] = [];
   let at = 0;
-  for (const page of former) {
+  for (const page of previous) {
     const end = page.rows.at(-1)?.after.index ?? 0;
     const from = at;
     while ((all[at]?.after.index ?? Infinity) <= end) at += 1;
@@ -64,16 +64,19 @@ export function paginate(
     const isSame = rows.length === page.rows.length && rows.every((row, i) => row === page.rows[i]);
     const last = pages.at(-1)?.rows;
     if (rows.length === 0) continue;
-    if (last !== undefined && last.length + rows.length <= rowsMax)
+    if (last !== undefined && last.length + rows.length <= rowsMax) {
       pages[pages.length - 1] = { rows: [...last, ...rows] };
-    else pages.push(isSame ? { rows, same: page } : { rows });
+    } else {
+      pages.push(isSame ? { rows, same: page } : { rows });
+    }
   }
   const lastCount = pages.at(-1)?.rows.length ?? Infinity;
   if (lastCount + all.length - at < rowsMax) {
     pages.pop();
     at -= lastCount;
   }
-  for (; all.length - at >= rowsMax; at += rowsMax)
+  for (; all.length - at >= rowsMax; at += rowsMax) {
     pages.push({ rows: all.slice(at, at + rowsMax) });
+  }
   return { pages, rest: all.slice(at) };
 }

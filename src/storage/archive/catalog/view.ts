@@ -24,15 +24,15 @@ export interface ArchiveView {
   readonly head: Head;
   /** In the order of their indexes. There can be gaps between them. */
   readonly packs: readonly Row[];
-  /** They continue the last pack without a gap. The first one can begin inside that pack. */
+  /** The tail objects, which continue the last pack without a gap. The first one can begin inside that pack. */
   readonly tail: readonly Row[];
   /** The erasures in `head` and in the whole tail. Every restore applies all of them. */
   readonly erasures: readonly KnownErasure[];
   /** The index after the last entry; 0 if there is none. */
   readonly nextIndex: number;
   /**
-   * Why `tail` and `nextIndex` end before the archive does. `erasures` has those of the later objects
-   * too, but lacks those of the lost entries.
+   * Set if a missing or damaged tail object cuts `tail` and `nextIndex` short. `erasures` still includes the erasures
+   * of later objects, but not those of the lost entries.
    */
   readonly damage?: ProglogError | undefined;
 }
@@ -67,7 +67,7 @@ interface TailFacts {
   readonly erasures: readonly KnownErasure[];
 }
 
-/** Like `readArchive`, but a tail object that is missing or damaged only ends the view. */
+/** Like `readArchive`, but a tail object that is missing or damaged truncates the view instead of throwing. */
 export async function readIntactPart(
   store: ListableStore,
   options: CallOptions = {},
@@ -91,7 +91,7 @@ export async function readIntactPart(
   try {
     return await withListing(store, options, async (listing) => {
       last = viewOf(store, listing, await inParallel(listing.chain.objects, read));
-      // Only `withListing` can tell a loss from a deletion by the writer.
+      // Throw, because only `withListing` can tell a loss from a deletion by the writer.
       if (last.damage !== undefined) throw last.damage;
       return last;
     });
@@ -143,10 +143,10 @@ function tailMissing({ location }: ListableStore, index: number): ProglogError {
 }
 
 /**
- * Calls `use` with a listing. If either meets `DATA_LOSS`, the writer may have deleted an object
- * meanwhile, or a listing in another order may have missed an upload and shown the next one. So a loss
- * counts only if the same one repeats under the same `head`. Undefined if the location is empty. `admit`
- * can reject a `head` before its pages are read.
+ * Calls `use` with a listing. If listing or `use` fails with `DATA_LOSS`, the writer may have deleted an object
+ * meanwhile, or an unordered listing may have missed an upload and shown the next one. So a loss counts only if the
+ * same one repeats under the same `head`. Undefined if the location is empty. `admit` can reject a `head` before its
+ * pages are read.
  */
 export async function withListing<T>(
   store: ListableStore,
@@ -183,7 +183,7 @@ export async function withListing<T>(
       losses.add(loss);
     }
   }
-  const message = `the archive ${store.location} changes too fast to be read: try again`;
+  const message = `the archive ${store.location} is changing too fast to be read: try again`;
   throw new ProglogError("UNAVAILABLE", message);
 }
 
@@ -204,9 +204,9 @@ async function requireEmpty(store: ListableStore, { signal }: CallOptions): Prom
       // Retention deletes the first packs too, so only the operator knows whether they are lost.
       const ifLost =
         key !== HEAD_KEY && firstIndexOfPack(key) > 1
-          ? `. Its oldest pack is ${key}. A rebuild brings no older pack back: if its servers need one that is lost, see proglog archive give-up --help`
+          ? `. Its oldest pack is ${key}. A rebuild cannot recover older packs: if the servers need a lost pack, see proglog archive give-up --help`
           : "";
-      throw headless(`To write it again, ${rebuildSteps(store, { hasHead: false })}${ifLost}`);
+      throw headless(`To rebuild it, ${rebuildSteps(store, { hasHead: false })}${ifLost}`);
     }
     if (!isOwn) {
       const message = `${location} is neither an archive nor empty: it has "${printable(key)}". Use another location`;
@@ -214,13 +214,16 @@ async function requireEmpty(store: ListableStore, { signal }: CallOptions): Prom
     }
     hasObjects = true;
   }
-  if (hasObjects)
+  if (hasObjects) {
     throw headless(
       "They cannot be restored, because there is no pack. Delete them, or use another location",
     );
+  }
 }
 
-/** Like `Promise.all` over the items, `catalogReadsMax` at a time. No call outlasts the result. */
+/**
+ * Like `Promise.all` over the items, `catalogReadsMax` at a time. Settles only after all started calls have finished.
+ */
 export async function inParallel<T, R>(
   items: readonly T[],
   call: (item: T) => Promise<R>,
@@ -229,8 +232,9 @@ export async function inParallel<T, R>(
   let next = 0;
   const work = async (): Promise<void> => {
     try {
-      for (let at = next++; at < items.length; at = next++)
+      for (let at = next++; at < items.length; at = next++) {
         results[at] = await call(items[at] as T);
+      }
     } finally {
       next = items.length;
     }

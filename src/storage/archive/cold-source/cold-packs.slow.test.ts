@@ -28,14 +28,16 @@ async function tiered(
   options: Partial<ArchiveWriterOptions> = {},
   segmentBytesMax = 4_000,
 ) {
-  const [program, time, store] = [orders(60), new Time(), new MemoryStore()];
+  const program = orders(60);
+  const time = new Time();
+  const store = new MemoryStore();
   const server = await (await Server.open({ segmentBytesMax })).follow(program);
   const source = server.source();
   const reliance = {
     archiveId: undefined as string | undefined,
     coldEnd: 0,
     isCold: (fromIndex: number): boolean => fromIndex < reliance.coldEnd,
-    takeDoubted: () => [],
+    takeSuspectIndexes: () => [],
   };
   const ports = { store, clock: time.clock, random: seededRandom(1), reliance };
   const limits = { maintenanceIntervalMs: 1_000, checkIntervalMs: 1_000 };
@@ -178,8 +180,9 @@ describe("an archive that is the only copy", () => {
 
   test("returns any range, also after a rewrite and with a damaged index", async (t) => {
     const { store, program, packs, read, settle, coldOf } = await tiered(t);
-    for (let from = 1; from < 40; from += 3)
+    for (let from = 1; from < 40; from += 3) {
       assert.deepEqual(await read(from, from + 20), range(from, from + 20));
+    }
     program.erase(ORDERS, 0, 1);
     await settle();
     assert.ok(!store.objects.has(keyOf(packs[0])));
@@ -361,7 +364,7 @@ describe("an archive that is the only copy", () => {
       head().erasures.map(({ from }) => from),
       [0],
     );
-    assert.match(writer.status.problem ?? "", /may have erased content/);
+    assert.match(writer.status.problem ?? "", /may contain both erased content/);
     store.objects.delete(key);
     await settle();
     assert.deepEqual([head().erasures, writer.status.problem], [[], null]);
@@ -411,7 +414,9 @@ describe("an archive that is the only copy", () => {
     store.objects.delete("head");
     await rebuildHead({ store });
     const source = (await serverOf(program)).source();
-    await assert.rejects(runBackup({ store, source }), { message: /cannot take a backup/ });
+    await assert.rejects(runBackup({ store, source }), {
+      message: /a backup cannot be written to it/,
+    });
   });
 
   test("keeps a frozen pack while the log needs it, and sweeps beside it", async (t) => {

@@ -1,6 +1,6 @@
 /**
- * The archive's side of tiering: it answers a log's questions about packs, and reads entries from
- * them. `storage/log/tiering/tiering.ts` explains tiering, and does the evictions.
+ * The archive's side of tiering: it tells the log which packs exist, and reads entries from them.
+ * `storage/log/tiering/tiering.ts` explains tiering, and does the evictions.
  */
 import {
   assert,
@@ -62,11 +62,10 @@ interface Step {
 }
 
 /**
- * The packs of a continuous archive as the source of a log's cold segments. It changes nothing
- * in the store.
+ * The packs of a continuous archive as the source of a log's cold segments. It changes nothing in the store.
  *
- * Readers skip the records of a `DATA_LOSS`. So every failure is `UNAVAILABLE`, unless the server's own
- * archive answers and lacks the entries. If the location lacks that archive, the error has the detail `absent`.
+ * Readers skip records that fail with `DATA_LOSS`. So every failure is `UNAVAILABLE`, unless the server's own archive
+ * responds but lacks the entries. If the location lacks that archive, the error has the detail `absent`.
  */
 export class ColdPacks implements ColdSource {
   readonly runs: RunSource;
@@ -77,7 +76,7 @@ export class ColdPacks implements ColdSource {
   readonly #sortedPacks: SortedPacks;
   #listed: ListedPacks | undefined;
   #listing: Promise<ListedPacks> | undefined;
-  /** The last listing for evictions; undefined in the promise if it has failed. */
+  /** The cached listing on which evictions are based. The promise resolves with undefined if listing failed. */
   #forEvictions: { untilMs: number; listed: Promise<ListedPacks | undefined> } | undefined;
   /** The archive that the last successful `covers` has checked. */
   #coveringId: string | undefined;
@@ -99,7 +98,7 @@ export class ColdPacks implements ColdSource {
     const rows = listed?.verified(from.index, to.index) ?? [];
     const end = rows.at(-1)?.after;
     if (listed === undefined || end === undefined) return false;
-    // Reads need only the archive's id, so that they continue after `cluster recover`.
+    // Evictions require ownership. Reads need only the archive's id, so that they keep working after `cluster recover`.
     if (listed.head.owner !== this.#options.log.clusterId) return false;
     try {
       // The owner is not enough: a copy of a data directory has the same cluster id, and other entries from some index
@@ -114,8 +113,9 @@ export class ColdPacks implements ColdSource {
     } catch (error) {
       // The whole store is failing, not just one pack. Drop the cached listing, so that the next call lists again and
       // that one failure applies to all segments. Otherwise each segment would wait for its own request to fail.
-      if (worldsError(error).code !== "DATA_LOSS" && !isFrozen(error))
+      if (operationalError(error).code !== "DATA_LOSS" && !isFrozen(error)) {
         this.#forEvictions = undefined;
+      }
       return false;
     }
     this.#coveringId = String(listed.head.archiveId);
@@ -141,7 +141,7 @@ export class ColdPacks implements ColdSource {
   }
 
   /**
-   * Passes the entries from `fromIndex` to `toIndex` in order, without those that retention has deleted.
+   * Calls `take` with the entries from `fromIndex` to `toIndex` in order, without those that retention has deleted.
    * `DATA_LOSS` has the details `from_index` and `to_index`.
    */
   async read(
@@ -210,7 +210,7 @@ export class ColdPacks implements ColdSource {
     });
   }
 
-  /** A generator, so that an error of its consumer does not count as one of the store. */
+  /** This is a generator so that errors thrown by its consumer are not mistaken for store errors. */
   async *#steps(fromIndex: number, toIndex: number, signal: AbortSignal): AsyncGenerator<Step> {
     const { store } = this.#ports;
     let listed = this.#listed ?? (await unlessAborted(this.#list(), signal));
@@ -220,11 +220,13 @@ export class ColdPacks implements ColdSource {
       const found = listed.from(next);
       const row = found !== undefined && found.before.index <= next ? found : undefined;
       try {
-        if (row === undefined)
+        if (row === undefined) {
           throw new ProglogError("DATA_LOSS", `no pack in ${store.location} has entry ${next}`);
+        }
         const byteRange = await unlessAborted(this.#indexes.find(row, next, toIndex), signal);
-        if (byteRange.to - byteRange.from >= limits.replayRequestBytesMin)
+        if (byteRange.to - byteRange.from >= limits.replayRequestBytesMin) {
           this.#indexes.fetchAhead(listed.from(row.after.index));
+        }
         const range = { fromIndex: next, toIndex };
         let memory: ArrayBuffer | undefined;
         const access = { store, signal, sortedPacks: this.#sortedPacks };
@@ -235,7 +237,7 @@ export class ColdPacks implements ColdSource {
           yield { entries, row, memory };
         }
       } catch (caught) {
-        const error = worldsError(caught);
+        const error = operationalError(caught);
         if (row !== undefined) this.#sortedPacks.forget(row);
         if (isFrozen(caught) && row !== undefined) throw frozenAt(caught, row, next);
         const mayBeReplaced =
@@ -245,22 +247,25 @@ export class ColdPacks implements ColdSource {
         // twice, and a `head` that was requested after that still lists it.
         await unlessAborted(Promise.allSettled([this.#listing]), signal);
         listed = await unlessAborted(this.#list(), signal);
-        // A rebuild of `head` cannot know of lost packs behind the last one.
-        if (listed.from(next) === undefined && failures.length > 0)
+        // A rebuilt `head` does not record lost packs after its last pack, so check the store itself.
+        if (listed.from(next) === undefined && failures.length > 0) {
           throw unavailable(await this.#absentFrom(listed.head.packsEnd, error));
+        }
         const [key = "", listedKey] = [found, listed.from(next)].map((each) => each && keyOf(each));
-        if (hasCode(error, "DATA_LOSS") && failures.includes(key) && key === listedKey)
+        if (hasCode(error, "DATA_LOSS") && failures.includes(key) && key === listedKey) {
           throw lossOf(error, found as Row, next, toIndex);
+        }
         failures.push(key);
       }
     }
   }
 
   #recent(): Promise<ListedPacks | undefined> {
-    if (this.#forEvictions !== undefined && this.#clock.monotonic() < this.#forEvictions.untilMs)
+    if (this.#forEvictions !== undefined && this.#clock.monotonic() < this.#forEvictions.untilMs) {
       return this.#forEvictions.listed;
+    }
     const listed = this.#list()
-      .catch((error: unknown) => void worldsError(error))
+      .catch((error: unknown) => void operationalError(error))
       .finally(() => (recent.untilMs = this.#clock.monotonic() + limits.coldHeadAgeMsMax));
     const recent: { untilMs: number; listed: Promise<ListedPacks | undefined> } = {
       untilMs: Infinity,
@@ -281,32 +286,34 @@ export class ColdPacks implements ColdSource {
     const ports = this.#ports;
     const { store, signal } = ports;
     const { reliance } = this.#options;
-    const former = this.#listed;
-    if (former && former.head.token === (await readHeadSummary(store, { signal }))?.token)
-      return former;
+    const previous = this.#listed;
+    if (previous && previous.head.token === (await readHeadSummary(store, { signal }))?.token) {
+      return previous;
+    }
     const head = (await readHead(store, { signal }))?.head;
     const wrong = wrongArchive(store, head, reliance.archiveId);
     if (head === undefined) throw await this.#withoutHead(wrong);
     // The packs under a rebuilt `head` can be this server's own, so their records must not be offered as lost.
     if (wrong !== undefined && head.owner === NO_OWNER) throw wrong;
     if (wrong !== undefined && head.owner !== this.#options.log.clusterId) throw absent(wrong);
-    const known = former?.head.archiveId === head.archiveId ? former.pages : [];
+    const known = previous?.head.archiveId === head.archiveId ? previous.pages : [];
     const pages = await inParallel(head.pages, async (link) => {
       return known.find((page) => pageKey(page.link) === pageKey(link)) ?? readPage(ports, link);
     });
     const listed = new ListedPacks(head, pages);
     if (wrong !== undefined) {
-      if (!(await this.#replacesFormer(listed))) throw absent(wrong);
+      if (!(await this.#replacesPreviousArchive(listed))) throw absent(wrong);
       await this.#options.storeArchiveId(String(head.archiveId));
     }
     return (this.#listed = listed);
   }
 
   /**
-   * A leader begins a new archive when it has no cold segment left. The other servers can then use that one for
-   * theirs, on the conditions of an eviction: verified packs have the entries, and end at a position of this log.
+   * Whether this archive can replace the one that the cold segments rely on. A leader starts a new archive when it has
+   * no cold segments left. Other servers may switch to it under the same conditions as for an eviction: verified packs
+   * hold the entries, and end at a position that is in this log.
    */
-  async #replacesFormer({ head, rows, missing }: ListedPacks): Promise<boolean> {
+  async #replacesPreviousArchive({ head, rows, missing }: ListedPacks): Promise<boolean> {
     const { reliance, log } = this.#options;
     const end = rows.findLast(({ after }) => after.index <= head.verifiedEnd)?.after;
     // Only a local entry can be compared, because reading a cold entry would wait for this very call.
@@ -325,7 +332,7 @@ export class ColdPacks implements ColdSource {
         ? absent(error)
         : error;
     } catch (failure) {
-      return worldsError(failure);
+      return operationalError(failure);
     }
   }
 
@@ -351,22 +358,23 @@ export class ColdPacks implements ColdSource {
   /** The key of a pack in the store, listed or not, whose first index is accepted. */
   async #findPack(accepts: (firstIndex: number) => boolean): Promise<string | undefined> {
     const { store, signal } = this.#ports;
-    for await (const { key } of store.list(PACK_PREFIX, { signal }))
+    for await (const { key } of store.list(PACK_PREFIX, { signal })) {
       if (accepts(firstIndexOfPack(key))) return key;
+    }
     return undefined;
   }
 }
 
 /** `row` is the pack with the entry `fromIndex`, or the one after its gap. */
 function lossOf(cause: ProglogError, row: Row, fromIndex: number, toIndex: number): ProglogError {
-  // The rest of a damaged pack may be readable.
+  // The rest of a damaged pack may be readable, so report only the requested entries as lost.
   const packEnd = Math.min(row.after.index, isMissingObject(cause) ? Infinity : toIndex + 1);
   const end = row.before.index > fromIndex ? row.before.index : packEnd;
   const details = { from_index: String(fromIndex), to_index: String(end - 1) };
   return new ProglogError("DATA_LOSS", cause.message, { cause, details });
 }
 
-/** The log asks the other replicas for these entries, but its readers must not skip them. */
+/** The error for entries in a frozen pack. The log fetches them from other replicas, and readers must not skip them. */
 function frozenAt(cause: ProglogError, { after }: Row, fromIndex: number): ProglogError {
   const range = { from_index: String(fromIndex), to_index: String(after.index - 1) };
   const details = { ...range, frozen: "true" };
@@ -392,13 +400,13 @@ function unlessAbsent(error: unknown): undefined {
 
 /** Wraps an error as `UNAVAILABLE`. Only the detail `absent` is kept, because others can tell clients not to retry. */
 function unavailable(cause: unknown): ProglogError {
-  const message = `cold records cannot be fetched now: ${worldsError(cause).message}`;
+  const message = `cold records cannot be fetched now: ${operationalError(cause).message}`;
   const details = isAbsent(cause) ? { absent: "true" } : {};
   return new ProglogError("UNAVAILABLE", message, { cause, details });
 }
 
 /** Returns an operational error. Anything other than a `ProglogError` is a bug, and is rethrown. */
-function worldsError(error: unknown): ProglogError {
+function operationalError(error: unknown): ProglogError {
   if (error instanceof ProglogError) return error;
   throw error;
 }

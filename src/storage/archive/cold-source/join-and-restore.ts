@@ -35,8 +35,9 @@ function current<T>(
 ): Promise<T> {
   return reading.run(() => {
     const row = reading.chain.with(before.index)?.row;
-    if (row?.before.index === before.index && row.after.index === after.index)
+    if (row?.before.index === before.index && row.after.index === after.index) {
       return read(reading, row);
+    }
     throw overtaken(reading.store);
   });
 }
@@ -45,12 +46,13 @@ async function coldPackOf(reading: Reading, row: Row): Promise<ColdPack> {
   const side = await readSide(reading, row);
   const sizeBytes = row.sectionBytes.log;
   const { index, time, parts } = await readIndexes(reading, row);
-  if (Indexes.decode({ index, time }, side.previousTerm, sizeBytes) === undefined)
+  if (Indexes.decode({ index, time }, side.previousTerm, sizeBytes) === undefined) {
     throw damagedObject(reading.store, keyOf(row), "its index is invalid");
+  }
   return { side, sizeBytes, index, time, parts };
 }
 
-/** The pack that a merge has made of this one and its neighbours, as far as the reading knows. */
+/** The pack into which this pack was merged, if the current view of the archive shows one. */
 function mergedWith({ chain }: Reading, { before, after }: Row): Row | undefined {
   const row = chain.with(before.index)?.row;
   if (row === undefined || row.after.index < after.index) return undefined;
@@ -60,7 +62,7 @@ function mergedWith({ chain }: Reading, { before, after }: Row): Row | undefined
 /** Why a pack cannot become a cold segment. `lost` means missing or damaged. */
 export type Unreadable = "lost" | "frozen";
 
-/** For `catch`: other errors are thrown again. */
+/** Classifies a caught error, and rethrows it unless the pack is lost or frozen. */
 export function whyUnreadable(error: unknown): Unreadable {
   if (isFrozen(error)) return "frozen";
   if (hasCode(error, "DATA_LOSS")) return "lost";
@@ -70,7 +72,7 @@ export function whyUnreadable(error: unknown): Unreadable {
 export interface ColdHistory {
   /** The log to fill, which must be new. */
   readonly log: Log;
-  /** In order. The entries in a gap between them are lost. */
+  /** The packs in index order. The entries in a gap between them are lost. */
   readonly packs: readonly Row[];
   /** Whether the entries between the log start and the first pack are lost too. */
   readonly lacksFirst?: boolean | undefined;
@@ -95,11 +97,14 @@ export interface Stretch {
   readonly why: Unreadable;
   readonly start: Cursor;
   readonly end: Cursor;
-  /** None for a gap. */
+  /** The unreadable packs; empty for a gap between packs. */
   readonly rows: readonly Row[];
 }
 
-/** Lost and frozen entries stay apart, because readers skip all records of a segment that has lost some. */
+/**
+ * Keeps lost and frozen entries in separate stretches, because readers skip a whole segment if any of its entries are
+ * lost.
+ */
 function stretchesOf(
   start: Cursor,
   unread: readonly { readonly row: Row; readonly why: Unreadable }[],
@@ -113,7 +118,9 @@ function stretchesOf(
     if (last?.why === why) {
       last.end = to;
       last.rows.push(...rows);
-    } else stretches.push({ why, start: from, end: to, rows });
+    } else {
+      stretches.push({ why, start: from, end: to, rows });
+    }
   };
   for (const { row, why } of unread) {
     extend("lost", row.before, []);
@@ -146,14 +153,14 @@ export async function resetCold(reading: Reading, history: ColdHistory): Promise
   // If a rebuild has left out the first pack, no object records the term and the time before that pack.
   const beginning = lacksFirst ? { index, offset, term: 0, appendedAt: 0 } : first;
   const unread: { readonly row: Row; readonly why: Unreadable }[] = [];
-  let former: Row | undefined;
+  let previous: Row | undefined;
   const sideOf = async ({ start, rows: [row] }: Stretch): Promise<PrefixMarker | undefined> => {
     if (start.index === 1) return log.entries.prefixMarker();
-    if (former?.after.index === start.index) return sideAfter(reading, former, newState());
+    if (previous?.after.index === start.index) return sideAfter(reading, previous, newState());
     return row?.before.index === start.index ? sideBefore(reading, row) : undefined;
   };
   async function* standIns(next: PrefixMarker): AsyncGenerator<LostPack> {
-    const from = former?.after ?? beginning;
+    const from = previous?.after ?? beginning;
     const stretches = stretchesOf(from, unread.splice(0), cursorOfMarker(next));
     for (const stretch of stretches) {
       const { start, end, rows } = stretch;
@@ -185,11 +192,12 @@ export async function resetCold(reading: Reading, history: ColdHistory): Promise
         }
         const row = left.shift() as Row;
         rereads = 0;
-        if (typeof pack === "string") unread.push({ row, why: pack });
-        else {
+        if (typeof pack === "string") {
+          unread.push({ row, why: pack });
+        } else {
           yield* standIns(pack.side);
           yield pack;
-          former = row;
+          previous = row;
         }
       }
     }
@@ -201,14 +209,14 @@ export async function resetCold(reading: Reading, history: ColdHistory): Promise
 export interface JoinPlan {
   readonly view: ArchiveView;
   readonly packs: readonly Row[];
-  /** Whether the archive is known to lack some of their entries, which the leader may then be unable to send. */
+  /** Whether the archive is known to lack some of the planned entries, which the leader may then be unable to send. */
   readonly hasLosses: boolean;
 }
 
 /**
- * For a server that will join the owner of the archive: the verified packs from the log start on,
- * and one more. That one only supplies the state after the others, which is stored at its
- * beginning. The leader sends the entries from there on. Undefined if that would save nothing.
+ * Selects the packs for a server that will join the archive's cluster: the verified packs from the log start on, plus
+ * the next pack. The extra pack supplies only its initial state, and the leader sends the entries from there on.
+ * Returns undefined if using the archive would save nothing.
  */
 export async function planJoin(options: ReadOptions): Promise<JoinPlan | undefined> {
   const { store, signal, retry } = commandPorts(options);
@@ -235,9 +243,13 @@ export async function planJoin(options: ReadOptions): Promise<JoinPlan | undefin
   return packs.length > 1 || isLeftOut ? { view, packs, hasLosses } : undefined;
 }
 
-/** Whether a rebuild has left out the first pack. A first upload may only lack the entry that moves the log start. */
+/**
+ * Whether a rebuild has left out the first pack. This cannot be inferred during a first upload, which may not yet have
+ * reached the entry that advances the log start.
+ */
 function lacksFirstPack({ head, packs }: ArchiveView): boolean {
-  const [first, last] = [packs[0], packs.at(-1)] as [Row, Row];
+  const first = packs[0] as Row;
+  const last = packs.at(-1) as Row;
   return !head.isFirstUpload && first.before.index > last.logStartAfter;
 }
 

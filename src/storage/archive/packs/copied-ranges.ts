@@ -8,9 +8,9 @@ const ROW_BYTES = 28;
 const CHECKSUM_BYTES = 4;
 
 /**
- * The section `copies` of a pack: for each compacted partition, the offsets between which the pack has
- * records in copies. Every round writes a surviving record again, so its offset does not tell which
- * packs have it. With this section, an erasure needs one small request for a pack.
+ * The `copies` section of a pack: for each compacted partition, the offset range of the records that compaction copied
+ * into the pack. Every compaction round rewrites surviving records, so a record's offset does not reveal which packs
+ * hold it. With this section, an erasure needs only one small request per pack.
  */
 export class CopiedRanges {
   readonly #byOrigin = new Map<string, CopiedRange>();
@@ -19,7 +19,8 @@ export class CopiedRanges {
     const { topicId, partition } = origin;
     const key = keyOf(origin);
     const known = this.#byOrigin.get(key) ?? range;
-    const [from, to] = [Math.min(known.from, range.from), Math.max(known.to, range.to)];
+    const from = Math.min(known.from, range.from);
+    const to = Math.max(known.to, range.to);
     this.#byOrigin.set(key, { topicId, partition, from, to });
   }
 
@@ -51,8 +52,9 @@ export class CopiedRanges {
   /** Decodes a non-empty section. Undefined if it is damaged. */
   static decode(bytes: Uint8Array): CopiedRanges | undefined {
     const end = bytes.length - CHECKSUM_BYTES;
-    if (end % ROW_BYTES !== 0 || getU32(bytes, end) !== crc32(bytes.subarray(0, end)))
+    if (end % ROW_BYTES !== 0 || getU32(bytes, end) !== crc32(bytes.subarray(0, end))) {
       return undefined;
+    }
     const ranges = new CopiedRanges();
     for (let at = 0; at < end; at += ROW_BYTES) {
       const origin = { topicId: getU64(bytes, at), partition: getU32(bytes, at + 8) };

@@ -1,4 +1,6 @@
-/** Reads the entries of a few partitions from a pack, through its indexes. Every damage is `DATA_LOSS`. */
+/**
+ * Reads the entries of a few partitions from a pack, through its indexes. Any corruption is reported as `DATA_LOSS`.
+ */
 import { DEFAULT_TOPIC_ID, firstIndexWhere, Semaphore } from "#base";
 import type { Entry, ProglogError } from "#base";
 import {
@@ -37,7 +39,7 @@ interface Seen {
   readonly ends: Map<string, number>;
 }
 
-/** The entries of one row of an index. They begin less than `indexIntervalBytes` behind `position`. */
+/** The entries of one row of an index. They begin less than `indexIntervalBytes` after `position`. */
 interface Lookup {
   readonly position: number;
   readonly isComplete: (seen: Seen) => boolean;
@@ -74,13 +76,13 @@ export class IndexedPack {
     return this.#intact(await (await this.#openParts()).topicIds(this.#section));
   }
 
-  /** The index ranges of the pack's lost skips. */
+  /** The index ranges that an operator has given up as lost, which the pack stores as skip entries. */
   async givenUp(): Promise<{ readonly fromIndex: number; readonly toIndex: number }[]> {
     const { givenUp } = this.#intact(await (await this.#openParts()).aborted(this.#section));
     return givenUp.map(({ from, to }) => ({ fromIndex: from, toIndex: to - 1 }));
   }
 
-  /** Passes the entries with these indexes, and some around them. */
+  /** Calls `take` for the entries with these indexes, and for some neighbouring entries. */
   async readIndexes(indexes: readonly number[], take: TakeEntry): Promise<void> {
     if (indexes.length === 0) return;
     const offsets = await this.#openOffsets();
@@ -91,27 +93,30 @@ export class IndexedPack {
     await this.#read(lookups, take);
   }
 
-  /** Passes the entries with batches in these ranges, and some around them: in no order, and some twice. */
+  /**
+   * Calls `take` for the entries with batches in these ranges and for some neighbours, in any order and possibly twice.
+   */
   async readRanges(ranges: readonly Erasure[], take: TakeEntry): Promise<void> {
     const wanted = new Erasures();
     for (const range of ranges) wanted.add({ ...range, index: 0 });
     const lookups: Lookup[] = [];
     for (const [at, id] of wanted.all.entries()) {
-      const former = wanted.all[at - 1];
-      if (former !== undefined && comparePartitions(former, id) === 0) continue;
+      const previous = wanted.all[at - 1];
+      if (previous !== undefined && comparePartitions(previous, id) === 0) continue;
       const rows = await this.#rowsFrom(id, id.from);
       const key = partitionKey(id);
       for (const [number, { offset, position }] of rows.entries()) {
         const to = rows[number + 1]?.offset ?? Infinity;
         const end = to > offset ? wanted.within(id, { from: offset, to }).at(-1)?.to : undefined;
-        if (end !== undefined)
+        if (end !== undefined) {
           lookups.push({ position, isComplete: ({ ends }) => (ends.get(key) ?? 0) >= end });
+        }
       }
     }
     await this.#read(lookups, take);
   }
 
-  /** Passes all entries, and checks every byte. This needs no index, so it also reads a tail object. */
+  /** Calls `take` for all entries, and checks every byte. This needs no index, so it also reads a tail object. */
   readAll(take: TakeEntry): Promise<void> {
     const frames = async ({ entries }: Frames): Promise<void> => {
       for (const entry of entries) await take(entry);
@@ -145,19 +150,22 @@ export class IndexedPack {
       if (isNear && to - last.from <= limits.readBytesMax) {
         last.to = Math.max(last.to, to);
         last.lookups.push(lookup);
-      } else runs.push({ from: lookup.position, to, lookups: [lookup] });
+      } else {
+        runs.push({ from: lookup.position, to, lookups: [lookup] });
+      }
     }
     await inParallel(runs, (run) => downloads.run(() => this.#readRun(offsets, run, take)));
   }
 
   /**
-   * Where the first request for a lookup ends. The last entry of a lookup can be a large one of another
-   * partition, so a large entry is read at once only if it is the first.
+   * Where the first request for a lookup ends. The last entry of a lookup can be a large one of another partition, so a
+   * large entry is included in that request only if it is the lookup's first entry.
    */
   #firstEnd(offsets: OffsetIndex, position: number): number {
     const end = this.#endOf(offsets, position);
     const at = firstRowFrom(offsets, position);
-    const [own, next] = [offsets.row(at), offsets.row(at + 1)];
+    const own = offsets.row(at);
+    const next = offsets.row(at + 1);
     const isAlone = own?.position === position && next?.index === own.index + 1;
     const ownEnd = isAlone ? next.position : 0;
     return Math.max(ownEnd, Math.min(end, position + 2 * baseLimits.indexIntervalBytes));
@@ -205,7 +213,7 @@ export class IndexedPack {
     return (this.#parts ??= this.#intact(await PartsFile.open(this.#section, log)));
   }
 
-  /** Blocks count from the end of the section, so that the first request has its directory. */
+  /** Blocks are aligned to the end of the section, so that the first request fetches the section's directory. */
   async #readParts(into: Uint8Array, position: number): Promise<number> {
     const size = this.#row.sectionBytes.parts;
     const end = Math.min(size, position + into.length);
@@ -234,7 +242,7 @@ export class IndexedPack {
   }
 
   #intact<T>(read: T | undefined): T {
-    if (read === undefined) throw this.#damaged("its index of partitions is invalid");
+    if (read === undefined) throw this.#damaged("its partition index is invalid");
     return read;
   }
 

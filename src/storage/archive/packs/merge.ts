@@ -1,7 +1,8 @@
 /**
  * Merges neighbouring packs into one sparse pack, as a log merges its segments (`storage/log/sparse/merge.ts`). It
- * finds the live entries through the indexes of the packs, and downloads little else. So it has the same proof: the
- * states around the inputs say which offsets they have, and the bytes of the result must have all live ones.
+ * finds the live entries through the indexes of the packs, and downloads little else. It therefore uses the same safety
+ * check (`Proof`): the states around the inputs say which offsets they have, and the bytes of the result must have all
+ * live ones.
  */
 import { assert, ProglogError } from "#base";
 import {
@@ -27,7 +28,7 @@ import { PackSpool, type SpoolOptions } from "./spool.ts";
 import { damagedObject, readSide, readSideAfter } from "./stored.ts";
 import type { ReadAccess } from "./stored.ts";
 
-/** A pack, and where the state after it is. */
+/** A pack and its successor, which together provide the state after the pack. */
 export interface Neighbours {
   readonly row: Row;
   /**
@@ -38,7 +39,7 @@ export interface Neighbours {
 }
 
 export interface MergeInput extends Neighbours {
-  /** False saves all requests for most packs. The proof does not rely on it. */
+  /** A hint: if false, most packs are merged without any request. The safety check (`Proof`) does not rely on it. */
   readonly mayHaveLive: boolean;
 }
 
@@ -75,8 +76,9 @@ export class Boundaries {
     const marker = await read(this.#access, row);
     assert(marker.firstIndex === index, "a dense pack is merged only if another one continues it");
     // The offsets of an incomplete state are guessed, so the proof cannot use them.
-    if (flagsOfTable(topicsIn(marker.state)).isIncomplete)
+    if (flagsOfTable(topicsIn(marker.state)).isIncomplete) {
       throw damagedObject(this.#access.store, keyOf(row), "its state is incomplete");
+    }
     return (this.#last = marker);
   }
 }
@@ -86,7 +88,8 @@ export function spanOf(
   before: PrefixMarker,
   after: PrefixMarker,
 ): LogSpan {
-  const [first, last] = [topicsIn(before.state), topicsIn(after.state)];
+  const first = topicsIn(before.state);
+  const last = topicsIn(after.state);
   return { start, end, before: new TopicRows(first), after: new TopicRows(last) };
 }
 
@@ -125,7 +128,7 @@ async function mergeInto(
   const decoder = new FrameReader(first.before, (why) => {
     return new ProglogError(
       "DATA_LOSS",
-      `the packs from ${keyOf(first)} on have wrong indexes: ${why}`,
+      `the packs from ${keyOf(first)} onwards have invalid indexes: ${why}`,
     );
   });
   const coverage = new Coverage();

@@ -72,9 +72,9 @@ export class PackSorter {
   #flush(): void {
     const bytes = this.#buffer?.subarray(0, this.#length);
     if (bytes === undefined || bytes.length === 0) return;
-    // A directory is smaller than its chunk.
-    const hasRoom = this.#sectionBytes + CHUNK_ROW_BYTES + bytes.length < RUNS_BYTES_MAX - 4;
-    if (hasRoom && sortInPlace(bytes) === "sorted") {
+    // A directory is smaller than its chunk, so the chunk's size is a safe upper bound.
+    const hasCapacity = this.#sectionBytes + CHUNK_ROW_BYTES + bytes.length < RUNS_BYTES_MAX - 4;
+    if (hasCapacity && sortInPlace(bytes) === "sorted") {
       const row = new Uint8Array(CHUNK_ROW_BYTES);
       putU32(row, 0, this.#position);
       putU64(row, 4, this.#fromIndex);
@@ -94,7 +94,7 @@ export class PackSorter {
   }
 }
 
-/** The second pass: the same frames, in pieces of any size, with the chunks of the first pass sorted. */
+/** The second pass. Takes the same frames, split at any boundaries, and sorts the chunks that the first pass chose. */
 export async function* sortedAgain(
   frames: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   chunks: readonly ChunkRange[],
@@ -102,20 +102,22 @@ export async function* sortedAgain(
   let position = 0;
   let number = 0;
   let buffer: Buffer | undefined;
-  for await (const piece of frames) {
-    for (let rest = piece; rest.length > 0;) {
+  for await (const bytes of frames) {
+    for (let rest = bytes; rest.length > 0;) {
       const chunk = chunks[number];
       const isSorted = chunk !== undefined && position >= chunk.position;
       const end = (chunk?.position ?? Infinity) + (isSorted ? chunk.sizeBytes : 0);
       const part = rest.subarray(0, Math.min(rest.length, end - position));
-      if (!isSorted) yield part;
-      else
+      if (!isSorted) {
+        yield part;
+      } else {
         (buffer ??= Buffer.allocUnsafeSlow(chunk.sizeBytes)).set(part, position - chunk.position);
+      }
       rest = rest.subarray(part.length);
       position += part.length;
       if (buffer === undefined || position < end) continue;
       if (wholeFramesBytes(buffer) < buffer.length || sortInPlace(buffer) !== "sorted") {
-        const message = "the entries of a pack have changed during its upload";
+        const message = "the entries of a pack changed during its upload";
         throw new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
       }
       yield buffer;

@@ -7,7 +7,7 @@ import {
   assert,
   concatBytes,
   ENTRY_TYPE,
-  formerBatchBytes,
+  originalBatchBytes,
   getU32,
   isEmptiedBatch,
   ProglogError,
@@ -40,9 +40,9 @@ import type { PackSpool, SpoolOptions } from "./spool.ts";
 /** A pack or a tail object that is ready for its upload, before it has a name. */
 export interface Pack {
   readonly facts: RowFacts;
-  /** What its entries erase, also the skipped ones. */
+  /** The erasures in the pack's entries, including entries that skips have replaced. */
   readonly erasures: readonly KnownErasure[];
-  /** The erasures that the state before a pack remembers. After a gap, no entry has them. */
+  /** The erasures in the state before the pack. After a gap, no archived entry records them. */
   readonly earlierErasures: readonly KnownErasure[];
   /** The index of the latest forgotten erasure in the state before the pack, or in the state after a sparse pack. */
   readonly forgottenIndex: number;
@@ -57,11 +57,11 @@ export interface NamedPack {
   readonly key: string;
   readonly row: Row;
   /**
-   * The body of a log's pack reads the log again. If the entries have changed there, it throws an
-   * `UNAVAILABLE` that is not retryable: make the pack again.
+   * For a pack built from the local log, reading the body rereads the log. If the entries have changed, that throws a
+   * non-retryable `UNAVAILABLE`, and the pack must be rebuilt.
    */
   readonly body: ObjectBody;
-  /** Set if a job can upload it. */
+  /** Set if a worker thread can upload the object straight from the log's files. */
   readonly inFiles?: BodyInFiles;
   /** Set instead of `inFiles` if a worker thread holds the body. Resolves with true if the object is stored. */
   readonly putInThread?: (signal: AbortSignal | undefined) => Promise<boolean | undefined>;
@@ -110,7 +110,10 @@ export function chunkBytesLike(rows: readonly RowFacts[]): number | undefined {
   return rows.some(isSorted) ? memoryPlan().sortedChunkBytes : undefined;
 }
 
-/** The state before the first entry of a pack, which the log lacks. Its segment ends before `nextIndex`. */
+/**
+ * Fetches the state before a pack's first entry from the archive, because the log lacks it. The entry's segment ends
+ * before `nextIndex`.
+ */
 export async function archivedStart(
   { archivedStateAt }: PackOptions,
   fromIndex: number,
@@ -129,7 +132,7 @@ export function nextStateIndex({ details }: ProglogError): number | undefined {
 
 type Chunks = ObjectBody["chunks"];
 
-/** Collects what a row says about entries. */
+/** Accumulates the statistics about entries that are stored in an object's row. */
 export class EntryFacts {
   readonly erasures: Erasures = new Erasures();
   readonly copied: CopiedRanges = new CopiedRanges();
@@ -156,10 +159,14 @@ export class EntryFacts {
     this.logBytes += bytes.length;
   }
 
-  /** Skipped erasures are only in the state after the entries, which began at `firstIndex`. */
+  /**
+   * Adds the erasures since `firstIndex` from the final state, which is the only record of erasures that skips have
+   * replaced.
+   */
   addErasuresOf(end: PrefixMarker, firstIndex: number): void {
-    for (const erasure of erasuresIn(end.state))
+    for (const erasure of erasuresIn(end.state)) {
       if (erasure.index >= firstIndex) this.erasures.add(erasure);
+    }
   }
 
   #note(entry: Entry): void {
@@ -169,7 +176,7 @@ export class EntryFacts {
       if (origin !== undefined) this.copied.add(origin, offsetsOf(batch));
     }
     if (type === ENTRY_TYPE.records) {
-      this.defaultBytes += formerBatchBytes(payload);
+      this.defaultBytes += originalBatchBytes(payload);
       this.#noteBatch(payload);
     } else if (type === ENTRY_TYPE.removal) {
       for (const each of decodeRemovals(payload).erasures) this.erasures.add({ ...each, index });
@@ -202,8 +209,9 @@ export class PackBuilder {
   readonly #sorter: PackSorter | undefined;
 
   private constructor(start: PrefixMarker, { needsMd5, sortedChunkBytes }: PackOptions) {
-    if (sortedChunkBytes !== undefined)
+    if (sortedChunkBytes !== undefined) {
       this.#sorter = new PackSorter(sortedChunkBytes, (bytes) => this.#hash(bytes));
+    }
     this.#md5 = needsMd5 === true ? createHash("md5") : undefined;
     this.entries = new EntryFacts(cursorOfMarker(start));
     this.#start = start;
@@ -220,8 +228,9 @@ export class PackBuilder {
   add(frames: Frames): void {
     const { entries, positions, bytes } = frames;
     const { logBytes } = this.entries;
-    for (let at = 0; at < entries.length; at++)
+    for (let at = 0; at < entries.length; at++) {
       this.#indexes.note(entries[at] as Entry, logBytes + (positions[at] as number));
+    }
     this.entries.add(frames);
     if (this.#sorter === undefined) this.#hash(bytes);
     else this.#sorter.add(frames);
@@ -233,8 +242,8 @@ export class PackBuilder {
   }
 
   /**
-   * `frames` yields the bytes of all added frames again. With `end`, the state after them, the pack is sparse. Skips
-   * require that, and raise `requiredCommitIndex` to their own.
+   * Completes the pack. `frames` must yield the bytes of all added frames again. Passing `end`, the state after the
+   * frames, makes the pack sparse. Skips require `end`, and raise `requiredCommitIndex` to their own value.
    */
   async finish(requiredCommitIndex: number, frames: Chunks, end?: PrefixMarker): Promise<Pack> {
     const { entries } = this;
@@ -261,7 +270,7 @@ export class PackBuilder {
       after,
       logStartBefore: start.logStart.index,
       logStartAfter: end?.logStart.index ?? (entries.logStart || start.logStart.index),
-      // No state is known between the ends of a sparse pack.
+      // No state is known inside a sparse pack, so a restore must reach at least its last entry.
       requiredCommitIndex:
         end === undefined
           ? requiredCommitIndex
@@ -303,13 +312,13 @@ export class PackBuilder {
   }
 
   async #encodeParts(logBytes: number): Promise<Uint8Array> {
-    const pieces: Uint8Array[] = [];
+    const chunks: Uint8Array[] = [];
     const write = (bytes: Uint8Array): Promise<void> => {
-      pieces.push(bytes);
-      return pieces.length > 2 ? nextTurn() : Promise.resolve();
+      chunks.push(bytes);
+      return chunks.length > 2 ? nextTurn() : Promise.resolve();
     };
     await this.#indexes.parts?.write({ write }, logBytes);
-    return concatBytes(pieces);
+    return concatBytes(chunks);
   }
 
   #hash(bytes: Uint8Array): void {
@@ -411,6 +420,7 @@ export function storedFrames(
 
 /** Views of at most `copyStepBytes`. */
 export function* inSteps(bytes: Uint8Array): Generator<Uint8Array, void, undefined> {
-  for (let at = 0; at < bytes.length; at += logLimits.copyStepBytes)
+  for (let at = 0; at < bytes.length; at += logLimits.copyStepBytes) {
     yield bytes.subarray(at, at + logLimits.copyStepBytes);
+  }
 }

@@ -19,7 +19,10 @@ const NONCE_BYTES = 12;
 export const TMPFS = 0x01021994;
 
 export interface SpoolOptions {
-  /** The first of these that is a writable disk with room gets the file. Without one, packs stay in memory. */
+  /**
+   * The file is created in the first of these directories that is on a writable disk with enough space. If there is
+   * none, packs stay in memory.
+   */
   readonly spoolDirectories?: readonly string[] | undefined;
 }
 
@@ -29,7 +32,7 @@ interface SpoolFile {
   readonly key: Buffer;
 }
 
-/** `spoolBlockBytes` in the file. */
+/** A block of `spoolBlockBytes` bytes in the file. */
 interface Block {
   readonly file: SpoolFile;
   readonly position: number;
@@ -72,10 +75,10 @@ export class PackSpool {
     }
     const buffer = (this.#buffer ??= Buffer.allocUnsafeSlow(limits.spoolBlockBytes));
     for (let at = 0; at < bytes.length;) {
-      const piece = bytes.subarray(at, at + buffer.length - this.#bufferedBytes);
-      buffer.set(piece, this.#bufferedBytes);
-      at += piece.length;
-      this.#bufferedBytes = (this.#bufferedBytes + piece.length) % buffer.length;
+      const slice = bytes.subarray(at, at + buffer.length - this.#bufferedBytes);
+      buffer.set(slice, this.#bufferedBytes);
+      at += slice.length;
+      this.#bufferedBytes = (this.#bufferedBytes + slice.length) % buffer.length;
       if (this.#bufferedBytes === 0) this.#parts.push(await this.#write(file, buffer));
     }
   }

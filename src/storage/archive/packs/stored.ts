@@ -1,4 +1,4 @@
-/** Reads packs and tail objects from a store. Every damage is `DATA_LOSS`. */
+/** Reads packs and tail objects from a store. Any corruption is reported as `DATA_LOSS`. */
 import { createHash } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { equalBytes, onAbort, ProglogError, throwIfAborted } from "#base";
@@ -50,7 +50,7 @@ import {
 import type { Row, Section } from "./row.ts";
 import { type Download, SortedPacks } from "./sorted-pack.ts";
 
-/** A store, and the signal that ends the reads. The ports of a catalog and a `Reading` have both. */
+/** A store, and the signal that aborts the reads. The ports of a catalog and a `Reading` have both. */
 export interface ReadAccess extends CallOptions {
   readonly store: ReadableStore;
   /** Keeps sorted chunks between reads of parts of a pack. */
@@ -85,9 +85,9 @@ async function open(
     const message = `${key} is missing from the archive ${store.location}: put it back if you have a copy`;
     throw new ProglogError("DATA_LOSS", message, { details: { key, missing: "true" } });
   }
-  const reader = new ChunkReader(object.chunks, () => damagedObject(store, key, "it ends early"));
+  const reader = new ChunkReader(object.chunks, () => damagedObject(store, key, "it is truncated"));
   if (object.sizeBytes === sizeBytes) return reader;
-  // A store releases an object only after its reading has begun.
+  // Start reading before closing, because a store releases an object only once reading has begun.
   await reader.isAtEnd().catch(() => undefined);
   await reader.close();
   throw damagedObject(store, key, `it has ${object.sizeBytes} bytes instead of ${sizeBytes}`);
@@ -111,10 +111,12 @@ export async function readRow(access: ReadAccess, object: ListedObject): Promise
   const { key, sizeBytes } = object;
   const range = { from: sizeBytes - ROW_BYTES, to: sizeBytes };
   const row = range.from > 0 && decodeRow(await readRange(access, object, range));
-  if (row === false || row === undefined)
+  if (row === false || row === undefined) {
     throw damagedObject(access.store, key, "it does not end with a valid row");
-  if (keyOf(row) !== key || objectBytes(row) !== sizeBytes)
-    throw damagedObject(access.store, key, "its row has another name or size");
+  }
+  if (keyOf(row) !== key || objectBytes(row) !== sizeBytes) {
+    throw damagedObject(access.store, key, "its name or size does not match its catalog row");
+  }
   return row;
 }
 
@@ -178,22 +180,25 @@ export async function readObject(
     }
     const decoder = new FrameReader(row.before, damaged);
     const decode = decoderOf(row, decoder);
-    for await (const piece of reader.pieces(log)) {
-      // The digest is that of the stored bytes. A plain pack is hashed in the steps of its frames, which are short.
-      if (isSorted(row)) hash?.update(piece);
-      for await (const frames of inTurns(decode(piece), access.signal)) {
+    for await (const chunk of reader.chunks(log)) {
+      // The digest covers the bytes as stored. An unsorted pack is hashed along with its frames, which keeps each step
+      // short.
+      if (isSorted(row)) hash?.update(chunk);
+      for await (const frames of inTurns(decode(chunk), access.signal)) {
         if (!isSorted(row)) hash?.update(frames.bytes);
         await visitor.frames(frames);
       }
     }
     const isSame = isSparse(row) ? isSamePlace : isSameCursor;
-    if (!isSame(decoder.end() ?? row.before, row.after))
+    if (!isSame(decoder.end() ?? row.before, row.after)) {
       throw damaged("its entries do not end where its row says");
-    for await (const piece of reader.pieces(index + time + parts + copies)) hash?.update(piece);
+    }
+    for await (const chunk of reader.chunks(index + time + parts + copies)) hash?.update(chunk);
     const end = isSparse(row) ? await nextSide("after", after) : undefined;
-    for await (const piece of reader.pieces(runs)) hash?.update(piece);
-    if (!equalBytes(await reader.bytes(ROW_BYTES), encodeRow(row)))
-      throw damaged("its row is not that of the catalog");
+    for await (const chunk of reader.chunks(runs)) hash?.update(chunk);
+    if (!equalBytes(await reader.bytes(ROW_BYTES), encodeRow(row))) {
+      throw damaged("its row does not match the catalog");
+    }
     if (hash?.digest().equals(row.sha256) === false) throw damaged("its SHA-256 is wrong");
     // Reading to the end lets a store use the connection again.
     await reader.isAtEnd();
@@ -204,11 +209,11 @@ export async function readObject(
 }
 
 /** Decodes the section `log` of an object from its beginning, or any part of one that is not sorted. */
-function decoderOf(row: Row, decoder: FrameReader): (piece: Uint8Array) => Iterable<Frames> {
-  if (!isSorted(row)) return (piece) => decoder.take(piece);
+function decoderOf(row: Row, decoder: FrameReader): (chunk: Uint8Array) => Iterable<Frames> {
+  if (!isSorted(row)) return (chunk) => decoder.take(chunk);
   const chunks = new ChunkStream();
-  return function* (piece) {
-    for (const bytes of chunks.take(piece)) yield* decoder.take(bytes);
+  return function* (chunk) {
+    for (const bytes of chunks.take(chunk)) yield* decoder.take(bytes);
   };
 }
 
@@ -248,14 +253,15 @@ export function checkInThread(
 async function* inTurns<T>(steps: Iterable<T>, signal: AbortSignal | undefined): AsyncGenerator<T> {
   let count = 0;
   for (const step of steps) {
-    // Most chunks have two steps: the frame that they complete, and the others.
+    // Do not yield for the usual two steps per chunk: the frame continued from the previous chunk, and the remaining
+    // frames.
     if (++count > 2) await nextTurn();
     throwIfAborted(signal);
     yield step;
   }
 }
 
-/** What the entries of an object erase. Needs no request if they erase nothing. */
+/** Reads the erasures in an object's entries. Makes no request if there are none. */
 export async function readErasures(access: ReadAccess, row: Row): Promise<readonly KnownErasure[]> {
   if (row.erasureCount === 0) return [];
   const entries = new EntryFacts(row.before);
@@ -291,8 +297,9 @@ export async function readEntries(
 }
 
 /**
- * The entries that an object has of a range, in steps. `byteRange` has their frames in the section `log`.
- * Only the checksums of these frames are checked. A skip is whole: it can begin before the range, and end after it.
+ * Yields an object's entries within an index range, in steps. `byteRange` locates their frames in the section `log`.
+ * Only the checksums of these frames are checked. Skips are not trimmed: one can begin before the range, and end after
+ * it.
  *
  * `onMemory` is called first if a job has downloaded the frames. It may keep their buffer, which nothing else uses
  * after the last step.
@@ -352,16 +359,17 @@ export async function* entriesAt(
   const reader = await open(access, objectOf(row), { from: to - leftBytes, to });
   const decode = decoderOf(row, decoder);
   try {
-    for await (const piece of reader.pieces(leftBytes)) {
-      leftBytes -= piece.length;
-      for await (const frames of inTurns(decode(piece), access.signal)) {
+    for await (const chunk of reader.chunks(leftBytes)) {
+      leftBytes -= chunk.length;
+      for await (const frames of inTurns(decode(chunk), access.signal)) {
         const entries = wantedIn(frames);
         if (entries.length === 0) continue;
         yield entries;
         if (next <= lastIndex) continue;
         // Reading to the end lets a store use the connection again.
-        if (leftBytes <= logLimits.copyStepBytes)
+        if (leftBytes <= logLimits.copyStepBytes) {
           await reader.bytes(leftBytes).then(() => reader.isAtEnd());
+        }
         return;
       }
     }
@@ -373,7 +381,7 @@ export async function* entriesAt(
 
 const NO_FRAMES = new Uint8Array(0);
 
-/** The intact frames at the beginning of a range, as far as the store has sent them in time. */
+/** Downloads a range, and returns the leading intact frames that arrived before the deadline. */
 export const framesJob: Job<
   StoreInput & { object: ListedObject; range: ByteRange },
   Uint8Array<ArrayBuffer>
@@ -388,9 +396,9 @@ export const framesJob: Job<
     try {
       const reader = await open({ store: storeAt(store), signal: stop.signal }, object, range);
       try {
-        for await (const piece of reader.pieces(bytes.length)) {
-          bytes.set(piece, received);
-          received += piece.length;
+        for await (const chunk of reader.chunks(bytes.length)) {
+          bytes.set(chunk, received);
+          received += chunk.length;
         }
         // Reading to the end lets a store use the connection again.
         await reader.isAtEnd();

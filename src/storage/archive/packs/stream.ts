@@ -51,11 +51,11 @@ export function streamEnd(nextIndex: number, requiredCommitIndex: number): Uint8
   return bytes;
 }
 
-function withLength(pieces: readonly Uint8Array[]): Uint8Array[] {
+function withLength(chunks: readonly Uint8Array[]): Uint8Array[] {
   const length = new Uint8Array(LENGTH_BYTES);
-  const lengthBytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
+  const lengthBytes = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
   putU32(length, 0, lengthBytes);
-  return [length, ...pieces.flatMap((piece) => [...inSteps(piece)])];
+  return [length, ...chunks.flatMap((chunk) => [...inSteps(chunk)])];
 }
 
 /**
@@ -76,13 +76,14 @@ async function receiveInto(
   fromIndex: number,
   options: PackOptions,
 ): Promise<Pack> {
-  const reader = new ChunkReader(chunks, () => invalid("it ends too early"));
+  const reader = new ChunkReader(chunks, () => invalid("it is truncated"));
   try {
     const start =
       (await nextState(reader)) ??
       (await archivedStart(options, fromIndex, getU64(await reader.bytes(INDEX_BYTES), 0)));
-    if (start.firstIndex !== fromIndex)
+    if (start.firstIndex !== fromIndex) {
       throw invalid(`it begins at index ${start.firstIndex}, not ${fromIndex}`);
+    }
     const builder = await PackBuilder.after(start, options);
     await receiveFrames(reader, start, builder, spool);
     const end = await reader.bytes(END_BYTES);
@@ -115,8 +116,8 @@ async function receiveFrames(
   for (;;) {
     const length = await nextLength(reader, bytesMax - builder.entries.logBytes);
     if (length === 0) return;
-    for await (const piece of reader.pieces(length)) {
-      for (const taken of decoder.take(piece)) {
+    for await (const chunk of reader.chunks(length)) {
+      for (const taken of decoder.take(chunk)) {
         const isFirst = builder.entries.logBytes === 0;
         const frames = isFirst ? continuing(taken, cursorOfMarker(start)) : taken;
         builder.add(frames);
@@ -131,8 +132,9 @@ async function receiveFrames(
 function continuing(frames: Frames, start: Cursor): Frames {
   const first = frames.entries[0] as Entry;
   const own = clipped(first, start);
-  if (own.index !== start.index || own.baseOffset !== start.offset || own.term < start.term)
+  if (own.index !== start.index || own.baseOffset !== start.offset || own.term < start.term) {
     throw invalid(`entry ${start.index} does not continue the entries before it`);
+  }
   return first.index === own.index ? frames : encodeFrames(frames.entries.with(0, own));
 }
 

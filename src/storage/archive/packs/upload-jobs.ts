@@ -17,7 +17,7 @@ import type { Row, RowFacts, RowName } from "./row.ts";
 
 export interface BuildInput {
   readonly entries: EntriesInFiles;
-  /** The object ends early after this size of entries. */
+  /** The object ends early once its entries reach this size. */
   readonly bytesMax: number;
   readonly name: RowName;
   readonly needsMd5: boolean;
@@ -30,7 +30,7 @@ export interface Built {
 }
 
 interface BuiltTail extends Built {
-  /** Each has a buffer of its own. */
+  /** Each element has its own buffer. */
   readonly frames: Uint8Array[];
 }
 
@@ -45,7 +45,7 @@ type PackJob = Job<
   Built & { readonly stateAfter: PrefixMarker | undefined }
 >;
 
-/** `newState` is that of `LogSourceOptions`. */
+/** For `newState`, see `LogSourceOptions`. */
 export function packJob(newState: () => SideState): PackJob {
   return {
     name: "archive.pack",
@@ -53,7 +53,7 @@ export function packJob(newState: () => SideState): PackJob {
       const { start, name, needsMd5, sortedChunkBytes } = input;
       const builder = await PackBuilder.after(start, { needsMd5, sortedChunkBytes });
       const state = input.needsStateAfter ? new ReplayedState(start, newState()) : undefined;
-      // A state may keep views of the entries.
+      // A state may keep views of the entries, so the read buffer can be reused only without a state.
       const how = { signal, reusesMemory: state === undefined };
       const read = await readPlain(input, builder.entries, how, (frames) => {
         builder.add(frames);
@@ -63,7 +63,8 @@ export function packJob(newState: () => SideState): PackJob {
       const { row, body } = (await builder.finish(0, () => [])).named(name);
       const rest = await allOf(body);
       const { side } = row.sectionBytes;
-      const [before, after] = [rest.subarray(0, side), rest.subarray(side)];
+      const before = rest.subarray(0, side);
+      const after = rest.subarray(side);
       const inFiles = { ...read, before, after, sortedChunks: builder.sortedChunks };
       return { row, md5: body.md5, inFiles, stateAfter: state?.marker() };
     },
@@ -115,8 +116,9 @@ async function readPlain(
       checksum = checksumOf(frames, checksum);
       add(frames);
     }
-    if (facts.hasEmptied || facts.erasures.count > 0)
+    if (facts.hasEmptied || facts.erasures.count > 0) {
       throw new ProglogError("UNAVAILABLE", "the entries have removed or erased records");
+    }
     if (facts.logBytes >= bytesMax) break;
   }
   return { entries: { ...entries, toIndex: facts.after.index - 1 }, checksum };
@@ -162,7 +164,7 @@ async function* framesOf(
   how: How,
 ): AsyncGenerator<Uint8Array> {
   const changed = (cause?: unknown): ProglogError => {
-    const message = `the entries from ${entries.fromIndex} on have changed in the log's files`;
+    const message = `the entries from ${entries.fromIndex} onwards have changed in the log's files`;
     return new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE, cause });
   };
   let leftBytes = sizeBytes - before.length - after.length;
@@ -182,7 +184,7 @@ async function* framesOf(
   if (leftBytes > 0 || found !== checksum) throw changed();
 }
 
-/** What a job has built. `frames` yields its frames on the event loop. */
+/** Wraps a job's result as a `Pack`. `frames` yields its frames on the event loop. */
 export function packOf(
   { row, md5, inFiles }: Built,
   frames: ObjectBody["chunks"],

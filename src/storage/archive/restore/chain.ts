@@ -1,13 +1,14 @@
 /**
- * Which indexes of an archive can be restored exactly. The entries up to an index are not always a
- * point in time: a later removal may have emptied their batches, and retention or a gap may have
- * taken entries that its log start still needs.
+ * Determines which indexes of an archive can be restored exactly. The entries up to an index do not always reproduce
+ * the log at that time: a later removal may have emptied their batches, and retention or a gap may have taken entries
+ * that its log start still needs.
  *
- * For example, entry 150 removes the records of entry 40, and the log empties that batch before it is
- * packed. The pack then *needs* 150. A restore to index 100 would lack records that the log had at
- * that time, so it is rejected. From 150 on they are removed anyway, and a restore is exact.
+ * For example, entry 150 removes the records of entry 40, and the log empties that batch before it is packed. The pack
+ * then *needs* 150. A restore to index 100 would lack records that the log had at that time, so it is rejected. From
+ * 150 on they are removed anyway, and a restore is exact.
  *
- * A sparse pack has no state between its ends. It needs at least its last index, so no earlier one of it is exact.
+ * A sparse pack has no state between its ends. It needs at least its last index, so none of its earlier indexes is
+ * exact.
  */
 import { ENTRY_TYPE, firstIndexWhere, ProglogError } from "#base";
 import { decodeLogStart } from "#storage/log";
@@ -31,11 +32,14 @@ export interface Link {
   /** The index of the log start before and after these entries. */
   readonly logStartBefore: number;
   readonly logStartAfter: number;
-  /** The objects up to here whose `requiredCommitIndex` is a later index. One with a higher `requiredCommitIndex` replaces earlier ones. */
+  /**
+   * The objects up to this link whose `requiredCommitIndex` has not been reached yet. An object with a higher
+   * `requiredCommitIndex` supersedes earlier objects.
+   */
   readonly waiting: readonly Row[];
 }
 
-/** Restorable indexes, both included. */
+/** An inclusive range of restorable indexes. */
 export interface IndexRange {
   readonly firstIndex: number;
   readonly lastIndex: number;
@@ -93,21 +97,22 @@ export class Chain {
     return this.links.findLast((link) => this.isExact(link, link.lastIndex, link.logStartAfter));
   }
 
-  /** All exact indexes. Reads an object only if its own log start makes it exact. */
+  /** All exact indexes. Reads an object only if a log start entry inside it determines where the exact range begins. */
   async exactRanges(): Promise<IndexRange[]> {
     const ranges: IndexRange[] = [];
     for (const link of this.links) {
       const { lastIndex } = link;
       if (!this.isExact(link, lastIndex, link.logStartAfter)) continue;
       let firstIndex = await this.#firstExactIn(link);
-      if (ranges.at(-1)?.lastIndex === firstIndex - 1)
+      if (ranges.at(-1)?.lastIndex === firstIndex - 1) {
         firstIndex = (ranges.pop() as IndexRange).firstIndex;
+      }
       ranges.push({ firstIndex, lastIndex });
     }
     return ranges;
   }
 
-  /** The log start never falls, so all later entries of the link are exact too. */
+  /** The link's first exact index. The log start never decreases, so all later entries of the link are exact too. */
   async #firstExactIn(link: Link): Promise<number> {
     if (isSparse(link.row)) return link.lastIndex;
     const before = Math.max(link.firstIndex, exactFrom(link, link.logStartBefore));
@@ -146,14 +151,15 @@ export class Chain {
    * later entries up to that time may be missing, in a gap, in a sparse pack or after the end.
    */
   async indexAt(timeMs: number): Promise<{ readonly index: number; readonly isCertain: boolean }> {
-    // Not a binary search: times fall after the correction of a clock that was years ahead.
+    // A binary search would be wrong: timestamps go backwards when a clock that was years ahead is corrected.
     const link = this.links.findLast(
       ({ row }) => Math.min(row.before.appendedAt, row.after.appendedAt) <= timeMs,
     );
     if (link === undefined) return { index: 0, isCertain: false };
     const { before, after } = link.row;
-    if (after.appendedAt <= timeMs)
+    if (after.appendedAt <= timeMs) {
       return { index: link.lastIndex, isCertain: after.appendedAt === timeMs };
+    }
     let index = before.index - 1;
     if (isSparse(link.row)) return { index, isCertain: before.appendedAt === timeMs };
     const frames = ({ entries }: Frames): void => {
@@ -170,8 +176,9 @@ function canFollow(previous: Row | undefined, { kind, before }: Row): boolean {
   return (kind === "pack") === before.index > (previous?.after.index ?? 0);
 }
 
-function linkAfter(former: Link | undefined, row: Row): Link {
-  const previous = row.before.index <= (former?.row.after.index ?? 0) ? former : undefined;
+function linkAfter(previousLink: Link | undefined, row: Row): Link {
+  const previous =
+    row.before.index <= (previousLink?.row.after.index ?? 0) ? previousLink : undefined;
   const firstIndex = previous?.row.after.index ?? row.before.index;
   const logStartBefore = row.logStartBefore || (previous?.logStartAfter ?? 0);
   const waiting = (previous?.waiting ?? []).filter(

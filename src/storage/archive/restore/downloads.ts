@@ -21,15 +21,15 @@ interface Kept {
 }
 
 /**
- * The store of one restore or check. These need a tail object several times: for its row, for the state
- * at the target, and for its entries. Packs and tail objects never change, so they are downloaded once
- * and kept in memory, up to `restoreKeptBytes`. Objects that do not fit are read from the store each time.
+ * A caching store for one restore or verification, which reads a tail object several times: for its row, for the state
+ * at the target, and for its entries. Packs and tail objects never change, so they are downloaded once and kept in
+ * memory, up to `restoreKeptBytes`. Objects that do not fit are read from the store each time.
  */
 export class Downloads extends ForwardingStore {
   readonly #kept = new Map<string, Kept>();
   /** The sizes of the listed tail objects. The first request for a part of one fetches all of it. */
   readonly #tailBytes = new Map<string, number>();
-  readonly #doubted = new Set<string>();
+  readonly #suspectKeys = new Set<string>();
   #keptBytes = 0;
 
   /** Wraps the store of the options, unless it is a `Downloads` already. */
@@ -40,8 +40,9 @@ export class Downloads extends ForwardingStore {
 
   override async get(key: string, options: GetOptions = {}): Promise<StoredObject | undefined> {
     const sizeBytes = this.#tailBytes.get(key);
-    if (sizeBytes !== undefined)
+    if (sizeBytes !== undefined) {
       this.#fetch({ key, sizeBytes }, memoryPlan().restoreKeptBytes, options.signal);
+    }
     const whole = await this.#kept.get(key)?.whole;
     if (whole === undefined) return this.inner.get(key, options);
     const { bytes, of } = whole;
@@ -67,8 +68,8 @@ export class Downloads extends ForwardingStore {
   }
 
   /**
-   * Calls `read`, which reads the first of the rows for the last time. Meanwhile, the others are
-   * downloaded, as far as they fit into `restoreReadAheadBytes`.
+   * Calls `read`, which must be the final read of `rows[0]`. Meanwhile, prefetches the other rows, up to
+   * `restoreReadAheadBytes`.
    */
   async inOrder(
     rows: readonly Row[],
@@ -90,11 +91,11 @@ export class Downloads extends ForwardingStore {
    * Whether an error names a damaged object whose download may have been corrupted in transit. The next read of that
    * object then asks the store again, once.
    */
-  doubts(error: unknown): boolean {
+  evictIfSuspect(error: unknown): boolean {
     if (!hasCode(error, "DATA_LOSS")) return false;
     const { key = "" } = error.details;
-    if (!this.#kept.has(key) || this.#doubted.has(key)) return false;
-    this.#doubted.add(key);
+    if (!this.#kept.has(key) || this.#suspectKeys.has(key)) return false;
+    this.#suspectKeys.add(key);
     this.#forget(key);
     return true;
   }
@@ -110,7 +111,7 @@ export class Downloads extends ForwardingStore {
     const whole = this.#download(object, signal);
     this.#kept.set(key, { sizeBytes, whole });
     this.#keptBytes += sizeBytes;
-    // Only bytes are kept. After a failure, the next reader asks the store again.
+    // Failures are not cached, so the next reader tries the store again.
     const forget = (): void => this.#forget(key);
     void whole.then((found) => found ?? forget(), forget);
   }

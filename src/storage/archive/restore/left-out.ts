@@ -18,13 +18,14 @@ export function lacksLastPack({ head, tail, damage }: ArchiveView): boolean {
   return head.owner === NO_OWNER && tail.length === 0 && isGap;
 }
 
-/** Lists a pack that does not exist for the gap, so that it is a missing pack like any other. */
+/** Fills the gap with a placeholder row in `head`, so that it is treated like any other missing pack. */
 export async function listLastPack(options: ReadOptions): Promise<void> {
   const ports = commandPorts(options);
   await checkConditions(ports.store, ports);
   const request = { kind: "continuous", owner: NO_OWNER, allowsGap: false } as const;
   const { catalog, chain } = await claim(ports, request);
-  const [last, next] = [catalog.packs.at(-1), chain.objects[0]];
+  const last = catalog.packs.at(-1);
+  const next = chain.objects[0];
   if (last === undefined || next === undefined || next.firstIndex <= last.after.index) return;
   const { before: after, featureLevel } = await ports.retry(() => readRow(ports, next));
   const row: Row = {

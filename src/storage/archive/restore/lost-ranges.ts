@@ -23,7 +23,7 @@ export interface LostRange {
 export interface Unread {
   readonly kind: "lost" | "frozen";
   readonly start: Cursor;
-  /** The states before and after them. The first one can be lost too. */
+  /** The states before and after the entries. `side` is undefined if it is lost too. */
   readonly side: PrefixMarker | undefined;
   readonly next: PrefixMarker;
 }
@@ -32,28 +32,33 @@ export interface Unread {
 export function lostRangesOf(log: Log, { kind, start, side, next }: Unread): LostRange[] {
   const before = side && new ReplayedState(side).topics;
   const after = new ReplayedState(next).topics;
-  const ofDefault = { topic: DEFAULT_TOPIC, partition: 0, isInternal: false, kind };
+  const defaultTopicFields = { topic: DEFAULT_TOPIC, partition: 0, isInternal: false, kind };
   const ranges: LostRange[] = [
-    { ...ofDefault, from: Math.max(start.offset, log.records.lowestOffset), to: next.nextOffset },
+    {
+      ...defaultTopicFields,
+      from: Math.max(start.offset, log.records.lowestOffset),
+      to: next.nextOffset,
+    },
   ];
   for (const topic of log.topics.sorted) {
     for (const own of topic.partitions) {
       const { partition } = own;
       const where = { topic: topic.name, partition, isInternal: isInternalTopic(topic) };
-      // The copy has the offsets that compaction has passed, in the entries of its round.
+      // Check the compaction copy too: it holds the already compacted offsets, in the entries that its round wrote.
       for (const source of own.copy === undefined ? [own] : [own.copy, own]) {
         const lowest = source.ownLowestOffset;
         const from = Math.max(before?.partition(source)?.nextOffset ?? 0, lowest);
         const to = after.partition(source)?.nextOffset ?? 0;
         if (from >= to) continue;
         const open = kind === "lost" ? openRangeOf(before, source) : undefined;
-        if (open !== undefined)
+        if (open !== undefined) {
           ranges.push({
             ...where,
             kind: "undecided",
             from: Math.max(open.from, lowest),
             to: open.to,
           });
+        }
         ranges.push({ ...where, kind, from, to });
       }
     }
@@ -69,7 +74,8 @@ function openRangeOf(
   const from = topics?.transactions.firstOpenOffset(partition);
   if (topics === undefined || from === undefined) return undefined;
   let to = from;
-  for (const { open } of topics.transactions.open)
+  for (const { open } of topics.transactions.open) {
     to = Math.max(to, open?.partitions.get(partition)?.endOffset ?? 0);
+  }
   return { from, to };
 }

@@ -13,7 +13,7 @@ import type { Chain, Link } from "./chain.ts";
 import {
   erasuresUnknown,
   lastPointBefore,
-  passingAdvice,
+  skipPacksAdvice,
   pointText,
   timeText,
   withAdvice,
@@ -23,7 +23,7 @@ import { Downloads } from "./downloads.ts";
 import { Reading, readView, sizeOf } from "./reading.ts";
 import type { ReadOptions } from "./reading.ts";
 
-/** A time means the last entry that was appended at or before it. */
+/** A time target selects the last entry that was appended at or before it. */
 export type RestoreTarget =
   | { readonly kind: "end" }
   | { readonly kind: "time"; readonly timeMs: number }
@@ -67,7 +67,8 @@ export async function planRestore(options: PlanOptions): Promise<RestorePlan> {
     reading.run(() => planIn(reading, target, options.allowLostPacks));
   const plan = await withAdvice(reading, () =>
     planFor(target).catch((error: unknown) => {
-      // The search for the time of an object's last entry reads the next object.
+      // Looking up the time of an object's last entry also reads the next object. If that one is damaged, plan by index
+      // instead.
       const last = lastPointBefore(reading, error);
       if (target.kind !== "time" || target.timeMs !== last?.appendedAt) throw error;
       return planFor({ kind: "index", index: last.index });
@@ -101,24 +102,28 @@ async function planIn(
     return invalid(message);
   };
   if (target.kind === "end" && isIncomplete(view.head, view.nextIndex)) {
-    const why = `${whyIncomplete(view.head)}, or name a target with --to`;
+    const why = `${whyIncomplete(view.head)}, or specify a target with --to`;
     throw await rejected(why, end + 1);
   }
   const around = chain.with(isCertain ? index : index + 1)?.row;
-  if (around !== undefined && (isCertain ? hidesStateAfter(around, index) : isSparse(around)))
+  if (around !== undefined && (isCertain ? hidesStateAfter(around, index) : isSparse(around))) {
     throw await rejected(
-      "the entries of that time were merged, and only the records that were live later are archived",
+      "the entries from that time were merged, and only the records that were still live at the merge are archived",
     );
+  }
   const link = isCertain && Number.isInteger(index) ? chain.with(index) : undefined;
   if (link === undefined) throw await rejected(whyOutside(chain, index, end));
   const logStart = await chain.logStartAt(link, index);
   if (logStart < link.runStart && !allowsGap) {
-    const passing = target.kind === "end" ? passingAdvice(reading) : "";
-    const why = "the log had older records then, which the archive does not have";
-    throw await rejected(passing === "" ? why : `${why}. ${passing}`);
+    const skipAdvice = target.kind === "end" ? skipPacksAdvice(reading) : "";
+    const why = "at that point, the log contained older records that the archive does not have";
+    throw await rejected(skipAdvice === "" ? why : `${why}. ${skipAdvice}`);
   }
-  if (!chain.isExact(link, index, Math.max(logStart, link.runStart)))
-    throw await rejected("the log had records then that were deleted later, and are not archived");
+  if (!chain.isExact(link, index, Math.max(logStart, link.runStart))) {
+    throw await rejected(
+      "at that point, the log contained records that were deleted later and are not archived",
+    );
+  }
   const isEarlyEnough = ({ row, firstIndex }: Link): boolean =>
     row.kind === "pack" && firstIndex <= Math.min(logStart, index);
   const first = Math.max(0, chain.links.findLastIndex(isEarlyEnough));
@@ -135,7 +140,7 @@ async function planIn(
   };
 }
 
-/** The entries of a plan that an operator has given up. The restored log has lost skips for them too. */
+/** The entries of a plan that an operator has given up. The restored log marks them as lost too. */
 export async function givenUpIn(options: ReadOptions, plan: RestorePlan): Promise<Gap[]> {
   const reading = new Reading(options, plan.view);
   const rangesOf = ({ row }: Link): Promise<Gap[]> =>
@@ -185,8 +190,9 @@ async function nearestExact({ view, chain }: Reading, position: number): Promise
   const later = ranges.find(({ firstIndex }) => firstIndex > position)?.firstIndex;
   const texts: string[] = [];
   for (const index of [earlier && Math.min(earlier, Math.floor(position)), later]) {
-    if (index !== undefined)
+    if (index !== undefined) {
       texts.push(pointText({ index, appendedAt: await chain.timeOf(index) }));
+    }
   }
   if (texts.length === 0) return `No target is exact yet: ${untilFilled(view.head)}`;
   const subject = texts.length === 1 ? "target is" : "targets are";
@@ -198,7 +204,7 @@ export interface ArchiveDescription {
   readonly packs: number;
   readonly tailObjects: number;
   readonly sizeBytes: number;
-  /** Ranges of erased records whose content may still be in objects. No restore has it. */
+  /** Ranges of erased records whose content may still be in objects. A restore never includes that content. */
   readonly pendingErasures: number;
   /** The last entry; undefined if there is none. */
   readonly end: ArchivePoint | undefined;
@@ -223,8 +229,9 @@ export function describe(reading: Reading): Promise<ArchiveDescription> {
       appendedAt: await chain.timeOf(index),
     });
     const restorable: RestorableRange[] = [];
-    for (const { firstIndex, lastIndex } of await chain.exactRanges())
+    for (const { firstIndex, lastIndex } of await chain.exactRanges()) {
       restorable.push({ first: await pointAt(firstIndex), last: await pointAt(lastIndex) });
+    }
     const last = chain.links.at(-1);
     return {
       head: view.head,

@@ -66,8 +66,8 @@ export class Reading {
   }
 
   /**
-   * Calls `read` for each object that `choose` returns for the index after the object before it, up to
-   * `lastIndex`. The next objects are downloaded meanwhile.
+   * Calls `read` for each object up to `lastIndex`, while prefetching the following objects. `choose` returns the
+   * object for the next unread index.
    */
   async each(
     { firstIndex, lastIndex }: IndexRange,
@@ -106,7 +106,7 @@ export class Reading {
       try {
         return await commandPorts(this.#options).retry(work);
       } catch (error) {
-        if (this.store.doubts(error)) continue;
+        if (this.store.evictIfSuspect(error)) continue;
         if (!isMissingObject(error)) throw error;
         const view = continuing(this.#view, await existingView(this.#options));
         if (view === undefined) throw overtaken(this.store);
@@ -121,22 +121,22 @@ export class Reading {
 }
 
 /**
- * The view with which a reading of `former` continues; undefined if `current` is another history. A tail that has lost
- * an object looks like a shorter one. Its rows and erasures are kept, so that the loss stops only a reading that needs
- * this object, and the error names it.
+ * The view with which to resume a read of `previous`; undefined if `current` has a different history. A tail that has
+ * lost an object merely looks shorter, so the old view's rows and erasures are kept. The loss then fails only a read
+ * that needs the object, and the error names it.
  */
-function continuing(former: ArchiveView, current: ArchiveView): ArchiveView | undefined {
+function continuing(previous: ArchiveView, current: ArchiveView): ArchiveView | undefined {
   const { head, nextIndex } = current;
-  if (head.archiveId !== former.head.archiveId) return undefined;
-  if (nextIndex >= former.nextIndex) return current;
-  if (head.owner !== former.head.owner || nextIndex < former.head.packsEnd) return undefined;
+  if (head.archiveId !== previous.head.archiveId) return undefined;
+  if (nextIndex >= previous.nextIndex) return current;
+  if (head.owner !== previous.head.owner || nextIndex < previous.head.packsEnd) return undefined;
   const known = new Set(current.erasures.map(({ index }) => index));
   return {
     ...current,
-    tail: [...current.tail, ...former.tail.filter(({ after }) => after.index > nextIndex)],
-    erasures: [...current.erasures, ...former.erasures.filter(({ index }) => !known.has(index))],
-    nextIndex: former.nextIndex,
-    damage: former.damage,
+    tail: [...current.tail, ...previous.tail.filter(({ after }) => after.index > nextIndex)],
+    erasures: [...current.erasures, ...previous.erasures.filter(({ index }) => !known.has(index))],
+    nextIndex: previous.nextIndex,
+    damage: previous.damage,
   };
 }
 
@@ -145,7 +145,9 @@ export async function readView(options: ReadOptions): Promise<ArchiveView | unde
   const { store, signal, retry } = commandPorts(options);
   for (;;) {
     const view = await retry(() => readIntactPart(store, { signal }));
-    if (!(options.store instanceof Downloads && options.store.doubts(view?.damage))) return view;
+    if (!(options.store instanceof Downloads && options.store.evictIfSuspect(view?.damage))) {
+      return view;
+    }
   }
 }
 
@@ -156,7 +158,7 @@ async function existingView(options: ReadOptions): Promise<ArchiveView> {
 }
 
 export function overtaken({ location }: ObjectStore): ProglogError {
-  const message = `the archive ${location} has replaced or deleted entries while they were read: try again`;
+  const message = `entries in the archive ${location} were replaced or deleted while they were being read: try again`;
   return new ProglogError("UNAVAILABLE", message, {
     details: { ...NOT_RETRYABLE, reason: "overtaken" },
   });

@@ -153,7 +153,7 @@ describe("the target of a restore", () => {
     for (const [target, why] of [
       [{ kind: "time", timeMs: program.timeOf(102) + 1 }, "it has a gap there"],
       [{ kind: "index", index: 150 }, "it has a gap there"],
-      [{ kind: "index", index: 204 }, "the log had older records then"],
+      [{ kind: "index", index: 204 }, "at that point, the log contained older records"],
     ] as const) {
       const message = await rejection(store, target);
       assert.ok(message.includes(why) && message.endsWith(nearest), message);
@@ -173,14 +173,18 @@ describe("the target of a restore", () => {
     store.intercept = undefined;
     assert.match(await rejection(store, END), /ended before index 152.*\(index 102\)$/);
     assert.equal((await describeArchive({ store })).isUnfinished, true);
-    await assert.rejects(verifyArchive({ store }), /intact, but it is not complete.*index 152/);
+    await assert.rejects(
+      verifyArchive({ store }),
+      /intact, but the archive is not complete.*index 152/,
+    );
     await assertRestores(store, program, 102);
   });
 
   test("must be named until a continuous archive has caught up once", async () => {
     const program = appendTo(new Program(), 100);
     const server = await (await Server.open({ segmentBytesMax: 4_000 })).follow(program);
-    const [store, source] = [new MemoryStore(), server.source()];
+    const store = new MemoryStore();
+    const source = server.source();
     const ports = { store, random: seededRandom(1), retry: <T>(step: () => Promise<T>) => step() };
     const leadUpTo = async (lastIndex: number): Promise<void> => {
       const request = { kind: "continuous", owner: "one", log: source, allowsGap: true } as const;
@@ -259,7 +263,10 @@ describe("a restore", () => {
     const other = new Program();
     other.create("others");
     await backUp(store, await (await Server.open()).follow(appendTo(appendTo(other, 10), 5)));
-    const error = { code: "DATA_LOSS", message: /lead to another state/ };
+    const error = {
+      code: "DATA_LOSS",
+      message: /stored state does not match the entries before it/,
+    };
     await assert.rejects(restored(store, END), error);
     await assert.rejects(verifyArchive({ store }), error);
   });
@@ -374,7 +381,8 @@ describe("a restore", () => {
 
   test("leaves out what is removed at the target, and keeps it in a tail that it continues", async () => {
     const program = new Program();
-    const [busy, gone] = [program.create("busy"), program.create("gone")];
+    const busy = program.create("busy");
+    const gone = program.create("gone");
     program.append(DEFAULT_PARTITION, 2);
     for (let at = 0; at < 30; at++) for (const id of [busy, gone]) program.append(id, 20);
     const server = await (await Server.open()).follow(program);
@@ -406,8 +414,9 @@ describe("a restore", () => {
       );
       await program.check(log, producers, index);
       const stored: Entry[] = [];
-      while (stored.length < index)
+      while (stored.length < index) {
         stored.push(...(await log.entries.read(stored.length + 1, { maxBytes: 1_000_000 })));
+      }
       assert.equal((await valuesIn(stored)).length, count);
     }
   });
@@ -502,7 +511,10 @@ describe("a damaged archive", () => {
 
   function naming(program: Program, index: number, ending: string) {
     return ({ code, message }: Error & { code: string }): boolean => {
-      assert.ok(message.includes(`can be restored is ${point(program, index)}`), message);
+      assert.ok(
+        message.includes(`last restorable point before the damage is ${point(program, index)}`),
+        message,
+      );
       assert.ok(message.replace(/\. The restored server then .*/, "").endsWith(ending), message);
       return code === "DATA_LOSS";
     };
@@ -528,8 +540,9 @@ describe("a damaged archive", () => {
         END,
         { kind: "index", index: last + 1 },
         { kind: "time", timeMs: timeMs + 1 },
-      ] as const)
+      ] as const) {
         await assert.rejects(planRestore({ store: broken, target, allowLostErasures }), command);
+      }
       for (const target of [
         { kind: "index", index: 30 },
         { kind: "time", timeMs },
@@ -574,7 +587,10 @@ describe("a damaged archive", () => {
     program.moveLogStart();
     await backUp(store, await server.follow(appendTo(program, 5)));
     const broken = damaged(store, (await readArchive(store))?.packs[1] ?? assert.fail());
-    await assert.rejects(verifyArchive({ store: broken }), /the end does not need this object/);
+    await assert.rejects(
+      verifyArchive({ store: broken }),
+      /the latest state does not need this object/,
+    );
     await assertRestores(broken, program, program.lastIndex);
   });
 
@@ -583,7 +599,8 @@ describe("a damaged archive", () => {
     const erasing = view.tail.find(({ erasureCount }) => erasureCount > 0) ?? assert.fail();
     const early = { kind: "index", index: 30 } as const;
     await assert.rejects(restored(damaged(store, erasing, flip(20)), early), /--allow-lost/);
-    const [pack, tail] = [view.packs[1] ?? assert.fail(), view.tail[4] ?? assert.fail()];
+    const pack = view.packs[1] ?? assert.fail();
+    const tail = view.tail[4] ?? assert.fail();
     for (const [row, change] of [[tail, flip(20)], [pack, flip(20)], [pack]] as const) {
       const broken = damaged(store, row, change);
       const last = row.before.index - 1;
@@ -605,8 +622,9 @@ describe("the archive as a source of entries", () => {
     const { program, server, store } = await archived();
     await server.log.close();
     const { disk } = server;
-    for (const name of disk.medium.names(DIRECTORY).filter((each) => each.endsWith(".log")))
+    for (const name of disk.medium.names(DIRECTORY).filter((each) => each.endsWith(".log"))) {
       disk.medium.flipBit(`${DIRECTORY}/${name}`, 500 * 8);
+    }
     const { log, producers } = await Server.open({}, disk);
     assert.equal((await log.repairs.verify()).size, log.entries.segmentCount);
     const clock = new ManualClock();

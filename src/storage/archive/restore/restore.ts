@@ -10,7 +10,15 @@ import {
   isDiskFull,
   partsIn,
 } from "#storage/log";
-import type { Frames, Log, Piece, PrefixMarker, Proven, Removed, SideState } from "#storage/log";
+import type {
+  Frames,
+  Log,
+  SparseSnapshot,
+  PrefixMarker,
+  Proven,
+  Removed,
+  SideState,
+} from "#storage/log";
 import * as logLimits from "../../log/limits.ts";
 import type { ArchiveView } from "../catalog/view.ts";
 import { resetCold, sideBefore } from "../cold-source/join-and-restore.ts";
@@ -38,7 +46,7 @@ export interface RestoreOptions extends ReadOptions {
    * targets before their removal would no longer be exact.
    */
   readonly continuesArchive?: boolean | undefined;
-  /** Makes cold segments of all packs but the last. Only for the owner of an archive that is an only copy. */
+  /** Makes cold segments of all packs but the last. Only for the owner of a tiered archive (`isOnlyCopy`). */
   readonly leavesCold?: ColdRestore | undefined;
   /** Called before the first entry is written. */
   readonly onStart?: ((sizes: RestoreSizes) => void) | undefined;
@@ -55,7 +63,7 @@ export interface ColdRestore {
 export interface RestoreSizes {
   /** The size of the objects to read. */
   readonly totalBytes: number;
-  /** About the disk space that the restore needs, and the free space there. */
+  /** The estimated disk space that the restore needs, and the space that is available. */
   readonly neededBytes: number;
   readonly freeBytes: number;
   /** A server accepts appends only while this much is free. */
@@ -69,9 +77,10 @@ interface LeftOut {
 }
 
 /**
- * Fills a log as a leader fills a follower: with the state before a pack, and then the entries. Those of sparse packs
- * become pieces. When this resolves, all are durable, and the log has the configuration of the archived cluster.
- * Records that were erased later are erased too, and records that are removed at the target are left out.
+ * Fills a log as a leader fills a follower: with the state before a pack, and then the entries. Sparse packs are
+ * installed as sparse snapshots. When this resolves, all entries are durable, and the log has the configuration of the
+ * archived cluster. Records that were erased later are erased too, and records that are removed at the target are left
+ * out.
  */
 export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint> {
   const { log, plan, leavesCold, continuesArchive = true } = options;
@@ -128,21 +137,21 @@ export function appendRest(options: RestoreOptions, reading: Reading): Promise<v
   return new Restore({ ...options, plan }, reading, { keepRemovedFromIndex: 0 }).run();
 }
 
-/** A piece costs several fsyncs and a segment, so consecutive sparse packs share one. */
-interface OpenPiece {
-  readonly piece: Piece;
+/** A sparse snapshot costs several fsyncs and a segment, so consecutive sparse packs share one. */
+interface OpenSparseSnapshot {
+  readonly snapshot: SparseSnapshot;
   /** The time at which it begins, in ms since 1970. */
   readonly fromMs: number;
   sizeBytes: number;
-  /** The state after the last pack that was completely written to the piece. */
+  /** The state after the last pack that was completely written to the sparse snapshot. */
   end?: PrefixMarker;
 }
 
-function endsBefore({ piece, fromMs, sizeBytes, end }: OpenPiece, row: Row): boolean {
+function endsBefore({ snapshot, fromMs, sizeBytes, end }: OpenSparseSnapshot, row: Row): boolean {
   if (!isSparse(row)) return true;
-  // After a failed download, the piece has a part of this pack.
-  if (end?.firstIndex !== piece.cursor.index) return false;
-  // Retention treats a segment that spans more time as a clock error, and does not count that time.
+  // After a failed download, the sparse snapshot already contains part of this pack, so it cannot end here.
+  if (end?.firstIndex !== snapshot.cursor.index) return false;
+  // Limit the time span, because retention treats a longer span within one segment as a clock error and ignores it.
   const isLong = row.after.appendedAt - fromMs > logLimits.clockErrorMsMin;
   return isLong || sizeBytes + row.sectionBytes.log > limits.packBytesMax;
 }
@@ -157,11 +166,11 @@ class Restore {
   #erasuresFrom: ArchiveView | undefined;
   /** The index of the next entry to append; undefined until the log has its prefix. */
   #next: number | undefined;
-  /** The piece that is being written. It continues the log at `#next`. */
-  #open: OpenPiece | undefined;
+  /** The sparse snapshot that is being written. It continues the log at `#next`. */
+  #open: OpenSparseSnapshot | undefined;
   #doneBytes = 0;
   #unsyncedBytes = 0;
-  /** About the size of the entries without records since the segments were last rewritten. */
+  /** The approximate size of the emptied entries appended since the segments were last rewritten. */
   #emptiedBytes = 0;
   #syncing: Promise<void> = Promise.resolve();
 
@@ -182,10 +191,10 @@ class Restore {
           (row) => this.#takeObject(row),
         ),
       );
-      await this.#installPiece();
+      await this.#installSparseSnapshot();
       await this.#startSync();
     } finally {
-      await this.#open?.piece.drop();
+      await this.#open?.snapshot.drop();
       await this.#syncing;
     }
     if (log.lastAppendedAt !== plan.appendedAt) throw overtaken(store);
@@ -202,57 +211,67 @@ class Restore {
     const frames = async (step: Frames): Promise<void> => {
       await (isSparse(row) ? this.#write(row, step) : this.#append(step));
       readBytes += step.bytes.length;
-      const index = (this.#open?.piece.cursor.index ?? this.#next ?? 0) - 1;
+      const index = (this.#open?.snapshot.cursor.index ?? this.#next ?? 0) - 1;
       onProgress?.({ doneBytes: Math.min(readBytes, totalBytes), totalBytes, index });
     };
     const side = (marker: PrefixMarker): Promise<void> => this.#takeSide(row, marker);
     const after = (marker: PrefixMarker): void => {
       if (this.#open !== undefined) this.#open.end = marker;
     };
-    if (this.#open !== undefined && endsBefore(this.#open, row)) await this.#installPiece();
+    if (this.#open !== undefined && endsBefore(this.#open, row)) {
+      await this.#installSparseSnapshot();
+    }
     await readObject(this.#reading, row, { side, frames, after });
     this.#doneBytes += objectBytes(row);
     if (!isSparse(row)) await this.#reclaim();
   }
 
-  /** The pack can begin before the piece, if the writer has merged packs meanwhile. */
+  /**
+   * Writes entries to the open sparse snapshot. The pack may begin before the snapshot if the writer has merged packs
+   * meanwhile.
+   */
   async #write(row: Row, { entries }: Frames): Promise<void> {
     const { log } = this.#options;
     if (this.#open === undefined) {
       await this.#startSync();
       await this.#syncing;
-      const piece = await log.truncation.beginPiece(log.lastIndex + 1);
-      // No entry precedes the first pack of a log.
-      this.#open = { piece, fromMs: piece.cursor.appendedAt || row.after.appendedAt, sizeBytes: 0 };
+      const snapshot = await log.truncation.beginSparseSnapshot(log.lastIndex + 1);
+      // A log's first pack has no preceding timestamp, so fall back to the pack's end time.
+      this.#open = {
+        snapshot,
+        fromMs: snapshot.cursor.appendedAt || row.after.appendedAt,
+        sizeBytes: 0,
+      };
     }
     const open = this.#open;
-    const wanted = await this.#wantedOf(entries, open.piece.cursor.index);
-    await open.piece.write(wanted, row.after);
+    const wanted = await this.#wantedOf(entries, open.snapshot.cursor.index);
+    await open.snapshot.write(wanted, row.after);
     for (const { payload } of wanted) open.sizeBytes += ENTRY_HEADER_BYTES + payload.length;
   }
 
-  async #installPiece(): Promise<void> {
+  async #installSparseSnapshot(): Promise<void> {
     if (this.#open === undefined) return;
     const { log, store } = this.#options;
-    const { piece, end } = this.#open;
-    // The piece ends inside a sparse pack, because a repair has replaced that pack.
-    if (end?.firstIndex !== piece.cursor.index) throw overtaken(store);
-    await piece.finish(end);
-    await log.truncation.installPiece(piece);
+    const { snapshot, end } = this.#open;
+    // The sparse snapshot can end inside a sparse pack if a repair has replaced that pack.
+    if (end?.firstIndex !== snapshot.cursor.index) throw overtaken(store);
+    await snapshot.finish(end);
+    await log.truncation.installSparseSnapshot(snapshot);
     this.#open = undefined;
     this.#next = end.firstIndex;
-    await piece.drop();
+    await snapshot.drop();
   }
 
-  /** Packs entries without records into runs, as the server did. They can be most of its entries. */
+  /** Collapses emptied entries into runs, as the original server did. They can make up most of a log's entries. */
   async #reclaim(): Promise<void> {
     const { log } = this.#options;
     const bytesMin = Math.max(
       limits.restoreReclaimBytesMin,
       log.entries.sizeBytes * limits.restoreReclaimFractionMin,
     );
-    if (this.#emptiedBytes < bytesMin || log.lastIndex >= this.#leftOut.keepRemovedFromIndex)
+    if (this.#emptiedBytes < bytesMin || log.lastIndex >= this.#leftOut.keepRemovedFromIndex) {
       return;
+    }
     this.#emptiedBytes = 0;
     await this.#startSync();
     await this.#syncing;
@@ -270,8 +289,9 @@ class Restore {
     if (
       link === undefined ||
       (link.row.requiredCommitIndex > plan.index && link.row.after.index > plan.logStart)
-    )
+    ) {
       throw overtaken(store);
+    }
     if (view === this.#erasuresFrom) return link;
     this.#erasuresFrom = view;
     for (const erasure of view.erasures) {
@@ -301,8 +321,9 @@ class Restore {
     for (const entry of wanted) {
       log.append(entry);
       const batch = entry.type === ENTRY_TYPE.records ? entry.payload : partsIn(entry)[0]?.batch;
-      if (batch !== undefined && isEmptiedBatch(batch))
+      if (batch !== undefined && isEmptiedBatch(batch)) {
         this.#emptiedBytes += limits.emptiedEntryBytes;
+      }
       this.#unsyncedBytes += limits.restoredEntryBytes + entry.payload.length;
     }
     this.#next = next + wanted.length;
@@ -350,8 +371,9 @@ function bytesWithout({ topics, lowestOffset }: Removed, rows: readonly Row[]): 
     ({ defaultBytes, before, after }) =>
       defaultBytes * (1 - fractionBelow(lowestOffset, before.offset, after.offset)),
   );
-  for (const { partitions } of topics.all)
+  for (const { partitions } of topics.all) {
     for (const each of partitions) keptBytes += each.sizeBytes;
+  }
   const batchBytes = sum((row) => row.batchBytes);
   const totalBytes = sizeOf(rows);
   const keptFraction = keptBytes >= batchBytes ? 1 : keptBytes / batchBytes;

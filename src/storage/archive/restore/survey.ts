@@ -26,7 +26,7 @@ export interface Losses {
   readonly faults: ReadonlyMap<Row, Fault>;
 }
 
-/** Reads every byte of the packs, each once: only that finds all damage, and so all lost records. */
+/** Reads every pack in full, once. Only a full read finds all damage, and therefore all lost records. */
 export class Survey {
   readonly #options: ReadOptions;
   /** By key; undefined for an intact pack. Packs never change. */
@@ -102,7 +102,8 @@ async function faultOf(access: ReadAccess, row: Row): Promise<Fault | undefined>
     const hasParts = why === "lost" && !isMissingObject(error);
     const succeeds = async (read: typeof readEach): Promise<boolean> =>
       hasParts && (await read(access, row).then(() => true, undefinedIfDamaged)) === true;
-    const [hasSide, hasEntries] = [await succeeds(readSide), await succeeds(readEach)];
+    const hasSide = await succeeds(readSide);
+    const hasEntries = await succeeds(readEach);
     return { why, error: error as ProglogError, hasSide, hasEntries };
   }
 }

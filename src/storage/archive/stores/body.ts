@@ -18,19 +18,22 @@ export async function md5Of(body: ObjectBody, signal: AbortSignal | undefined): 
       // Yield to the event loop. Otherwise hashing an in-memory body would block appends until its last chunk.
       if (stepBytes >= hashStepBytes) stepBytes = await nextTurn(0);
       throwIfAborted(signal);
-      const piece = chunk.subarray(at, at + hashStepBytes);
-      md5.update(piece);
-      stepBytes += piece.length;
+      const slice = chunk.subarray(at, at + hashStepBytes);
+      md5.update(slice);
+      stepBytes += slice.length;
     }
   }
   return md5.digest();
 }
 
 export function bodyChanged(key: string): ProglogError {
-  return new ProglogError("UNAVAILABLE", `the bytes of ${key} changed while they were stored`);
+  return new ProglogError(
+    "UNAVAILABLE",
+    `the bytes of ${key} changed while they were being stored`,
+  );
 }
 
-/** The chunks of a body. Throws after the last one if they do not have its size. */
+/** The chunks of a body. Throws after the last one if their total differs from `sizeBytes`. */
 export async function* checkedChunks(
   key: string,
   body: ObjectBody,

@@ -80,7 +80,7 @@ function checksum(header: Buffer): number {
 
 type Members = ReadonlyMap<string, { readonly at: number; readonly sizeBytes: number }>;
 
-/** `tar -c backup` puts the name of the directory before each key. */
+/** Strips the directory name that `tar -c backup` puts before each key. */
 function withoutFolder(members: Members): Members {
   const heads = [...members.keys()].map((name) => /^(.*\/)?head(\.\d+)?$/.exec(name));
   const [folder = "", ...others] = new Set(heads.flatMap((match) => (match ? [match[1]] : [])));
@@ -89,7 +89,7 @@ function withoutFolder(members: Members): Members {
   return new Map(inside.map(([name, member]) => [name.slice(folder.length), member]));
 }
 
-/** Reads the objects of a tar file. A file that is cut anywhere is `DATA_LOSS`. */
+/** Reads the objects of a tar file. A truncated file fails with `DATA_LOSS`. */
 export class TarReader implements ObjectStore {
   readonly location: string;
   readonly #path: string;
@@ -118,18 +118,18 @@ export class TarReader implements ObjectStore {
   }
 
   put(): Promise<never> {
-    return this.#refuseChange();
+    return this.#rejectChange();
   }
 
   swap(): Promise<never> {
-    return this.#refuseChange();
+    return this.#rejectChange();
   }
 
   delete(): Promise<never> {
-    return this.#refuseChange();
+    return this.#rejectChange();
   }
 
-  #refuseChange(): Promise<never> {
+  #rejectChange(): Promise<never> {
     const message = `the tar file ${this.location} cannot be changed. Unpack it into a directory, and use that`;
     return Promise.reject(misconfigured(message));
   }
@@ -151,11 +151,15 @@ export class TarReader implements ObjectStore {
       for (let at = 0; members.size <= tarObjectsMax;) {
         throwIfAborted(signal);
         const { bytesRead } = await file.read(blocks, 0, END_BYTES, at);
-        if (bytesRead < END_BYTES) throw this.#damaged("is cut: it has no end mark");
+        if (bytesRead < END_BYTES) {
+          throw this.#damaged("is truncated: it has no end-of-archive marker");
+        }
         if (blocks.every((byte) => byte === 0)) return withoutFolder(members);
         const header = decodeHeader(blocks.subarray(0, BLOCK_BYTES));
         if (header === undefined && at === 0) {
-          throw this.#damaged("does not begin like a tar file; decompress it if it is compressed");
+          throw this.#damaged(
+            "does not start with a tar header; decompress it if it is compressed",
+          );
         }
         if (header === undefined) throw this.#damaged(`is damaged at byte ${at}`);
         const { name, sizeBytes } = header;
@@ -227,35 +231,35 @@ export class TarWriter implements AsyncDisposable {
       } catch (cause) {
         const error = fileError(this.location, cause) as Error;
         // A part of the object is written, so a retry cannot succeed.
-        const isPassing = hasCode(error, "UNAVAILABLE");
-        this.#failure = isPassing ? new ProglogError("STORAGE_FAILED", error.message) : error;
+        const isRetryable = hasCode(error, "UNAVAILABLE");
+        this.#failure = isRetryable ? new ProglogError("STORAGE_FAILED", error.message) : error;
         throw this.#failure;
       }
     });
   }
 }
 
-/** A new file. It has another name until it is complete, and never replaces an existing file. */
+/** Creates a file under a temporary name, and renames it when it is complete. Never replaces an existing file. */
 export async function tarFileOutput(path: string): Promise<TarOutput> {
   const whole = resolve(path);
   const location = printable(whole);
   const partial = `${whole}.${randomUUID().slice(0, 8)}.partial`;
-  const refuseExisting = async (): Promise<void> => {
+  const rejectExisting = async (): Promise<void> => {
     if ((await fs.lstat(whole).catch(unlessMissing)) === undefined) return;
     throw misconfigured(
-      `${location} exists, and a tar file cannot be continued. Use another name, or a directory for incremental backups`,
+      `${location} already exists, and a backup cannot be appended to a tar file. Use another name, or a directory for incremental backups`,
     );
   };
   try {
-    await refuseExisting();
+    await rejectExisting();
     const file = await fs.open(partial, "wx", FILE_MODE);
     return {
       location,
       write: (bytes) => file.writeFile(bytes),
       async commit() {
         await file.datasync();
-        // Not `link`, because removable disks often have no hard links.
-        await refuseExisting();
+        // Check and rename instead of using `link`, because removable disks often do not support hard links.
+        await rejectExisting();
         await fs.rename(partial, whole);
         await syncDirectory(dirname(whole));
       },

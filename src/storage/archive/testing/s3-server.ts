@@ -26,14 +26,14 @@ export interface S3Server extends AsyncDisposable {
 
 export interface S3Program {
   readonly program: string;
-  /** It runs in a new folder, which has these files and the empty directory `data`. */
+  /** The program runs in a new folder, which has these files and the empty directory `data`. */
   readonly args: readonly string[];
   readonly files?: Readonly<Record<string, string>>;
   readonly variables?: Readonly<Record<string, string>>;
   readonly port: number;
 }
 
-/** Resolves when objects are stored without a wait. */
+/** Resolves once the server accepts writes without delay. */
 export async function launchS3Server(options: S3Program): Promise<S3Server> {
   const { program, args, files = {}, variables, port } = options;
   const folder = mkdtempSync(join(tmpdir(), `proglog-${program}-`));
@@ -41,7 +41,7 @@ export async function launchS3Server(options: S3Program): Promise<S3Server> {
   for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text);
   const child = spawn(program, args, {
     cwd: folder,
-    // It would take the user's own AWS keys from the environment, and its settings from the home.
+    // Isolate the server from the user's AWS keys and from the settings in the home directory.
     env: { PATH: process.env["PATH"], HOME: folder, ...variables },
     stdio: ["ignore", "ignore", "pipe"],
   });
@@ -92,14 +92,15 @@ async function isWritable(bucketUrl: string): Promise<boolean> {
   const client = new AwsClient({ ...KEYS, service: "s3", region: "us-east-1", retries: 0 });
   const succeeds = async (method: string, path: string, body?: string): Promise<boolean> => {
     const signal = AbortSignal.timeout(READY_MS_MAX);
-    const answer = await client.fetch(bucketUrl + path, { method, body: body ?? null, signal });
-    await answer.arrayBuffer();
-    return answer.ok;
+    const response = await client.fetch(bucketUrl + path, { method, body: body ?? null, signal });
+    await response.arrayBuffer();
+    return response.ok;
   };
   try {
     await succeeds("PUT", "");
-    for (const body of ["first", "second"])
+    for (const body of ["first", "second"]) {
       if (!(await succeeds("PUT", "/ready", body))) return false;
+    }
     return await succeeds("DELETE", "/ready");
   } catch {
     return false;

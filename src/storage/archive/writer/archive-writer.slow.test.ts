@@ -260,8 +260,9 @@ describe("the continuous writer", () => {
       const left = (): string[] => [3, 33].flatMap((at) => keysWith(store, valueAt(ORDERS, at)));
       assert.equal(left().length, 2);
       await assertRestores(store, program, 30);
-      if (by === "the leader") await time.pass(9.9 * MINUTE_MS);
-      else {
+      if (by === "the leader") {
+        await time.pass(9.9 * MINUTE_MS);
+      } else {
         rig.writer.setLeading(false);
         await leader(t, { peer: rig });
       }
@@ -475,12 +476,15 @@ describe("the continuous writer", () => {
   test("and a backup never share a location", async (t) => {
     const rig = await leader(t);
     const source = rig.server.source();
-    await assert.rejects(runBackup({ store: rig.store, source }), /cannot take a backup/);
+    await assert.rejects(
+      runBackup({ store: rig.store, source }),
+      /a backup cannot be written to it/,
+    );
     const store = new MemoryStore();
     await runBackup({ store, source });
     const { writer, time } = await standby(t, { store });
     writer.setLeading(true);
-    await assert.rejects(time.answer(writer.flush()), /has backups/);
+    await assert.rejects(time.answer(writer.flush()), /contains backups/);
   });
 });
 

@@ -12,8 +12,8 @@ import type { ArchiveStatus, BackgroundLoop, Clock, Observer, Random } from "#ba
 import type { IndexRange, KnownErasure } from "#storage/log";
 import { commandPorts, isDeposed } from "../catalog/catalog.ts";
 import type { CatalogPorts } from "../catalog/catalog.ts";
-import { checkOwner, claim, inspectForClaim, refusalOf } from "../catalog/claim.ts";
-import type { Claimed, ClaimRequest, FormerArchive } from "../catalog/claim.ts";
+import { checkOwner, claim, inspectForClaim, rejectionOf } from "../catalog/claim.ts";
+import type { Claimed, ClaimRequest, PreviousArchive } from "../catalog/claim.ts";
 import { NO_OWNER, readHeadSummary } from "../catalog/head.ts";
 import type { Reliance } from "../catalog/only-copy.ts";
 import { noArchive } from "../catalog/view.ts";
@@ -42,22 +42,22 @@ export interface ArchiveWriterOptions extends SpoolOptions {
   readonly source: PackSource;
   /** The time between two uploads of the tail. */
   readonly intervalMs: number;
-  /** How far back a restore can go; 0: without a limit. */
+  /** How far back a restore can go; 0 means unlimited. */
   readonly retentionMs: number;
-  /** The rate at which a leader reads its objects back. Default: it does not. */
+  /** The rate at which a leader reads its objects back. Scrubbing is off by default. */
   readonly scrubBytesPerSecond?: number | undefined;
   readonly clock?: Clock | undefined;
   readonly random?: Random | undefined;
   readonly observer?: Observer | undefined;
   /**
-   * Called when a leader finds that another cluster owns the archive, or that another log has continued
-   * it, and not again while that lasts.
+   * Called when a leader finds that another cluster owns the archive, or that another log has continued it. Called only
+   * once while the condition persists.
    */
   readonly onLost?: ((error: ProglogError) => void) | undefined;
   /** Whether a server that starts from an empty directory must leave the archive to this one. */
   readonly isReserved?: boolean | undefined;
   readonly reliance?: Reliance | undefined;
-  /** Only for a server that evicts: whether all members can continue an archive that is the only copy. */
+  /** Set only with tiering. Returns whether all members support an archive that is the only copy. */
   readonly beginsTiering?: (() => boolean) | undefined;
   readonly limits?: Partial<WriterLimits> | undefined;
 }
@@ -69,8 +69,8 @@ interface Lead {
 }
 
 /**
- * The continuous archive on one server. The leader uploads its committed entries. Every server holds
- * the part of its log that is in no pack yet, because it may be the next leader.
+ * The continuous archive on one server. The leader uploads its committed entries. Every server protects the not yet
+ * packed part of its log from retention (a *hold*), because it may be the next leader.
  *
  * The writer polls the commit index once per interval, so appends do no work for it and never wait for it. After any
  * failure it retries, even if only an operator can remove the cause.
@@ -95,7 +95,7 @@ export class ArchiveWriter implements AsyncDisposable {
   /** The last reading of `head` outside a session. */
   #polled: { packsEnd: number; commitIndex: number; atMs: number; pauseMs: number } | undefined;
   /** The archive of the last session. */
-  #former: FormerArchive | undefined;
+  #previous: PreviousArchive | undefined;
   #hasCheckedStore = false;
   #hasDiverged = false;
 
@@ -148,12 +148,12 @@ export class ArchiveWriter implements AsyncDisposable {
     };
   }
 
-  /** Returns a test for the erasures whose content no listed pack has. Only a leader knows any. */
+  /** Returns a predicate for erasures whose content is gone from all listed packs. It is always false on a follower. */
   finishedErasures(): (erasure: KnownErasure) => boolean {
     return this.#session?.finishedErasures() ?? (() => false);
   }
 
-  /** Begins to erase now, and not only with the next maintenance. */
+  /** Applies pending erasures now instead of in the next maintenance round. */
   hurryErasures(): void {
     this.#session?.hurryErasures();
   }
@@ -165,10 +165,11 @@ export class ArchiveWriter implements AsyncDisposable {
     );
   }
 
-  /** Updates the gauges of its problems. */
+  /** Updates the gauges for failing tasks, damaged objects and pending erasures. */
   collect(): void {
-    for (const task of TASKS)
+    for (const task of TASKS) {
       this.#observer.gauge("archive_failing", Number(this.#problems.has(task)), byTask(task));
+    }
     const damaged = this.#lead === undefined ? undefined : (this.#session?.losses.length ?? 0);
     this.#observer.gauge("archive_damaged_objects", damaged);
     const pendingMs = this.#clock.now() - (this.#session?.erasurePendingSinceMs ?? Infinity);
@@ -195,7 +196,7 @@ export class ArchiveWriter implements AsyncDisposable {
       if (mustExist && listing === undefined) throw noArchive(store);
       return undefined;
     } catch (error) {
-      if (error instanceof ProglogError && refusalOf(error) !== undefined) return error;
+      if (error instanceof ProglogError && rejectionOf(error) !== undefined) return error;
       throw error;
     }
   }
@@ -254,7 +255,7 @@ export class ArchiveWriter implements AsyncDisposable {
     if (!needsOperator(problem)) return "retrying";
     // A cluster with cold segments cannot move to another location, and continues despite a lost pack.
     const continues =
-      this.#former?.head.isOnlyCopy === true &&
+      this.#previous?.head.isOnlyCopy === true &&
       problem.details["key"]?.startsWith(PACK_PREFIX) === true &&
       !UPLOADS.some((name) => this.#problems.has(name));
     return continues ? "archiving" : "stopped";
@@ -270,10 +271,10 @@ export class ArchiveWriter implements AsyncDisposable {
 
   #start(name: TaskName, signal: AbortSignal, step: () => Promise<number>): BackgroundLoop {
     const onOutcome = (error: ProglogError | undefined): undefined => {
-      // A session has its own task `head`, whose outcome counts instead.
+      // During a session, the session's own `head` task reports the outcome instead.
       if (name !== "head" || this.#session === undefined) this.#note(name, error);
     };
-    // Until a claim detects a take-over, the server acknowledges appends that are never archived.
+    // Cap the backoff: until a claim detects a take-over, the server acknowledges appends that are never archived.
     const isUrgent = name === "claim" && this.#options.onLost !== undefined;
     const backoffMsMax = isUrgent ? this.#limits.headPollMs : undefined;
     const ports = { clock: this.#clock, random: this.#random, signal };
@@ -316,13 +317,13 @@ export class ArchiveWriter implements AsyncDisposable {
     const release = onAbort(leading, () => stop.abort());
     try {
       const claimed = await this.#claim(stop.signal);
-      // The lag continues from the first entry that the archive lacks. If that is unreadable, its upload reports it.
+      // Measure the lag from the first unarchived entry. If that entry is unreadable, its upload reports the error.
       const waiting = await source
         .cursorAt(claimed.chain.nextIndex + 1)
         .catch((error: unknown) => void problemOf(error));
       throwIfAborted(stop.signal);
       this.#waitingSinceMs = Math.min(this.#waitingSinceMs, waiting?.appendedAt || Infinity);
-      const { head } = (this.#former = claimed.catalog);
+      const { head } = (this.#previous = claimed.catalog);
       source.hold(head.packsEnd);
       this.#hasDiverged = false;
       this.#archivedIndex = Math.max(0, claimed.chain.nextIndex - 1);
@@ -354,7 +355,7 @@ export class ArchiveWriter implements AsyncDisposable {
       this.#note("claim", undefined);
       await session.ended;
       if (isDeposed(stop.signal.reason) && !leading.aborted) {
-        // A former leader has claimed late, or the archive has another owner. The next claim shows which.
+        // A previous leader has claimed late, or the archive has another owner. The next claim shows which.
         this.#observer.log("warn", "archive.deposed", { epoch: head.epoch });
         this.#session = undefined;
         this.#problems.clear();
@@ -369,14 +370,16 @@ export class ArchiveWriter implements AsyncDisposable {
     const { store, source } = this.#options;
     const random = this.#random;
     const { clusterId: owner } = await source.barrier(signal);
-    if (owner === NO_OWNER)
+    if (owner === NO_OWNER) {
       throw new ProglogError("UNAVAILABLE", "this server has no cluster id yet");
+    }
     const patience = { giveUpAfterMs: requestRetriesMsMax, sharesProgress: false };
     const ports = commandPorts({ store, clock: this.#clock, random, signal, ...patience });
     if (this.#options.onLost !== undefined) await checkOwnerFirst(ports, this.#request(owner));
     if (!this.#hasCheckedStore) await checkConditions(store, ports);
     this.#hasCheckedStore = true;
-    // While the store is down, the backoff of the task is enough: each attempt sends a whole pack.
+    // Do not retry requests while pack uploads are failing. Each attempt sends a whole pack, and the task's backoff is
+    // enough.
     const retry: typeof ports.retry = (step) =>
       this.#problems.has("packs") ? step() : ports.retry(step);
     const tiers = this.#options.beginsTiering !== undefined;
@@ -388,10 +391,10 @@ export class ArchiveWriter implements AsyncDisposable {
   }
 
   #request(owner: string): ClaimRequest {
-    // Behind a gap the comparison is weaker (`compare` in `claim.ts`). A log that has failed the
-    // exact one must not pass later, when retention has deleted the entries that differ.
+    // After a gap, the comparison is weaker (`compare` in `claim.ts`). A log that has failed the exact comparison must
+    // not pass later, when retention has deleted the entries that differ.
     const allowsGap = !this.#hasDiverged;
-    const beginsAnew = { former: this.#former };
+    const beginsAnew = { previous: this.#previous };
     const { source: log, reliance, isReserved } = this.#options;
     return { kind: "continuous", owner, log, allowsGap, beginsAnew, reliance, isReserved };
   }
@@ -403,31 +406,34 @@ export class ArchiveWriter implements AsyncDisposable {
     this.#changed();
   }
 
-  /** Logs a failure when it begins or changes, and its end. */
+  /** Logs a task's failure when it first occurs or changes, and logs the recovery. */
   #note(task: TaskName, error: ProglogError | undefined): void {
-    const former = this.#problems.get(task);
+    const previous = this.#problems.get(task);
     if (error === undefined) {
       if (this.#problems.delete(task)) this.#observer.log("info", "archive.recovered", { task });
     } else {
       this.#problems.set(task, error);
       this.#observer.count("archive_failures_total", 1, byTask(task));
-      if (former?.code !== error.code || refusalOf(former) !== refusalOf(error))
+      if (previous?.code !== error.code || rejectionOf(previous) !== rejectionOf(error)) {
         this.#report(task, error);
+      }
     }
     this.#changed();
   }
 
   #report(task: TaskName, error: ProglogError): void {
-    const refusal = refusalOf(error);
+    const rejection = rejectionOf(error);
     const fields = { task, code: error.code, reason: error.message };
-    if (refusal === undefined) {
+    if (rejection === undefined) {
       this.#observer.log(needsOperator(error) ? "error" : "warn", "archive.failed", fields);
       return;
     }
-    if (refusal === "diverged") {
+    if (rejection === "diverged") {
       this.#hasDiverged = true;
       this.#observer.log("error", "archive.diverged", fields);
-    } else this.#observer.log("error", "archive.lost", fields);
+    } else {
+      this.#observer.log("error", "archive.lost", fields);
+    }
     this.#options.onLost?.(error);
   }
 
@@ -445,7 +451,10 @@ async function checkOwnerFirst(
   if (head !== undefined) checkOwner(store, head, request);
 }
 
-/** Damage in the log is repaired. Damage in the archive has the key of its object. */
+/**
+ * Damage in the log is repaired automatically. Damage in the archive, identified by the detail `key`, needs an
+ * operator.
+ */
 function needsOperator({ code, details }: ProglogError): boolean {
   if (code === "DATA_LOSS") return details["key"] !== undefined;
   return code === "CONFIGURATION" || code === "UNSUPPORTED_FORMAT" || code === "RESOURCE_EXHAUSTED";

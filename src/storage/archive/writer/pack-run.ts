@@ -20,11 +20,11 @@ export interface Gap {
   readonly toIndex: number;
 }
 
-/** The gaps before the packs that were added since the packs ended at `formerEnd`. */
-export function gapsAfter(packs: readonly Row[], formerEnd: number): Gap[] {
-  const added = packs.slice(packs.findLastIndex(({ after }) => after.index <= formerEnd) + 1);
+/** The gaps before the packs that were added since the packs ended at `previousEnd`. */
+export function gapsAfter(packs: readonly Row[], previousEnd: number): Gap[] {
+  const added = packs.slice(packs.findLastIndex(({ after }) => after.index <= previousEnd) + 1);
   return added.flatMap(({ before }, at) => {
-    const fromIndex = added[at - 1]?.after.index ?? formerEnd;
+    const fromIndex = added[at - 1]?.after.index ?? previousEnd;
     return fromIndex > 0 && fromIndex < before.index
       ? { fromIndex, toIndex: before.index - 1 }
       : [];
@@ -44,8 +44,8 @@ export interface PackRunOptions {
   readonly isWithdrawn?: (row: Row) => boolean;
   readonly onUploaded: (row: Row) => void;
   /**
-   * The log has forgotten erasures whose entries no pack has, so the packs before this index may keep their content.
-   * Called before the next pack is listed, because no later run notices it.
+   * Reports that the log has forgotten erasures whose entries no pack has, so the packs before this index may keep
+   * their content. Called before the next pack is listed, because no later run notices it.
    */
   readonly onMissedErasures?: (beforeIndex: number) => void;
   /** Called after each write of `head`. */
@@ -67,11 +67,11 @@ export class PackRun {
   /** The packs of this run can be restored only if the archive reaches this index. */
   requiredCommitIndex = 0;
   readonly #options: PackRunOptions;
-  /** In the order of their indexes. */
+  /** The uploads in progress, in index order. */
   readonly #uploading: Promise<Uploaded>[] = [];
   readonly #unlisted: Uploaded[] = [];
   #listedAtMs: number;
-  /** The erasures of the packs that were made since the last listing of all. */
+  /** The number of erasures in the packs built since the last `#listAll`. */
   #erasureCount = 0;
   /** In a new archive: the erasures up to this index were committed before any pack was read, so none has their content. */
   #appliedIndex = 0;
@@ -82,7 +82,9 @@ export class PackRun {
     this.#listedAtMs = options.clock.monotonic();
   }
 
-  /** Lists the packs that `copy` makes. If it fails, those that are not listed yet are given up. */
+  /**
+   * Runs `copy`, and lists the resulting packs in `head`. If `copy` fails, packs that are not yet listed are abandoned.
+   */
   static async with(options: PackRunOptions, copy: (run: PackRun) => Promise<void>): Promise<void> {
     await options.catalog.settle();
     const run = new PackRun(options);
@@ -114,8 +116,9 @@ export class PackRun {
       if (
         this.nextIndex > 0 &&
         pack.forgottenIndex >= Math.max(this.nextIndex, this.#appliedIndex + 1)
-      )
+      ) {
         onMissedErasures?.(this.nextIndex);
+      }
       const upload = this.#upload(pack, this.nextIndex);
       // The upload is awaited later, in its order. Until then its failure must not count as
       // unhandled.
@@ -139,8 +142,9 @@ export class PackRun {
    */
   async #packBeforeGap(firstIndex: number): Promise<Pack | undefined> {
     const { packOfTail } = this.#options;
-    if (packOfTail === undefined || this.nextIndex === 0 || firstIndex === this.nextIndex)
+    if (packOfTail === undefined || this.nextIndex === 0 || firstIndex === this.nextIndex) {
       return undefined;
+    }
     await this.#listAll();
     return packOfTail();
   }
@@ -168,7 +172,7 @@ export class PackRun {
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       if (error.code === "OFFSET_OUT_OF_RANGE") return this.#firstIndexAfter(fromIndex);
-      // New records must still be archived, so they follow a gap. The repair of the lost pack fills it.
+      // Leave a gap, so that new records are still archived. Repairing the lost pack fills the gap later.
       const stateIndex = nextStateIndex(error);
       if (catalog.head.kind === "continuous" && stateIndex !== undefined) return stateIndex;
       // The log is damaged here, and every run fails until it is repaired. The packs before the
@@ -186,14 +190,14 @@ export class PackRun {
     // A restore needs the deleted entries unless its target is at or after the entry that moved the log start.
     this.requiredCommitIndex = Math.max(this.requiredCommitIndex, commitIndex);
     if (firstIndex > index) return firstIndex;
-    const message = `retention deleted entries after index ${index} while they were copied: try again`;
+    const message = `retention deleted entries after index ${index} while they were being copied: try again`;
     throw new ProglogError("UNAVAILABLE", message);
   }
 
-  async #upload(pack: Pack, formerEnd: number): Promise<Uploaded> {
+  async #upload(pack: Pack, previousEnd: number): Promise<Uploaded> {
     const { catalog, onUploaded } = this.#options;
     const first = pack.facts.before.index;
-    const isGap = formerEnd > 0 && first > formerEnd;
+    const isGap = previousEnd > 0 && first > previousEnd;
     // Erasures enter `head` with the pack that has their entry, and the entries of a gap get no
     // pack. So this pack brings those that are still known: from the log's state, and from the
     // tail.
@@ -203,7 +207,7 @@ export class PackRun {
     };
     const inTail = isGap ? await tailErasures(catalog).catch(giveUp) : undefined;
     const known = inTail === undefined ? [] : [...pack.earlierErasures, ...inTail.found];
-    const missed = known.filter(({ index }) => index >= formerEnd && index < first);
+    const missed = known.filter(({ index }) => index >= previousEnd && index < first);
     const row = await catalog.upload(pack);
     onUploaded(row);
     return { row, erasures: [...missed, ...pack.erasures] };
@@ -229,7 +233,8 @@ export class PackRun {
     const added = this.#unlisted;
     if (added.length === 0) return;
     const all = added.flatMap(({ erasures }) => erasures);
-    // A tar file has one `head` for all erasures of the log's life.
+    // A tar file has a single `head` for all erasures in the log's history. If they do not fit, omit those already
+    // applied.
     const erasures =
       all.length <= limits.headErasuresMax
         ? all
@@ -256,9 +261,9 @@ export async function stateInPacks(
   };
   const next = packs.find(({ before }) => before.index === index);
   const side = next && (await readSide(access, next).catch(unlessUnreadable));
-  const former = packs.find(({ after }) => after.index === index);
-  if (side !== undefined || former === undefined) return side;
-  const replay = stateAfter(access, [former], index - 1, source.newState());
+  const previous = packs.find(({ after }) => after.index === index);
+  if (side !== undefined || previous === undefined) return side;
+  const replay = stateAfter(access, [previous], index - 1, source.newState());
   return (await replay.catch(unlessUnreadable))?.marker();
 }
 
@@ -288,10 +293,7 @@ export async function tailErasures(catalog: Catalog): Promise<TailErasures> {
   }
 }
 
-/**
- * The pack after `last`, from the first of the tail objects that continue it. It is for
- * entries that the log no longer has.
- */
+/** Builds the pack after `last` from as many tail objects as fit. Used for entries that the log no longer has. */
 export async function packOfTail(
   access: ReadAccess,
   last: Row,

@@ -1,16 +1,16 @@
 /**
- * Uploads entries again whose pack is lost. A new pack has a new name, so no object is overwritten.
- * Its entries come from `CommittedEntries.read` like those of a first upload, which proves what it drops.
+ * Re-uploads the entries of lost packs. A new pack has a new name, so no object is overwritten. Its entries come from
+ * `CommittedEntries.read` as in a first upload, and that read verifies that it drops no live records.
  *
- * One swap of `head` lists the new packs and unlists the lost one. After a crash before it, the next
- * session finds the loss again, and the uploads are garbage for its sweep.
+ * One swap of `head` lists the new packs and unlists the lost one. After a crash before it, the next session finds the
+ * loss again, and the uploads are garbage for its sweep.
  *
- * A sparse segment has a state only at its ends. If a repair begins or ends inside one, the neighbouring packs have
- * the state there. If these are lost too, the repair replaces them as well (`rangeOf`).
+ * A sparse segment has a state only at its ends. If a repair begins or ends inside one, the neighbouring packs have the
+ * state there. If these are lost too, the repair replaces them as well (`rangeOf`).
  *
- * A repair must not run beside the `Cleaner`. A record could be erased after the repair has read it
- * from the log. The cleaner would search only the listed packs, and strike the erasure from `head`.
- * The new pack would then be listed with the record, and nothing would rewrite it.
+ * A repair must not run concurrently with the `Cleaner`. A record could be erased after the repair has read it from the
+ * log. The cleaner would search only the listed packs, and remove the erasure from `head`. The new pack would then be
+ * listed with the record, and nothing would rewrite it.
  */
 import { misconfigured, ProglogError } from "#base";
 import type { Cursor, KnownErasure, PrefixMarker } from "#storage/log";
@@ -35,10 +35,10 @@ export interface Repair {
 }
 
 /**
- * The repairs that the log can make. A part of a lost pack is uploaded only if a restore to the present
- * needs it: the pack leaves the catalog then, and can no longer be put back. The same holds for a gap,
- * such as a rebuild of `head` leaves for a lost pack, because retention makes gaps too. `rangeOf` makes an
- * exception if the next pack cannot be repaired without that part.
+ * The repairs that the log can make. If the log has only part of a lost pack, that part is uploaded only if a restore
+ * to the present needs it, because the pack is then unlisted and can no longer be put back. The same rule applies to
+ * gaps: a rebuild of `head` leaves a gap for a lost pack, but retention leaves gaps too. `rangeOf` makes an exception
+ * if the next pack cannot be repaired without that part.
  */
 export function repairsOf(
   packs: readonly Row[],
@@ -47,16 +47,18 @@ export function repairsOf(
 ): Repair[] {
   const repairs: Repair[] = [];
   const neededFrom = Math.max(firstIndex, logStartIndex);
-  let formerEnd = 0;
+  let previousEnd = 0;
   for (const row of packs) {
     const { before, after } = row;
-    if (before.index > Math.max(formerEnd, neededFrom))
-      repairs.push({ fromIndex: Math.max(formerEnd, firstIndex), end: before, key: keyOf(row) });
-    formerEnd = after.index;
+    if (before.index > Math.max(previousEnd, neededFrom)) {
+      repairs.push({ fromIndex: Math.max(previousEnd, firstIndex), end: before, key: keyOf(row) });
+    }
+    previousEnd = after.index;
     if (lost.size === 0 || !lost.has(keyOf(row))) continue;
     const fromIndex = Math.max(before.index, firstIndex);
-    if (fromIndex === before.index || after.index > neededFrom)
+    if (fromIndex === before.index || after.index > neededFrom) {
       repairs.push({ fromIndex, end: after, lost: row, key: keyOf(row) });
+    }
   }
   return repairs;
 }
@@ -77,16 +79,17 @@ export async function repair(catalog: Catalog, source: PackSource, due: Repair):
     const advice = catalog.head.isOnlyCopy
       ? "Keep this location, which has the only copy of the older records, and put the object back from a copy"
       : "Use another location";
-    const message = `${store.location} cannot be repaired at ${key}, because this log has another entry ${end.index - 1}. ${advice}`;
+    const message = `${store.location} cannot be repaired at ${key}, because this log has a different entry at index ${end.index - 1}. ${advice}`;
     throw misconfigured(message);
   }
   const states = new Map<number, PrefixMarker | undefined>();
   const archivedStateAt = async (index: number): Promise<PrefixMarker | undefined> => {
-    if (!states.has(index))
+    if (!states.has(index)) {
       states.set(
         index,
         await stateInPacks(catalog.ports, [...catalog.packs, ...rows], index, source),
       );
+    }
     return states.get(index);
   };
   const rows: Row[] = [];
@@ -99,8 +102,9 @@ export async function repair(catalog: Catalog, source: PackSource, due: Repair):
     let next = fromIndex;
     do {
       const pack = await source.pack(next, nextIndex - 1, options);
-      if (pack.facts.after.index > nextIndex)
+      if (pack.facts.after.index > nextIndex) {
         throw new ProglogError("UNAVAILABLE", `the log merged entry ${nextIndex} during a repair`);
+      }
       rows.push(await catalog.upload(pack));
       // The erasures in a lost pack entered `head` when that pack was listed. Those in a gap may
       // never have.
@@ -142,16 +146,16 @@ async function rangeOf(
   }
   let { fromIndex } = due;
   while (fromIndex > source.firstIndex && !(await isKnown(fromIndex))) {
-    const former = packs.findLast(({ after }) => after.index <= fromIndex);
-    if (former?.after.index !== fromIndex) {
-      fromIndex = Math.max(former?.after.index ?? 0, source.segmentStart(fromIndex - 1));
+    const previous = packs.findLast(({ after }) => after.index <= fromIndex);
+    if (previous?.after.index !== fromIndex) {
+      fromIndex = Math.max(previous?.after.index ?? 0, source.segmentStart(fromIndex - 1));
       continue;
     }
     // This throws for a frozen pack too. If it succeeds, only the first download was bad, and the repair is retried.
-    const replay = stateAfter(ports, [former], fromIndex - 1, source.newState());
+    const replay = stateAfter(ports, [previous], fromIndex - 1, source.newState());
     if ((await replay.catch(undefinedIfDamaged)) !== undefined) break;
-    replaced.unshift(former);
-    fromIndex = Math.max(former.before.index, source.firstIndex);
+    replaced.unshift(previous);
+    fromIndex = Math.max(previous.before.index, source.firstIndex);
   }
   return { fromIndex, nextIndex, replaced };
 }

@@ -18,7 +18,7 @@ export interface ScheduleOptions {
   readonly roundMs: number;
 }
 
-/** Decides which objects the scrub reads, and continues where the former leader has stopped. */
+/** Decides which objects the scrub reads, and resumes where the previous leader stopped. */
 export class ScrubSchedule {
   readonly #options: ScheduleOptions;
   readonly #progress: ScrubProgress;
@@ -27,7 +27,7 @@ export class ScrubSchedule {
   #stored: Uint8Array;
   #storedAtMs = -Infinity;
 
-  /** `inherited` has the objects of former leaders. */
+  /** `inherited` has the objects of previous leaders. */
   static async load(
     options: ScheduleOptions,
     inherited: readonly Scheduled[],
@@ -55,13 +55,14 @@ export class ScrubSchedule {
     const { unproven } = progress;
     // A beginning far in the future comes from a wrong clock, and must not postpone the next round.
     const isOld = Math.abs(clock.now() - progress.begunAtMs) >= roundMs;
-    if (isOld && progress.packsEnd >= Math.min(progress.roundEnd, catalog.head.packsEnd))
+    if (isOld && progress.packsEnd >= Math.min(progress.roundEnd, catalog.head.packsEnd)) {
       Object.assign(progress, newRound(catalog, clock));
+    }
     const keys = new Set(needed.map(({ key }) => key));
     for (const key of unproven) if (!keys.has(key)) unproven.delete(key);
     const isPassed = (object: T): boolean => object.nextIndex <= progress[endFor(object)];
     const passed = needed.filter(isPassed);
-    // A rewrite or a repair has stored a new object behind the round.
+    // Schedule the objects that a rewrite or a repair has stored in a range that this round has already passed.
     for (const { key } of passed) if (!this.#known.has(key)) unproven.add(key);
     this.#known = keys;
     const ahead = needed.filter((object) => !isPassed(object));
@@ -77,11 +78,11 @@ export class ScrubSchedule {
     const end = endFor(object);
     this.#progress[end] = Math.max(this.#progress[end], object.nextIndex);
     if (isIntact) this.#progress.unproven.delete(object.key);
-    else this.doubt(object);
+    else this.markSuspect(object);
   }
 
-  /** The object is due until it has been read and is intact. */
-  doubt({ key }: Scheduled): void {
+  /** Marks an object as suspect. It stays due until it has been read and found intact. */
+  markSuspect({ key }: Scheduled): void {
     this.#progress.unproven.add(key);
   }
 

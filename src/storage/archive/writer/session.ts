@@ -12,15 +12,15 @@
  *
  * ## States
  *
- * Of a server (`archive-writer.ts`). The session has no durable state besides the store.
+ * The states of a server (`archive-writer.ts`). The session has no durable state besides the store.
  *
- *                  leads               epoch raised, former tail ended (`catalog/claim.ts`)
+ *                  leads               epoch raised, previous tail ended (`catalog/claim.ts`)
  *     standby ─────────────► claiming ─────────────► session
  *        ▲                    │    ▲                  │   │
  *        │                    │    └──── deposed ─────┘   │    `head` has another epoch
  *        └────────────────────┴──── no longer leads ──────┘
  *
- * Of an entry. Under heavy load, and at the beginning of an archive, it skips the tail.
+ * The states of an entry. Under heavy load, and at the beginning of an archive, it skips the tail.
  *
  *     committed ──► in the tail ──► in a listed pack ──► verified ──► expired
  *                   (archived)      (the log may         (only with tiering:
@@ -28,7 +28,7 @@
  *
  * ## Marks
  *
- * A name with `End` is the index after a last entry. `#assertOrder` checks these relations:
+ * A name ending in `End` is an exclusive end index. `#assertOrder` checks these relations:
  *
  *     handledPacksEnd ≤ packsEnd                    what `head` lists
  *     brokenTailEnd   ≤ forcedPackEnd ≤ tailEnd     what the tail has
@@ -51,7 +51,7 @@
  *    Its pack is never listed. Its tail object lies beyond the end that the claim has stored for
  *    its epoch. Its deletions name only objects that no later `head` needs (`catalog/sweep.ts`).
  * 4. `head` lists only objects that were stored: the PUT ends before the swap begins, and an
- *    object is deleted only after a swap has stopped listing it. A sweep leaves a new pack from the
+ *    object is deleted only after a swap has stopped listing it. A sweep spares a new pack from the
  *    moment at which it has a name, which a job needs before it builds the pack.
  * 5. The log has every entry from `packsEnd` on, so a lost tail object can be replaced by a pack.
  *    Every server *holds* its log from there against retention. The hold ends if it would fill the
@@ -66,7 +66,7 @@
  * 3. B checks that its log has entry 120, and swaps `head` to epoch 8.
  * 4. B lists the tail again, finds only `101-121`, and stores in `head` that epoch 7 ends at 121.
  * 5. B uploads `tail/8/121-141` from its own log.
- * 6. A's PUT arrives. It ends at 131, beyond 121, so no reader counts it. A reads `head`, finds
+ * 6. A's PUT arrives. It ends at 131, beyond 121, so readers ignore it. A reads `head`, finds
  *    epoch 8, and ends its session without having reported entry 130 as archived.
  * 7. B lists a pack with the entries 101 to 200, and its sweep deletes all three tail objects.
  *
@@ -77,9 +77,9 @@
  *
  * A restarted server holds its whole log until it has read `head`. The next leader, which can be
  * the same server, claims a new epoch and begins a new session. Its first maintenance sweeps the
- * whole store. By the last step that took effect, that leader finds:
+ * whole store. Depending on the last step that took effect, that leader finds:
  *
- * - A claim has raised the epoch, but not ended the former tail. Two epochs have no end, so all
+ * - A claim has raised the epoch, but not ended the previous tail. Two epochs have no end, so all
  *   their tail objects count, and the next claim ends both.
  * - A tail object is stored, but was not confirmed. Its epoch has no end, so it counts. The next
  *   claim keeps it, and the new tail begins after it.
@@ -102,25 +102,25 @@ import type { Catalog } from "../catalog/catalog.ts";
 import type { Claimed } from "../catalog/claim.ts";
 import { markOnlyCopy } from "../catalog/only-copy.ts";
 import type { Reliance } from "../catalog/only-copy.ts";
-import { answerQuestion } from "../catalog/presence.ts";
+import { respondToProbe } from "../catalog/presence.ts";
 import { sweepTail } from "../catalog/sweep.ts";
-import { erasureTable, undefinedIfDamaged } from "../packs/cleanup.ts";
+import { erasureTable } from "../packs/cleanup.ts";
 import { inThreadFor } from "../packs/pack.ts";
-import type { NamedPack, Pack } from "../packs/pack.ts";
+import type { NamedPack } from "../packs/pack.ts";
 import { keyOf, objectBytes, TAIL_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
 import { putObject } from "../packs/upload-jobs.ts";
-import { Reading } from "../restore/reading.ts";
 import { isFrozen } from "../stores/object-store.ts";
 import { Cleaner, isLasting } from "./cleaner.ts";
 import { mergePassesPerRetentionMin } from "./limits.ts";
 import type { WriterLimits } from "./limits.ts";
 import type { PackAges } from "./pack-ages.ts";
-import { gapsAfter, packOfTail, PackRun, tailErasures } from "./pack-run.ts";
+import { gapsAfter, PackRun, tailErasures } from "./pack-run.ts";
 import type { Gap } from "./pack-run.ts";
 import { repair, repairsOf } from "./repair.ts";
 import type { Repair } from "./repair.ts";
+import { salvageTail } from "./salvage-tail.ts";
 import { damageOf, neededFor, Scrubber } from "./scrubber.ts";
 import type { Loss, Needed } from "./scrubber.ts";
 import { startTask } from "./task.ts";
@@ -177,7 +177,7 @@ export class Session {
   readonly #verifier: BackgroundLoop | undefined;
   /** The tail objects that were inherited or confirmed, until packs replace them. */
   #tail: Needed[];
-  /** The end of the newest of those objects; at first, that of the archive. It never falls. */
+  /** The end of the newest tail object, initially the end of the archive. It never decreases. */
   #tailEnd: number;
   /** The end of the packs that `#handleListedPacks` has seen. */
   #handledPacksEnd: number;
@@ -197,13 +197,13 @@ export class Session {
    * PUT may still take effect, and an object with more entries would then overlap it.
    */
   #unconfirmed: NamedPack | undefined;
-  /** Whether the tail of the former writers has been searched for erasures. */
+  /** Whether the tail of the previous writers has been searched for erasures. */
   #isInheritedTailSearched = false;
   /** The inherited tail objects that have erasures. Their elements in `#tail` have no row. */
   #inheritedErasureRows: readonly Row[] = [];
   /** Whether the store may have tail objects that packs have replaced. */
   #isTailSweepDue = false;
-  /** The tail has left the entries of this interval to an early pack. */
+  /** Whether this interval's tail upload was skipped, because an early pack will hold its entries. */
   #isTailSkipped = false;
   /**
    * A large pack competes with the tail for CPU and network, so uploads of the tail take longer. They are then begun
@@ -213,7 +213,7 @@ export class Session {
   #arePacksFailing = false;
   #isMaintenanceFailing = false;
   #nextSweepAtMs = -Infinity;
-  /** The next regular maintenance. One that is woken earlier asks for no pack. */
+  /** When the next regular maintenance round is due. A round that is triggered earlier does not request a pack. */
   #nextMaintenanceAtMs = -Infinity;
   /**
    * `asked` counts the calls of `check`. `done` is that count at the beginning of the last complete
@@ -272,11 +272,13 @@ export class Session {
     };
     if (chain.missingIndex !== undefined) this.#replaceTail();
     const tasks = Object.values(this.#tasks);
-    if (options.scrubBytesPerSecond > 0)
+    if (options.scrubBytesPerSecond > 0) {
       tasks.push(this.#start("scrub", (loop) => this.#scrub(loop)));
+    }
     tasks.push(this.#start("head", () => this.#pollHead()));
-    if (catalog.verifies)
+    if (catalog.verifies) {
       tasks.push((this.#verifier = this.#start("verify", () => this.#verify())));
+    }
     this.ended = Promise.all(tasks.map(({ ended }) => ended));
   }
 
@@ -293,7 +295,7 @@ export class Session {
     return (erasure) => erasure.index < packsEnd && pending.within(erasure, erasure).length === 0;
   }
 
-  /** The oldest erasure that the archive has received but not applied was appended by this time, in ms since 1970. */
+  /** An upper bound on the append time of the oldest erasure that is archived but not yet applied, in ms since 1970. */
   get erasurePendingSinceMs(): number | undefined {
     const { head, packs } = this.#catalog;
     if (head.erasures.length > 0) {
@@ -361,10 +363,10 @@ export class Session {
   }
 
   /**
-   * Runs after each step of each task. The marks on the left are only ever set to 0, or to at most
-   * the present value of the one on their right. `tailEnd` never falls, and neither does `packsEnd`:
-   * rewrites and repairs keep the end of a pack, and the last pack is never merged and never expires. `forcedPackEnd`
-   * returns to 0 when packs reach it, and then they have reached `brokenTailEnd` too.
+   * Runs after each step of each task. The marks on the left are only ever set to 0, or to at most the current value of
+   * the one on their right. `tailEnd` never decreases, and neither does `packsEnd`: rewrites and repairs keep the end
+   * of a pack, and the last pack is never merged and never expires. `forcedPackEnd` returns to 0 when packs reach it,
+   * and then they have reached `brokenTailEnd` too.
    */
   #assertOrder(): void {
     assert(this.#handledPacksEnd <= this.#packsEnd, "the end of the packs never falls");
@@ -387,9 +389,9 @@ export class Session {
   async #pollHead(): Promise<number> {
     const { head, ports } = this.#catalog;
     await this.#catalog.confirm();
-    // A server that starts from an empty directory asks whether the owner still runs
-    // (`catalog/presence.ts`). It never takes over an only copy, so it does not ask there.
-    if (head.isReserved && !head.isOnlyCopy) await answerQuestion(ports);
+    // A server that starts from an empty directory asks whether the owner still runs (`catalog/presence.ts`). It never
+    // takes over an archive that is the only copy, so no response is needed in that case.
+    if (head.isReserved && !head.isOnlyCopy) await respondToProbe(ports);
     return this.#options.limits.headPollMs;
   }
 
@@ -399,10 +401,11 @@ export class Session {
     const begunAtMs = clock.monotonic();
     const { commitIndex } = this.#options.source;
     if (commitIndex < this.#archivedEnd) this.#options.onCaughtUp(clock.now());
-    // An unconfirmed object is given up only if packs have all its entries. It then cannot count, even if its PUT still
+    // Abandon an unconfirmed object only if packs cover all its entries. Readers then ignore it even if its PUT still
     // arrives.
-    if ((this.#unconfirmed?.row.after.index ?? 0) <= this.#packsEnd)
+    if ((this.#unconfirmed?.row.after.index ?? 0) <= this.#packsEnd) {
       this.#unconfirmed = await this.#nextTail(commitIndex);
+    }
     if (this.#unconfirmed === undefined) return intervalMs;
     const { row, free } = this.#unconfirmed;
     await putObject(store, this.#unconfirmed, signal);
@@ -414,7 +417,7 @@ export class Session {
     this.#tailEnd = row.after.index;
     this.#tail.push(neededFor(row));
     if (row.erasureCount > 0) this.#tailErasuresEnd = row.after.index;
-    // A pack has overtaken this upload, and the sweep after that pack may have come before it.
+    // If a pack has overtaken this upload, sweep again: the pack's sweep may have run before the object existed.
     if (row.after.index <= this.#packsEnd) this.#isTailSweepDue = true;
     this.#countUpload(row);
     onArchived(row.after.index - 1, row.after.appendedAt);
@@ -441,11 +444,10 @@ export class Session {
   }
 
   /**
-   * Asks for a pack if the new entries are large enough for one, so that they are uploaded once and
-   * not twice.
+   * Asks for a pack if the new entries are large enough for one, so that they are uploaded once and not twice.
    *
-   * Returns whether the tail can skip them. The pack begins at `packsEnd`, so it first repeats the
-   * present tail. If that is larger than the new entries, they would wait too long for the pack.
+   * Returns whether the tail can skip them. The pack begins at `packsEnd`, so it first repeats the current tail. If
+   * that is larger than the new entries, they would wait too long for the pack.
    */
   #requestEarlyPack(commitIndex: number): boolean {
     const { source, limits } = this.#options;
@@ -476,7 +478,7 @@ export class Session {
         clock,
         uploadsMax: limits.packUploadsMax,
         listAfterMs: limits.packIntervalMs,
-        packOfTail: () => this.#packOfTail(),
+        packOfTail: () => salvageTail(catalog, this.#options),
         onUploaded: (row: Row) => this.#countUpload(row),
         onListed: () => this.#handleListedPacks(),
         onMissedErasures: (index: number) =>
@@ -500,46 +502,20 @@ export class Session {
     return limits.packIntervalMs;
   }
 
-  /**
-   * Makes a pack from the stored tail, for entries that the log has deleted after its hold ended.
-   * Without it, the next pack would replace their only copy.
-   *
-   * Undefined if the tail is empty or damaged. The archive then gets a gap, because an error would
-   * keep all later entries from it too.
-   */
-  async #packOfTail(): Promise<Pack | undefined> {
-    const { source, clock, random } = this.#options;
-    const { store, signal, spoolDirectories } = this.#catalog.ports;
-    try {
-      // The maintenance may replace the last pack meanwhile. A `Reading` then begins again.
-      const reading = await Reading.open({ store, clock, random, signal, giveUpAfterMs: 0 });
-      return await reading.run(async () => {
-        const { packs, tail } = reading.view;
-        const last = packs.at(-1);
-        if (last?.after.index !== this.#packsEnd || tail.length === 0) return undefined;
-        return packOfTail(reading, last, tail, source.newState(), { spoolDirectories });
-      });
-    } catch (error) {
-      undefinedIfDamaged(error);
-      return undefined;
-    }
-  }
-
-  /** The index up to which packs should be made now; below their end if none is due. */
+  /** The last index that should be packed now; less than `packsEnd` if no pack is due. */
   #lastIndexDue(): number {
     const { source, clock, limits } = this.#options;
     const { packs, head } = this.#catalog;
     const last = packs.at(-1);
-    // The tail cannot begin or continue without a pack (see `#nextTail`), so one is due at once.
+    // The tail cannot begin or continue without a pack (see `#nextTail`), so one is due immediately.
     if (last === undefined || head.packsEnd < source.firstIndex) return source.commitIndex;
     const ageMs = clock.now() - last.after.appendedAt;
     const isTailLong =
       this.#tail.length >= limits.tailObjectsMax ||
       head.tails.length >= limits.tailEpochsMax ||
       ageMs >= limits.tailAgeMsMax;
-    // Restores and new servers need the state in the last pack, so a frozen one gets a successor.
-    // It must have some age, or a store that freezes every pack at once would cause a pack in each
-    // step.
+    // Restores and new servers need the state in the last pack, so add a new pack if the last one is frozen. Require a
+    // minimum age, or a store that freezes every pack immediately would trigger a pack in each step.
     const isLastFrozen =
       ageMs >= limits.checkIntervalMs &&
       this.losses.some(({ row, error }) => row === last && isFrozen(error));
@@ -554,9 +530,9 @@ export class Session {
   }
 
   /**
-   * Merges use only the removals that packs have, and leave the last pack as it is. So once that is older than the
-   * retention, the tail becomes a pack. Its last entry is left for a further one, or a quiet log would keep up to a
-   * segment of removed records in the archive.
+   * Merges see only the removals in packs, and never touch the last pack. So once the last pack is older than the
+   * retention, the tail is packed. The tail's last entry is left for one more pack, because a quiet log would otherwise
+   * keep up to a segment of removed records in the archive.
    */
   #endForMerges(lastPackAgeMs: number): number {
     const level = this.#tail.at(-1)?.row?.featureLevel ?? this.#catalog.head.featureLevel;
@@ -573,9 +549,10 @@ export class Session {
     const { source, limits, onArchived } = this.#options;
     const { packs, head } = this.#catalog;
     for (const gap of gapsAfter(packs, this.#handledPacksEnd)) this.#reportGap(gap, GAP_REASON);
-    const formerLast = packs.findLast(({ after }) => after.index <= this.#handledPacksEnd);
-    if (this.#merges(head.featureLevel) && !this.#merges(formerLast?.featureLevel ?? 0))
+    const previousLast = packs.findLast(({ after }) => after.index <= this.#handledPacksEnd);
+    if (this.#merges(head.featureLevel) && !this.#merges(previousLast?.featureLevel ?? 0)) {
       this.#tasks.maintenance.wake();
+    }
     const hasPassedTail = head.packsEnd >= this.#tailEnd;
     this.#tail = this.#tail.filter(({ nextIndex }) => nextIndex > head.packsEnd);
     if (this.#brokenTailEnd > 0 && this.#brokenTailEnd <= head.packsEnd) {
@@ -592,8 +569,9 @@ export class Session {
     const hasForced = this.#forcedPackEnd > 0 && this.#forcedPackEnd <= head.packsEnd;
     if (hasForced) this.#forcedPackEnd = 0;
     // `head` now has erasures that the maintenance has waited for, or too many to wait longer.
-    if (hasForced || head.erasures.length >= limits.pendingErasuresMax)
+    if (hasForced || head.erasures.length >= limits.pendingErasuresMax) {
       this.#tasks.maintenance.wake();
+    }
   }
 
   #reportGap({ fromIndex, toIndex }: Gap, reason: string): void {
@@ -617,9 +595,9 @@ export class Session {
   }
 
   /**
-   * Reads new packs back, and states in `head` how far it has come and which packs are lost.
-   * Servers evict only entries of packs before `verifiedEnd` that are not in `lostPacks`. So
-   * `verifiedEnd` can pass a lost pack, because one swap stores both.
+   * Reads new packs back, and records the progress and the lost packs in `head`. Servers evict only entries of packs
+   * before `verifiedEnd` that are not in `lostPacks`. So `verifiedEnd` can pass a lost pack, because one swap stores
+   * both.
    */
   async #verify(): Promise<number> {
     const { clock, limits, beginsTiering, observer, reliance } = this.#options;
@@ -636,17 +614,18 @@ export class Session {
     if (repairCount > this.#repairCount) this.#tasks.maintenance.wake();
     this.#repairCount = repairCount;
     const { head, packs } = catalog;
-    const [known, listed] = [new Set(this.#lostRows()), new Set(head.lostPacks)];
-    const missed = reliance?.takeDoubted() ?? [];
+    const known = new Set(this.#lostRows());
+    const listed = new Set(head.lostPacks);
+    const missed = reliance?.takeSuspectIndexes() ?? [];
     const isMissed = ({ before, after }: Row): boolean =>
       missed.some((index) => before.index <= index && index < after.index);
-    // A former leader has listed these packs as lost, or a server has missed their entries.
-    // `lostPacks` is computed from this session's own reads, so they must be read first. Otherwise
-    // a new leader would strike out losses that it has not found yet.
-    const doubted = packs.filter(
+    // A previous leader has listed these packs as lost, or a server has failed to fetch their entries. `lostPacks` is
+    // computed from this session's own reads, so they must be read first. Otherwise a new leader would clear losses
+    // that it has not found yet.
+    const suspects = packs.filter(
       (row) => (listed.has(row.before.index) || isMissed(row)) && !known.has(row),
     );
-    await this.#scrubber.readBack(doubted.map(keyOf));
+    await this.#scrubber.readBack(suspects.map(keyOf));
     const untilMs = clock.monotonic() + limits.packIntervalMs;
     let { verifiedEnd } = head;
     for (const row of packs.filter(({ after }) => after.index > head.verifiedEnd)) {
@@ -749,11 +728,12 @@ export class Session {
     try {
       hasMore = await this.#cleaner.clean();
     } catch (error) {
-      // The cleaner may have met a damaged pack that the scrub has not reached. Only the scrubber's
-      // losses are repaired, so it must read that pack too.
+      // The cleaner may have hit a damaged pack that the scrub has not reached. Only the scrubber's losses are
+      // repaired, so it must read that pack too.
       const key = error instanceof ProglogError ? error.details["key"] : undefined;
-      if (key !== undefined && !this.losses.some((loss) => loss.key === key))
+      if (key !== undefined && !this.losses.some((loss) => loss.key === key)) {
         await this.#scrubber.readBack([key]);
+      }
       throw error;
     }
     if (failure !== undefined) throw failure;
@@ -775,8 +755,9 @@ export class Session {
     if (!this.#isInheritedTailSearched && inheritedEnd > this.#packsEnd) {
       const { found, isWhole, rows } = await tailErasures(this.#catalog);
       this.#inheritedErasureRows = rows.filter(({ erasureCount }) => erasureCount > 0);
-      if (found.length > 0 || !isWhole)
+      if (found.length > 0 || !isWhole) {
         this.#tailErasuresEnd = Math.max(this.#tailErasuresEnd, inheritedEnd);
+      }
     }
     this.#isInheritedTailSearched = true;
     if (this.#tailErasuresEnd <= this.#packsEnd) return;
@@ -792,7 +773,7 @@ export class Session {
 }
 
 const LOST_REASON =
-  "the pack with these entries is lost, and the log has deleted them. A restore cannot go to their time";
+  "the pack with these entries is lost, and the log has deleted them. The archive cannot be restored to a point in this range";
 const GAP_REASON =
-  "the log deleted these entries before they were in a pack. A restore cannot go to their time. " +
-  "Records that they erase may stay in older packs until those expire";
+  "the log deleted these entries before they were archived in a pack. The archive cannot be restored to a point in this range. " +
+  "Records that they erase may remain in older packs until those packs expire";

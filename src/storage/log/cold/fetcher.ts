@@ -12,7 +12,7 @@ import { type ColdSource, frozenRangeOf, type IndexRange, lostRangeOf } from "./
 const ENTRY_MEMORY_BYTES = 200;
 const CHUNK_MEMORY_BYTES = 16 * 1024;
 
-/** The entries from `from` up to but not including `to`, and about their size. */
+/** The entries from `from` up to but not including `to`, and their approximate size. */
 export interface Span {
   from: number;
   to: number;
@@ -24,7 +24,7 @@ export interface Demand {
   readonly subject: string;
   readonly aheadBytes: number;
   readonly limit?: number | undefined;
-  /** When one of this reader's chunks was last loaded or read. All of them share this object. */
+  /** When one of this reader's chunks was last loaded or read. All the reader's chunks share this object. */
   readonly active: { atMs: number };
 }
 
@@ -53,8 +53,8 @@ export interface Chunk extends Span, Demand {
 type DropRemoved = (entries: readonly Entry[]) => Promise<readonly Entry[]>;
 
 /**
- * Downloads entries of cold segments, and keeps them in memory for a short time. Subjects get the
- * slots for requests round robin.
+ * Downloads entries of cold segments, and keeps them in memory for a short time. Request slots are assigned to subjects
+ * (client identities) round-robin.
  *
  * Nothing is cached on the disk. So a replay needs no free space, adds no fsync to those of
  * appends, and leaves no copy that an erasure would have to find.
@@ -84,17 +84,18 @@ export class Fetcher {
     this.#dropRemoved = dropRemoved;
   }
 
-  /** The chunk that has an entry, or will have it. */
+  /** The loaded or loading chunk that covers the entry `index`. */
   chunkWith(index: number): Chunk | undefined {
     const chunk = this.#chunks[this.#positionOf(index)];
     return chunk !== undefined && chunk.from <= index ? chunk : undefined;
   }
 
-  /** The first entry from this one on that no chunk has or will have. */
+  /** The first index at or after `index` that no loaded or loading chunk covers. */
   firstMissing(index: number): number {
     let next = index;
-    for (let at = this.#positionOf(index); (this.#chunks[at]?.from ?? Infinity) <= next; at++)
+    for (let at = this.#positionOf(index); (this.#chunks[at]?.from ?? Infinity) <= next; at++) {
       next = (this.#chunks[at] as Chunk).to;
+    }
     return next;
   }
 
@@ -105,8 +106,9 @@ export class Fetcher {
 
   /** Forgets the lost ranges that overlap these entries. */
   forgetLost(from: number, to: number): void {
-    for (const [end, { from: first }] of this.#lost)
+    for (const [end, { from: first }] of this.#lost) {
       if (first < to && from < end) this.#lost.delete(end);
+    }
   }
 
   /** The end of a lost range that overlaps these entries. */
@@ -119,7 +121,7 @@ export class Fetcher {
   async fetch(span: Span, demand: Demand): Promise<void> {
     const chunk = this.chunkWith(span.from) ?? this.#begin(span, demand);
     if (chunk !== undefined) return chunk.loaded;
-    const message = "too many reads wait for the archive on this server: try again";
+    const message = "too many reads are waiting for the archive on this server: try again";
     throw new ProglogError("UNAVAILABLE", message);
   }
 
@@ -129,8 +131,8 @@ export class Fetcher {
     const isAwaited = this.#isAwaited(limits.coldReaderIdleMs);
     const own = this.#chunks.filter(({ subject }) => subject === demand.subject);
     const others = this.#chunks.filter(({ subject }) => subject !== demand.subject);
-    // Readers that pause still count for the total of their own subject, so that they do not displace each other.
-    let roomBytes = Math.min(
+    // Paused readers of the same subject still count toward the total, so that they do not evict each other's chunks.
+    let availableBytes = Math.min(
       memoryPlan().coldCacheBytes * limits.aheadFraction -
         bytesOf(own.filter(isAwaited)) -
         bytesOf(others.filter(isClaimed)),
@@ -142,8 +144,8 @@ export class Fetcher {
         from < span.to;
         from = this.firstMissing(from)
       ) {
-        if (roomBytes < span.bytes || this.lostEnd(from) !== undefined) return;
-        roomBytes -= this.#begin(span, demand, from)?.bytes ?? Infinity;
+        if (availableBytes < span.bytes || this.lostEnd(from) !== undefined) return;
+        availableBytes -= this.#begin(span, demand, from)?.bytes ?? Infinity;
       }
     }
   }
@@ -159,9 +161,11 @@ export class Fetcher {
     if (nowMs - this.#lostAskedAtMs < limits.lostRetryMs) return;
     this.#lostAskedAtMs = nowMs;
     for (const [end, { from, atMs }] of this.#lost) {
-      if (end <= firstIndex || nowMs - atMs >= limits.lossFinalMs) this.#lost.delete(end);
-      else if (this.chunkWith(from) === undefined)
+      if (end <= firstIndex || nowMs - atMs >= limits.lossFinalMs) {
+        this.#lost.delete(end);
+      } else if (this.chunkWith(from) === undefined) {
         this.#begin({ from, to: from + 1, bytes: 0 }, newDemand(""));
+      }
     }
   }
 
@@ -232,12 +236,12 @@ export class Fetcher {
   }
 
   /**
-   * One request, which waits for a slot of its subject. It fails if it makes no progress for
+   * Downloads a span with one request, after waiting for one of the subject's slots. Fails if it makes no progress for
    * `fetchMsMax`.
    *
-   * What it finds lost is remembered, and readers then skip it. For a damaged pack, the archive
-   * reports the whole rest of the span as lost, although smaller requests may get most of it. The
-   * caller of a long span therefore lets at most `lostEntriesMax` count.
+   * Entries found to be lost are remembered, and readers then skip them. For a damaged pack, the archive reports the
+   * whole rest of the span as lost, although smaller requests may get most of it. For a long span, the caller therefore
+   * passes `lostEntriesMax`, which limits how many entries are marked as lost.
    */
   async download(
     span: Span,
@@ -254,16 +258,18 @@ export class Fetcher {
       stop.signal.throwIfAborted();
       cancel();
       cancel = clock.after(limits.fetchMsMax, timeOut);
-      let [requiredCommitIndex, isSparse] = [givenIndex, isFromSparse];
+      let requiredCommitIndex = givenIndex;
+      let isSparse = isFromSparse;
       for (const entry of entries) {
         this.totals.fetchedBytes += frameBytes(entry.payload.length);
         next = indexAfter(entry);
         // Another replica does not send `requiredCommitIndex` and `isSparse`, so they are derived from its skips.
-        if (isSkip(entry))
+        if (isSkip(entry)) {
           [requiredCommitIndex, isSparse] = [
             Math.max(requiredCommitIndex, decodeSkip(entry).requiredCommitIndex),
             true,
           ];
+        }
       }
       return take(entries, requiredCommitIndex, isSparse, memory);
     };
@@ -290,12 +296,14 @@ export class Fetcher {
         stop.signal,
       );
       this.#isFailing = false;
-      for (const [end, { from }] of this.#lost)
+      for (const [end, { from }] of this.#lost) {
         if (span.from <= from && from < span.to) this.#lost.delete(end);
+      }
     } catch (caught) {
       const error = stop.signal.aborted ? lateError() : caught;
-      if (error instanceof ProglogError && this.source !== undefined)
+      if (error instanceof ProglogError && this.source !== undefined) {
         this.#noteFailure(error, next, lostEntriesMax);
+      }
       throw error;
     } finally {
       cancel();
@@ -310,8 +318,9 @@ export class Fetcher {
     this.totals.failedFetches += 1;
     if (lost !== undefined) {
       const end = Math.min(lost.to, lost.from + lostEntriesMax);
-      if (this.lostEnd(fromIndex, end) === undefined)
+      if (this.lostEnd(fromIndex, end) === undefined) {
         observer.log("error", "log.cold-entries-lost", { fromIndex, toIndex: lost.to - 1, reason });
+      }
       const from = Math.min(fromIndex, this.#lost.get(end)?.from ?? fromIndex);
       this.#lost.set(end, { from, atMs: clock.monotonic() });
     } else if (!this.#isFailing) {
@@ -320,7 +329,7 @@ export class Fetcher {
     }
   }
 
-  /** Fetches a span from `from` up to the next chunk. Undefined if too many requests wait. */
+  /** Starts fetching a span from `from` up to the next chunk. Returns undefined if too many requests are queued. */
   #begin(span: Span, demand: Demand, from = span.from): Chunk | undefined {
     const { subject, aheadBytes, limit, active } = demand;
     if (!this.mayRequest(subject)) return undefined;
@@ -344,7 +353,7 @@ export class Fetcher {
     };
     this.#chunks.splice(position, 0, chunk);
     chunk.loaded = this.#load(chunk);
-    // A reader that needs the entries later gets the error of its own request.
+    // Ignore a failed prefetch. A reader that needs the entries later sends its own request, and sees that error.
     chunk.loaded.catch(() => undefined);
     return chunk;
   }
@@ -359,9 +368,8 @@ export class Fetcher {
         async (some, requiredCommitIndex, isSparse = false, memory) => {
           chunk.requiredCommitIndex = Math.max(chunk.requiredCommitIndex, requiredCommitIndex);
           chunk.isSparse ||= isSparse;
-          // The chunk is far larger than the indexes said, so the pack still has records that had
-          // left the segment before its eviction. They are dropped, to keep the memory near what was
-          // planned.
+          // If the chunk is far larger than the indexes predicted, the pack still has records that were removed from
+          // the segment before its eviction. Drop them, to keep memory use close to the estimate.
           const needed = bytes > 2 * chunk.bytes ? await this.#dropRemoved(some) : some;
           const isAdopted =
             memory !== undefined &&
@@ -382,13 +390,13 @@ export class Fetcher {
         const message =
           frozenRangeOf(error) === undefined
             ? "the records are only in the archive, which cannot be read now: try again"
-            : "the records are only in the archive, whose store has frozen their pack (InvalidObjectState). They are not lost: try again when an operator has restored the pack";
+            : "the records are only in the archive, and the object store has frozen their pack (InvalidObjectState). They are not lost: try again after an operator has restored the pack";
         throw new ProglogError("UNAVAILABLE", message, { cause: error });
       }
       chunk.to = Math.min(chunk.to, indexAfter(last));
     }
     bytes = Math.max(bytes, chunk.memory.bytes);
-    this.#makeRoom(bytes);
+    this.#evictToFit(bytes);
     chunk.entries = entries;
     chunk.bytes = bytes;
     chunk.usedAtMs = chunk.active.atMs = this.#options.clock.monotonic();
@@ -403,13 +411,13 @@ export class Fetcher {
   }
 
   /** Frees the least recently used chunks first. Unread chunks of active readers are freed last. */
-  #makeRoom(bytes: number): void {
+  #evictToFit(bytes: number): void {
     const loaded = this.#chunks.filter(({ entries }) => entries !== undefined);
     let excessBytes = bytesOf(loaded) + bytes - memoryPlan().coldCacheBytes;
     if (excessBytes <= 0) return;
     const isAwaited = this.#isAwaited(limits.coldReaderIdleMs);
     loaded.sort((a, b) => Number(isAwaited(a)) - Number(isAwaited(b)) || a.usedAtMs - b.usedAtMs);
-    // More than necessary, so that many small chunks do not each cause a sort.
+    // Free more than necessary, so that many small chunks do not each cause a sort.
     excessBytes += slotBytes();
     // An entry can be larger than the cache. Smaller downloads must not displace it before its reader gets to it.
     const isClaimed = this.#isAwaited(limits.aheadClaimMs);
@@ -446,7 +454,7 @@ function slotBytes(): number {
 }
 
 function lateError(): ProglogError {
-  return new ProglogError("UNAVAILABLE", "the archive has not sent the records in time: try again");
+  return new ProglogError("UNAVAILABLE", "the archive did not send the records in time: try again");
 }
 
 function bytesOf(chunks: readonly Chunk[]): number {

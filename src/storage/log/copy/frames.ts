@@ -21,7 +21,7 @@ import type { Cursor } from "../segment/scan.ts";
 export interface Frames {
   readonly bytes: Uint8Array;
   readonly entries: readonly Entry[];
-  /** The position of each entry's frame in `bytes`. The emptied entries of a run share one. */
+  /** The position of each entry's frame in `bytes`. The emptied entries of a run share a frame. */
   readonly positions: readonly number[];
 }
 
@@ -43,7 +43,7 @@ export function encodeFrames(entries: readonly Entry[]): Frames {
   return { bytes, entries, positions };
 }
 
-/** The bytes of `encodeFrames`, in which a large entry that was read from a frame is not copied. */
+/** Produces the same bytes as `encodeFrames`, but reuses the stored frames of large entries to avoid copying them. */
 export function framesInSteps(entries: readonly Entry[]): Frames[] {
   const steps: Frames[] = [];
   let from = 0;
@@ -83,7 +83,7 @@ function endOfRun(entries: readonly Entry[], from: number): number {
 
 const LENGTH_BYTES = 4;
 
-/** The size of the whole frames with right checksums at the beginning of some bytes. */
+/** The total size of the complete frames with valid checksums at the beginning of `bytes`. */
 export function intactFramesBytes(bytes: Uint8Array): number {
   let at = 0;
   while (at + LENGTH_BYTES <= bytes.length) {
@@ -102,8 +102,8 @@ export class FrameReader {
   readonly #damaged: (why: string) => ProglogError;
   #cursor: Cursor | undefined;
   /** The beginning of a frame that the last chunks did not complete. */
-  #pieces: Uint8Array[] = [];
-  #piecesBytes = 0;
+  #fragments: Uint8Array[] = [];
+  #fragmentBytes = 0;
   #wantedBytes = LENGTH_BYTES;
 
   /** Without `start`, any entry may be the first. `damaged` creates the error for an invalid frame. */
@@ -114,7 +114,7 @@ export class FrameReader {
 
   /** The position after the last entry. Throws if the last frame is incomplete. */
   end(): Cursor | undefined {
-    if (this.#piecesBytes > 0) throw this.#invalid("is incomplete");
+    if (this.#fragmentBytes > 0) throw this.#invalid("is incomplete");
     return this.#cursor;
   }
 
@@ -122,22 +122,22 @@ export class FrameReader {
   *take(chunk: Uint8Array): Generator<Frames, void, undefined> {
     let rest = chunk;
     while (rest.length > 0) {
-      if (this.#piecesBytes === 0 && this.#wholeBytesAt(rest, 0) > 0) {
+      if (this.#fragmentBytes === 0 && this.#wholeBytesAt(rest, 0) > 0) {
         const frames = this.#decode(rest);
         rest = rest.subarray(frames.bytes.length);
         yield frames;
         continue;
       }
-      const piece = rest.subarray(0, this.#wantedBytes - this.#piecesBytes);
-      rest = rest.subarray(piece.length);
-      const frame = this.#collect(piece);
+      const fragment = rest.subarray(0, this.#wantedBytes - this.#fragmentBytes);
+      rest = rest.subarray(fragment.length);
+      const frame = this.#collect(fragment);
       if (frame !== undefined) yield this.#decode(frame);
     }
   }
 
-  /** `take` for bytes that have passed `intactFramesBytes` whole. It checks all but their checksums. */
+  /** Like `take`, but skips the checksums. All of `bytes` must have passed `intactFramesBytes`. */
   *takeChecked(bytes: Uint8Array): Generator<Frames, void, undefined> {
-    assert(this.#piecesBytes === 0, "checked frames do not follow a part of a frame");
+    assert(this.#fragmentBytes === 0, "checked frames do not follow a part of a frame");
     for (let rest = bytes; rest.length > 0;) {
       const frames = this.#decode(rest, true);
       assert(frames.bytes.length > 0, "checked frames are whole");
@@ -146,18 +146,18 @@ export class FrameReader {
     }
   }
 
-  /** Returns the frame if this piece completes it. */
-  #collect(piece: Uint8Array): Uint8Array | undefined {
-    this.#pieces.push(piece);
-    this.#piecesBytes += piece.length;
-    if (this.#piecesBytes < this.#wantedBytes) return undefined;
-    const bytes = concatBytes(this.#pieces);
+  /** Returns the frame if this chunk completes it. */
+  #collect(fragment: Uint8Array): Uint8Array | undefined {
+    this.#fragments.push(fragment);
+    this.#fragmentBytes += fragment.length;
+    if (this.#fragmentBytes < this.#wantedBytes) return undefined;
+    const bytes = concatBytes(this.#fragments);
     if (this.#wantedBytes === LENGTH_BYTES) {
       this.#wantedBytes = this.#claimedBytesAt(bytes, 0);
       return undefined;
     }
-    this.#pieces = [];
-    this.#piecesBytes = 0;
+    this.#fragments = [];
+    this.#fragmentBytes = 0;
     this.#wantedBytes = LENGTH_BYTES;
     return bytes;
   }
@@ -171,7 +171,7 @@ export class FrameReader {
 
   #claimedBytesAt(bytes: Uint8Array, at: number): number {
     const total = claimedFrameBytes(bytes, at);
-    if (total === BAD_FRAME) throw this.#invalid("has an impossible length");
+    if (total === BAD_FRAME) throw this.#invalid("has an invalid length");
     return total;
   }
 
@@ -183,11 +183,13 @@ export class FrameReader {
     while (decodedBytes < limits.copyStepBytes) {
       const total = this.#wholeBytesAt(bytes, at);
       if (total === 0) break;
-      if (!isChecked && !frameIsIntact(bytes, at, total))
+      if (!isChecked && !frameIsIntact(bytes, at, total)) {
         throw this.#invalid("has a wrong checksum");
+      }
       const frame = readFrame(bytes, at, total);
-      if (this.#cursor !== undefined && !continues(frame, this.#cursor))
-        throw this.#invalid("does not continue the entries before it");
+      if (this.#cursor !== undefined && !continues(frame, this.#cursor)) {
+        throw this.#invalid("is out of sequence with the previous entry");
+      }
       const isRun = frame.type === ENTRY_TYPE.emptied;
       for (const entry of isRun ? unpackRun(frame) : [supportedEntry(frame, bytes, at)]) {
         entries.push(entry);

@@ -21,8 +21,8 @@ import type { Meta } from "../format/meta-file.ts";
 import { spareSpaceDisk } from "../free-space.ts";
 import * as limits from "../limits.ts";
 import { unlinkIfThere } from "../segment/segment-files.ts";
-import { logDirectories, refuseSharedDirectory, unlessAbsent } from "./directory-owner.ts";
-import { lockDirectory, refuseLocked } from "./lock.ts";
+import { logDirectories, rejectSharedDirectory, unlessAbsent } from "./directory-owner.ts";
+import { lockDirectory, rejectIfLocked } from "./lock.ts";
 import type { DirectoryLock } from "./lock.ts";
 
 const META_FILE = "meta.json";
@@ -34,7 +34,7 @@ const NEXT = ".next";
 const SPARE_FILE = "spare-space";
 /** Exists from a restore until the first start of a server, which chooses the names. */
 const UNNAMED_FILE = "restored";
-/** Files that an empty directory may have. */
+/** A directory that contains only these files still counts as empty. */
 const IGNORED_FILE = /^(?:lost\+found|LOCK\..*\.sock|spare-space|meta\.json\.next)$/;
 const LOGS = "logs";
 const DEFAULT_LOG = "default";
@@ -78,13 +78,13 @@ export interface DataDirectory extends AsyncDisposable {
   /** The absolute path. */
   readonly path: string;
   readonly meta: Meta;
-  /** Whether no start has created a log here yet. If false, a missing log is a data loss. */
+  /** True until the first startup has created a log here. After that, a missing log means data loss. */
   readonly fresh: boolean;
   /** The disk for the logs. */
   readonly disk: Disk;
   /** False for a reader without write permission: a server may start while it reads. */
   readonly isLocked: boolean;
-  /** The directory of a log. That of the log "default" exists. */
+  /** The path of a log's directory. The directory of the log "default" always exists. */
   logDirectory(name: string): string;
   /** Reads a small file next to `meta.json`; undefined if it does not exist. */
   readSmallFile(name: string): Promise<Uint8Array | undefined>;
@@ -119,7 +119,7 @@ export interface DataDirectory extends AsyncDisposable {
  * - `LOCKED`: another process uses the directory.
  * - `UNSUPPORTED_FORMAT`: it is not a data directory, or has another version.
  * - `CONFIGURATION`: it belongs to another server or cluster, permissions are missing, other users
- *   have access (`refuseSharedDirectory`), or it contains symbolic links.
+ *   have access (`rejectSharedDirectory`), or it contains symbolic links.
  * - `STORAGE_FAILED`: the disk has failed.
  */
 export async function openDataDirectory(
@@ -135,7 +135,7 @@ export async function openDataDirectory(
     await makeDurably(disk, directory);
     const inside = isReal ? await logDirectories(join(directory, LOGS)) : [];
     if (isReal && !readOnly && !offline) {
-      for (const each of [directory, ...inside]) await refuseSharedDirectory(each);
+      for (const each of [directory, ...inside]) await rejectSharedDirectory(each);
     }
     const lock = isReal ? await take(directory, readOnly) : undefined;
     try {
@@ -161,9 +161,9 @@ export async function openDataDirectory(
 }
 
 /**
- * - `none`: no server has begun a log here, and no restore.
- * - `incomplete`: a restore has begun, and has not ended.
- * - `unnamed`: a restore has ended, and no server has started since.
+ * - `none`: neither a server nor a restore has created a log here.
+ * - `incomplete`: a restore has started but not finished.
+ * - `unnamed`: a restore has finished, and no server has started since.
  * - `used`: everything else. If `meta.json` cannot be read, opening the directory reports why.
  */
 export async function directoryState(
@@ -201,7 +201,7 @@ function diskFor(
   return readOnly ? overlayDisk(below) : spareSpaceDisk(below, join(directory, SPARE_FILE));
 }
 
-/** Errors of a directory in which this process cannot create files, and therefore no lock. */
+/** Error codes which mean that this process cannot create files in the directory, and therefore cannot lock it. */
 const CANNOT_WRITE: readonly unknown[] = ["EROFS", "EACCES", "ENOSPC", "EDQUOT"];
 
 /**
@@ -215,7 +215,7 @@ async function take(directory: string, readOnly: boolean): Promise<DirectoryLock
     const { details } = ProglogError.from(error);
     if (!readOnly || !CANNOT_WRITE.includes(details["errno"])) throw error;
   }
-  await refuseLocked(directory);
+  await rejectIfLocked(directory);
   return undefined;
 }
 
@@ -232,7 +232,7 @@ async function makeDurably(disk: Disk, directory: string): Promise<void> {
     there = dirname(there);
   }
   await disk.syncDirectory(dirname(there)).catch((error: unknown) => {
-    // The parent of a given directory may not be readable.
+    // Ignore permission errors, because this process may have no access to the parent of an existing directory.
     const { code } = error as NodeJS.ErrnoException;
     if (code !== "EACCES" && code !== "EPERM" && code !== "EROFS") throw error;
   });
@@ -266,21 +266,21 @@ async function identify(
   if (names.includes(META_FILE)) {
     const bytes = await readSmall(disk, path);
     if (isIncompleteRestore(bytes)) {
-      const text = `the restore into ${directory} has not ended: run it again, or empty the directory`;
+      const text = `the restore into ${directory} did not finish: run it again, or empty the directory`;
       throw new ProglogError("CONFIGURATION", text, { details: { directory } });
     }
     const meta = decodeMeta(bytes, path);
-    refuseOther(directory, meta, options);
+    rejectOtherIdentity(directory, meta, options);
     return { meta, fresh: false };
   }
   if (names.includes(UNFINISHED_META_FILE)) {
     const meta = await unfinishedMeta(disk, join(directory, UNFINISHED_META_FILE));
     if (meta !== undefined) {
-      refuseOther(directory, meta, options);
+      rejectOtherIdentity(directory, meta, options);
       return { meta, fresh: true };
     }
   }
-  if (names.includes(LOGS)) await refuseLogs(disk, directory);
+  if (names.includes(LOGS)) await rejectLogsWithoutMeta(disk, directory);
   return createIdentity(disk, directory, options);
 }
 
@@ -312,8 +312,8 @@ async function beginRestore(
     await writeDurably(disk, `${path}${NEXT}`, Buffer.from(INCOMPLETE_RESTORE), "replace");
     await disk.rename(`${path}${NEXT}`, path);
   } else if (!names.includes(META_FILE) || !(await hasIncompleteRestore(disk, directory))) {
-    const found = names.includes(META_FILE) ? "the log of a server" : JSON.stringify(names[0]);
-    const text = `${directory} is not empty, it has ${found}: a restore needs an empty directory. Use another one, or move these files aside`;
+    const found = names.includes(META_FILE) ? "a server's log" : JSON.stringify(names[0]);
+    const text = `${directory} is not empty (it contains ${found}): a restore needs an empty directory. Use a different directory, or move these files aside`;
     throw new ProglogError("CONFIGURATION", text, { details: { directory } });
   }
   await disk.syncDirectory(directory);
@@ -342,9 +342,8 @@ async function emptyLogs(disk: Disk, dataDirectory: string): Promise<string[]> {
 }
 
 /**
- * Returns undefined if writing the file was interrupted; nothing was created under that identity
- * then. A complete file is written again, because a killed process may have left it only in the
- * page cache.
+ * Reads `meta.json.tmp`. Returns undefined if its write was interrupted, in which case nothing was created under that
+ * identity. A complete file is written again, because a killed process may have left it only in the page cache.
  */
 async function unfinishedMeta(disk: Disk, path: string): Promise<Meta | undefined> {
   const bytes = await readSmall(disk, path);
@@ -362,7 +361,7 @@ async function readSmall(disk: Disk, path: string): Promise<Uint8Array> {
   const file = await disk.open(path, "read");
   try {
     const size = await file.size();
-    if (size > limits.metaBytesMax) throw unsupported(path, `it has ${size} bytes`);
+    if (size > limits.metaBytesMax) throw unsupported(path, `it is too large (${size} bytes)`);
     const bytes = new Uint8Array(size);
     return bytes.subarray(0, await file.read(bytes, 0));
   } finally {
@@ -387,7 +386,7 @@ async function writeDurably(
 }
 
 /** Rejects a log without `meta.json`: with a new identity, its records would belong to another replica. */
-async function refuseLogs(disk: Disk, directory: string): Promise<void> {
+async function rejectLogsWithoutMeta(disk: Disk, directory: string): Promise<void> {
   for (const log of await disk.list(join(directory, LOGS))) {
     if (!LOG_NAME.test(log)) continue;
     const files = await disk.list(join(directory, LOGS, log)).catch(unlessAbsent);
@@ -397,7 +396,11 @@ async function refuseLogs(disk: Disk, directory: string): Promise<void> {
   }
 }
 
-function refuseOther(directory: string, meta: Meta, configured: DataDirectoryOptions): void {
+function rejectOtherIdentity(
+  directory: string,
+  meta: Meta,
+  configured: DataDirectoryOptions,
+): void {
   for (const [field, word] of [
     ["clusterName", "cluster name"],
     ["name", "node name"],
@@ -406,7 +409,7 @@ function refuseOther(directory: string, meta: Meta, configured: DataDirectoryOpt
     if (wanted === undefined || wanted === meta[field]) continue;
     throw new ProglogError(
       "CONFIGURATION",
-      `the data directory ${directory} belongs to "${meta.name}" of the cluster ` +
+      `the data directory ${directory} belongs to "${meta.name}" in the cluster ` +
         `"${meta.clusterName}", but the configured ${word} is "${wanted}"`,
       { details: { directory, name: meta.name, clusterName: meta.clusterName } },
     );
@@ -503,7 +506,7 @@ class HeldDirectory implements DataDirectory {
   }
 
   async remove(): Promise<void> {
-    // If the removal is interrupted, the rest must not look like a lost log.
+    // Mark the directory as unfinished first, so that an interrupted removal does not look like a lost log.
     if (!this.fresh) await this.#rename(META_FILE, UNFINISHED_META_FILE);
     this.fresh = true;
     const logs = join(this.path, LOGS);
@@ -513,10 +516,11 @@ class HeldDirectory implements DataDirectory {
     if (this.#lock !== undefined) await unlinkIfThere(this.disk, join(this.path, SPARE_FILE));
     await this.disk.syncDirectory(this.path);
     await this.close();
-    // Only the real disk has a lock.
+    // Without a lock, this is not the real disk, so there are no real directories to remove.
     if (this.#lock === undefined) return;
-    for (const empty of [...directories, logs, this.path])
+    for (const empty of [...directories, logs, this.path]) {
       await rmdir(empty).catch(() => undefined);
+    }
   }
 
   async close(): Promise<void> {

@@ -20,7 +20,7 @@ const WRITABLE_BY_ALL = 0o002;
  * - A file system without owners and modes: shared folders of virtual machines, NFS with
  *   `all_squash`.
  */
-export async function refuseSharedDirectory(directory: string): Promise<void> {
+export async function rejectSharedDirectory(directory: string): Promise<void> {
   const user = process.geteuid?.();
   // Windows has no numeric user ids.
   if (user === undefined) return;
@@ -31,7 +31,7 @@ export async function refuseSharedDirectory(directory: string): Promise<void> {
   if ((await isMountPoint(directory)) || (await hasFixedOwners(directory, found))) return;
   const reason = isOthers
     ? `it belongs to user ${found.uid}, who could read and replace its files, and this process runs as ` +
-      `user ${user}. Run it as user ${found.uid}`
+      `user ${user}. Run proglog as user ${found.uid}`
     : "all users of this machine may write to it, and could replace its files. Choose another directory";
   const command = isOthers ? `chown -R ${user}` : "chmod o-w";
   throw new ProglogError(
@@ -43,8 +43,8 @@ export async function refuseSharedDirectory(directory: string): Promise<void> {
 }
 
 /**
- * The directory of logs and the log directories in it; empty if it does not exist. Rejects with
- * `CONFIGURATION` if one of them is a symbolic link.
+ * Returns `logs` and its subdirectories, or an empty array if `logs` does not exist. Rejects with `CONFIGURATION` if
+ * one of them is a symbolic link.
  */
 export async function logDirectories(logs: string): Promise<string[]> {
   const found = await lstat(logs).catch(unlessAbsent);
@@ -58,7 +58,7 @@ export async function logDirectories(logs: string): Promise<string[]> {
   return directories;
 }
 
-/** For `catch`: gives undefined if there is no such directory, and rethrows read errors. */
+/** A `catch` handler that returns undefined if the directory does not exist, and rethrows all other errors. */
 export function unlessAbsent(error: unknown): undefined {
   const { code } = error as NodeJS.ErrnoException;
   if (code !== "ENOENT" && code !== "ENOTDIR") throw error;

@@ -6,10 +6,10 @@ import type { Disk, DiskFile } from "./disk.ts";
 const PAGE_BYTES = 4096;
 
 /**
- * A disk that reads from another one and keeps all changes in memory. A log opened through it is
- * recovered as usual, but its files do not change, so that the state after a crash or on a failing
- * disk can be examined. It supports what a log needs: files in a few flat directories. Writes
- * beyond `limits.overlayBytesMax` are refused with `RESOURCE_EXHAUSTED`.
+ * A disk that reads from another one and keeps all changes in memory. A log opened through it is recovered as usual,
+ * but its files do not change, so that the state after a crash or on a failing disk can be examined. It supports what a
+ * log needs: files in a few flat directories. Writes beyond `limits.overlayBytesMax` are rejected with
+ * `RESOURCE_EXHAUSTED`.
  */
 export function overlayDisk(below: Disk): Disk {
   return new OverlayDisk(below);
@@ -22,7 +22,7 @@ interface Layered {
   /** The underlying file, while this one is open. */
   below: DiskFile | undefined;
   handles: number;
-  /** The last call. Calls run one after another, because a page is read before it is modified. */
+  /** The most recently queued call. Calls run one at a time, because a write is a read-modify-write of a page. */
   lastCall: Promise<unknown>;
   /**
    * The visible size of the underlying file. A truncation hides the rest, even if the file grows
@@ -214,7 +214,7 @@ class OverlayFile implements DiskFile {
 
   async #write(bytes: Uint8Array, position: number): Promise<void> {
     const file = this.#file;
-    if (!this.#isWritable) throw systemError("EBADF", "a file opened to be read");
+    if (!this.#isWritable) throw systemError("EBADF", "the file is open for reading only");
     for (let at = 0; at < bytes.length;) {
       const [page, offset, length] = pageAt(position + at, bytes.length - at);
       const kept = file.pages.get(page) ?? (await this.#copyUp(page));
@@ -249,7 +249,7 @@ class OverlayFile implements DiskFile {
     if (count > 0) {
       assert(below !== undefined, "the underlying file is open");
       const read = await below.read(into.subarray(0, count), position);
-      if (read < count) throw cutMeanwhile(belowPath);
+      if (read < count) throw concurrentTruncation(belowPath);
     }
     into.fill(0, count);
   }
@@ -261,8 +261,8 @@ function pageAt(position: number, left: number): [page: number, offset: number, 
 }
 
 /** The error if a server changes the files while a reader without a lock uses them. */
-function cutMeanwhile(path: string | undefined): ProglogError {
-  const message = `${path} became shorter during a read, because another process uses the data directory`;
+function concurrentTruncation(path: string | undefined): ProglogError {
+  const message = `${path} became shorter during a read, because another process is using the data directory`;
   return new ProglogError("LOCKED", message);
 }
 

@@ -37,7 +37,7 @@ export interface OffsetRange {
 const STEP_BYTES = 256 * 1024;
 /** The fields after offset and time in a record without content: null, null, and no headers. */
 const NO_CONTENT = new Uint8Array([1, 1, 0]);
-/** Pieces below this size are joined for gzip, because each write goes through the thread pool. */
+/** Chunks below this size are joined for gzip, because each write goes through the thread pool. */
 const WRITE_BYTES_MIN = 64 * 1024;
 /** Positions in the header of a batch. */
 const LAST_OFFSET_DELTA_AT = 23;
@@ -46,20 +46,21 @@ const RECORD_COUNT_AT = 57;
 /** Limits memory: the whole process decompresses only one large batch at a time for erasures. */
 const largeSlot = new Semaphore(1);
 /**
- * The latest results for large batches, by a hash of batch and ranges; undefined: nothing to erase.
- * Every read of an erased record needs such a result, even after its segment was rewritten.
+ * An LRU cache of erasure results for large batches, keyed by a hash of the batch and the ranges. An undefined value
+ * means that there was nothing to erase. Every read of an erased record needs such a result, even after its segment was
+ * rewritten.
  */
 const largeResults = new Map<string, Uint8Array | undefined>();
 
 /**
- * The batch without the content of the records in `ranges`, which are sorted and do not touch; the
- * same array if they have none. Each of them keeps its offset and time, and has neither key nor value
- * nor headers. It therefore never becomes larger, so that a batch without compression does not
- * either. Compressed batches are compressed again, always with gzip, which every client supports.
+ * Returns the batch without the content of the records in `ranges`, which must be sorted and non-adjacent. Returns the
+ * same array if there is nothing to erase. An erased record keeps its offset and time, and has neither key nor value
+ * nor headers. A record therefore never grows, and neither does an uncompressed batch. Compressed batches are
+ * compressed again, always with gzip, which every client supports.
  *
- * An unreadable batch can be erased only as a whole, and its records get the time in its header.
- * Otherwise this throws the error of `inflateBatch`. Throws `UNSUPPORTED_COMPRESSION` if the result
- * is too large for a batch.
+ * An unreadable batch can be erased only as a whole, and its records get the time in its header. A partial erasure of
+ * such a batch throws the error of `inflateBatch`. Throws `UNSUPPORTED_COMPRESSION` if the result is too large for a
+ * batch.
  */
 export async function eraseRecords(
   batch: Uint8Array,
@@ -67,23 +68,23 @@ export async function eraseRecords(
 ): Promise<Uint8Array> {
   if (!isErasable(batch)) return batch;
   if (isCompressed(batch)) return (await eraseCompressed(batch, ranges)) ?? batch;
-  const pieces = await piecesWithout(batch, batch.subarray(BATCH_OVERHEAD_BYTES), ranges);
-  if (pieces === undefined) return batch;
-  return replaceRecords(batch, concatBytes(pieces), BATCH_ATTRIBUTES.erased | BATCH_CODEC.none);
+  const chunks = await chunksWithout(batch, batch.subarray(BATCH_OVERHEAD_BYTES), ranges);
+  if (chunks === undefined) return batch;
+  return replaceRecords(batch, concatBytes(chunks), BATCH_ATTRIBUTES.erased | BATCH_CODEC.none);
 }
 
 /**
- * Whether a batch has records of a client. Emptied batches and gap batches are only a header. A marker
- * stays, because clients parse its key.
+ * Whether a batch contains client records. Emptied batches and gap batches consist of a header only. Transaction
+ * markers are never erased, because clients parse their keys.
  */
 export function isErasable(batch: Uint8Array): boolean {
   return batch.length > BATCH_OVERHEAD_BYTES && !isMarkerBatch(batch);
 }
 
 /**
- * What a reader at `offset` gets of a batch if it skips the records in `ranges`, which are sorted and do not
- * touch. The result is never stored. The other records keep their offsets, and a gap batch covers the offsets after
- * the last of them: some of Kafka's clients continue after the last record, whatever the header says.
+ * Removes the records in `ranges` (sorted and non-adjacent) from a batch, for a reader at `offset`. The result is never
+ * stored. The other records keep their offsets, and a gap batch covers the offsets after the last of them, because some
+ * Kafka clients continue after the last record, whatever the header says.
  */
 export async function dropRecords(
   batch: Uint8Array,
@@ -94,7 +95,7 @@ export async function dropRecords(
   const to = batchEndOffset(batch);
   if (ranges.some((range) => range.from <= from && range.to >= to)) return [gapInPlaceOf(batch)];
   const dropIn = async (records: Uint8Array): Promise<Uint8Array[]> => {
-    const { pieces, count, endOffset } = await recordsOutside(batch, records, ranges, from);
+    const { chunks, count, endOffset } = await recordsOutside(batch, records, ranges, from);
     if (count === 0) return [gapInPlaceOf(batch)];
     const { baseOffset, leaderEpoch } = readBatchHeader(batch);
     const header = new Uint8Array(batch.subarray(0, BATCH_OVERHEAD_BYTES));
@@ -102,8 +103,8 @@ export async function dropRecords(
     view.setInt32(LAST_OFFSET_DELTA_AT, endOffset - 1 - baseOffset);
     view.setInt32(RECORD_COUNT_AT, count);
     const kept = isCompressed(batch)
-      ? await withGzip(header, pieces, baseLimits.largeBatchBytesMax)
-      : replaceRecords(header, concatBytes(pieces), BATCH_ATTRIBUTES.erased | BATCH_CODEC.none);
+      ? await withGzip(header, chunks, baseLimits.largeBatchBytesMax)
+      : replaceRecords(header, concatBytes(chunks), BATCH_ATTRIBUTES.erased | BATCH_CODEC.none);
     return endOffset === to ? [kept] : [kept, gapBatch(endOffset, to, leaderEpoch)];
   };
   if (!isCompressed(batch)) return dropIn(batch.subarray(BATCH_OVERHEAD_BYTES));
@@ -118,32 +119,32 @@ async function recordsOutside(
   records: Uint8Array,
   ranges: readonly OffsetRange[],
   from: number,
-): Promise<{ pieces: Uint8Array[]; count: number; endOffset: number }> {
-  const pieces: Uint8Array[] = [];
+): Promise<{ chunks: Uint8Array[]; count: number; endOffset: number }> {
+  const chunks: Uint8Array[] = [];
   let copiedTo = 0;
   let count = 0;
   let endOffset = from;
   await visitRecords(batch, records, ranges, ({ offset }, isInRange, at, end) => {
     if (isInRange || offset < from) {
-      if (at > copiedTo) pieces.push(records.subarray(copiedTo, at));
+      if (at > copiedTo) chunks.push(records.subarray(copiedTo, at));
       copiedTo = end;
     } else {
       count += 1;
       endOffset = offset + 1;
     }
   });
-  pieces.push(records.subarray(copiedTo));
-  return { pieces, count, endOffset };
+  chunks.push(records.subarray(copiedTo));
+  return { chunks, count, endOffset };
 }
 
-/** Undefined if there is nothing to erase. */
+/** `eraseRecords` for a compressed batch. Returns undefined if there is nothing to erase. */
 async function eraseCompressed(
   batch: Uint8Array,
   ranges: readonly OffsetRange[],
 ): Promise<Uint8Array | undefined> {
   const erasedIn = async (records: Uint8Array): Promise<Uint8Array | undefined> => {
-    const pieces = await piecesWithout(batch, records, ranges);
-    return pieces && withGzip(batch, pieces);
+    const chunks = await chunksWithout(batch, records, ranges);
+    return chunks && withGzip(batch, chunks);
   };
   const erasedUnreadable = (caught: unknown): Promise<Uint8Array> => {
     const isWhole = ranges.some(
@@ -160,7 +161,7 @@ async function eraseCompressed(
     largeResults.delete(key);
     largeResults.set(key, result);
     dropOldResults();
-    // Callers may modify their batch.
+    // Return a copy of the cached result, because callers may modify their batch.
     return result?.slice();
   };
   return inflateSmallBatch(batch).then(
@@ -187,16 +188,16 @@ function storedBytesMax(batch: Uint8Array): number {
   return batch.length > batchBytesMax ? largeBatchBytesMax : batchBytesMax;
 }
 
-/** Replaces the batch's records with the gzipped `pieces`. Throws as soon as the result exceeds `bytesMax`. */
+/** Replaces the batch's records with the gzipped chunks. Throws as soon as the result exceeds `bytesMax`. */
 async function withGzip(
   batch: Uint8Array,
-  pieces: readonly Uint8Array[],
+  chunks: readonly Uint8Array[],
   bytesMax: number = storedBytesMax(batch),
 ): Promise<Uint8Array> {
   const block: Uint8Array[] = [];
   let bytes = BATCH_OVERHEAD_BYTES;
   const compress = (): Promise<void> =>
-    pipeline(joinShort(pieces), createGzip(), async (packed: AsyncIterable<Uint8Array>) => {
+    pipeline(joinShort(chunks), createGzip(), async (packed: AsyncIterable<Uint8Array>) => {
       for await (const part of packed) {
         bytes += part.length;
         if (bytes > bytesMax) return;
@@ -210,20 +211,21 @@ async function withGzip(
   return replaceRecords(batch, concatBytes(block), BATCH_ATTRIBUTES.erased | BATCH_CODEC.gzip);
 }
 
-function* joinShort(pieces: readonly Uint8Array[]): Generator<Uint8Array, void, undefined> {
+function* joinShort(chunks: readonly Uint8Array[]): Generator<Uint8Array, void, undefined> {
   let short: Uint8Array[] = [];
   let bytes = 0;
-  for (const piece of pieces) {
-    const isLong = piece.length >= WRITE_BYTES_MIN;
+  for (const chunk of chunks) {
+    const isLong = chunk.length >= WRITE_BYTES_MIN;
     if (bytes > 0 && (isLong || bytes >= WRITE_BYTES_MIN)) {
       yield concatBytes(short);
       short = [];
       bytes = 0;
     }
-    if (isLong) yield piece;
-    else {
-      short.push(piece);
-      bytes += piece.length;
+    if (isLong) {
+      yield chunk;
+    } else {
+      short.push(chunk);
+      bytes += chunk.length;
     }
   }
   yield concatBytes(short);
@@ -245,21 +247,21 @@ function emptyRecords(count: number): Uint8Array {
 }
 
 /** The records with the erased ones replaced; undefined if there is nothing to erase. */
-async function piecesWithout(
+async function chunksWithout(
   batch: Uint8Array,
   records: Uint8Array,
   ranges: readonly OffsetRange[],
 ): Promise<Uint8Array[] | undefined> {
-  const pieces: Uint8Array[] = [];
+  const chunks: Uint8Array[] = [];
   let copiedTo = 0;
   await visitRecords(batch, records, ranges, (cursor, isErased, at, end) => {
     if (!isErased || !hasContent(cursor)) return;
-    pieces.push(records.subarray(copiedTo, at), withoutContent(records, at, end));
+    chunks.push(records.subarray(copiedTo, at), withoutContent(records, at, end));
     copiedTo = end;
   });
   if (copiedTo === 0) return undefined;
-  pieces.push(records.subarray(copiedTo));
-  return pieces;
+  chunks.push(records.subarray(copiedTo));
+  return chunks;
 }
 
 /** `visit` gets each record with its start and end in `records`. */
@@ -310,7 +312,7 @@ function cannotShrink(batch: Uint8Array): ProglogError {
   const to = batchEndOffset(batch);
   return new ProglogError(
     "UNSUPPORTED_COMPRESSION",
-    `without the erased records, the batch with offsets ${from} to ${to - 1} is too large for gzip: erase all of its records, or delete all records before offset ${to}`,
+    `the batch with offsets ${from} to ${to - 1} would be too large after erasing the records and recompressing it with gzip: erase all of its records, or delete all records before offset ${to}`,
     { details: { from_offset: String(from), to_offset: String(to) } },
   );
 }

@@ -64,7 +64,7 @@ export function decodeMeta(bytes: Uint8Array, path: string): Meta {
     const found = `it has format ${String(formatVersion)}`;
     throw unsupported(
       path,
-      `${found}, but this version of proglog supports only ${FORMAT_VERSION}, and ${COLD_FORMAT_VERSION} with a coldArchive`,
+      `${found}, but this version of proglog supports only format ${FORMAT_VERSION}, or format ${COLD_FORMAT_VERSION} with a coldArchive field`,
     );
   }
   if (typeof clusterName !== "string" || clusterName === "") throw malformed(path, "clusterName");
@@ -97,6 +97,6 @@ function malformed(path: string, field: string): ProglogError {
 }
 
 export function unsupported(path: string, reason: string, cause?: unknown): ProglogError {
-  const message = `${path} is not a proglog file: ${reason}`;
+  const message = `${path} cannot be used: ${reason}`;
   return new ProglogError("UNSUPPORTED_FORMAT", message, { cause, details: { path } });
 }

@@ -31,7 +31,7 @@ export interface HardState {
    */
   readonly installing: number;
   /**
-   * This replica may have lost acknowledged data. It does not vote or count until it is repaired.
+   * This replica may have lost acknowledged data. It does not vote or count toward a quorum until it is repaired.
    * Stored here, because the repair removes the other signs of the loss.
    */
   readonly damaged: boolean;
@@ -72,9 +72,9 @@ const CLEAN = 1;
 const CUTTING = 2;
 
 /**
- * The file `raft.state`: 24 KiB, allocated at once. It has two copies of the hard state, at 0 and
- * 8192, which are written one after the other with an fsync between them, so that one is always
- * intact. The synced mark is at 16384. All numbers are little-endian.
+ * The file `raft.state`: 24 KiB, preallocated. It has two copies of the hard state, at 0 and 8192, which are written
+ * one after the other with an fsync between them, so that one is always intact. The synced mark is at 16384. All
+ * numbers are little-endian.
  *
  * - A copy: magic "PLRS" u32 · version u32 · checksum u32 (CRC-32 of the version and everything
  *   after the checksum) · configuration bytes u16 · flags u16 (1: damaged) · sequence u64 · term
@@ -239,7 +239,7 @@ function decodeCopy(slot: Uint8Array): Omit<Found, "mark"> | undefined {
   const end = COPY_HEAD_BYTES + configurationBytes;
   if (getU32(slot, 0) !== COPY_MAGIC || end > SLOT_BYTES) return undefined;
   if (getU32(slot, 8) !== checksum(slot.subarray(0, end))) return undefined;
-  refuseOtherVersion(getU32(slot, 4));
+  rejectOtherVersion(getU32(slot, 4));
   const flags = lengthAndFlags - configurationBytes;
   if (flags !== 0 && flags !== DAMAGED_FLAG) {
     throw unsupportedFormat("raft.state has flags that this version of proglog does not support");
@@ -274,7 +274,7 @@ function encodeMark(mark: SyncedMark): Uint8Array {
 function decodeMark(bytes: Uint8Array): SyncedMark | undefined {
   if (getU32(bytes, 0) !== MARK_MAGIC) return undefined;
   if (getU32(bytes, 8) !== checksum(bytes)) return undefined;
-  refuseOtherVersion(getU32(bytes, 4));
+  rejectOtherVersion(getU32(bytes, 4));
   const flags = getU32(bytes, 12);
   return {
     index: getU64(bytes, 16),
@@ -292,7 +292,7 @@ function checksum(bytes: Uint8Array): number {
   return crc32(bytes.subarray(12), crc32(bytes.subarray(4, 8)));
 }
 
-function refuseOtherVersion(version: number): void {
+function rejectOtherVersion(version: number): void {
   if (version !== VERSION) {
     throw unsupportedFormat(
       `raft.state has version ${version}, which this version of proglog does not support`,

@@ -1,7 +1,7 @@
 /**
- * Lets readers at different places share one pass over an unsorted segment. A window that is evicted before a lagging
- * reader arrives leaves the positions of that reader's batches, which need a tenth of their memory or less. The reader
- * then loads only those batches, which the pass has brought into the page cache.
+ * Lets readers at different positions share one pass over an unsorted segment. If a window is evicted before a lagging
+ * reader reaches it, the file positions (*places*) of that reader's batches are kept. They need at most a tenth as much
+ * memory as the batches. The reader then loads only those batches, which the pass has brought into the page cache.
  */
 import { BATCH_CRC_START, BATCH_MAGIC, crc32c, freeBuffer, heldEntries } from "#base";
 import { batchEndOffset, type Job } from "#base";
@@ -20,7 +20,7 @@ import { BATCH_FIELD, BATCH_FIELDS, type ScannedWindow } from "./window-scan.ts"
 /** An estimate of the heap that `Places` use besides their rows. */
 const PLACES_MEMORY_BYTES = 300;
 
-/** Consecutive plain batches of one partition. */
+/** The file positions of consecutive plain batches (see `isPlainBatch`) of one partition. */
 interface Places extends PartitionId {
   readonly segment: Segment;
   readonly generation: number;
@@ -56,21 +56,25 @@ export class BatchPlaces {
     for (const places of this.#byPartition.get(id) ?? []) this.#drop(places);
   }
 
-  /** Adds the next batches if their places are known. Undefined if they are not. */
+  /** Adds the next batches to `found` if their file positions are known. Returns undefined otherwise. */
   read(id: PartitionId, found: FoundBatches): Promise<void> | undefined {
     const chain = this.#chainFrom(id, found);
     return chain.length === 0 ? undefined : this.#read(chain, found);
   }
 
-  /** The places from the reader's offset on, in one segment. It drops those that the reader has passed. */
+  /**
+   * The consecutive known positions from the reader's offset, within one segment. Drops positions behind the reader.
+   */
   #chainFrom(id: PartitionId, { next }: FoundBatches): Places[] {
     const own = [...(this.#byPartition.get(id) ?? [])].sort((a, b) => a.from - b.from);
     const chain: Places[] = [];
-    let [offset, rows] = [next, 0];
+    let offset = next;
+    let rows = 0;
     for (const places of own) {
       const { segment, generation, from, to } = places;
-      if (to <= next || segment.generation !== generation) this.#drop(places);
-      else if (from <= offset && offset < to && segment === (chain[0] ?? places).segment) {
+      if (to <= next || segment.generation !== generation) {
+        this.#drop(places);
+      } else if (from <= offset && offset < to && segment === (chain[0] ?? places).segment) {
         chain.push(places);
         offset = to;
         rows += places.rows.length / BATCH_FIELDS;
@@ -92,11 +96,12 @@ export class BatchPlaces {
     );
     const loadedCount = scanned.batches.length / BATCH_FIELDS;
     const run = { ...first, firstRow: 0, rowCount: loadedCount, isPlain: true };
-    if (loadedCount > 0 && segment.generation === generation)
+    if (loadedCount > 0 && segment.generation === generation) {
       new BatchRun(run, scanned).addTo(found);
+    }
     freeBuffer(scanned.bytes.buffer);
-    // The batches have left the page cache, or are damaged. Fall back to a window, which is then cheaper. That path
-    // also leads to the error for damaged batches.
+    // If at most half of the batches were loaded, they have left the page cache or are damaged. Fall back to a window,
+    // which is then cheaper. That path also leads to the error for damaged batches.
     if (2 * loadedCount <= rowCount) for (const places of chain) this.#drop(places);
   }
 
@@ -117,12 +122,21 @@ function memoryOf({ rows }: Places): number {
   return rows.byteLength + PLACES_MEMORY_BYTES;
 }
 
-/** The rows of the batches that a read has room for; at least one. */
-function wantedRows(chain: readonly Places[], { next, roomBytes }: FoundBatches): Float64Array {
+/** The rows of the batches that fit into the read; at least one. */
+function wantedRows(
+  chain: readonly Places[],
+  { next, remainingBytes }: FoundBatches,
+): Float64Array {
   const wanted = new Float64Array(chain.reduce((sum, { rows }) => sum + rows.length, 0));
-  let [end, bytes, offset] = [0, 0, next];
+  let end = 0;
+  let bytes = 0;
+  let offset = next;
   for (const { rows } of chain) {
-    for (let at = 0; at < rows.length && (end === 0 || bytes < roomBytes); at += BATCH_FIELDS) {
+    for (
+      let at = 0;
+      at < rows.length && (end === 0 || bytes < remainingBytes);
+      at += BATCH_FIELDS
+    ) {
       const endOffset = rows[at + BATCH_FIELD.endOffset] as number;
       if (endOffset <= offset) continue;
       for (let field = 0; field < BATCH_FIELDS; field++) wanted[end++] = rows[at + field] as number;
@@ -139,8 +153,9 @@ export const loadPlaces: Job<FileInput & { readonly rows: Float64Array }, Scanne
   async run({ file, rows }) {
     const readable = readableOf(file, true);
     let totalBytes = 0;
-    for (let at = BATCH_FIELD.length; at < rows.length; at += BATCH_FIELDS)
+    for (let at = BATCH_FIELD.length; at < rows.length; at += BATCH_FIELDS) {
       totalBytes += rows[at] as number;
+    }
     const bytes = Buffer.allocUnsafeSlow(totalBytes);
     let at = 0;
     try {

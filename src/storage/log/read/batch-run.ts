@@ -41,8 +41,9 @@ export class BatchRun implements PartitionId {
     let end = first;
     let bytes = 0;
     // This includes the first batch that does not fit, from which `found` learns that it is full.
-    while (end < this.#count && (end === first || bytes <= found.roomBytes))
+    while (end < this.#count && (end === first || bytes <= found.remainingBytes)) {
       bytes += this.#field(end++, BATCH_FIELD.length);
+    }
     const position = this.#field(first, BATCH_FIELD.position);
     const { buffer, byteOffset } = Buffer.from(
       this.#window.bytes.subarray(position, position + bytes),
@@ -52,8 +53,9 @@ export class BatchRun implements PartitionId {
       const batch = new Uint8Array(buffer, byteOffset + at, length);
       const part = { topicId, partition, batch };
       const entry = this.#entryOf(row);
-      if (!found.take(foundBatch(hasErasedRecords(batch) ? withoutTrailer(part) : part, entry)))
+      if (!found.take(foundBatch(hasErasedRecords(batch) ? withoutTrailer(part) : part, entry))) {
         break;
+      }
       at += length;
     }
     return end - first;
@@ -65,14 +67,16 @@ export class BatchRun implements PartitionId {
     return this.#window.batches.slice(start, start + this.#count * BATCH_FIELDS);
   }
 
-  /** Adds the batches that fit as one array, and so without an object for each. Returns their number. */
+  /**
+   * Adds the batches that fit as a single byte array, which avoids an object per batch. Returns the number of batches.
+   */
   #addJoined(found: FoundBatches, first: number): number {
     const { bytes } = this.#window;
     const position = this.#field(first, BATCH_FIELD.position);
     const endOf = (row: number): number =>
       this.#field(row, BATCH_FIELD.position) + this.#field(row, BATCH_FIELD.length);
     const isTooMuch = (row: number): boolean =>
-      endOf(row) - position > found.roomBytes ||
+      endOf(row) - position > found.remainingBytes ||
       this.#field(row, BATCH_FIELD.endOffset) > found.limitOffset;
     const count = firstIndexWhere(this.#count - first, (at) => isTooMuch(first + at));
     if (count === 0) return 0;

@@ -31,20 +31,20 @@ export interface RemovedSegment {
 /** The cached result of comparing the topic tables before and after a segment. */
 interface Look {
   readonly generation: number;
-  /** The removed fraction of its records of `default`. */
+  /** The fraction of the segment's `default` records that are removed. */
   readonly defaultFraction: number;
   readonly removedBytes: number;
   readonly keptBytes: number;
   readonly hasKept: boolean;
   readonly isComplete: boolean;
-  /** Whether a partition has both removed and kept records in it. */
+  /** Whether a partition has both removed and kept records in the segment. */
   readonly isDivided: boolean;
 }
 
 type RemovedSegmentsDeps = Pick<LogParts, "appender" | "committed" | "segments" | "start">;
 
-/** Where the kept records of a partition began when they were last seen. */
-interface Front extends PartitionId, Pick<Partition, "ownLowestOffset" | "removedBytes"> {
+/** A partition's head: where its live records began when it was last examined. */
+interface PartitionHead extends PartitionId, Pick<Partition, "ownLowestOffset" | "removedBytes"> {
   /** The first index of the first segment with such records. */
   index: number;
 }
@@ -52,7 +52,7 @@ interface Front extends PartitionId, Pick<Partition, "ownLowestOffset" | "remove
 /**
  * Finds the segments with removed records. One retained record keeps all later segments in the log, so a search must
  * not read the state of every segment. Removals only cut the beginning of a partition. After a removal, only the
- * segments between the partition's previous front and its new front are examined again.
+ * segments between the partition's previous head (its oldest live record) and its new head are examined again.
  *
  * After startup, nothing is cached, and the log can have 100,000 cold segments. So one search reads at most
  * `retentionReadBytesMax` of their states, and leaves the rest to later searches.
@@ -60,10 +60,10 @@ interface Front extends PartitionId, Pick<Partition, "ownLowestOffset" | "remove
 export class RemovedSegments {
   readonly #deps: RemovedSegmentsDeps;
   #looks = new WeakMap<Segment, Look>();
-  readonly #fronts = new Map<string, Front>();
-  /** The previous fronts of partitions whose new front has not been found yet. */
-  readonly #moved = new Map<string, Front>();
-  /** The `removals` of the committed topics when the fronts were last compared. */
+  readonly #heads = new Map<string, PartitionHead>();
+  /** The previous heads of partitions whose new head has not been found yet. */
+  readonly #moved = new Map<string, PartitionHead>();
+  /** The `removals` of the committed topics when the partition heads were last compared. */
   #removals = -1;
   /** Whether the topic table was incomplete when `#looks` was filled; undefined if that cache must be discarded. */
   #wasIncomplete: boolean | undefined;
@@ -77,12 +77,15 @@ export class RemovedSegments {
     this.#deps = deps;
   }
 
-  /** Call this after a repair. */
+  /** Invalidates the cache. Call this after a repair, which can bring removed records back. */
   lookAgain(): void {
     this.#wasIncomplete = undefined;
   }
 
-  /** The committed segments that the log still needs, oldest first, unless their states are damaged. One search runs at a time. */
+  /**
+   * Returns the committed segments that the log still needs, oldest first, except those whose topic tables are damaged.
+   * Calls must not overlap.
+   */
   async find(signal: AbortSignal): Promise<RemovedSegment[]> {
     const { appender, segments, committed } = this.#deps;
     await this.#findMoved();
@@ -114,8 +117,9 @@ export class RemovedSegments {
         const before = known?.segment === segment ? known.rows : await segment.topicsBefore();
         const after = await next.topicsBefore();
         known = { segment: next, rows: after };
-        if (segment.isCold)
+        if (segment.isCold) {
           leftBytes -= Math.max(after?.encoded.length ?? 0, limits.retentionReadBytesMin);
+        }
         look = before && after && (await this.#look(segment, before, next, after));
         movedIndex = this.#firstMovedIndex();
       }
@@ -137,7 +141,7 @@ export class RemovedSegments {
         settle,
       });
     }
-    // Later segments have not been looked at yet.
+    // Any remaining heads are in later segments, which have no cached results to invalidate yet.
     this.#moved.clear();
     return found;
   }
@@ -147,18 +151,17 @@ export class RemovedSegments {
     if (this.#wasIncomplete !== table.isIncomplete) {
       this.#wasIncomplete = table.isIncomplete;
       this.#looks = new WeakMap();
-      this.#fronts.clear();
+      this.#heads.clear();
     }
     if (this.#removals === removals) return;
     this.#removals = removals;
     let looks = 0;
-    for (const [key, front] of this.#fronts) {
+    for (const [key, head] of this.#heads) {
       if (++looks % limits.looksPerTurn === 0) await nextTurn();
-      const { ownLowestOffset, removedBytes } = table.partition(front) ?? {};
-      if (ownLowestOffset === front.ownLowestOffset && removedBytes === front.removedBytes)
-        continue;
-      this.#fronts.delete(key);
-      if (!this.#moved.has(key)) this.#moved.set(key, front);
+      const { ownLowestOffset, removedBytes } = table.partition(head) ?? {};
+      if (ownLowestOffset === head.ownLowestOffset && removedBytes === head.removedBytes) continue;
+      this.#heads.delete(key);
+      if (!this.#moved.has(key)) this.#moved.set(key, head);
     }
   }
 
@@ -183,7 +186,7 @@ export class RemovedSegments {
     const sizes = await removedBytesIn(states, removed, (partition, hasRemoved) => {
       hasKept = true;
       isDivided ||= hasRemoved;
-      this.#noteFront(partition, firstIndex);
+      this.#noteHead(partition, firstIndex);
     });
     await this.#forgetEnded(next, after);
     const isComplete = [before, after].every(({ encoded }) => !flagsOfTable(encoded).isIncomplete);
@@ -192,27 +195,25 @@ export class RemovedSegments {
     return look;
   }
 
-  #noteFront(
-    { topicId, partition, ownLowestOffset, removedBytes }: Partition,
-    index: number,
-  ): void {
+  #noteHead({ topicId, partition, ownLowestOffset, removedBytes }: Partition, index: number): void {
     const key = `${topicId} ${partition}`;
-    const front = this.#fronts.get(key);
-    if (front !== undefined) front.index = Math.min(front.index, index);
-    else this.#fronts.set(key, { topicId, partition, ownLowestOffset, removedBytes, index });
+    const head = this.#heads.get(key);
+    if (head !== undefined) head.index = Math.min(head.index, index);
+    else this.#heads.set(key, { topicId, partition, ownLowestOffset, removedBytes, index });
     this.#moved.delete(key);
   }
 
-  /** A partition without records from `next` on has no new front to be found. */
+  /** Stops looking for the new head of each partition that has no records in `next` or later segments. */
   async #forgetEnded(next: Segment, after: TopicRows): Promise<void> {
     const { table } = this.#deps.committed;
     let looks = 0;
-    for (const [key, front] of this.#moved) {
+    for (const [key, head] of this.#moved) {
       if (++looks % limits.looksPerTurn === 0) await nextTurn();
-      if (front.index >= next.firstIndex) continue;
-      const row = after.find(front);
-      if (row === undefined || row.nextOffset === table.partition(front)?.nextOffset)
+      if (head.index >= next.firstIndex) continue;
+      const row = after.find(head);
+      if (row === undefined || row.nextOffset === table.partition(head)?.nextOffset) {
         this.#moved.delete(key);
+      }
     }
   }
 

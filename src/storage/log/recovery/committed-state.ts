@@ -18,8 +18,8 @@ export interface CommittedStateDeps {
 }
 
 /**
- * Reads from the segments what readers may see: the topics and the log start after the last committed
- * entry. Neither is stored. Each commit updates them, so they are read only at a start and after a repair.
+ * Reads the state that is visible to readers from the segments: the topics and the log start after the last committed
+ * entry. Neither is stored. Each commit updates them, so they are read only at startup and after a repair.
  */
 export class CommittedState {
   readonly #deps: CommittedStateDeps;
@@ -60,9 +60,11 @@ export class CommittedState {
     }
     const past = await topicsBefore(segments, commitIndex);
     // Without a readable `.side` file, only the appended topics are known. They can include uncommitted entries.
-    if (past === undefined)
+    if (past === undefined) {
       committed.restore(appended.topics.encode(), commitIndex, { fromIndex: 0 });
-    else committed.restorePast(past);
+    } else {
+      committed.restorePast(past);
+    }
     // The appended topics begin at the `.side` file of the active segment, so damage before that is
     // not missing from them. They are right for readers as soon as `lastIndex` is committed.
     if (past === undefined || past.lacked) {

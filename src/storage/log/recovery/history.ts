@@ -15,8 +15,8 @@ import { TopicTable } from "../topics/topic-table.ts";
 import { skipLostTopics } from "./lost-topics.ts";
 
 /**
- * The side and control state at the end of a segment, computed from its `.side` file and entries.
- * Undefined if the `.side` file is damaged, or the segment is sparse. Lost entries are noted in the segment.
+ * The side and control state at the end of a segment, computed from its `.side` file and entries. Returns undefined if
+ * the `.side` file is damaged, or the segment is sparse. Lost entries are noted in the segment.
  */
 export async function replay(segment: Segment, state: SideState): Promise<Control | undefined> {
   const side = await segment.readSide();
@@ -77,9 +77,10 @@ export async function topicsBefore(
     all.findLastIndex(({ firstIndex }) => firstIndex <= upToIndex + 1),
   );
   let side = await (all[first] as Segment).readSide();
-  while (side === undefined && all[first - 1]?.isCold === false)
+  while (side === undefined && all[first - 1]?.isCold === false) {
     side = await (all[--first] as Segment).readSide();
-  // The state before the first entry of all is empty, so it needs no file.
+  }
+  // The state before entry 1 is empty, so its `.side` file is not needed.
   if (side === undefined && all[first]?.firstIndex !== 1) return undefined;
   if (side !== undefined && isPlaceholder(side) && side.firstIndex <= upToIndex) return undefined;
   const table = new TopicTable();
@@ -87,10 +88,13 @@ export async function topicsBefore(
   const later: Entry[] = [];
   let lacked: DamagedRange | undefined;
   const onEntry = (entry: Entry): void => {
-    if (entry.index <= upToIndex) table.apply(entry);
+    if (entry.index <= upToIndex) {
+      table.apply(entry);
+    }
     // Copied, because the payload is a view of a larger buffer.
-    else if (changesTopicTable(entry))
+    else if (changesTopicTable(entry)) {
       later.push(withPayload(entry, new Uint8Array(entry.payload)));
+    }
   };
   const onDamage = (range: DamagedRange): void => {
     const { fence, fromIndex, toIndex } = range;
@@ -103,13 +107,16 @@ export async function topicsBefore(
     table.lost([]);
   };
   for (const segment of all.slice(first)) {
-    // A skip is met only if the state after its segment is damaged. The rest of that segment then counts as lost.
+    // The scan reaches a skip only if the state after its segment is damaged. The rest of that segment then counts as
+    // lost.
     const untilSkip = (entry: Entry, position: number): boolean => {
       if (isSkip(entry)) {
         const { end, sizeBytes: endPosition } = segment;
         const from = { fromIndex: entry.index, fromOffset: entry.baseOffset, position };
         onDamage({ ...from, toIndex: end.index - 1, toOffset: end.offset, endPosition });
-      } else onEntry(entry);
+      } else {
+        onEntry(entry);
+      }
       return isSkip(entry);
     };
     await segment.scan({ onEntry: untilSkip, onDamage });
@@ -118,9 +125,9 @@ export async function topicsBefore(
 }
 
 /**
- * The commit index that the sealed segments prove, if it is above `known`. Only committed entries are skipped, and a
- * start must not go back into them. The `.side` file after a sparse segment says so. It can be damaged, so the
- * few segments above the commit index are also searched for a skip.
+ * The commit index that the sealed segments prove, if it is above `known`. Only committed entries are skipped, and
+ * recovery must never replay them. The `.side` file after a sparse segment stores the commit index, but that file can
+ * be damaged, so the few segments above the commit index are also searched for a skip.
  */
 export async function provenCommitIndex(
   sealed: readonly Segment[],

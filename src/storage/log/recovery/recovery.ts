@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { hasCode, NO_MEMBERS, ProglogError, SPARSE_LEVEL } from "#base";
 import type { Observer } from "#base";
-import { findCold, findColdFront, storeRebuiltList } from "../cold/list-file.ts";
+import { findCold, findLeadingCold, storeRebuiltList } from "../cold/list-file.ts";
 import { durably } from "../disk/disk-errors.ts";
 import type { Hole } from "../disk/file-window.ts";
 import type { Control } from "../format/control-entries.ts";
@@ -122,9 +122,10 @@ async function recoverFrom(
     loseTail: (hole) => loseTail(stateFile, hole),
   });
   const [first] = chain as [ChainLink];
-  if (isFrontMissing(first, active))
-    chain.unshift(...(await findColdFront(options, first.head, active.control.logStart.index)));
-  if (isFrontMissing(chain[0] as ChainLink, active)) {
+  if (isPredecessorMissing(first, active)) {
+    chain.unshift(...(await findLeadingCold(options, first.head, active.control.logStart.index)));
+  }
+  if (isPredecessorMissing(chain[0] as ChainLink, active)) {
     await active.file.close();
     const { firstIndex, previousFirstIndex } = (chain[0] as ChainLink).head;
     throw new MissingSegment(directory, firstIndex, previousFirstIndex);
@@ -144,7 +145,7 @@ async function recoverFrom(
     scanned: active.clean ? undefined : active.segment.firstIndex,
   });
   if (!active.clean) {
-    // The names found here may not be durable yet, but new entries will depend on them.
+    // The directory entries may not be durable yet, but new entries will depend on them.
     await durably(disk.syncDirectory(directory));
     // Writes the mark even if it is unchanged: a killed process may have left it only in the page
     // cache, while the mark on disk still requests a truncation that would delete new entries.
@@ -152,14 +153,19 @@ async function recoverFrom(
     await durably(kept.lowerMark(syncedMarkAt(end, firstIndex, sizeBytes)));
   }
   const sealed = await sealedSegments(options, chain);
-  // Other damage in sealed segments waits for a read or the scrub, but a lost file must be reported immediately.
-  for (const [at, segment] of sealed.entries())
-    if (chain[at]?.fileBytes === 0 && !segment.isCold)
+  // Other damage in sealed segments is found later, by a read or the scrub, but a lost file must be reported
+  // immediately.
+  for (const [at, segment] of sealed.entries()) {
+    if (chain[at]?.fileBytes === 0 && !segment.isCold) {
       segment.noteDamage((await segment.scan({})).damage);
-  if (isActiveReplaced && active.clean)
+    }
+  }
+  if (isActiveReplaced && active.clean) {
     active.segment.noteDamage((await active.segment.scan({})).damage);
-  if (!isShared(configuration, options))
-    await acceptFront(options, sealed[0] ?? active.segment, active);
+  }
+  if (!isShared(configuration, options)) {
+    await acceptMissingPredecessor(options, sealed[0] ?? active.segment, active);
+  }
   const known = Math.max(active.commitIndex, (afterCold?.firstIndex ?? 0) - 1);
   const maySkip =
     active.control.featureLevel >= SPARSE_LEVEL || sealed.some(({ head }) => head.followsSparse);
@@ -175,9 +181,8 @@ async function recoverFrom(
 }
 
 /**
- * An unreadable end may contain acknowledged entries. In a cluster it may be truncated, because the
- * other replicas have them, after this replica is durably marked as damaged. A sole voter keeps it
- * and refuses to start.
+ * An unreadable tail may contain acknowledged entries. In a cluster it may be truncated, because the other replicas
+ * have them, after this replica is durably marked as damaged. A sole voter keeps the tail and fails to start.
  */
 async function loseTail(stateFile: StateFile | undefined, { error }: Hole): Promise<void> {
   if (stateFile === undefined || stateFile.hard.configuration.voters.length < 2) throw error;
@@ -203,7 +208,7 @@ function emptiedHardState(options: ResolvedLogOptions): HardState {
 
 function lostLog(directory: string): ProglogError {
   const message =
-    `${directory} held a log, and nothing of it is left. Restore it from a backup, or, to start ` +
+    `${directory} held a log, but its files are missing. Restore them from a backup, or, to start ` +
     `an empty log with a new identity, remove the whole data directory`;
   return new ProglogError("DATA_LOSS", message, { details: { directory } });
 }
@@ -249,17 +254,20 @@ async function findChain(
   return chain.reverse();
 }
 
-/** A first segment that was fetched back can begin later than the cold one that the next segment names. */
+/**
+ * Whether a segment is the predecessor of `next`. If the log's first segment was fetched back from the archive, it can
+ * begin later than the cold segment that `next` links to.
+ */
 function precedes({ firstIndex, previousFirstIndex }: SideHead, next: SideHead): boolean {
   const named = next.previousFirstIndex;
   return firstIndex === named || (previousFirstIndex === 0 && named > 0 && firstIndex > named);
 }
 
 /**
- * Whether the first segment names a previous one that no log start has deleted. If entries of the
- * active segment are lost, the log start may be among them.
+ * Whether the first segment links to a missing predecessor that is not below the log start. Returns false if the active
+ * segment has lost entries, because one of them may have advanced the log start.
  */
-function isFrontMissing({ head, guessed }: ChainLink, { control, damage }: Active): boolean {
+function isPredecessorMissing({ head, guessed }: ChainLink, { control, damage }: Active): boolean {
   if (guessed || head.previousFirstIndex === 0 || damage.length > 0) return false;
   return head.firstIndex > control.logStart.index;
 }
@@ -269,7 +277,7 @@ function isFrontMissing({ head, guessed }: ChainLink, { control, damage }: Activ
  * longer sees that damage, and would report the deleted segments as missing. So this clears the first segment's link to
  * its predecessor.
  */
-async function acceptFront(
+async function acceptMissingPredecessor(
   options: ResolvedLogOptions,
   first: Segment,
   { control, damage }: Active,
@@ -292,7 +300,8 @@ async function dropUnbornSegment(
 ): Promise<boolean> {
   const last = found[found.length - 1];
   if (last === undefined || last.fileBytes > 0) return false;
-  // A roll ends by moving the mark. An erasure or a repair can enlarge the previous segment after that.
+  // Moving the mark is the last step of a roll, so this roll has completed. The size check below would be wrong,
+  // because an erasure or a repair can enlarge the previous segment afterwards.
   if (mark !== undefined && mark.index > 0 && mark.segment >= last.firstIndex) return false;
   const before = found[found.length - 2];
   if (before?.cold !== undefined || last.head?.followsSparse === true) return false;

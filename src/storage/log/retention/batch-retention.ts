@@ -27,7 +27,7 @@ const READ_BYTES_MAX = 128 * 1024;
 export interface BatchRetentionPass {
   /** The times of entries that are older than a limit. */
   readonly olderThan: (limitMs: number) => TimeRange;
-  /** False ends the pass early, such as when the server stops. */
+  /** Returns false to stop the pass early, for example at shutdown. */
   readonly mayContinue: () => boolean;
   readonly finished: FinishedOffsets;
 }
@@ -43,12 +43,12 @@ interface Passed {
   readonly bytes: number;
 }
 
-/** What earlier passes have read about a partition or a copy, while its own lowest offset is the same. */
-interface Front {
+/** Cached facts about the oldest batches of a partition or a copy. Valid until its `ownLowestOffset` changes. */
+interface PartitionHead {
   readonly lowestOffset: number;
-  /** The batches at the start whose times are too early to be trusted: their end, and their size. */
-  doubtful?: Passed | undefined;
-  /** The oldest batch after the `doubtful` ones. */
+  /** The end offset and size of the leading batches whose timestamps are too early to be trusted. */
+  untrusted?: Passed | undefined;
+  /** The oldest batch after the `untrusted` ones. */
   first?: Pick<FoundBatch, "appendedAt" | "formerBytes" | "to"> | undefined;
   /** The exact size of all batches below `lowestOffset`. The value in the topic table can be too small. */
   removedBytes?: number | undefined;
@@ -63,7 +63,9 @@ interface Rule extends TopicRetentionRule {
   readonly old: TimeRange;
   readonly slackMs: number;
   readonly slackBytes: number;
-  /** For a copy: the size of its origin's own batches, which follow it and count for the limit. */
+  /**
+   * For a compacted copy: the size of the partition's own batches, which follow the copy and count toward the limit.
+   */
   readonly laterBytes: number;
   /** See `deletableEnd`. */
   readonly endOffset: number;
@@ -72,9 +74,9 @@ interface Rule extends TopicRetentionRule {
 const NEVER: TimeRange = { from: 0, to: -Infinity };
 
 /**
- * Finds the batches of topics that are too old or too many, by reading partitions from their start.
- * A partition is read only if its oldest batch is unknown or overdue. A pass reads about
- * `limits.retentionReadBytesMax`, and the next one continues with the next partition.
+ * Finds the batches of topics that exceed the time or size limit, by reading partitions from their start. A partition
+ * is read only if its oldest batch is unknown or overdue. A pass reads about `limits.retentionReadBytesMax`, and the
+ * next one continues with the next partition.
  *
  * The copy of a compacted partition and its own batches are looked at separately. The copy is older,
  * so removing the first of the partition's own batches removes the whole copy.
@@ -84,7 +86,7 @@ export class BatchRetention {
   readonly #committed: CommittedTopics;
   readonly #finder: BatchFinder;
   readonly #random: Random;
-  readonly #fronts = new WeakMap<Partition, Front>();
+  readonly #heads = new WeakMap<Partition, PartitionHead>();
   /** The last partition of a pass that ended early. */
   #resumeAfter: PartitionId = DEFAULT_PARTITION;
   #hasEndedEarly = false;
@@ -114,13 +116,13 @@ export class BatchRetention {
       if (++looks % limits.looksPerTurn === 0) await nextTurn();
       const { settings } = topic;
       if (topic.id < resumeAfter.topicId || keepsAll(topic, finished)) continue;
-      const ofTopic = ruleOf(settings, pass);
-      if (ofTopic === undefined) continue;
+      const topicRule = ruleOf(settings, pass);
+      if (topicRule === undefined) continue;
       for (const partition of topic.partitions) {
         if (++looks % limits.looksPerTurn === 0) await nextTurn();
         if (comparePartitions(partition, resumeAfter) <= 0) continue;
         const endOffset = deletableEnd(partition, finished);
-        const rule = endOffset === Infinity ? ofTopic : { ...ofTopic, endOffset };
+        const rule = endOffset === Infinity ? topicRule : { ...topicRule, endOffset };
         const isDue = this.#isDue(partition, rule);
         const { copy } = partition;
         if (!isDue && copy === undefined) continue;
@@ -141,8 +143,8 @@ export class BatchRetention {
   }
 
   /**
-   * The position is not stored, so it jumps ahead once after each start. Otherwise a server that restarts often
-   * would never reach the last partitions.
+   * Picks a random partition from `first` on. The scan position is not persisted, so it jumps ahead once after each
+   * startup. Without that, a server that restarts often would never reach the last partitions.
    */
   #randomFrom(first: PartitionId): PartitionId {
     const all = [...this.#committed.table.all].flatMap(({ partitions }) => partitions);
@@ -150,34 +152,34 @@ export class BatchRetention {
     return candidates[this.#random.u32() % candidates.length] ?? first;
   }
 
-  #frontOf(partition: Partition): Front {
+  #headOf(partition: Partition): PartitionHead {
     const { ownLowestOffset: lowestOffset } = partition;
-    const known = this.#fronts.get(partition);
+    const known = this.#heads.get(partition);
     if (known?.lowestOffset === lowestOffset) return known;
-    const front = { lowestOffset, removedBytes: lowestOffset === 0 ? 0 : undefined };
-    this.#fronts.set(partition, front);
-    return front;
+    const head = { lowestOffset, removedBytes: lowestOffset === 0 ? 0 : undefined };
+    this.#heads.set(partition, head);
+    return head;
   }
 
   #isDue(partition: Partition, rule: Rule): boolean {
     if (partition.ownLowestOffset >= Math.min(partition.stableOffset, rule.endOffset)) return false;
-    const front = this.#frontOf(partition);
-    if (this.#passes < (front.pausedUntil ?? 0)) return false;
-    if ((front.first?.to ?? 0) > rule.endOffset) return false;
-    if (isTooLarge(partition, front, rule)) return true;
+    const head = this.#headOf(partition);
+    if (this.#passes < (head.pausedUntil ?? 0)) return false;
+    if ((head.first?.to ?? 0) > rule.endOffset) return false;
+    if (isTooLarge(partition, head, rule)) return true;
     const { from, to } = rule.old;
-    if (front.first === undefined) return to > from;
-    return front.first.appendedAt < to - rule.slackMs;
+    if (head.first === undefined) return to > from;
+    return head.first.appendedAt < to - rule.slackMs;
   }
 
   async #plan(partition: Partition, rule: Rule, pass: Pass): Promise<Removal | undefined> {
-    const front = this.#frontOf(partition);
+    const head = this.#headOf(partition);
     try {
-      const mustCount = front.removedBytes === undefined && isTooLarge(partition, front, rule);
-      if (mustCount) await this.#countRemoved(partition, front, pass);
-      return await this.#walk(partition, front, rule, pass);
+      const mustCount = head.removedBytes === undefined && isTooLarge(partition, head, rule);
+      if (mustCount) await this.#countRemoved(partition, head, pass);
+      return await this.#walk(partition, head, rule, pass);
     } catch (error) {
-      this.#pause(front, error, pass);
+      this.#pause(head, error, pass);
       return undefined;
     }
   }
@@ -185,20 +187,20 @@ export class BatchRetention {
   async #planInCopy(origin: Partition, rule: Rule, pass: Pass): Promise<Removal | undefined> {
     const { copy } = origin;
     if (copy === undefined) return undefined;
-    const own = this.#frontOf(origin);
+    const own = this.#headOf(origin);
     const ruleWith = (removedBytes: number): Rule => ({
       ...rule,
       laterBytes: origin.appendedBytes - removedBytes,
     });
     const estimated = ruleWith(own.removedBytes ?? origin.removedBytes);
     if (!this.#isDue(copy, estimated)) return undefined;
-    const front = this.#frontOf(copy);
-    if (own.removedBytes === undefined && isTooLarge(copy, front, estimated)) {
+    const head = this.#headOf(copy);
+    if (own.removedBytes === undefined && isTooLarge(copy, head, estimated)) {
       await this.#countRemoved(origin, own, pass).catch((error: unknown) =>
-        this.#pause(front, error, pass),
+        this.#pause(head, error, pass),
       );
     }
-    // Own batches count only if their exact size is known. An estimate could remove too many records.
+    // The partition's own batches count only if their exact size is known. An estimate could remove too many records.
     const removal = await this.#plan(
       copy,
       ruleWith(own.removedBytes ?? origin.appendedBytes),
@@ -207,12 +209,12 @@ export class BatchRetention {
     return removal && { ...removal, topicId: origin.topicId, partition: origin.partition };
   }
 
-  /** Damage has its own reports, and must not stop the retention of other partitions. */
-  #pause(front: Front, error: unknown, pass: Pass): void {
+  /** Backs off after a failed read. Damage is reported elsewhere, and must not stop retention in other partitions. */
+  #pause(head: PartitionHead, error: unknown, pass: Pass): void {
     if (!(error instanceof ProglogError)) throw error;
     // After an edit, the next pass can read immediately.
     if (error instanceof SegmentChanged) return;
-    front.pausedUntil = this.#passes + limits.retentionFailedPasses;
+    head.pausedUntil = this.#passes + limits.retentionFailedPasses;
     pass.leftBytes -= limits.retentionReadBytesMin;
   }
 
@@ -222,69 +224,69 @@ export class BatchRetention {
    */
   async #walk(
     partition: Partition,
-    front: Front,
+    head: PartitionHead,
     rule: Rule,
     pass: Pass,
   ): Promise<Removal | undefined> {
     const { old, retentionBytes, laterBytes } = rule;
     const { topicId, nextOffset, stableOffset, appendedBytes } = partition;
-    const isExact = front.removedBytes !== undefined;
-    const bytesBefore = front.removedBytes ?? partition.removedBytes;
-    let removed: Passed = { offset: front.lowestOffset, bytes: 0 };
-    let passed = isTooLarge(partition, front, rule) ? removed : (front.doubtful ?? removed);
-    let first: Front["first"];
+    const isExact = head.removedBytes !== undefined;
+    const bytesBefore = head.removedBytes ?? partition.removedBytes;
+    let removed: Passed = { offset: head.lowestOffset, bytes: 0 };
+    let passed = isTooLarge(partition, head, rule) ? removed : (head.untrusted ?? removed);
+    let first: PartitionHead["first"];
     try {
       walk: for await (const batches of this.#read(partition, passed.offset, stableOffset, pass)) {
-        for (const { appendedAt, formerBytes, to } of batches) {
-          const keptBytes = appendedBytes + laterBytes - bytesBefore - passed.bytes - formerBytes;
+        for (const { appendedAt, formerBytes: originalBytes, to } of batches) {
+          const keptBytes = appendedBytes + laterBytes - bytesBefore - passed.bytes - originalBytes;
           const isExcess = isExact && retentionBytes >= 0 && keptBytes >= retentionBytes;
           const goes = isExcess || (appendedAt >= old.from && appendedAt < old.to);
           if (to > rule.endOffset || (!goes && appendedAt >= old.from)) {
-            first = { appendedAt, formerBytes, to };
+            first = { appendedAt, formerBytes: originalBytes, to };
             break walk;
           }
-          passed = { offset: to, bytes: passed.bytes + formerBytes };
+          passed = { offset: to, bytes: passed.bytes + originalBytes };
           if (goes) removed = passed;
         }
       }
     } catch (error) {
-      this.#pause(front, error, pass);
+      this.#pause(head, error, pass);
     }
     const { offset } = removed;
-    const doubtful = { offset: passed.offset, bytes: passed.bytes - removed.bytes };
-    if (offset === front.lowestOffset) {
-      front.first = first;
-      front.doubtful = doubtful;
+    const untrusted = { offset: passed.offset, bytes: passed.bytes - removed.bytes };
+    if (offset === head.lowestOffset) {
+      head.first = first;
+      head.untrusted = untrusted;
       return undefined;
     }
     const bytes = bytesBefore + removed.bytes;
-    // This front becomes valid once the removal is committed.
-    this.#fronts.set(partition, {
+    // This cache entry becomes valid once the removal is committed.
+    this.#heads.set(partition, {
       lowestOffset: offset,
       first,
-      doubtful,
+      untrusted,
       removedBytes: isExact ? bytes : undefined,
     });
     const removedBytes = offset === nextOffset ? appendedBytes : Math.min(bytes, appendedBytes);
     return { topicId, partition: partition.partition, offset, removedBytes };
   }
 
-  /** Determines `front.removedBytes`, in several passes if necessary. */
-  async #countRemoved(partition: Partition, front: Front, pass: Pass): Promise<void> {
-    const { lowestOffset } = front;
-    const count = (front.count ??= {
+  /** Determines `head.removedBytes`, in several passes if necessary. */
+  async #countRemoved(partition: Partition, head: PartitionHead, pass: Pass): Promise<void> {
+    const { lowestOffset } = head;
+    const count = (head.count ??= {
       end: await this.#knownPosition(partition, lowestOffset, pass),
       nextOffset: lowestOffset,
       bytes: 0,
     });
     const { end } = count;
     for await (const batches of this.#read(partition, count.nextOffset, end.nextOffset, pass)) {
-      for (const { formerBytes, to } of batches) {
-        count.bytes += formerBytes;
+      for (const { formerBytes: originalBytes, to } of batches) {
+        count.bytes += originalBytes;
         count.nextOffset = to;
       }
     }
-    if (count.nextOffset === end.nextOffset) front.removedBytes = end.appendedBytes - count.bytes;
+    if (count.nextOffset === end.nextOffset) head.removedBytes = end.appendedBytes - count.bytes;
   }
 
   /** The first position from `offset` on for which the size of all earlier batches is stored. */
@@ -305,7 +307,7 @@ export class BatchRetention {
     return { nextOffset, appendedBytes };
   }
 
-  /** The batches from one offset to another, as far as the pass may read. */
+  /** Reads the batches from `from` up to `limitOffset`, within the read budget of the pass. */
   async *#read(
     partition: Partition,
     from: number,
@@ -340,8 +342,8 @@ function canRead({ leftBytes, mayContinue }: Pass): boolean {
 function ruleOf(settings: TopicSettings, { olderThan }: Pass): Rule | undefined {
   const { retentionMs, retentionBytes } = retentionOf(settings);
   if (retentionMs < 0 && retentionBytes < 0) return undefined;
-  // The slack is capped by the segment settings, because Kafka's retention is late by at most one segment. Other ports
-  // store any text for these settings, so the value may not be a number.
+  // The slack is capped by the segment settings, because Kafka's retention is late by at most one segment. The other
+  // protocols accept any string for these settings, so the value may not be a number.
   const segmentOf = (name: string): number =>
     Number(settings[name]) > 0 ? Number(settings[name]) : Infinity;
   const slackBytes = retentionBytes * limits.retentionSlackBytesFraction;
@@ -361,11 +363,11 @@ function slackMsOf(retentionMs: number): number {
 }
 
 /** Whether the partition exceeds its size limit by enough to justify a read, and by at least its oldest batch. */
-function isTooLarge(partition: Partition, front: Front, rule: Rule): boolean {
+function isTooLarge(partition: Partition, head: PartitionHead, rule: Rule): boolean {
   if (rule.retentionBytes < 0) return false;
-  const removedBytes = front.removedBytes ?? partition.removedBytes;
+  const removedBytes = head.removedBytes ?? partition.removedBytes;
   const bytes = partition.appendedBytes - removedBytes + rule.laterBytes;
-  return bytes - rule.retentionBytes >= Math.max(rule.slackBytes, front.first?.formerBytes ?? 1);
+  return bytes - rule.retentionBytes >= Math.max(rule.slackBytes, head.first?.formerBytes ?? 1);
 }
 
 /** The reads of `Log` that `expiredEnd` needs. */

@@ -1,12 +1,12 @@
 /**
- * The size of `default` for its size limit. Only counted bytes are used, so missing knowledge keeps records longer
- * and never deletes one.
+ * The size of `default` for its size limit. Only counted bytes are used, so a missing count only keeps records longer,
+ * and never deletes them early.
  *
  * A segment is counted while it is written, and the next `.side` file stores the result. The count is missing for
  * segments of releases up to 0.5.0, after a truncation or a join, and for sparse segments after a restart. A local
  * segment is then read. For a cold one, the archive's catalog has the counts of the packs.
  */
-import { batchEndOffset, firstIndexWhere, formerBatchBytes, hasCode, ProglogError } from "#base";
+import { batchEndOffset, firstIndexWhere, originalBatchBytes, hasCode, ProglogError } from "#base";
 import type { DefaultSpan } from "../cold/source.ts";
 import type { LogStart } from "../format/log-start.ts";
 import * as limits from "../limits.ts";
@@ -31,7 +31,9 @@ export class DefaultSize {
     this.#deps = deps;
   }
 
-  /** All segments. The sum of the sizes from any of them to the end is never above the true size. */
+  /**
+   * The retention facts of all segments. The sum of the sizes from any of them to the end is never above the true size.
+   */
   get facts(): SegmentFacts[] {
     const { all } = this.#deps.segments;
     const counted = all.flatMap(({ head, end, defaultBytes: bytes = 0 }) =>
@@ -67,8 +69,9 @@ export class DefaultSize {
       }
       countedBytes += segment.defaultBytes ?? 0;
     }
-    if (coldEndOffset > (this.#packs.at(-1)?.to ?? 0))
+    if (coldEndOffset > (this.#packs.at(-1)?.to ?? 0)) {
       await this.#listPacks(coldEndOffset).catch(leaveUncounted);
+    }
   }
 
   async #read(segment: Segment, mayContinue: () => boolean): Promise<void> {
@@ -82,7 +85,7 @@ export class DefaultSize {
         const batches = await readTwice(next, () => 0, read);
         const last = batches.at(-1);
         if (last === undefined) return;
-        for (const batch of batches) bytes += formerBatchBytes(batch);
+        for (const batch of batches) bytes += originalBatchBytes(batch);
         next = batchEndOffset(last);
       } catch (error) {
         // Damaged records count as empty, so that they do not hide the rest of the segment.
@@ -102,7 +105,7 @@ export class DefaultSize {
   }
 }
 
-/** A failing disk or store has its own reports, and must not stop the rest of retention. The next pass retries. */
+/** A failing disk or store is reported elsewhere, and must not stop the rest of retention. The next pass retries. */
 function leaveUncounted(error: unknown): void {
   if (!(error instanceof ProglogError)) throw error;
 }

@@ -2,7 +2,7 @@
  * How much each segment counts against the total size limit. Removed records must not push out live ones, so they count
  * only where they will stay on the disk: in local segments that `Reclaim` does not rewrite.
  *
- * Nothing is remembered, so a leader that has just started or joined gets the same result. The states at both
+ * The computation is stateless, so a leader that has just started or joined gets the same result. The states at both
  * ends of consecutive segments show how many of their bytes are live, however many segments are between them.
  */
 import { BATCH_OVERHEAD_BYTES } from "#base";
@@ -16,7 +16,9 @@ import type { Segment } from "../segment/segment.ts";
 import { TopicRows } from "../segment/side-search.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
 
-/** The spans into which one step of the search divides its segments. Each costs the read of a `.side` file. */
+/**
+ * The maximum number of spans into which one search step divides its segments. Each span costs one `.side` file read.
+ */
 const SPANS_MAX = 32;
 /** With many partitions, a step has fewer spans, so that it compares about this many rows. */
 const STEP_ROWS_MAX = 100_000;
@@ -44,7 +46,7 @@ interface Border {
   readonly rows: TopicRows;
 }
 
-/** One search in the segments of a log. */
+/** A single search for the segments that fit into the total size limit. */
 export class TotalSize {
   readonly #segments: readonly SizedSegment[];
   readonly #log: SizedLog;
@@ -67,22 +69,28 @@ export class TotalSize {
     if (this.#fileBytes(from, end) <= bytesMax) return from;
     this.#leftBytes = bytesMax;
     const last = { at: end, rows: new TopicRows(this.#log.topics.encode()) };
-    // Without the first state, older live records count too.
+    // If the first state is unreadable, the live records before `from` are counted too.
     const first = (await this.#borderAt(from)) ?? { at: from, rows: NO_ROWS };
     return (await this.#search(first, last)) ?? from;
   }
 
-  /** Subtracts spans from `#leftBytes`, newest first, and divides the one that does not fit. Undefined if all fit. */
+  /**
+   * Subtracts spans from `#leftBytes`, newest first, and divides the one that does not fit. Returns the position of the
+   * first segment to keep, or undefined if all spans fit.
+   */
   async #search(first: Border, last: Border): Promise<number | undefined> {
     let end = last;
     for (const at of [...this.#divide(first.at, last.at), first.at]) {
       const start = at === first.at ? first : await this.#innerBorder(at, end.at);
       if (start === undefined) continue;
       const bytes = await this.#countedBytes(start, end);
-      if (bytes <= this.#leftBytes) this.#leftBytes -= bytes;
+      if (bytes <= this.#leftBytes) {
+        this.#leftBytes -= bytes;
+      }
       // The span cannot be divided: it is a single segment, or the states inside it are damaged.
-      else if (end.at - start.at === 1 || (start === first && end === last)) return start.at + 1;
-      else {
+      else if (end.at - start.at === 1 || (start === first && end === last)) {
+        return start.at + 1;
+      } else {
         const found = await this.#search(start, end);
         if (found !== undefined) return found;
       }
@@ -126,7 +134,7 @@ export class TotalSize {
     // the removed batches.
     const liveBytes = Math.max(
       keptBytes + sums.keptDefaultBytes,
-      sums.formerBytes - removedBytes * FRAMED_RATIO_MAX,
+      sums.originalBytes - removedBytes * FRAMED_RATIO_MAX,
     );
     // This mirrors the threshold of `Reclaim`. Once `Reclaim` has no work left, no span is due, so the files themselves
     // fit the limit.
@@ -147,7 +155,7 @@ export class TotalSize {
     const { lowestOffset } = this.#log.start;
     const sums = {
       fileBytes: 0,
-      formerBytes: 0,
+      originalBytes: 0,
       savedBytes: 0,
       damagedBytes: 0,
       topicBytes: 0,
@@ -161,17 +169,18 @@ export class TotalSize {
       const { head, end, sizeBytes, isCold, damage } = segment;
       const next = this.#segments[at + 1]?.head;
       const sizes = sizesOf(segment, next ?? { topicBytes: this.#endTopicBytes });
-      const { formerBytes, topicBytes: inTopics, defaultBytesLow, defaultBytesHigh } = sizes;
+      const { originalBytes, topicBytes: inTopics, defaultBytesLow, defaultBytesHigh } = sizes;
       sums.fileBytes += sizeBytes;
-      sums.formerBytes += formerBytes;
+      sums.originalBytes += originalBytes;
       sums.topicBytes += inTopics;
       sums.hasCold ||= isCold;
       if (damage.length > 0) sums.damagedBytes += sizeBytes;
-      // A merge has also saved the headers of years. They would hide the removed records of its neighbours.
+      // Cap the savings of a sparse segment. They can include years of entry headers, which would mask the removed
+      // records of neighbouring segments.
       const isSparse = next?.followsSparse === true;
       sums.hasSparse ||= isSparse;
       const savedBytesMax = isSparse ? inTopics + defaultBytesHigh : Infinity;
-      sums.savedBytes += Math.min(formerBytes - sizeBytes, savedBytesMax);
+      sums.savedBytes += Math.min(originalBytes - sizeBytes, savedBytesMax);
       const fraction = fractionBelow(lowestOffset, head.nextOffset, end.offset);
       sums.removedDefaultBytes += defaultBytesHigh * fraction;
       sums.keptDefaultBytes += defaultBytesLow * (1 - fraction);
@@ -198,7 +207,7 @@ function topicBytes(start: Border, end: Border, table: TopicTable): ReturnType<t
   return sumBetween(start.rows, end.rows, table, (each) => {
     const { bytes, removedFraction, unremovedBytes } = each;
     if (removedFraction === 1 || each.partition === table.unfinishedCopy) return 0;
-    // Offsets show the part of one segment that `unremovedBytes` can lack, but say little about many segments.
+    // Within one segment, offsets reveal removals that `unremovedBytes` can miss. Across many, they are too imprecise.
     const isInOne = end.at - start.at === 1 && !each.isCopy;
     return isInOne ? Math.min(unremovedBytes, bytes * (1 - removedFraction)) : unremovedBytes;
   });

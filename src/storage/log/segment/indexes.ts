@@ -51,7 +51,7 @@ export class Indexes {
   readonly times: TimeIndex;
   #parts: PartsIndex | undefined;
   #lastPosition = Number.NEGATIVE_INFINITY;
-  /** The position of the last entry, with a row or without. */
+  /** The file position of the last entry, whether or not it has an index row. */
   #framePosition = Number.NEGATIVE_INFINITY;
   #lastIndex = 0;
   #followsSkip = false;
@@ -82,7 +82,7 @@ export class Indexes {
     return new Indexes(previousTerm, { offsets, times, parts });
   }
 
-  /** The batches of topics; undefined if they are only in the `.parts` file. */
+  /** The index of the topics' batches; undefined if it is only in the `.parts` file. */
   get parts(): PartsIndex | undefined {
     return this.#parts;
   }
@@ -104,15 +104,15 @@ export class Indexes {
   /** Adds an entry at its position. Entries must be added in order. */
   note(entry: Entry, position: number): void {
     this.parts?.note(entry, position);
-    // A read begins at a frame, so a row cannot name a later entry of a run of emptied ones.
+    // Reads start at frame boundaries, so only the first entry of a packed run of emptied entries can have a row.
     if (position === this.#framePosition) return;
     this.#framePosition = position;
-    // Emptied entries are stored together, thousands in a few KiB.
+    // Also limit the number of entries between rows, because thousands of emptied entries can be packed into a few KiB.
     const isNear =
       position - this.#lastPosition < baseLimits.indexIntervalBytes &&
       entry.index - this.#lastIndex < limits.indexIntervalEntries;
-    // The archive can still have the entries of a skip, and even one can be large. With rows around the skip, a cold
-    // read can leave them out.
+    // The archive can still have the entries of a skip, and even a single entry can be large. With rows around the
+    // skip, a cold read can leave them out.
     const isSkip = entry.type === ENTRY_TYPE.skip;
     const isAtSkip = isSkip || this.#followsSkip;
     this.#followsSkip = isSkip;
@@ -133,13 +133,14 @@ export class Indexes {
 
   /**
    * The terms of a segment that ends at `end`. Damaged entries get the next known term, which cannot cause a false
-   * match in Raft: a replica with an entry of that term there has it from the leader that wrote the later one.
-   * The term before the damage could match the uncommitted entries of a deposed leader.
+   * match in Raft: a replica that has an entry of that term at such an index got it from the leader that wrote the
+   * later entry. The term before the damage could match the uncommitted entries of a deposed leader.
    */
   termRuns(end: Cursor): TermRun[] {
     const runs = this.offsets.termRuns();
-    if (this.#gaps.at(-1)?.toIndex === end.index - 1 && end.term > (runs.at(-1)?.term ?? 0))
+    if (this.#gaps.at(-1)?.toIndex === end.index - 1 && end.term > (runs.at(-1)?.term ?? 0)) {
       runs.push({ fromIndex: end.index, term: end.term });
+    }
     const beforeGap = (index: number, gap: DamagedRange): number =>
       gap.toIndex === index - 1 ? gap.fromIndex : index;
     return runs.map(({ fromIndex, term }) => ({
@@ -158,8 +159,8 @@ export class Indexes {
   }
 
   /**
-   * A job can note the entries from a position on: it gets this, calls `after`, `note` and `rowsFrom`, and
-   * returns the rows for `addRows`. The result is the same as if this object had noted them.
+   * The state that lets a job index the entries from `position` on. The job calls `after`, `note` and `rowsFrom`, and
+   * returns the rows for `addRows`. The result is the same as if this object had indexed the entries itself.
    */
   endAt(position: number): IndexesEnd {
     return this.#end(position - baseLimits.indexIntervalBytes);
@@ -173,7 +174,8 @@ export class Indexes {
   }
 
   rowsFrom(position: number): AddedRows {
-    const [offsets, times] = [this.offsets.columns(), this.times.columns()];
+    const offsets = this.offsets.columns();
+    const times = this.times.columns();
     return {
       offsets,
       times,
@@ -219,7 +221,7 @@ export class Indexes {
     this.#lastTerm = end.lastTerm;
   }
 
-  /** Removes entries from a position and offset. */
+  /** Removes the rows at or after the given file position and offset. */
   cut(position: number, offset: number): void {
     this.offsets.cut(position);
     this.times.cut(offset);
@@ -372,7 +374,7 @@ export class OffsetIndex {
     return runs;
   }
 
-  /** Removes all rows from a position. */
+  /** Removes all rows at or after a file position. */
   cut(position: number): void {
     while (this.#rows > 0 && (this.#position[this.#rows - 1] as number) >= position) this.#rows--;
   }
@@ -382,7 +384,7 @@ export class OffsetIndex {
   }
 
   pieces(segmentBytes: number): Iterable<Uint8Array> {
-    return piecesOf(this.#rows, OFFSET_ROW_BYTES, segmentBytes, (bytes, at, i) => {
+    return chunksOf(this.#rows, OFFSET_ROW_BYTES, segmentBytes, (bytes, at, i) => {
       putU64(bytes, at, this.#index[i] as number);
       putU64(bytes, at + 8, this.#offset[i] as number);
       putU32(bytes, at + 16, this.#position[i] as number);
@@ -403,11 +405,13 @@ export class OffsetIndex {
     return index;
   }
 
-  /** A log with many rows opens much faster if they are not added one by one. */
+  /** Loads the rows in bulk, which opens a large log much faster than adding them one by one. */
   #load(bytes: Uint8Array, rows: number): void {
     const length = Math.max(rows, ROWS_INITIAL);
-    const [index, offset] = [new Float64Array(length), new Float64Array(length)];
-    const [position, termDelta] = [new Uint32Array(length), new Uint32Array(length)];
+    const index = new Float64Array(length);
+    const offset = new Float64Array(length);
+    const position = new Uint32Array(length);
+    const termDelta = new Uint32Array(length);
     for (let row = 0, at = 0; row < rows; row++, at += OFFSET_ROW_BYTES) {
       index[row] = getU64(bytes, at);
       offset[row] = getU64(bytes, at + 8);
@@ -477,8 +481,9 @@ export class TimeIndex {
   }
 
   addColumns({ appendedAt, offset }: TimeColumns): void {
-    for (let row = 0; row < offset.length; row++)
+    for (let row = 0; row < offset.length; row++) {
       this.add(appendedAt[row] as number, offset[row] as number);
+    }
   }
 
   /** The offset from which a forward scan finds every entry appended at or after `timestampMs`. */
@@ -486,7 +491,7 @@ export class TimeIndex {
     return this.#offset[this.#appendedAt.findLastIndex((each) => each < timestampMs)];
   }
 
-  /** Removes all rows from an offset. */
+  /** Removes all rows at or after an offset. */
   cut(offset: number): void {
     while (this.rows > 0 && (this.#offset[this.rows - 1] as number) >= offset) {
       this.#offset.pop();
@@ -499,7 +504,7 @@ export class TimeIndex {
   }
 
   pieces(segmentBytes: number): Iterable<Uint8Array> {
-    return piecesOf(this.rows, TIME_ROW_BYTES, segmentBytes, (bytes, at, i) => {
+    return chunksOf(this.rows, TIME_ROW_BYTES, segmentBytes, (bytes, at, i) => {
       putU64(bytes, at, this.#appendedAt[i] as number);
       putU64(bytes, at + 8, this.#offset[i] as number);
     });
@@ -510,8 +515,9 @@ export class TimeIndex {
     const end = rowsEnd(bytes, TIME_ROW_BYTES, segmentBytes);
     if (end === undefined) return undefined;
     const index = new TimeIndex();
-    for (let at = 0; at < end; at += TIME_ROW_BYTES)
+    for (let at = 0; at < end; at += TIME_ROW_BYTES) {
       index.add(getU64(bytes, at), getU64(bytes, at + 8));
+    }
     return index;
   }
 }
@@ -523,18 +529,18 @@ export class TimeIndex {
 const TRAILER_BYTES = 12;
 
 /** Rows that are encoded in one turn of the event loop. */
-const ROWS_PER_PIECE = 4_096;
+const ROWS_PER_CHUNK = 4_096;
 
-/** The bytes of a file, in order. The last piece has the trailer. */
-function* piecesOf(
+/** Encodes an index file in chunks. The last chunk includes the trailer. */
+function* chunksOf(
   rows: number,
   rowBytes: number,
   segmentBytes: number,
   putRow: (bytes: Uint8Array, at: number, row: number) => void,
 ): Generator<Uint8Array> {
   let checksum = 0;
-  for (let first = 0, isLast = false; !isLast; first += ROWS_PER_PIECE) {
-    const count = Math.min(ROWS_PER_PIECE, rows - first);
+  for (let first = 0, isLast = false; !isLast; first += ROWS_PER_CHUNK) {
+    const count = Math.min(ROWS_PER_CHUNK, rows - first);
     const end = count * rowBytes;
     isLast = first + count === rows;
     const bytes = new Uint8Array(end + (isLast ? TRAILER_BYTES : 0));
@@ -547,14 +553,14 @@ function* piecesOf(
 }
 
 /** Other work runs during each write, so a large index does not stall the event loop. */
-export async function writePieces(
+export async function writeChunks(
   file: Pick<DiskFile, "write">,
-  pieces: Iterable<Uint8Array>,
+  chunks: Iterable<Uint8Array>,
 ): Promise<void> {
   let position = 0;
-  for (const piece of pieces) {
-    await file.write(piece, position);
-    position += piece.length;
+  for (const chunk of chunks) {
+    await file.write(chunk, position);
+    position += chunk.length;
   }
 }
 

@@ -29,7 +29,7 @@ export function segmentPath(
 export const STATE_FILE = "raft.state";
 /** A prefix marker during its installation, before it is renamed to a segment's `.side` file. */
 export const INSTALL_FILE = "install.side";
-/** What an embedded log had deleted before its end was truncated. */
+/** Stores an embedded log's deletions while its tail is truncated, so that they can be reapplied. */
 export const DELETIONS_FILE = "deletions.side";
 export const COLD_FILE = "cold.list";
 export const SCRUB_FILE = "scrub.position";
@@ -166,8 +166,9 @@ export async function sweep(
       name === COLD_FILE
         ? keep.cold.size === 0
         : COLD_FILES.some((each) => each === match?.[2]) && !keep.cold.has(first);
-    if (orphan || isOld || wasCold || name.endsWith(".tmp"))
+    if (orphan || isOld || wasCold || name.endsWith(".tmp")) {
       await unlinkIfThere(disk, join(directory, name));
+    }
   }
 }
 
@@ -195,7 +196,7 @@ export class MissingSegment extends ProglogError {
   constructor(directory: string, before: number, sealedFirstIndex?: number) {
     super(
       "DATA_LOSS",
-      `a segment is missing in ${directory}: the one before index ${before}. Restore it from a backup`,
+      `a segment is missing in ${directory}: the segment before index ${before}. Restore it from a backup`,
       { details: { directory, before: String(before) } },
     );
     this.sealedFirstIndex = sealedFirstIndex;

@@ -2,23 +2,23 @@
  * The size of a topic is the size that its batches had when they were appended. Entry headers, fences and control
  * entries belong to no topic. The topic table counts this for named topics, and `Segment.defaultBytes` for `default`.
  */
-import { BATCH_OVERHEAD_BYTES, ENTRY_TYPE, formerBatchBytes } from "#base";
+import { BATCH_OVERHEAD_BYTES, ENTRY_TYPE, originalBatchBytes } from "#base";
 import type { Entry } from "#base";
 import { ENTRY_HEADER_BYTES, FENCE_BYTES } from "../format/entry.ts";
 import type { SideHead } from "../format/side-file.ts";
 import type { Segment } from "./segment.ts";
 
-/** An entry has at most two fences: that of its write, and an idle one. */
+/** An entry accounts for at most two fences: one at the start of its write, and one written when the log goes idle. */
 export const FENCES_BYTES_MAX: number = 2 * FENCE_BYTES;
 
 /** What an entry adds to the size of `default`. */
 export function defaultBytesOf({ type, payload }: Entry): number {
-  return type === ENTRY_TYPE.records ? formerBatchBytes(payload) : 0;
+  return type === ENTRY_TYPE.records ? originalBatchBytes(payload) : 0;
 }
 
 /** The sizes in a segment before any rewrite or merge. */
 export interface SegmentSizes {
-  readonly formerBytes: number;
+  readonly originalBytes: number;
   /** The payloads of the entries with batches of named topics. */
   readonly topicBytes: number;
   /**
@@ -36,20 +36,20 @@ export function sizesOf(
 ): SegmentSizes {
   const { head, end, sizeBytes } = segment;
   const isLinked = after.previousFirstIndex === head.firstIndex;
-  const formerBytes = Math.max(sizeBytes, isLinked ? (after.previousBytes ?? 0) : 0);
+  const originalBytes = Math.max(sizeBytes, isLinked ? (after.previousBytes ?? 0) : 0);
   // Clamped, because each server counts `topicBytes` independently, and a join can use packs from several servers.
   const countedBytes = (after.topicBytes ?? 0) - (head.topicBytes ?? 0);
-  const topicBytes = Math.max(0, Math.min(formerBytes, countedBytes));
+  const topicBytes = Math.max(0, Math.min(originalBytes, countedBytes));
   const records = end.offset - head.nextOffset;
   const entries = end.index - head.firstIndex;
   const exactBytes = records === 0 ? 0 : segment.defaultBytes;
-  const restBytes = Math.max(0, formerBytes - topicBytes - entries * ENTRY_HEADER_BYTES);
+  const restBytes = Math.max(0, originalBytes - topicBytes - entries * ENTRY_HEADER_BYTES);
   const unfencedBytes = Math.max(
     restBytes - entries * FENCES_BYTES_MAX,
     records * BATCH_OVERHEAD_BYTES,
   );
   return {
-    formerBytes,
+    originalBytes,
     topicBytes,
     defaultBytesLow: exactBytes ?? Math.min(restBytes, unfencedBytes),
     defaultBytesHigh: exactBytes ?? restBytes,

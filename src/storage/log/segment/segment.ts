@@ -5,9 +5,8 @@ import { atomically, durably, isDiskFull, isIoError, isMissingFile } from "../di
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { FilePool } from "../disk/file-pool.ts";
 import type { ColdRow } from "../format/cold-list.ts";
-import type { Control } from "../format/control-entries.ts";
 import { type DamagedRange, SALT_BYTES } from "../format/entry.ts";
-import { cursorOfMarker, decodeSide, markerAt } from "../format/side-file.ts";
+import { cursorOfMarker, decodeSide } from "../format/side-file.ts";
 import type { Side, SideHead } from "../format/side-file.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import type { ResolvedLogOptions } from "../options.ts";
@@ -15,7 +14,7 @@ import type { SortedFile } from "../sorted/sorted-file.ts";
 import { topicsIn } from "../topics/log-state.ts";
 import { flagsOfTable, type TopicRow } from "../topics/topic-table.ts";
 import type { AbortedRanges } from "./aborted-ranges.ts";
-import { Indexes, writePieces } from "./indexes.ts";
+import { Indexes, writeChunks } from "./indexes.ts";
 import { KeptFile } from "./kept-file.ts";
 import { KnownLayout } from "./known-layout.ts";
 import { PartsFile, PartsIndex } from "./parts-index.ts";
@@ -51,7 +50,7 @@ export class Segment {
   /** Only its link to the previous segment changes. */
   head: SideHead;
   readonly directory: string;
-  /** Set while only the archive has the segment's entries. */
+  /** Set while the segment is cold, that is, while only the archive has its entries. */
   cold: ColdRow | undefined;
   kept: KeptFile | undefined;
   /** Whether the segment is cold, and must be fetched back for a read or for the repair of its other files. */
@@ -62,7 +61,10 @@ export class Segment {
   hasSparsePack: boolean = false;
   /** The size of its batches of `default`, as `segment-sizes.ts` defines it; undefined until they are counted. */
   defaultBytes: number | undefined;
-  /** What the last read of its `.side` file found. `incomplete`: its topics were computed without damaged entries. */
+  /**
+   * The problem found by the last read of the `.side` file. `incomplete` means that damaged entries were skipped when
+   * its topics were computed.
+   */
   sideFault: "damaged" | "incomplete" | undefined;
   readonly #disk: Disk;
   readonly #files: FilePool;
@@ -112,7 +114,10 @@ export class Segment {
     return this.cold !== undefined;
   }
 
-  /** Whether its file is known to be sorted by partition. After a start, only `sortedFile` finds that out. */
+  /**
+   * Whether its file is known to be sorted by partition. After a restart, this is false until the layout is read, such
+   * as by `sortedFile`.
+   */
   get isSorted(): boolean {
     return this.#layout.sorted !== undefined;
   }
@@ -217,14 +222,17 @@ export class Segment {
   async #unlessSwapped<T>(work: () => Promise<T>): Promise<T> {
     const swap = this.#swap;
     const check = (): void => {
-      if (this.#isRemoved || this.#swap !== swap || swap?.phase === "steps")
+      if (this.#isRemoved || this.#swap !== swap || swap?.phase === "steps") {
         throw this.#interruption();
+      }
     };
     check();
     return await work().finally(check);
   }
 
-  /** For the `.side` file, which a swap in place does not change. */
+  /**
+   * Guards reads of the `.side` file. They fail only on removal, because an in-place swap does not change that file.
+   */
   async #unlessRemoved<T>(work: () => Promise<T>): Promise<T> {
     this.throwIfRemoved();
     return await work().finally(() => this.throwIfRemoved());
@@ -234,7 +242,7 @@ export class Segment {
     return this.#swap?.failure ?? new SegmentChanged(this.#swap);
   }
 
-  /** For `SegmentEditor`: interrupts the readers, and closes the files, because others may take their names. */
+  /** For `SegmentEditor`: interrupts the readers, and closes the files, because new files may take their names. */
   async beginSwap(swap: SwapProgress, isRemoved: boolean): Promise<void> {
     this.#swap = swap;
     this.#isRemoved = isRemoved;
@@ -243,11 +251,12 @@ export class Segment {
     this.#layout.cancel();
     await this.#cacheWrite;
     await this.#forgetParts();
-    for (const extension of ["log", "side", "kept"] as const)
+    for (const extension of ["log", "side", "kept"] as const) {
       await this.#files.forget(this.path(extension));
+    }
   }
 
-  /** For `SegmentEditor`, when the files no longer change. */
+  /** Called by `SegmentEditor` once a swap has finished changing the files. */
   endSteps(swap: SwapProgress, isRemoved: boolean): void {
     this.#swap = swap;
     this.#isRemoved = isRemoved;
@@ -314,7 +323,7 @@ export class Segment {
     await this.#files.forget(this.path("kept"));
   }
 
-  /** Call this when a new file has got the segment's name. */
+  /** Call this after a new file has been renamed to the segment's `.log` file. */
   useFile({ sizeBytes, indexes, sorted }: NewFile): void {
     this.#sizeBytes = sizeBytes;
     this.#indexes = indexes;
@@ -404,7 +413,9 @@ export class Segment {
         if (entry.index === index) {
           assert(at !== lastPosition, "emptied entries that are stored together stay together");
           position = at;
-        } else before = cursorAfter(entry);
+        } else {
+          before = cursorAfter(entry);
+        }
         lastPosition = at;
         return position !== undefined;
       },
@@ -453,10 +464,12 @@ export class Segment {
   async readSide(): Promise<Side | undefined> {
     const bytes = await this.#unlessRemoved(() => readReplaceable(this.#disk, this.path("side")));
     const side = bytes === undefined ? undefined : decodeSide(bytes);
-    // A server that joined while a pack was lost has never had that state.
-    if (side === undefined) this.sideFault = this.cold?.indexBytes === 0 ? undefined : "damaged";
-    else
+    // Not damage for a cold segment without indexes: a server that joined while a pack was lost never had that state.
+    if (side === undefined) {
+      this.sideFault = this.cold?.indexBytes === 0 ? undefined : "damaged";
+    } else {
       this.sideFault = flagsOfTable(topicsIn(side.state)).isIncomplete ? "incomplete" : undefined;
+    }
     return side;
   }
 
@@ -514,7 +527,7 @@ export class Segment {
     return this.#oldestOpenIndex;
   }
 
-  /** Concurrent readers share one scan. */
+  /** Rebuilds the parts index. Concurrent readers share one scan. */
   #rebuildParts(): Promise<PartsIndex> {
     const rebuild = async (): Promise<PartsIndex> => {
       const rebuilt = (await this.rebuildIndexes()).parts as PartsIndex;
@@ -525,7 +538,7 @@ export class Segment {
     return this.#rebuildingParts;
   }
 
-  /** Undefined if the `.parts` file is missing or damaged. */
+  /** Runs `read` on the `.parts` file. Returns undefined if the file is missing or damaged. */
   async #inPartsFile<T>(
     read: (parts: PartsFile, file: Readable) => Promise<T | undefined>,
     flow?: IoFlow,
@@ -581,16 +594,17 @@ export class Segment {
   }
 
   /**
-   * Writes the index files of a segment that has ended at this feature level. They are caches with
-   * a checksum, so they are not fsynced. A failure costs only the time to rebuild them.
+   * Writes the index files of a segment that was sealed at this feature level. They are caches with a checksum, so they
+   * are not fsynced. A failure costs only the time to rebuild them.
    */
   async writeIndexes(featureLevel: number): Promise<void> {
     const indexes = await this.indexes();
     const { offsets, times, parts } = indexes;
-    // The file cannot mark the terms of damaged entries as assumed, so they would look exact when it is loaded.
-    if (!indexes.assumesTerms(this.#end))
-      await this.writeCache("index", (file) => writePieces(file, offsets.pieces(this.#sizeBytes)));
-    await this.writeCache("time", (file) => writePieces(file, times.pieces(this.#sizeBytes)));
+    // Do not store guessed terms of damaged entries: the file cannot mark them, so they would look exact when loaded.
+    if (!indexes.assumesTerms(this.#end)) {
+      await this.writeCache("index", (file) => writeChunks(file, offsets.pieces(this.#sizeBytes)));
+    }
+    await this.writeCache("time", (file) => writeChunks(file, times.pieces(this.#sizeBytes)));
     if (parts !== undefined && (await this.#writeParts(parts, featureLevel))) indexes.dropParts();
   }
 
@@ -621,7 +635,8 @@ export class Segment {
     }
     await this.#files.removing(this.path("log"), async () => {
       await unlinkIfThere(this.#disk, this.path("log")).catch(async (error: unknown) => {
-        // An I/O error can follow the deletion. The segment must then leave the list.
+        // The unlink can report an I/O error after deleting the file. Ignore it then, so that the segment leaves the
+        // list.
         const names = await this.#disk.list(this.directory);
         if (names.includes(segmentPath("", this.firstIndex, "log"))) throw error;
       });
@@ -704,7 +719,7 @@ export function headOnly(head: SideHead): SideHead {
 /** The error of a reader that cannot use the archive. `toOffset` is where it can continue. */
 export function notLocal(segment: Segment, toOffset?: number): ProglogError {
   const advice = segment.needsFile
-    ? "they are being fetched, try again"
+    ? "they are being fetched; try again"
     : "read them through a running server";
   const message = `the entries ${segment.firstIndex} to ${segment.end.index - 1} are only in the archive: ${advice}`;
   const details = { cold: "true", ...(toOffset !== undefined && { to_offset: String(toOffset) }) };
@@ -756,36 +771,4 @@ export async function createSegment(
     await durably(disk.syncDirectory(directory));
     throw error;
   }
-}
-
-/** The state after the last entry of the active segment, as if another segment started there. */
-export function closingSide(
-  { state }: ResolvedLogOptions,
-  active: Segment,
-  { control, commitIndex }: { readonly control: Control; readonly commitIndex: number },
-): Side {
-  return {
-    ...markerAt(active.end, control, commitIndex, state.encode()),
-    salt: active.head.salt,
-    previousFirstIndex: active.firstIndex,
-    previousBytes: active.sizeBytes,
-    previousDefaultBytes: active.defaultBytes,
-  };
-}
-
-/**
- * Writes the result of `closingSide`, so that the next start needs no scan. An empty segment already has it in its own
- * `.side` file.
- */
-export async function writeClosingSide(
-  options: ResolvedLogOptions,
-  active: Segment,
-  at: { readonly control: Control; readonly commitIndex: number },
-): Promise<void> {
-  const { disk, directory } = options;
-  const { end } = active;
-  if (end.index === active.firstIndex) return;
-  const path = segmentPath(directory, end.index, "side");
-  await writeSide(disk, path, closingSide(options, active, at));
-  await durably(disk.syncDirectory(directory));
 }

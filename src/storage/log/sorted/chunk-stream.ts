@@ -6,8 +6,8 @@ import { restoreChunk } from "./skeleton.ts";
 const LENGTH_BYTES = 4;
 
 /**
- * Restores the sorted chunks among frames that arrive in pieces of any size. It checks no frame. Bytes that are neither
- * a frame nor an intact chunk are passed on unchanged, so that the reader of the frames reports them.
+ * Restores the sorted chunks among frames that arrive in buffers of any size. Frames are not verified. Bytes that are
+ * neither a frame nor an intact chunk are passed on unchanged, so that the reader of the frames reports them.
  */
 export class ChunkStream {
   /** The bytes to pass on before the next frame or chunk begins. */
@@ -16,8 +16,8 @@ export class ChunkStream {
   #buffer: Buffer | undefined;
   #length = 0;
 
-  *take(piece: Uint8Array): Generator<Uint8Array, void, undefined> {
-    for (let rest = piece; rest.length > 0;) {
+  *take(input: Uint8Array): Generator<Uint8Array, void, undefined> {
+    for (let rest = input; rest.length > 0;) {
       const plainBytes = this.#buffer === undefined ? this.#passPlain(rest) : 0;
       if (plainBytes > 0) yield rest.subarray(0, plainBytes);
       rest = rest.subarray(plainBytes);
@@ -35,8 +35,9 @@ export class ChunkStream {
   /** The number of bytes at the beginning that belong to plain frames. */
   #passPlain(bytes: Uint8Array): number {
     let end = this.#plainBytes;
-    while (end + LENGTH_BYTES <= bytes.length && !startsSortedChunk(bytes, end))
+    while (end + LENGTH_BYTES <= bytes.length && !startsSortedChunk(bytes, end)) {
       end += frameBytesAt(bytes, end);
+    }
     this.#plainBytes = Math.max(0, end - bytes.length);
     return Math.min(end, bytes.length);
   }

@@ -8,7 +8,7 @@ import { type LoadedSlice, Skeleton, type Slice } from "./skeleton.ts";
 export interface StoredBytes {
   /** Fills `into`. Returns the number of bytes, which is smaller only at the end. */
   read(into: Uint8Array, position: number): Promise<number>;
-  /** A gap up to this size costs less than a further read. */
+  /** Reading across a gap of up to this size is cheaper than a separate read. */
   readonly gapBytes: number;
   /** Above this number of slice reads, loading the whole chunk is cheaper. */
   readonly slicesMax: number;
@@ -28,7 +28,7 @@ export class RestoredFrames {
     this.#cache = cache;
   }
 
-  /** The number of the chunk with this position, or else of the next one. */
+  /** The array index of the chunk that contains `position`, or else of the next chunk. */
   numberAt(position: number): number {
     const { chunks } = this;
     return firstIndexWhere(chunks.length, (at) => endOf(chunks[at] as SortedChunk) > position);
@@ -55,7 +55,7 @@ export class RestoredFrames {
     return this.#cache.use(chunk, async (cached) => {
       const skeleton = await (cached.skeleton ??= this.#loadSkeleton(stored, chunk, cached));
       if (skeleton === undefined) {
-        // The error may be temporary.
+        // Do not cache the failure, because the read error may be transient.
         cached.skeleton = undefined;
         into.fill(0);
         return;
@@ -73,8 +73,9 @@ export class RestoredFrames {
   ): Promise<Skeleton | undefined> {
     const bytes = await loadSlice(stored, chunk, { from: 0, to: literalsStart(chunk) });
     const skeleton = Skeleton.decode(chunk, bytes);
-    if (skeleton !== undefined && !this.#cache.reserve(cached, skeleton.memoryBytes))
+    if (skeleton !== undefined && !this.#cache.reserve(cached, skeleton.memoryBytes)) {
       cached.skeleton = undefined;
+    }
     return skeleton;
   }
 
@@ -93,11 +94,13 @@ export class RestoredFrames {
         : skeleton.slicesFor(from, to, stored.gapBytes);
     const sliceBytes = slices.reduce((sum, slice) => sum + slice.to - slice.from, 0);
     const isWholeCheaper = slices.length > stored.slicesMax || 2 * sliceBytes > chunk.sizeBytes;
-    if (cached.bytes === undefined && isWholeCheaper && this.#cache.reserve(cached, whole.to))
+    if (cached.bytes === undefined && isWholeCheaper && this.#cache.reserve(cached, whole.to)) {
       cached.bytes = loadSlice(stored, chunk, whole);
+    }
     if (cached.bytes !== undefined) return [{ from: 0, bytes: await cached.bytes }];
-    if (slices.length > limits.sortedSliceRoundsMax * stored.slicesMax)
+    if (slices.length > limits.sortedSliceRoundsMax * stored.slicesMax) {
       return [{ from: 0, bytes: await loadSlice(stored, chunk, whole) }];
+    }
     const loaded: LoadedSlice[] = [];
     for (let at = 0; at < slices.length; at += stored.slicesMax) {
       const loads = slices.slice(at, at + stored.slicesMax).map(async (slice) => {

@@ -54,7 +54,7 @@ interface OpenRun extends PartitionId {
   number: number;
 }
 
-type Piece =
+type SkeletonPiece =
   | { readonly run: OpenRun; readonly length: number }
   /** `checksumAt` is a position in the frames, and only a header has it. */
   | { readonly run?: undefined; readonly varints: readonly number[]; readonly checksumAt?: number };
@@ -64,16 +64,16 @@ class ChunkBuilder {
   readonly #view: DataView;
   readonly #runs: OpenRun[] = [];
   readonly #lastRuns = new PartitionMap<OpenRun>();
-  readonly #pieces: Piece[] = [];
+  readonly #pieces: SkeletonPiece[] = [];
   /** The start and the end of each literal in the frames. */
   readonly #literals: number[] = [];
   #literalBytes = 0;
-  /** The frames before this position are in the pieces. */
+  /** The frames before this position are already in the skeleton. */
   #position = 0;
   #base: EntryPlace | undefined;
   #lastHeader: (EntryPlace & { readonly term: number }) | undefined;
   #previousRun: OpenRun | undefined;
-  /** The small batches that sorting moves next to an earlier one of their partition. */
+  /** The number of small batches that sorting moves next to an earlier batch of their partition. */
   #gatheredCount = 0;
 
   constructor(frames: Buffer) {
@@ -81,7 +81,7 @@ class ChunkBuilder {
     this.#view = new DataView(frames.buffer, frames.byteOffset, frames.length);
   }
 
-  /** Undefined if readers would gain little, or if the chunk would be longer than the frames. */
+  /** Returns undefined if readers would gain little, or if the chunk would be longer than the frames. */
   build(): Buffer | undefined {
     const frames = this.#frames;
     visitBatches(
@@ -90,8 +90,9 @@ class ChunkBuilder {
       (entry, position) => this.#addHeader(entry, position),
     );
     this.#addLiteralUpTo(frames.length);
-    if (this.#gatheredCount * limits.sortedBytesPerGatheredBatchMax <= frames.length)
+    if (this.#gatheredCount * limits.sortedBytesPerGatheredBatchMax <= frames.length) {
       return undefined;
+    }
     // The sort is stable, so the runs of a partition stay in the order of their offsets.
     const runs = this.#runs.sort(comparePartitions);
     for (const [number, run] of runs.entries()) run.number = number;
@@ -126,7 +127,9 @@ class ChunkBuilder {
     return chunk;
   }
 
-  /** The short forms of headers and of the heads of parts make the room for the directory and the checksums. */
+  /**
+   * Entry headers and part heads are stored in a compact form, which frees the space for the directory and checksums.
+   */
   #addHeader(entry: Entry, position: number): void {
     const { index, term, baseOffset, appendedAt } = entry;
     this.#base ??= { index, baseOffset, appendedAt };
@@ -150,8 +153,9 @@ class ChunkBuilder {
     const frames = this.#frames;
     const length = end - start;
     const last = this.#lastRuns.get(id);
-    if (last !== undefined && last !== this.#previousRun && length <= limits.sortedBatchBytesMax)
+    if (last !== undefined && last !== this.#previousRun && length <= limits.sortedBatchBytesMax) {
       this.#gatheredCount++;
+    }
     const from = batchBaseOffset(frames, start);
     const continues = last?.to === from && last.batchBytes < limits.sortedRunBytes;
     const run = continues ? last : this.#openRun(id, from);
@@ -227,16 +231,18 @@ class ChunkBuilder {
       }
       at = putVarints(chunk, at, piece.varints);
       const { checksumAt } = piece;
-      if (checksumAt !== undefined)
+      if (checksumAt !== undefined) {
         at += this.#frames.copy(chunk, at, checksumAt, checksumAt + HEADER_CHECKSUM_BYTES);
+      }
     }
     return at;
   }
 
   #copyRanges(chunk: Buffer, start: number, ranges: readonly number[]): number {
     let at = start;
-    for (let n = 0; n < ranges.length; n += 2)
+    for (let n = 0; n < ranges.length; n += 2) {
       at += this.#frames.copy(chunk, at, ranges[n], ranges[n + 1]);
+    }
     return at;
   }
 }
@@ -252,9 +258,10 @@ function addPlace(into: number[], last: EntryPlace, entry: Entry, trailerBytes: 
   if (trailerBytes !== 0) into.push(trailerBytes);
 }
 
-function sizeOfPiece(piece: Piece): number {
-  if (piece.run !== undefined)
+function sizeOfPiece(piece: SkeletonPiece): number {
+  if (piece.run !== undefined) {
     return varintSize(PIECE.firstRun + piece.run.number) + varintSize(piece.length);
+  }
   return (
     sizeOfVarints(piece.varints) + (piece.checksumAt === undefined ? 0 : HEADER_CHECKSUM_BYTES)
   );

@@ -17,10 +17,10 @@ type Wanted = Block & { readonly id: PartitionId | undefined };
 
 type Writable<T> = { -readonly [Key in keyof T]: T[Key] };
 
-/** Blocks that touch, and are read together. */
+/** Adjacent blocks, which are read together. */
 interface Stretch extends Writable<LiveRead> {
   /** The blocks whose last entry, at `to`, is large and probably belongs to another partition. */
-  doubted: Wanted[];
+  uncertainBlocks: Wanted[];
 }
 
 /** Entries to read: from the index `from` up to but not including `to`, with about this size. */
@@ -28,19 +28,19 @@ export interface LiveRead {
   readonly from: number;
   readonly to: number;
   readonly bytes: number;
-  /** Where they begin in the file, and where they probably end. */
+  /** The file position where the entries begin, and the one where they probably end. */
   readonly position: number;
   readonly endPosition: number;
-  /** The index after them if the doubted entry is read too. */
+  /** The end index if the entry at `to`, which is probably not needed, must be read too. */
   readonly toAtMost: number;
-  /** The read of the next stretch, for a caller that reads several at once. */
+  /** The next stretch, for a caller that combines several reads. */
   readonly next: LiveRead | undefined;
 }
 
 /**
- * The entries with these offsets and the lost skips, in order, together with some entries between them. They
- * are only as complete as the indexes are, so the caller must prove that nothing is missing. The caller adds the
- * entries of each read to `found` before it asks for the next one.
+ * Yields the reads that cover the entries with these offsets and the lost skips, in order, together with some entries
+ * between them. They are only as complete as the indexes are, so the caller must prove that nothing is missing. The
+ * caller adds the entries of each read to `found` before it asks for the next one.
  *
  * A gap of up to `gapBytesMax` between two wanted blocks is read too, which saves a request.
  */
@@ -54,14 +54,14 @@ export async function* liveReads(
   const isMissing = ({ id, end }: Wanted): boolean => id !== undefined && found.endOf(id) < end;
   for (const stretch of stretches) {
     yield stretch;
-    const { to, toAtMost, endPosition, doubted, next } = stretch;
-    if (!doubted.some(isMissing)) continue;
+    const { to, toAtMost, endPosition, uncertainBlocks, next } = stretch;
+    if (!uncertainBlocks.some(isMissing)) continue;
     const bytes = baseLimits.indexIntervalBytes;
     yield { from: to, to: toAtMost, bytes, position: endPosition, endPosition, toAtMost, next };
   }
 }
 
-/** The entries of `liveReads` for a pack. It adds them to `found`. */
+/** Reads the entries of `liveReads` from a pack, and adds them to `found`. */
 export async function* liveEntries(
   pack: Indexed & Pick<Reader, "entries">,
   ranges: Iterable<PartitionRange>,
@@ -130,8 +130,9 @@ async function wantedIn(
     }
   }
   const { givenUp } = await segment.reading(() => segment.abortedRanges());
-  for (const { from, to, position } of givenUp)
+  for (const { from, to, position } of givenUp) {
     add({ from, to, likelyTo: to, position, bytes: 0, end: 0 }, undefined, 0);
+  }
   return wanted;
 }
 
@@ -157,15 +158,25 @@ function addTo(stretches: Stretch[], block: Wanted, gapBytesMax: number): void {
   }
   if (likelyTo > last.to) {
     last.to = likelyTo;
-    last.doubted = [];
+    last.uncertainBlocks = [];
   }
   last.endPosition = Math.max(last.endPosition, position + bytes);
   last.bytes = Math.max(last.endPosition - last.position, baseLimits.indexIntervalBytes);
-  if (to > last.to) last.doubted.push(block);
-  last.toAtMost = last.to + Math.min(1, last.doubted.length);
+  if (to > last.to) last.uncertainBlocks.push(block);
+  last.toAtMost = last.to + Math.min(1, last.uncertainBlocks.length);
 }
 
 function emptyStretch(from: number, position: number): Stretch {
-  const [to, endPosition] = [from, position];
-  return { from, to, toAtMost: to, position, endPosition, bytes: 0, doubted: [], next: undefined };
+  const to = from;
+  const endPosition = position;
+  return {
+    from,
+    to,
+    toAtMost: to,
+    position,
+    endPosition,
+    bytes: 0,
+    uncertainBlocks: [],
+    next: undefined,
+  };
 }

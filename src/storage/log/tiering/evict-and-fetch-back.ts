@@ -1,6 +1,6 @@
 /**
- * The durable steps that move a segment between the disk and the archive. `tiering.ts` decides which
- * segment moves, and says what a start finds after a crash between any two of these steps.
+ * The durable steps that move a segment between the disk and the archive. `tiering.ts` decides which segment moves, and
+ * describes what recovery finds after a crash between any two of these steps.
  */
 import { join } from "node:path";
 import {
@@ -49,7 +49,9 @@ interface MovesDeps extends LogParts {
   readonly coldFinder: BatchFinder;
 }
 
-/** What tiering may leave out of downloaded entries. Emptied batches need the feature level of topics. */
+/**
+ * The removed records that tiering may drop from downloaded entries. Emptied batches need the feature level of topics.
+ */
 export function droppableIn(parts: LogParts): Removed | undefined {
   return parts.appender.control.featureLevel < TOPICS_LEVEL ? undefined : removedFor(parts);
 }
@@ -57,14 +59,14 @@ export function droppableIn(parts: LogParts): Removed | undefined {
 export interface FetchBackOptions {
   readonly source: ColdSource;
   /** Throws if the disk is nearly full. The size of a gap between packs is not known in advance. */
-  readonly checkRoom: () => Promise<unknown>;
+  readonly checkSpace: () => Promise<unknown>;
   readonly signal: AbortSignal;
 }
 
 /** Each move prepares its files without a lock, and then installs them as the owner of its segment. */
 export class Moves {
   readonly #deps: MovesDeps;
-  /** Whether `cold.list` may exist. A start deletes a list without cold segments. */
+  /** Whether `cold.list` may exist. Recovery deletes the file if no segment is cold. */
   #mayHaveList = false;
 
   constructor(deps: MovesDeps) {
@@ -77,8 +79,8 @@ export class Moves {
   }
 
   /**
-   * The `cold.list` for the time after a merge, which gives the next segment another head. A list that a crash has left
-   * can have stale rows of the merged segments too, so any list is replaced. Call this in an edit.
+   * The content of `cold.list` after a merge, which changes the next segment's head. An existing list is always
+   * replaced, because after a crash it can have stale rows for the merged segments. Call this in an edit.
    */
   listWithout(merged: readonly Segment[], next: SideHead): StagedFiles {
     if (!this.#mayHaveList) return new Map();
@@ -96,8 +98,8 @@ export class Moves {
   }
 
   /**
-   * Makes the indexes durable, then the row in the list, then the `.kept` file, and only then
-   * deletes the `.log` file. Until that deletion the segment is local, whatever else a start finds.
+   * Makes the indexes durable, then the row in the list, then the `.kept` file, and only then deletes the `.log` file.
+   * Until that deletion the segment is local, whatever else recovery finds.
    *
    * `keepsDelayed`: whether the `.kept` file gets delayed records too. `inflates`: see
    * `writeNewest`.
@@ -118,28 +120,29 @@ export class Moves {
     }
     // Indexes that were built from a damaged file lack rows, and a cold segment cannot rebuild
     // them.
-    if (indexes === undefined || lossesIn(segment).length > 0)
+    if (indexes === undefined || lossesIn(segment).length > 0) {
       throw damagedFile(segment.path("log"), "is damaged, or its indexes cannot be written");
+    }
     try {
       await writeNewest(this.#deps.reader, segment, inflates);
       await this.#makeCold(owner, { ...indexes, head, sizeBytes: segment.sizeBytes }, keepsDelayed);
     } finally {
-      // The removal of a local segment would leave this file behind.
+      // Delete `.newest` if the eviction failed, because the removal of a local segment would leave that file behind.
       if (!segment.isCold) await options.disk.unlink(segment.path("newest")).catch(() => undefined);
     }
   }
 
   /**
-   * Writes the `.kept` file of a cold segment again, without removed and erased records. Its
-   * batches come from the old file, or from the archive if that is missing or damaged. A file that
-   * has only not been checked since the start stays as it is.
+   * Writes the `.kept` file of a cold segment again, without removed and erased records. Its batches come from the old
+   * file, or from the archive if that is missing or damaged. A file that was merely unverified since startup is left
+   * unchanged.
    */
   async renewKept(owner: Owner, keepsDelayed: boolean): Promise<void> {
     const segment = owner.segments[0] as Segment;
     const { kept: old, cold } = segment;
     if (old === undefined || cold === undefined) return;
     if ((await old.load()) && old.isCurrent(this.#deps.committed.table)) {
-      // Not from `cold`: a merge of the previous segments may have changed the head during the load.
+      // Do not reuse the variable `cold`: a merge of the previous segments may have changed the head during the load.
       segment.cold &&= { ...segment.cold, keptBytes: old.sizeBytes };
       return;
     }
@@ -147,16 +150,15 @@ export class Moves {
   }
 
   /**
-   * Writes the `.log` file of a cold segment again, without removed and erased records. The rename
-   * of that file makes the segment local. The `.kept` file and the row go only afterwards.
+   * Writes the `.log` file of a cold segment again, without removed and erased records. The rename of that file makes
+   * the segment local. The `.kept` file and the row are deleted only afterwards.
    *
-   * Packs and segments have different boundaries, so the archive's retention can have deleted the
-   * pack in which the first segment begins. A shorter segment, which begins with the archive's
-   * first pack, then replaces it.
+   * Packs and segments have different boundaries, so the archive's retention may have deleted the pack in which the
+   * first segment begins. A shorter segment, which begins with the archive's first pack, then replaces it.
    *
    * The file has skips where the indexes or the packs have them. It is sparse then, like the result of a merge.
    */
-  async fetchBack(owner: Owner, { source, checkRoom, signal }: FetchBackOptions): Promise<void> {
+  async fetchBack(owner: Owner, { source, checkSpace, signal }: FetchBackOptions): Promise<void> {
     const { options, segments, editor, appender, committed } = this.#deps;
     const cold = owner.segments[0] as Segment;
     const start =
@@ -167,24 +169,27 @@ export class Moves {
     if (
       isShorter &&
       start.firstIndex > Math.min(appender.control.logStart.index, cold.end.index - 1)
-    )
+    ) {
       throw behindArchive();
+    }
     const side = isShorter ? { ...start, ...linkTo(), salt: cold.head.salt } : undefined;
     const segment = side === undefined ? cold : new Segment(options, side, 0, cold.end, cold.cold);
     const rules = { removed: droppableIn(this.#deps), erasures: committed.table.erasures };
     const setup = { options, purpose: "fetch", rules, owner } as const;
     await Replacement.with(segment, setup, async (file) => {
-      await this.#download(segment, await skipsWithout(source, cold), file, checkRoom);
+      await this.#download(segment, await skipsWithout(source, cold), file, checkSpace);
       const proven = await file.prove(segment.end);
       if (proven === undefined) throw behindArchive();
       await editor.apply({ kind: "move", expects: owner }, async (swap) => {
         const next = segments.after(cold) as Segment;
         const hasSkips = (proven.indexes.parts?.aborted.requiredCommitIndex ?? 0) > 0;
-        if (hasSkips && !(await markAsFollowingSparse(options, next, this)))
+        if (hasSkips && !(await markAsFollowingSparse(options, next, this))) {
           throw damagedFile(next.path("side"), "is damaged");
+        }
         const publish = (): Promise<void> => segment.writeIndexes(appender.control.featureLevel);
-        if (side === undefined) await proven.install(swap, publish);
-        else {
+        if (side === undefined) {
+          await proven.install(swap, publish);
+        } else {
           await segment.overwriteSide(side);
           // The list does not have this segment yet, so its file needs no swap.
           await segment.replaceFile(proven, proven.renameTo);
@@ -207,7 +212,7 @@ export class Moves {
     { end, cold }: Segment,
     skips: readonly Entry[],
     file: Replacement,
-    checkRoom: FetchBackOptions["checkRoom"],
+    checkSpace: FetchBackOptions["checkSpace"],
   ): Promise<void> {
     const { fetcher, appender } = this.#deps;
     const { writer } = file;
@@ -216,18 +221,20 @@ export class Moves {
       // still offers the records, and its own file would have a hole that looks like damage.
       if (requiredCommitIndex > appender.syncedIndex) throw behindArchive(requiredCommitIndex);
       // This segment stands for lost packs, so its size was unknown when the download began.
-      if (cold?.indexBytes === 0) await checkRoom();
+      if (cold?.indexBytes === 0) await checkSpace();
       for (const entry of entries) file.copy(clippedToSegment(entry, writer.cursor, end));
       await writer.flush();
     };
     const downloadTo = async (to: number): Promise<void> => {
-      if (writer.cursor.index < to)
+      if (writer.cursor.index < to) {
         await fetcher.download({ from: writer.cursor.index, to, bytes: 0 }, "", write, 1);
+      }
     };
     for (const skip of skips) {
       await downloadTo(skip.index);
-      if (writer.cursor.index < indexAfter(skip))
+      if (writer.cursor.index < indexAfter(skip)) {
         await write([skip], decodeSkip(skip).requiredCommitIndex);
+      }
     }
     await downloadTo(end.index);
     await writer.end();
@@ -250,8 +257,8 @@ export class Moves {
     const segment = owner.segments[0] as Segment;
     const path = segment.path("kept");
     const temporary = files.temporaryPath(path);
-    // The index is taken before the batches are read. An erasure that is committed meanwhile is
-    // then later than it, and causes a renewal.
+    // Read the committed index before the batches. An erasure that is committed in the meantime then has a higher
+    // index, and causes the file to be rewritten.
     const kept = new KeptFile(files, path, this.#deps.committed.index);
     try {
       const bytes = await writeKept(disk, temporary, this.#internalIn(segment, keepsDelayed));
@@ -283,8 +290,8 @@ export class Moves {
     const after = intact(next, await next.topicsBefore());
     for (const partition of internal) {
       const isDelayed = sourceIdOfDelayed(originOf(partition).topic.name) !== undefined;
-      // Clients can delay any amount of records, so these are copied only while there is room. A
-      // renewal keeps those that the file has.
+      // Clients can delay any number of records, so delayed records are copied only while there is space. A rewrite of
+      // the `.kept` file keeps those that it already has.
       if (isDelayed && !keepsDelayed && segment.kept?.has(partition) !== true) continue;
       const from = Math.max(partition.ownLowestOffset, before.find(partition)?.nextOffset ?? 0);
       yield* this.#entriesOf(partition, from, after.find(partition)?.nextOffset ?? 0);
@@ -332,8 +339,8 @@ async function linkToShorter(next: Segment, shorter: Segment): Promise<void> {
 }
 
 /**
- * The skips of a cold segment that a fetch back takes from its indexes: the lost ones, and those whose entries
- * cost more than a further request. None if the indexes are damaged.
+ * The skips of a cold segment that a fetch back takes from its indexes: the lost ones, and those whose entries cost
+ * more than a further request. Empty if the indexes are damaged.
  */
 async function skipsWithout(source: ColdSource, segment: Segment): Promise<Entry[]> {
   const skips: Entry[] = [];
@@ -343,8 +350,9 @@ async function skipsWithout(source: ColdSource, segment: Segment): Promise<Entry
       const blocks = await blocksOf(segment, undefined, next, Infinity);
       for (const block of blocks.filter(({ isSkip }) => isSkip)) {
         const skip = await skipAt(segment, block);
-        if (decodeSkip(skip).isLost || source.bytesIn(block) > limits.fetchGapBytesMax)
+        if (decodeSkip(skip).isLost || source.bytesIn(block) > limits.fetchGapBytesMax) {
           skips.push(skip);
+        }
       }
       next = (blocks.at(-1) as Block).end;
     }
@@ -357,9 +365,9 @@ async function skipsWithout(source: ColdSource, segment: Segment): Promise<Entry
 }
 
 /**
- * Checks and fsyncs the index files of a segment. They are caches while the `.log` file can rebuild
- * them, so they may be torn or never synced. After the eviction, no read finds its entries without
- * them. Undefined if they must be rebuilt. `featureLevel` is that of the segment's last entry.
+ * Checks and fsyncs the index files of a segment. They are caches while the `.log` file can rebuild them, so they may
+ * be torn or never synced. After the eviction, no read finds its entries without them. Returns undefined if they must
+ * be rebuilt. `featureLevel` is that of the segment's last entry.
  */
 async function secureIndexes(
   { disk }: LogDirectory,
@@ -394,9 +402,9 @@ function intact<T>(segment: Segment, fromSide: T | undefined): T {
 
 /** An entry with only this batch. Readers use its index and its time, and a salvage its base offset too. */
 function keptEntry({ topicId, partition }: Partition, found: FoundBatch): Entry {
-  const { index, baseOffset, appendedAt, batch, formerBytes } = found;
+  const { index, baseOffset, appendedAt, batch, formerBytes: originalBytes } = found;
   const origin = found.origin && { ...found.origin, appendedAt };
-  const payload = encodeParts([{ topicId, partition, batch, formerBytes, origin }]);
+  const payload = encodeParts([{ topicId, partition, batch, formerBytes: originalBytes, origin }]);
   const type = ENTRY_TYPE.topicRecords;
   return { index, term: 0, type, baseOffset, appendedAt, recordCount: 0, payload };
 }

@@ -1,7 +1,7 @@
 /**
- * A *salvage* makes a local sparse segment of a cold one whose entries the archive lacks. It uses what is left:
- * the intact packs, the disks of the other voters, and the `.kept` file. The log then no longer depends on the lost
- * objects, and the leader can upload the entries again.
+ * A *salvage* turns a cold segment whose entries the archive has lost into a local sparse segment. It uses what is
+ * left: the intact packs, the disks of the other voters, and the `.kept` file. The log then no longer depends on the
+ * lost objects, and the leader can upload the entries again.
  *
  * It has two steps. The *survey* changes nothing, and finds the holes (`remains.ts`) and the live offsets in them.
  * The installation reads the same entries again, writes them, and replaces the segment like a merge.
@@ -10,8 +10,8 @@
  *
  * 1. Only an operator can give up live records, after a survey has listed them. A hole with such records is
  *    replaced by a skip that is marked as lost. Any other hole is replaced by an ordinary skip, without a command.
- * 2. A hole needs the answers of the archive and of the other voters (`LostSegments.read`). Any other failure,
- *    such as a store that is down or a frozen pack, ends the survey.
+ * 2. A range counts as a hole only after the archive and the other voters have responded (`LostSegments.read`). Any
+ *    other failure, such as a store that is down or a frozen pack, aborts the survey.
  * 3. The result is proved like that of a merge. Each live offset that the new file lacks must lie at a lost skip,
  *    and in a range that the survey has reported.
  * 4. The lost skip is the only record of the decision. Other servers get it like any entry that the archive lacks:
@@ -76,11 +76,13 @@ export class Salvage {
   static async survey(deps: SalvageDeps, segment: Segment): Promise<Salvage> {
     const { segments, committed } = deps;
     const inputs = [segment];
-    let [first, next] = [segment, segments.after(segment) as Segment];
-    while (first !== segments.first && (await lacksState(deps, first)))
+    let first = segment;
+    let next = segments.after(segment) as Segment;
+    while (first !== segments.first && (await lacksState(deps, first))) {
       inputs.unshift((first = segments.forIndex(first.firstIndex - 1) as Segment));
+    }
     for (; await lacksState(deps, next); next = segments.after(next) as Segment) inputs.push(next);
-    // A topic that the committed table lacks would count as deleted.
+    // The committed table must be complete, because a topic that is missing from it would count as deleted.
     const isKnown = !committed.table.isIncomplete && !committed.awaitsEntries;
     if (!isKnown || next.firstIndex > committed.index + 1) {
       const message =
@@ -105,12 +107,17 @@ export class Salvage {
     return this.#holes.length > 0;
   }
 
-  /** Whether the location has no archive, or another one. A wrong setting has the same effect as such a loss. */
+  /**
+   * Whether the configured location has no archive, or a different one. A wrong setting looks the same as such a loss.
+   */
   get isArchiveAbsent(): boolean {
     return this.#holes.some(({ isArchiveAbsent }) => isArchiveAbsent);
   }
 
-  /** Gives `lost` up, and resolves with the new segment. After any error but `STORAGE_FAILED`, the log is unchanged. */
+  /**
+   * Gives up the records in `lost`, and resolves with the new segment. After any error but `STORAGE_FAILED`, the log is
+   * unchanged.
+   */
   install(owner: Owner): Promise<Segment> {
     const { options, committed } = this.#deps;
     const merge = new Merge(this.#deps, owner);
@@ -188,8 +195,9 @@ export class Salvage {
       if (all > committed.index) throw behindArchive(all);
       return take(entries);
     };
-    if (segment.isCold && from < to)
+    if (segment.isCold && from < to) {
       return fetcher.download({ from, to, bytes: 0 }, "", checked, 1);
+    }
     for (let next = from; next < to;) {
       const wanted = { maxBytes: limits.copyStepBytes, toIndex: to - 1 };
       const entries = await tiering().reader.entries(next, wanted);
@@ -223,7 +231,8 @@ export class Salvage {
     const own = isArchiveAbsent ? { to } : await probe(from);
     if (own === undefined) throw new SegmentChanged();
     if (own.to > from + 1) return own.to;
-    let [lost, readable] = [from, to];
+    let lost = from;
+    let readable = to;
     for (let step = 1; readable - lost > 1; step *= 2) {
       const index = Math.min(lost + step, Math.floor((lost + readable) / 2));
       if ((await probe(index)) === undefined) readable = index;
@@ -232,7 +241,7 @@ export class Salvage {
     return readable;
   }
 
-  /** See invariant 3. */
+  /** The offsets that the proof expects. See invariant 3 at the top of this file. */
   async #expected(): Promise<Expected> {
     const reported = new PartitionMap<OffsetGap[]>();
     for (const gap of this.#gaps) reported.set(gap, [...(reported.get(gap) ?? []), gap]);

@@ -18,19 +18,21 @@ import type { TopicChange } from "../format/topic-entry.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import type { StoredTopic, TopicTable } from "./topic-table.ts";
 
-/** An operator's change of a topic. It is checked when it is decided. */
+/** A request to create, change or delete a topic. It is validated when its entry is planned. */
 export type TopicRequest = {
   /** Fail unless the existing topic has this id. */
   readonly topicId?: number | undefined;
-  /** Whether the request comes from the server itself, which may change its own notes. */
+  /** Whether the request comes from the server itself, which alone may change its notes in the settings. */
   readonly isOfServer?: boolean | undefined;
 } & (
   | {
       readonly kind: "create" | "set";
       readonly name: string;
-      /** Undefined: one for a new topic, and no change for others. */
+      /** If undefined, a new topic gets one partition, and an existing topic keeps its count. */
       readonly partitions?: number | undefined;
-      /** For `set`: these settings change, and an empty value removes one. A space is an empty list. */
+      /**
+       * For `set`: the settings to change. An empty value removes a setting, and a single space means an empty list.
+       */
       readonly settings?: TopicSettings | undefined;
       /** For a topic that is created on first use: the subject that the topic counts against. */
       readonly creator?: string | undefined;
@@ -58,7 +60,7 @@ export function planChange(request: TopicRequest, topics: TopicTable): TopicChan
     const settings = checkTopicSettings(withCompactionState(request.settings ?? {}));
     checkNewTopicSettings(settings);
     checkUnfinished(settings, {});
-    checkRoom(topics, partitions);
+    checkCapacity(topics, partitions);
     return { kind: "create", name, partitions, settings };
   }
   const topic = topics.named(name);
@@ -85,10 +87,10 @@ function planSettings(
   const { partitions = count, settings: changed = {} } = request;
   checkPartitionCount(partitions);
   if (partitions < count) {
-    const message = `the topic "${topic.name}" has ${count} partitions, which cannot become fewer`;
+    const message = `the topic "${topic.name}" has ${count} partitions, and the partition count cannot be reduced to ${partitions}`;
     throw rejected(message);
   }
-  checkRoom(topics, partitions - count);
+  checkCapacity(topics, partitions - count);
   const all = Object.entries({ ...topic.settings, ...changed });
   // An empty `cleanup.policy` keeps all records, and must survive if a program writes back what it has read.
   const isRemoved = (name: string): boolean => changed[name] === "" && topic.settings[name] !== "";
@@ -102,7 +104,10 @@ function planSettings(
   return isSame ? undefined : { kind: "change", topicId: topic.id, partitions, settings };
 }
 
-/** An earlier release may have stored both settings, which must not prevent other changes. */
+/**
+ * Rejects compaction combined with `retention.unfinished=keep`. A topic that already has both, from an earlier release,
+ * must still accept other changes.
+ */
 function checkUnfinished(settings: TopicSettings, present: TopicSettings): void {
   const hasBoth = (each: TopicSettings): boolean => keepsUnfinished(each) && hasCompactPolicy(each);
   if (!hasBoth(settings) || hasBoth(present)) return;
@@ -115,20 +120,20 @@ function sorted(settings: TopicSettings): [string, string][] {
   return Object.entries(settings).sort(([a], [b]) => (a < b ? -1 : 1));
 }
 
-function checkRoom({ partitionCount, encodedBytes }: TopicTable, more: number): void {
+function checkCapacity({ partitionCount, encodedBytes }: TopicTable, more: number): void {
   const { partitionsMax, topicStateBytesMax } = baseLimits;
-  // Topics of the reserve (`topicsReserved`) must not prevent changes of settings.
+  // Reserved topics (`topicsReserved`) can exceed the limit, so apply it only if partitions are added.
   const fits = more === 0 || partitionCount + more <= partitionsMax;
   if (fits && encodedBytes <= topicStateBytesMax) return;
   throw limitError(
     "partitions",
-    `the topics of this log have ${partitionCount} partitions, and names and settings of ${encodedBytes} bytes; at most ${partitionsMax} partitions and ${topicStateBytesMax} bytes are allowed: delete topics that are no longer needed`,
+    `the topics of this log have ${partitionCount} partitions, and their metadata uses ${encodedBytes} bytes; at most ${partitionsMax} partitions and ${topicStateBytesMax} bytes are allowed: delete topics that are no longer needed`,
     { notAppended: true, details: { retryable: "false" } },
   );
 }
 
 function exists(name: string): ProglogError {
-  return new ProglogError("TOPIC_EXISTS", `the topic "${name}" exists`, {
+  return new ProglogError("TOPIC_EXISTS", `the topic "${name}" already exists`, {
     details: { topic: name },
     notAppended: true,
   });

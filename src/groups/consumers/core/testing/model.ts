@@ -21,9 +21,9 @@ interface Held {
   readonly lease: Offered;
   readonly partition: number;
   readonly key: number;
-  /** The record that the worker is at. */
+  /** The offset that the worker is processing. */
   next: number;
-  /** 0 after the worker has given it back. */
+  /** 0 once the worker has returned the lease. */
   validUntilMs: number;
 }
 
@@ -62,7 +62,7 @@ export class Model {
       for (const held of this.#lease()) this.#report(held, "done", held.lease.to - 1);
       this.#commit();
     }
-    // Gaps count as skipped if retention removes them.
+    // Skip this check if there are gaps, because gaps count as skipped records when retention removes them.
     if (!this.#hasGaps) assert.equal(this.#finishedCount, total, "each record is finished once");
     for (const [partition, records] of partitions.entries()) {
       const lost = this.#unhandled(partition, records.end);
@@ -85,17 +85,25 @@ export class Model {
         if (this.#hasGaps && chance(random, 0.4)) records.addGap(1 + below(random, 5));
         records.keys.push(chance(random, 0.1) ? NO_KEY : below(random, 4));
       }
-    } else if (kind < 40) this.#lease();
-    else if (kind < 82) this.#reportAny();
-    else if (kind < 91) fixture.pass(below(random, 700));
-    else if (kind < 96) this.#failOver();
-    else if (kind < 98) this.#rewrite();
-    else if (kind < 99) records.lowest += below(random, (records.end - records.lowest) >> 1);
-    else if (records.end > 0) records.keys[below(random, records.end)] = undefined;
+    } else if (kind < 40) {
+      this.#lease();
+    } else if (kind < 82) {
+      this.#reportAny();
+    } else if (kind < 91) {
+      fixture.pass(below(random, 700));
+    } else if (kind < 96) {
+      this.#failOver();
+    } else if (kind < 98) {
+      this.#rewrite();
+    } else if (kind < 99) {
+      records.lowest += below(random, (records.end - records.lowest) >> 1);
+    } else if (records.end > 0) {
+      records.keys[below(random, records.end)] = undefined;
+    }
     if (this.#hasGaps && kind < 3) this.#compact(records);
   }
 
-  /** Also removes records that lanes have. */
+  /** Simulates compaction, which can even remove records that are queued in lanes. */
   #compact(records: ArrayRecords): void {
     for (let offset = below(this.#random, records.end + 1); offset < records.end; offset += 3) {
       records.keys[offset] = undefined;
@@ -133,7 +141,7 @@ export class Model {
     });
   }
 
-  /** Mostly for a valid lease, but also late, and repeated. */
+  /** Reports a random result: usually for a valid lease, but sometimes late or repeated. */
   #reportAny(): void {
     const random = this.#random;
     const valid = this.#held.filter(({ validUntilMs }) => validUntilMs > this.#fixture.nowMs);
@@ -148,18 +156,20 @@ export class Model {
   #report(held: Held, outcome: WorkOutcome, offset: number): void {
     const { partition, lease } = held;
     const wasValid = held.validUntilMs > this.#fixture.nowMs;
-    const { isFirstDone, refusal } = this.#fixture.report(lease, outcome, offset);
-    assert.ok(!wasValid || refusal === undefined, "a valid lease is accepted");
+    const { isFirstDone, rejection } = this.#fixture.report(lease, outcome, offset);
+    assert.ok(!wasValid || rejection === undefined, "a valid lease is accepted");
     if (isFirstDone) {
       assert.ok(!this.#firstDone.has(`${partition} ${offset}`), "outputs are appended once");
       this.#firstDone.add(`${partition} ${offset}`);
     }
     const to = outcome === "done" ? offset + 1 : offset;
-    for (const each of lease.records)
+    for (const each of lease.records) {
       if (each.offset < to) this.#handled[partition]?.add(each.offset);
+    }
     held.next = offset;
     const continues = outcome === "extend" || (outcome === "done" && to < lease.to);
-    held.validUntilMs = continues && refusal === undefined ? this.#fixture.nowMs + POLL.leaseMs : 0;
+    held.validUntilMs =
+      continues && rejection === undefined ? this.#fixture.nowMs + POLL.leaseMs : 0;
   }
 
   #commit(): void {
@@ -184,7 +194,7 @@ export class Model {
   #rewrite(): void {
     const fixture = this.#fixture;
     const from = fixture.log.length;
-    // Changes before the group is reached refer to records that are then deleted.
+    // Entries written before the rewrite reaches the group refer to state records that the rewrite then deletes.
     this.#lease();
     Array.from(fixture.core.rewrite());
     this.#commit();
@@ -219,11 +229,11 @@ function pendingOf({ lanes }: Source): number {
   return [...lanes.values()].reduce((sum, { count }) => sum + count, 0);
 }
 
-/** Without `from` and `hasFront`, because what the scanner finds is not stored at once. */
+/** Omits `from` and `hasHead`, because the scanner's updates to them are not stored immediately. */
 function textsOf(lanes: Iterable<LaneValue>): string[] {
   return Array.from(lanes, (lane) => {
     const { key, count, leasedTo, suspectTo, endedSerial, sinceMs, lease } = lane;
-    const front = [
+    const head = [
       lane.failures,
       lane.expiries,
       lane.expiredProbes,
@@ -231,6 +241,6 @@ function textsOf(lanes: Iterable<LaneValue>): string[] {
       lane.isDoomed,
     ];
     const leased = lease && [lease.serial, lease.from, lease.to, lease.isProbe, lease.grant.worker];
-    return JSON.stringify([key, count, leasedTo, suspectTo, endedSerial, sinceMs, front, leased]);
+    return JSON.stringify([key, count, leasedTo, suspectTo, endedSerial, sinceMs, head, leased]);
   }).sort();
 }

@@ -56,23 +56,25 @@ export class DelayedTopics implements DelayHost {
 
   get largestByMarkers(): DelayedTopic | undefined {
     let largest: DelayedTopic | undefined;
-    for (const topic of this.#bySourceId.values())
+    for (const topic of this.#bySourceId.values()) {
       if (topic.markers.table.size > (largest?.markers.table.size ?? 0)) largest = topic;
+    }
     return largest;
   }
 
-  /** No pending record is due before this time. It is in the past while that is unknown. */
+  /** No pending record is due before this time. The value is in the past while the due time is unknown. */
   get nextAtMs(): number {
     let atMs = Infinity;
     for (const id of this.#sourceIds) {
       const records = this.#follow(id)?.records;
-      if (records !== undefined)
+      if (records !== undefined) {
         atMs = Math.min(atMs, records.isOpen ? records.table.floor.atMs : 0);
+      }
     }
     return atMs;
   }
 
-  /** Undefined if the topic is missing, or has never had a delay. */
+  /** Undefined if the topic is missing, or has never had a delayed record. */
   find(name: string): DelayedTopic | undefined {
     const source = this.deps.topics.named(name);
     return source && this.#follow(source.id);
@@ -90,13 +92,14 @@ export class DelayedTopics implements DelayHost {
     const source = topics.named(name);
     if (source === undefined) throw unknownTopic(name, topics.listed.names);
     let topic = this.#follow(source.id);
-    if (changes.some(({ cancel }) => cancel !== true))
+    if (changes.some(({ cancel }) => cancel !== true)) {
       topic ??= await this.#createFor(source, creator);
+    }
     if (topic?.records.isOpen === false) await topic.records.until(() => true, signal);
     return topic;
   }
 
-  /** Raises the log to `OVERLAP_LEVEL`, so that no server leads which would ignore `overlap`. */
+  /** Raises the log to `OVERLAP_LEVEL`, so that a server that would ignore `overlap` cannot become the leader. */
   async allowOverlap({ source }: DelayedTopic): Promise<void> {
     const stored = this.#storedFor(source.id);
     if (stored === undefined || allowsOverlap(stored.settings)) return;
@@ -123,14 +126,17 @@ export class DelayedTopics implements DelayHost {
   sweep(): void {
     const { changeTopic, clock, observer } = this.deps;
     const nowMs = clock.now();
-    let [count, overdueMs] = [0, 0];
+    let count = 0;
+    let overdueMs = 0;
     for (const id of this.#sourceIds) {
       const topic = this.#follow(id);
       if (topic === undefined) {
         const stored = this.#storedFor(id);
-        if (stored === undefined) this.#sourceIds.delete(id);
-        else
+        if (stored === undefined) {
+          this.#sourceIds.delete(id);
+        } else {
           changeTopic({ kind: "delete", name: stored.name, topicId: stored.id }).catch(failureOf);
+        }
         continue;
       }
       topic.advance();
@@ -138,7 +144,7 @@ export class DelayedTopics implements DelayHost {
       count += topic.records.table.count;
       overdueMs = Math.max(overdueMs, nowMs - topic.records.table.floor.atMs);
     }
-    // An alert needs the counter before its first increase.
+    // Initialize the counter, so that an alert can detect its first increase.
     observer.count("delay_failures_total", 0);
     observer.gauge("delayed_records", count);
     observer.gauge("delay_overdue_seconds", overdueMs / 1000);
@@ -165,7 +171,8 @@ export class DelayedTopics implements DelayHost {
       this.#quota.add(known.owner, -1);
       known.close(topicDeleted(known.source.name));
     }
-    const [source, stored] = [this.deps.topics.withId(sourceId), this.#storedFor(sourceId)];
+    const source = this.deps.topics.withId(sourceId);
+    const stored = this.#storedFor(sourceId);
     if (stored !== undefined) this.#sourceIds.add(sourceId);
     if (source === undefined || stored === undefined) return undefined;
     const topic = new DelayedTopic(this, source, stored);
@@ -182,7 +189,7 @@ export class DelayedTopics implements DelayHost {
 
   async #createFor(source: TopicState, creator: string): Promise<DelayedTopic> {
     if (!this.#quota.admits(creator, 1)) {
-      const message = `at most ${limits.delayedTopicsMax} topics can have delays or dedupeIds, and this client's share is used up: delete topics that are not used`;
+      const message = `at most ${limits.delayedTopicsMax} topics can use delays or dedupeIds, and this client has reached its share of that limit: delete unused topics`;
       throw limitError("delayed_topics", message, { details: { retryable: "false" } });
     }
     const name = delayedTopicOf(source.id);
@@ -191,7 +198,7 @@ export class DelayedTopics implements DelayHost {
     const topic = this.#follow(source.id);
     if (topic !== undefined) return topic;
     if (this.deps.topics.withId(source.id) === undefined) throw topicDeleted(source.name);
-    const message = `delays of "${source.name}" are stored in "${name}", but a user's topic has that name: delete it`;
+    const message = `the delayed records of "${source.name}" must be stored in "${name}", but a user topic has that name: delete that topic`;
     throw new ProglogError("TOPIC_EXISTS", message);
   }
 

@@ -1,6 +1,7 @@
 /**
  * Delayed records, schedules and deduplication on the leader. They are written in the rounds of consumers, so a
- * handler's delayed outputs share the entry of its result, and the state's offset excludes former leaders.
+ * handler's delayed outputs share the entry of its result, and the expected offset of the state record fences deposed
+ * leaders.
  *
  *     plans.ts            what a change or a release writes
  *     delayed-topic.ts    when to scan and to read
@@ -31,7 +32,7 @@ import type {
 } from "#base";
 import type { Dispatcher } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
-import { failureOf, refusalOf, topicDeleted } from "#server/service";
+import { failureOf, rejectionOf, topicDeleted } from "#server/service";
 import type { WorkCaller } from "#server/service";
 import { placeOutput } from "../attachments.ts";
 import type { Attachment, Attachments } from "../attachments.ts";
@@ -107,7 +108,7 @@ export class Delays implements PlanContext {
   }
 
   /** Even a call with only duplicates needs an entry, to show that this server still leads. */
-  get hasAnswers(): boolean {
+  get hasResponses(): boolean {
     return this.#decided.length > 0;
   }
 
@@ -122,26 +123,27 @@ export class Delays implements PlanContext {
     return this.#counted(subject, async () => {
       const topic = await this.#before(subject, () => this.#prepare(request, caller));
       const atMs = Math.ceil(this.deps.clock.now());
-      if (topic === undefined)
+      if (topic === undefined) {
         return changes.map(({ id = "" }) => ({ id, atMs, duplicate: false }));
+      }
       const { lookups } = topic.records;
-      const formers = new Map<ScheduleChange, Watch>();
+      const previousSchedules = new Map<ScheduleChange, Watch>();
       try {
         for (const change of changes) {
           if (change.overlap === undefined) continue;
           const watch = lookups.begin(keyOf(change.id ?? ""));
-          formers.set(change, watch);
+          previousSchedules.set(change, watch);
           await this.#before(subject, () =>
             lookups.locate(watch, "schedule", signal).then(() => watch.read("terms")),
           );
         }
         const steps = changes.reduce((sum, { cron }) => sum + stepsOf(cron), 0);
         const hasCron = changes.some(({ cron }) => cron !== undefined);
-        const plan = (): Plan => planChanges(this, topic, changes, { formers, subject });
+        const plan = (): Plan => planChanges(this, topic, changes, { previousSchedules, subject });
         const results = await this.#submit({ topic, subject, steps, hasCron, plan });
-        return await withFirstAnswers(topic, results);
+        return await withOriginalResults(topic, results);
       } finally {
-        for (const watch of formers.values()) lookups.end(watch);
+        for (const watch of previousSchedules.values()) lookups.end(watch);
       }
     });
   }
@@ -204,7 +206,7 @@ export class Delays implements PlanContext {
         placeOutput(this.deps.topics, { topic, record: { value: null } }, 0);
         opened.set(topic, await this.topics.open({ topic, changes: [delay] }, caller));
       } catch (caught) {
-        const error = this.#refusal(caught, caller.subject);
+        const error = this.#rejection(caught, caller.subject);
         if (error.retryable || error.code === "UNAVAILABLE") throw error;
         opened.set(topic, error);
       }
@@ -221,7 +223,7 @@ export class Delays implements PlanContext {
     return planChanges(this, topic, [changeOfOutput(output, delay)]).attachments;
   }
 
-  /** Adds calls and releases to the entry of a round, and leaves most of it to the consumers. */
+  /** Adds calls and releases to the entry of a round, and leaves most of the entry's capacity to the consumers. */
   run(entry: Attachments): void {
     const endBytes = entry.bytes + limits.delayEntryBytes;
     this.keylessSerial += 1;
@@ -242,18 +244,20 @@ export class Delays implements PlanContext {
 
   /** `offsetOf` tells where an attachment of the entry was appended. */
   committed(offsetOf: (attachment: Attachment) => number | undefined): void {
-    for (const occurrence of this.#occurrences.splice(0))
+    for (const occurrence of this.#occurrences.splice(0)) {
       this.#storeOffset(occurrence, offsetOf(occurrence.attachment));
-    if (this.hasAnswers)
+    }
+    if (this.hasResponses) {
       for (const [call, results] of this.#decided.splice(0)) call.resolve(results);
+    }
   }
 
   /** The entry with the decided calls has failed with `cause`. Call it after `close`. */
   failed(cause: ProglogError): void {
     const { code, message, details } = this.topics.closed ?? cause;
-    const isRefused = code === "NOT_LEADER" && cause.notAppended;
+    const isRejected = code === "NOT_LEADER" && cause.notAppended;
     // Otherwise the calls' outcome is unknown, and clients would take `NOT_LEADER` to mean that nothing was appended.
-    const error = isRefused
+    const error = isRejected
       ? new ProglogError(code, message, { details, notAppended: true })
       : new ProglogError(code === "NOT_LEADER" ? "UNAVAILABLE" : code, message, { details });
     for (const [call] of this.#decided.splice(0)) call.reject(error);
@@ -261,7 +265,7 @@ export class Delays implements PlanContext {
 
   /** The calls of an entry in flight wait for its outcome, which a deposed leader learns from its successor. */
   close(error: ProglogError): void {
-    for (const each of this.#queue) if ("plan" in each) each.reject(refusalOf(error));
+    for (const each of this.#queue) if ("plan" in each) each.reject(rejectionOf(error));
     this.topics.close(error);
   }
 
@@ -272,14 +276,14 @@ export class Delays implements PlanContext {
     await checkScheduled(deps.topics, request, subject);
     if (this.topics.find(request.topic) === undefined) {
       await this.topics.checks.run(() => checkTimes(deps, changes), subject);
-      // A cancellation is then answered without an entry, so this server must know all topics.
+      // If the topic has no delays, a cancellation succeeds without an entry, so the topic list must be up to date.
       await deps.topics.readBarrier();
     }
     const topic = await this.topics.open(request, caller);
     if (topic === undefined) return topic;
     const { records, markers } = topic;
     if (changes.some(({ overlap }) => overlap !== undefined)) {
-      // A rejected call must not raise the feature level.
+      // Validate first, because a rejected call must not raise the feature level.
       await this.topics.checks.run(() => checkTimes(deps, changes), subject);
       await this.topics.allowOverlap(topic);
     }
@@ -293,38 +297,41 @@ export class Delays implements PlanContext {
     return topic;
   }
 
-  /** Counts a call in the share of its subject. */
+  /** Counts a call against its subject's quota while it runs. */
   async #counted<T>(subject: string, call: () => Promise<T>): Promise<T> {
     this.#callQuota.add(subject, 1);
     try {
       if (this.#callQuota.admits(subject, 0)) return await call();
-      const full = limitError("consumer_calls", "too many calls with delays wait: try again");
-      throw this.#refusal(full, subject);
+      const full = limitError(
+        "consumer_calls",
+        "too many calls for delayed records are queued: try again",
+      );
+      throw this.#rejection(full, subject);
     } finally {
       this.#callQuota.add(subject, -1);
     }
   }
 
-  /** For the steps before a decision, whose failure means that nothing was changed. */
+  /** Runs steps that precede the write, so a failure is reported as having changed nothing. */
   async #before<T>(subject: string, steps: () => Promise<T>): Promise<T> {
     try {
       return await steps();
     } catch (caught) {
-      throw this.#refusal(caught, subject);
+      throw this.#rejection(caught, subject);
     }
   }
 
   /** Resolves when the entry with the decision is committed. */
   #submit(decision: Decision): Promise<readonly PlannedResult[]> {
     return new Promise((resolve, reject) => {
-      if (this.topics.closed !== undefined) throw refusalOf(this.topics.closed);
+      if (this.topics.closed !== undefined) throw rejectionOf(this.topics.closed);
       const { topic, subject, steps, plan, hasCron = false } = decision;
       this.#queue.push(subject, { topic, subject, steps, plan, hasCron, resolve, reject });
       this.#requestRound();
     });
   }
 
-  /** Undefined if the topic has never had a delay. That is answered without an entry, so it needs a barrier. */
+  /** Undefined if the topic has never had a delayed record. That response has no entry, so it needs a read barrier. */
   async #existing(name: string): Promise<DelayedTopic | undefined> {
     const { topics } = this.deps;
     if (this.topics.find(name) === undefined) await topics.readBarrier();
@@ -332,7 +339,7 @@ export class Delays implements PlanContext {
     return this.topics.find(name);
   }
 
-  /** Changes the pending record with the key, as it is in the round. Resolves with whether there was one. */
+  /** Changes the key's pending record, using its state at the time of the round. Resolves with whether it existed. */
   async #amend(
     topic: DelayedTopic,
     key: Uint8Array,
@@ -370,7 +377,7 @@ export class Delays implements PlanContext {
     }
   }
 
-  /** The watch of a schedule begins before the attachments that replace it, and so needs no read. */
+  /** Starts watching a schedule before adding the attachments that replace it, so that the watch needs no read. */
   #add(entry: Attachments, topic: DelayedTopic, attachments: readonly Attachment[]): void {
     const [attachment] = attachments;
     if (attachment?.scheduleKey !== undefined) {
@@ -380,7 +387,7 @@ export class Delays implements PlanContext {
     entry.add(attachments);
   }
 
-  /** If this fails, the review of the next leader stores a range instead. */
+  /** Stores an occurrence's offset in its schedule. If this fails, the next leader's review stores a range instead. */
   #storeOffset({ topic, attachment, watch }: Occurrence, offset: number | undefined): void {
     const plan = (): Plan => {
       const { found } = watch;
@@ -406,8 +413,8 @@ export class Delays implements PlanContext {
       if (!topic.exists) throw topicDeleted(topic.source.name);
       plan = call.plan();
     } catch (caught) {
-      call.reject(this.#refusal(caught, call.subject));
-      // For a day such as 30 February, the library has searched 400 years.
+      call.reject(this.#rejection(caught, call.subject));
+      // Charge a whole round: to reject a date such as 30 February, the cron library searches 400 years.
       return hasCron === true ? limits.delayRoundSteps : steps;
     }
     if (!entry.fit(plan.attachments)) return undefined;
@@ -416,7 +423,7 @@ export class Delays implements PlanContext {
     return steps;
   }
 
-  /** One quantum of a topic. Returns like `#decide`. */
+  /** Releases up to one quantum of a topic's due records. The return value is as for `#decide`. */
   #release(topic: DelayedTopic, entry: Attachments, endBytes: number): number | undefined {
     if (!topic.exists) return 1;
     const { fetched, markers } = topic;
@@ -438,8 +445,8 @@ export class Delays implements PlanContext {
     return steps + expired.length;
   }
 
-  #refusal(caught: unknown, subject: string): ProglogError {
-    return reported(this.deps.observer, refusalOf(caught), subject);
+  #rejection(caught: unknown, subject: string): ProglogError {
+    return reported(this.deps.observer, rejectionOf(caught), subject);
   }
 }
 
@@ -448,7 +455,7 @@ function stepsOf(cron: string | undefined): number {
 }
 
 /** Reads the original results of duplicates from their markers. Duplicates are rare, so these are not cached. */
-async function withFirstAnswers(
+async function withOriginalResults(
   { markers }: DelayedTopic,
   results: readonly PlannedResult[],
 ): Promise<ScheduleResult[]> {

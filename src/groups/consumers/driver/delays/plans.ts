@@ -33,12 +33,12 @@ export interface Plan {
 }
 
 /** For each change with `overlap`, the existing schedule with the same id. */
-export type Formers = ReadonlyMap<ScheduleChange, Watch>;
+export type PreviousSchedules = ReadonlyMap<ScheduleChange, Watch>;
 
 /** A call of `Schedule`, as opposed to the output of a handler. */
 interface DirectCall {
   readonly subject: string;
-  readonly formers: Formers;
+  readonly previousSchedules: PreviousSchedules;
 }
 
 /** Throws the reason to reject all changes. The markers must be loaded if a change has a `dedupeId`. */
@@ -54,9 +54,10 @@ export function planChanges(
   const firsts = new Map<string, ScheduleResult>();
   const results = changes.map((change): PlannedResult => {
     const { id, dedupeId, dedupeMs = baseLimits.dedupeMsDefault } = change;
-    const watch = call?.formers.get(change);
-    if (dedupeId === undefined)
+    const watch = call?.previousSchedules.get(change);
+    if (dedupeId === undefined) {
       return planChange(context, topic, change, nowMs, attachments, watch);
+    }
     const first = firsts.get(dedupeId);
     if (first !== undefined) return { id: id ?? first.id, atMs: first.atMs, duplicate: true };
     const key = keyOf(dedupeId);
@@ -67,8 +68,8 @@ export function planChanges(
     const result = planChange(context, topic, change, nowMs, attachments, watch);
     firsts.set(dedupeId, result);
     // Erasures do not cover markers, so a marker must not contain text from the client.
-    const answer = [result.atMs, id === undefined ? result.id : ""] as const;
-    attachments.push(markers.attachment(encodeMarker(key, nowMs + dedupeMs, answer)));
+    const originalResult = [result.atMs, id === undefined ? result.id : ""] as const;
+    attachments.push(markers.attachment(encodeMarker(key, nowMs + dedupeMs, originalResult)));
     return result;
   });
   if (firsts.size > 0 && !host.markerQuota.admits(topic.owner, firsts.size)) {
@@ -76,7 +77,7 @@ export function planChanges(
   }
   const bytes = entryBytesOf(attachments);
   if (bytes <= limits.resultOutputsBytesMax) return { attachments, results };
-  const message = `the changes need ${bytes} bytes, and an entry has ${limits.resultOutputsBytesMax}: use several calls`;
+  const message = `the changes total ${bytes} bytes, but one call may write at most ${limits.resultOutputsBytesMax}: use several calls`;
   throw new ProglogError("BATCH_TOO_LARGE", message);
 }
 
@@ -89,9 +90,9 @@ function tooManyMarkers(topic: DelayedTopic, subject: string | undefined): Progl
   const { name } = largest.source;
   const isVisible = largest === topic || (subject !== undefined && deps.mayProduce(subject, name));
   const cause = isVisible
-    ? `The topic "${name}" has the most (${largest.markers.table.size})`
-    : "Another topic has the most (see table.nearly-full in the leader's log)";
-  const message = `there is no room for a new dedupeId: the limit for all topics is ${markerQuota.max}, and a named client gets only a share. ${cause}: shorten its dedupeMs, and try again later`;
+    ? `The topic "${name}" holds the most dedupeIds (${largest.markers.table.size})`
+    : "Another topic holds the most dedupeIds (see table.nearly-full in the leader's log)";
+  const message = `a new dedupeId cannot be stored: all topics share a limit of ${markerQuota.max}, and each authenticated client can use only part of it. ${cause}: shorten its dedupeMs, and try again later`;
   return limitError("dedupe_ids", message);
 }
 
@@ -100,7 +101,9 @@ function timeOf(change: ScheduleChange, nowMs: number): number {
   if (cron !== undefined) return occurrenceAfter(nowMs, cron, timeZone);
   // A current time given in seconds reads as a day in 1970, and so would be due immediately.
   if (change.atMs !== undefined && atMs > nowMs / 2_000 && atMs < nowMs / 500) {
-    throw rejected(`at is ${atMs}, which is a time in seconds: give milliseconds since 1970`);
+    throw rejected(
+      `at is ${atMs}, which looks like a time in seconds: use milliseconds since 1970`,
+    );
   }
   if (atMs <= nowMs + baseLimits.recordDelayMsMax) return atMs;
   throw rejected(`at is ${new Date(atMs).toISOString()}, which is more than 366 days from now`);
@@ -138,11 +141,11 @@ function planChange(
   }
   const id = change.id ?? context.newId();
   const key = keyOf(id);
-  // Programs send their schedules at each start, which must not skip what an outage has left overdue.
-  const former = cron === undefined ? undefined : records.table.get(key);
+  // Applications resend their schedules at startup. Doing so must not skip an occurrence that an outage left overdue.
+  const existing = cron === undefined ? undefined : records.table.get(key);
   const nextMs = timeOf(change, nowMs);
   if (change.atMs !== undefined) context.deps.onScheduledAt(source.name, nextMs);
-  const atMs = former !== undefined && former.atMs <= nowMs ? former.atMs : nextMs;
+  const atMs = existing !== undefined && existing.atMs <= nowMs ? existing.atMs : nextMs;
   // A replacement needs a tombstone too: otherwise erasing it would revive the previous record.
   if (change.id !== undefined) into.push(records.tombstone(key));
   if (record !== undefined) {
@@ -156,8 +159,8 @@ function planChange(
 }
 
 /**
- * Empty if the record was replaced or cancelled during its read. The topic's rules are not applied again:
- * like a record in the topic, an acknowledged one stays valid when they change.
+ * Returns no attachments if the record was replaced or cancelled during its read. The topic's rules are not applied
+ * again: like any acknowledged record, a delayed record stays valid when the rules change.
  */
 export function planRelease(
   context: PlanContext,
@@ -168,7 +171,7 @@ export function planRelease(
   const { key, offset } = position;
   if (records.table.get(key)?.offset !== offset) return [];
   const nowMs = Math.floor(context.deps.clock.now());
-  // The clock was set back.
+  // The clock was set back, so the record is no longer due.
   if (position.atMs > nowMs) return [];
   if (pending === undefined || records.reader.isErased(offset)) return [records.tombstone(key)];
   return releaseOf(context, topic, key, pending, nowMs);
@@ -206,11 +209,11 @@ function releaseOf(
     return [{ ...released, scheduleKey: key }, ...next];
   }
   const name = JSON.stringify(group.slice(0, baseLimits.topicNameCharsMax));
-  const problem = `the last occurrence was skipped, because the group ${name} has not finished the one before`;
+  const problem = `the last occurrence was skipped because the group ${name} had not finished processing the previous one`;
   return again(nextMs, { previous, problem });
 }
 
-/** For `reschedule`. Throws the reason to reject the time. */
+/** Plans a `reschedule` call. Throws the reason to reject the time. */
 export function planMove(
   context: PlanContext,
   topic: DelayedTopic,
@@ -224,7 +227,7 @@ export function planMove(
   return replacement(topic, position.key, timeOf(time, Math.ceil(nowMs)), { terms: moved, record });
 }
 
-/** Stores the offset that the last occurrence has got, unless there is a later one. */
+/** Stores the offset at which an occurrence was appended, unless the schedule has a later occurrence by now. */
 export function planOffset(
   topic: DelayedTopic,
   { position, record, terms }: Found,
@@ -238,7 +241,7 @@ export function planOffset(
 
 export function planRepair({ deps }: PlanContext, topic: DelayedTopic, found: Found): Attachment[] {
   const { position, record, terms } = found;
-  // The current entry has a new version of the schedule, whose occurrence may be uncommitted.
+  // Skip the repair if the current entry has a new version of the schedule, because its occurrence may be uncommitted.
   if (position.offset >= topic.records.reader.highWatermark) return [];
   const repair = repairOf(topic, position.atMs, terms, Math.ceil(deps.clock.now()));
   if (repair === undefined) return [];

@@ -16,7 +16,7 @@ interface Wait {
   readonly end: (error?: ProglogError) => void;
 }
 
-/** Reports the state of jobs, and waits for their end. Results include all that was committed before the call. */
+/** Reports job states, and waits for jobs to finish. Results reflect everything committed before the call. */
 export class Jobs {
   readonly #groups: ActiveGroups;
   readonly #whenCommitted: WhenCommitted;
@@ -60,7 +60,7 @@ export class Jobs {
     });
   }
 
-  /** Plans a check of the waiting jobs. The more there are, the more commits share one. */
+  /** Schedules a check of the watched jobs. The delay grows with their number, so that more commits share a check. */
   committed(): void {
     if (this.#waits.size === 0) return;
     const pauseMs = Math.floor(this.#watched.total / limits.jobChecksPerMs);
@@ -83,8 +83,9 @@ export class Jobs {
     use: (jobs: readonly Job[]) => Promise<T>,
   ): Promise<T> {
     const { topics, observer, isKafkaGroup } = this.#groups.deps;
-    if (!this.#watched.admits(subject, positions.length))
+    if (!this.#watched.admits(subject, positions.length)) {
       throw reported(observer, tooManyJobs(), subject);
+    }
     this.#watched.add(subject, positions.length);
     try {
       await topics.readBarrier(signal);
@@ -94,7 +95,7 @@ export class Jobs {
         (await isKafkaGroup(key.group))
       ) {
         throw rejected(
-          `"${key.group}" is a Kafka group, which stores only offsets: proglog group describe shows them`,
+          `"${key.group}" is a Kafka group, which stores only offsets: run proglog group describe to see them`,
         );
       }
       return await use(jobs);
@@ -106,7 +107,7 @@ export class Jobs {
   #jobAt(topic: string, { partition, offset }: JobPosition): Job {
     const { topics } = this.#groups.deps;
     if (partition === undefined && (topics.named(topic)?.partitionCount ?? 1) > 1) {
-      throw rejected(`the topic "${topic}" has several partitions: give the partition of the job`);
+      throw rejected(`the topic "${topic}" has several partitions: specify the job's partition`);
     }
     return { log: findPartition(topics, { topic, partition: partition ?? 0 }), offset };
   }
@@ -168,6 +169,6 @@ function reportOf({ log, offset }: Job, finding: Finding): JobReport {
 function tooManyJobs(): ProglogError {
   return limitError(
     "job_waits",
-    `this client waits for too many jobs; the server has room for ${limits.watchedJobsMax} of all clients`,
+    `this client is waiting for too many jobs (all clients share a limit of ${limits.watchedJobsMax}): wait for fewer jobs at a time`,
   );
 }

@@ -1,4 +1,4 @@
-/** Which requests of a member are accepted, by its id and its epoch. */
+/** Decides from the member id and epoch whether a request is accepted or fenced. */
 import { GROUP_ERROR } from "../error-codes.ts";
 import type { CommitEvent, Sender } from "../event.ts";
 import type { ModernGroup, ModernMember } from "./group.ts";
@@ -18,7 +18,7 @@ export function senderIn(
   return member.id === memberId ? member : GROUP_ERROR.fencedInstance;
 }
 
-/** Whether this can be the last epoch that the member has received. */
+/** Whether `epoch` could be the last epoch that the member has received. */
 export function isRecent(member: ModernMember, epoch: number): boolean {
   return epoch >= member.previousEpoch && epoch <= member.epoch;
 }
@@ -29,19 +29,22 @@ export function isRecent(member: ModernMember, epoch: number): boolean {
  * that connection. This function also records the connection.
  */
 export function mayBeDelayed({ connections }: ModernMember, connection = 0): boolean {
-  const isDoubted = connection < connections.last && connection !== connections.doubted;
+  const isSuspected = connection < connections.last && connection !== connections.suspected;
   Object.assign(
     connections,
-    isDoubted ? { doubted: connection } : { last: connection, doubted: 0 },
+    isSuspected ? { suspected: connection } : { last: connection, suspected: 0 },
   );
-  return isDoubted;
+  return isSuspected;
 }
 
 /**
  * A commit can race with the heartbeat that raises the epoch. Rejecting it would abort a transaction, so an older epoch
  * is enough for partitions that the member has held since then.
  */
-export function refusalOfMemberCommit(modern: ModernGroup, event: CommitEvent): number | undefined {
+export function rejectionOfMemberCommit(
+  modern: ModernGroup,
+  event: CommitEvent,
+): number | undefined {
   const { generationId: epoch, version, isTransactional = false } = event;
   const member = modern.members.get(event.memberId);
   if (member === undefined) return GROUP_ERROR.unknownMember;

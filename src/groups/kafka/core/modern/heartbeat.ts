@@ -13,33 +13,33 @@ import { encodeMember, type MemberSettings } from "./member-codec.ts";
 import { byTopic, isSubset, keysOf } from "./partitions.ts";
 import { reconcile, type Report } from "./reconcile.ts";
 import { endSession, renewSession } from "./sessions.ts";
-import { isSameSubscription, NO_SETTINGS, refusalOfFields, settingsAfter } from "./settings.ts";
+import { isSameSubscription, NO_SETTINGS, rejectionOfFields, settingsAfter } from "./settings.ts";
 import { admitsGrowth, replyAfter, storeMember } from "./storing.ts";
 import { isAssigning, outdateTargets, updateTargets } from "./targets.ts";
 
 const FULL = consumerError(
   GROUP_ERROR.groupFull,
-  "the group is too large, or the groups of its owner have reached their share: use fewer members or partitions, or delete unused groups",
+  "the group is too large, or its owner's quota for groups is exhausted: use fewer members or partitions, or delete unused groups",
 );
 const CLASSIC = consumerError(
   GROUP_ERROR.groupNotFound,
-  "the group has members with the classic protocol: stop all of them first, or set group.protocol=classic",
+  "the group has members that use the classic protocol: stop all of them first, or set group.protocol=classic",
 );
 const UNRELEASED = consumerError(
   GROUP_ERROR.unreleasedInstance,
-  "another member has this group.instance.id: close it, or wait until its session has ended",
+  "another member is using this group.instance.id: stop that member, or wait for its session to expire",
 );
 
 export function consumerHeartbeat(group: GroupContext, event: Heartbeat): void {
   const modern = group.modern ?? new ModernGroup();
-  const refusal = refusalOfFields(event);
-  const body = refusal ?? answer(group, modern, event);
+  const rejection = rejectionOfFields(event);
+  const body = rejection ?? respond(group, modern, event);
   // The response to a member that has left waits until its removal is committed.
   const change = modern.members.get(event.memberId)?.lastChange ?? modern.journal.last;
   replyAfter(group, body.errorCode === GROUP_ERROR.none ? change : 0, event.request, body);
 }
 
-function answer(group: GroupContext, modern: ModernGroup, event: Heartbeat): Reply {
+function respond(group: GroupContext, modern: ModernGroup, event: Heartbeat): Reply {
   const epoch = event.memberEpoch;
   const member = epoch === EPOCH.join ? joiner(group, modern, event) : senderIn(modern, event);
   if (typeof member === "number") return consumerError(member);
@@ -65,8 +65,8 @@ function joiner(group: GroupContext, modern: ModernGroup, event: Heartbeat): Mod
     const isSame = known.settings.instanceId === instanceId;
     return isSame ? known : consumerError(GROUP_ERROR.fencedInstance);
   }
-  const former = instanceId === null ? undefined : modern.instances.get(instanceId);
-  if (former !== undefined) return former.epoch === EPOCH.away ? former : UNRELEASED;
+  const previous = instanceId === null ? undefined : modern.instances.get(instanceId);
+  if (previous !== undefined) return previous.epoch === EPOCH.away ? previous : UNRELEASED;
   const count = modern.members.size + 1;
   if (!group.host.quota.admitsSize(group, count, limits.groupMembersMax)) return FULL;
   return newMember(memberId, {
@@ -109,18 +109,18 @@ function advance(
   event: Heartbeat,
   report: Report,
 ): Reply {
-  const formerId = member.id;
-  const isNew = !modern.members.has(formerId);
+  const previousId = member.id;
+  const isNew = !modern.members.has(previousId);
   const settings = settingsAfter(member.settings, event);
-  const isUpdated = settings !== member.settings || event.memberId !== formerId;
+  const isUpdated = settings !== member.settings || event.memberId !== previousId;
   if (isUpdated && !update(group, modern, member, event.memberId, settings)) return FULL;
   if (modern.computation === undefined) updateTargets(group, modern);
   const { owned } = report;
   const { assigned } = member;
-  // The client has yet to take some partitions. If it loses them now, it must not go on to take them.
+  // The client has not yet acquired some assigned partitions. Resend the assignment in case they are revoked now.
   const isTaking = owned !== undefined && !isSubset(assigned.keys(), owned);
   const { hasChanged, isFull } = reconcile(group, modern, member, report);
-  if (isUpdated || hasChanged) storeMember(group, modern, member, formerId);
+  if (isUpdated || hasChanged) storeMember(group, modern, member, previousId);
   if (isFull || modern.isTooLarge) {
     // A new member is removed again, so that its subscription does not block the assignment of the others.
     if (isNew) endSession(group, modern, member);
@@ -157,7 +157,7 @@ function update(
   const growth = storedBytes - member.storedBytes + idGrowth + rowGrowth;
   if (!admitsGrowth(group, member, "members", growth)) return false;
   group.reserve(Math.max(0, growth));
-  // The entry of this member replaces whatever the table has of a classic group.
+  // Clear `emptying`, because this member's entry replaces any classic group state in the table.
   Object.assign(group, { modern, isKnown: true, protocolType: CONSUMER, emptying: undefined });
   if (isNew || !isSameSubscription(member.settings, settings)) outdateTargets(group, modern);
   if (!isNew) modern.remove(member);

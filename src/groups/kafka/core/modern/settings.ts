@@ -24,7 +24,7 @@ export const NO_SETTINGS: MemberSettings = {
 };
 
 /** The error response to a heartbeat with invalid fields; undefined if they are valid. */
-export function refusalOfFields(event: Heartbeat): ConsumerHeartbeatReply | undefined {
+export function rejectionOfFields(event: Heartbeat): ConsumerHeartbeatReply | undefined {
   const problem = problemOf(event);
   if (problem !== undefined) return consumerError(GROUP_ERROR.invalidRequest, problem);
   if (event.assignor === null || Object.hasOwn(ASSIGNORS, event.assignor)) return undefined;
@@ -38,19 +38,22 @@ function problemOf(event: Heartbeat): string | undefined {
   const { partitionsMax } = baseLimits;
   for (const id of [memberId, instanceId, rackId]) {
     if (id === null || (id !== "" && id.length <= groupNameCharsMax)) continue;
-    return `the ids of a member, its instance and its rack must have 1 to ${groupNameCharsMax} characters`;
+    return `the member id, instance id and rack id must each be 1 to ${groupNameCharsMax} characters long`;
   }
-  if ((names?.length ?? 0) > partitionsMax) return `a member can name ${partitionsMax} topics`;
-  if (memberEpoch < EPOCH.away) return `${memberEpoch} is no member epoch`;
-  if (memberEpoch === EPOCH.away && instanceId === null) return "epoch -2 needs an instance id";
+  if ((names?.length ?? 0) > partitionsMax) {
+    return `a member can subscribe to at most ${partitionsMax} topics`;
+  }
+  if (memberEpoch < EPOCH.away) return `${memberEpoch} is not a valid member epoch`;
+  if (memberEpoch === EPOCH.away && instanceId === null)
+    return "member epoch -2 requires an instance id";
   if (memberEpoch !== EPOCH.join) return undefined;
-  if (event.rebalanceTimeoutMs < 0) return "a member must join with a rebalance timeout";
+  if (event.rebalanceTimeoutMs < 0) return "a joining member must specify a rebalance timeout";
   if (event.owned?.length !== 0) return "a member must join with an empty list of partitions";
   const isSubscribed = names !== null || event.pattern !== null;
-  return isSubscribed ? undefined : "a member must join with topics or a pattern";
+  return isSubscribed ? undefined : "a joining member must subscribe to topics or a topic pattern";
 }
 
-/** The same object if nothing has changed. */
+/** Applies a heartbeat's fields to the settings. Returns `known` itself if nothing has changed. */
 export function settingsAfter(known: MemberSettings, event: Heartbeat): MemberSettings {
   const kept = event.memberEpoch === EPOCH.join ? NO_SETTINGS : known;
   const { clientId, clientHost, rebalanceTimeoutMs } = event;

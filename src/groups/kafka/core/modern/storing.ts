@@ -12,15 +12,15 @@ import { NO_BYTES } from "../stored.ts";
 import type { ModernGroup, ModernMember } from "./group.ts";
 import { encodeMember } from "./member-codec.ts";
 
-/** `formerId` is removed in the same change, so that the table never lacks a static member. */
+/** `previousId` is removed in the same change, so that the table never lacks a static member. */
 export function storeMember(
   group: GroupContext,
   { journal }: ModernGroup,
   member: ModernMember,
-  formerId: string = member.id,
+  previousId: string = member.id,
 ): void {
   const bytes = encodeMember(member);
-  journal.add(encodeMemberChanges(new Map([[formerId, NO_BYTES]]).set(member.id, bytes)));
+  journal.add(encodeMemberChanges(new Map([[previousId, NO_BYTES]]).set(member.id, bytes)));
   group.reserve(Math.max(0, bytes.length - member.storedBytes));
   member.storedBytes = bytes.length;
   member.lastChange = journal.last;
@@ -40,7 +40,7 @@ export function admitsGrowth(
   );
 }
 
-/** Answers when the change with this number is committed. */
+/** Responds once the change with this number is committed. */
 export function replyAfter(
   group: GroupContext,
   change: number,
@@ -52,7 +52,7 @@ export function replyAfter(
 
 export function flushMembers(group: GroupContext, { journal }: ModernGroup): void {
   if (journal.bytes === 0 || group.isAppending("members")) return;
-  // The new owner of a partition must find the offsets that were accepted before.
+  // Flush offsets first, so that a partition's new owner sees all commits accepted before the reassignment.
   flushOffsets(group);
   const changes = journal.oldest(limits.groupEntryBytesMax - textFieldBytes(group.id));
   const payload = encodeMembersEntry(group.id, group.generation, changes);
@@ -71,12 +71,12 @@ export function endMembers(
     flushMembers(group, modern);
     return;
   }
-  refuseWaiting(group, modern);
+  rejectWaiting(group, modern);
   group.deadlines.set(RESUME, group.nowMs + limits.groupAppendPauseMs);
 }
 
 /** Rejects the requests that wait for the journal. To a member, this is like a lost response. */
-export function refuseWaiting(group: GroupContext, { journal }: ModernGroup): void {
+export function rejectWaiting(group: GroupContext, { journal }: ModernGroup): void {
   const errorCode = GROUP_ERROR.notCoordinator;
   for (const { request, body } of journal.takeWaiting()) {
     const isLeave = body.kind === "leave";

@@ -16,18 +16,18 @@ export interface Outgoing {
   readonly signal: AbortSignal | undefined;
 }
 
-export interface Answer {
+export interface S3Response {
   readonly status: number;
   readonly headers: http.IncomingHttpHeaders;
-  /** Throws if the body is cut. Leaving the loop closes the connection. */
+  /** Throws if the body is truncated. Leaving the loop closes the connection. */
   readonly chunks: AsyncIterable<Uint8Array>;
-  /** For a body that is not read. */
+  /** Releases the response without reading its body. */
   discard(): void;
 }
 
 /** Node's codes for a certificate that is not trusted, and for a failed handshake. */
 const TLS_PROBLEM = /CERT|SELF_SIGNED|UNABLE_TO_VERIFY|^EPROTO$/;
-/** OpenSSL's reasons if the answer is plain HTTP. They differ between its versions. */
+/** OpenSSL's errors for a plain HTTP response, which vary by version. */
 const NO_TLS = /wrong version number|packet length too long/;
 
 export class HttpClient {
@@ -41,7 +41,7 @@ export class HttpClient {
   }
 
   /** Resolves when the response headers have arrived. Errors of the body's source are passed on unchanged. */
-  send(outgoing: Outgoing): Promise<Answer> {
+  send(outgoing: Outgoing): Promise<S3Response> {
     throwIfAborted(outgoing.signal);
     const { method, url, headers, body } = outgoing;
     const protocol = url.protocol === "https:" ? https : http;
@@ -52,7 +52,8 @@ export class HttpClient {
       maxSockets: limits.s3ConnectionsMax,
       timeout: limits.connectionIdleMsMax,
     });
-    // A server that rejects a long upload closes the connection, and its reason would be lost.
+    // Use `Expect: 100-continue` for large bodies. A server that rejects an upload midway closes the connection, and
+    // its error would be lost.
     const asksFirst = (body?.sizeBytes ?? 0) > limits.unaskedUploadBytesMax;
     const request = protocol.request(url, {
       method,
@@ -92,7 +93,7 @@ class S3Exchange {
     this.#clock = clock;
   }
 
-  start(asksFirst: boolean): Promise<Answer> {
+  start(asksFirst: boolean): Promise<S3Response> {
     return new Promise((resolve, reject) => {
       this.#reject = reject;
       this.#unsubscribe = onAbort(this.#outgoing.signal, (error) => this.#fail(error));
@@ -103,8 +104,9 @@ class S3Exchange {
       this.#request.on("response", (response) => {
         this.#response = response;
         // MinIO closes the connection after it has rejected a body, without announcing that in its response.
-        if (this.#outgoing.body !== undefined && (response.statusCode ?? 0) >= 300)
+        if (this.#outgoing.body !== undefined && (response.statusCode ?? 0) >= 300) {
           this.#request.shouldKeepAlive = false;
+        }
         response.on("error", () => undefined);
         this.#wake();
         this.#expectProgress();
@@ -138,17 +140,17 @@ class S3Exchange {
       if (this.#isUploadOver()) return;
     }
     let leftBytes = body?.sizeBytes ?? 0;
-    // The last piece waits until the source has ended, so that an error at its end leaves no object.
+    // Hold back the last chunk until the source has finished, so that a late error from the source leaves no object.
     let last: Uint8Array | undefined;
     this.#stopTimer();
     for await (const chunk of body?.chunks() ?? []) {
       for (let at = 0; at < chunk.length; at += limits.uploadChunkBytes) {
         if (this.#isUploadOver()) return;
-        const piece = chunk.subarray(at, at + limits.uploadChunkBytes);
-        leftBytes -= piece.length;
+        const slice = chunk.subarray(at, at + limits.uploadChunkBytes);
+        leftBytes -= slice.length;
         if (leftBytes < 0) throw bodyChanged(url.pathname);
-        if (leftBytes === 0) last = piece;
-        else await this.#write(piece);
+        if (leftBytes === 0) last = slice;
+        else await this.#write(slice);
       }
     }
     if (this.#isUploadOver()) return;
@@ -157,11 +159,11 @@ class S3Exchange {
     this.#request.end(last);
   }
 
-  async #write(piece: Uint8Array): Promise<void> {
+  async #write(slice: Uint8Array): Promise<void> {
     this.#expectProgress();
     await new Promise<void>((resolve) => {
       this.#wake = resolve;
-      this.#request.write(piece, () => resolve());
+      this.#request.write(slice, () => resolve());
     });
     // Time spent waiting for the body's source does not count against the store's idle timeout.
     if (this.#response === undefined) this.#stopTimer();
@@ -213,7 +215,7 @@ class S3Exchange {
     const reason = printable(message.trim() || code);
     const server = `the S3 server ${this.#outgoing.url.origin}`;
     if (NO_TLS.test(message)) {
-      const text = `${server} does not answer with TLS. Check its port, or use http:// in the endpoint`;
+      const text = `${server} did not respond with TLS. Check its port, or use http:// in the endpoint`;
       return misconfigured(text);
     }
     if (!TLS_PROBLEM.test(code)) {

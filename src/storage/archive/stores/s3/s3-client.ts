@@ -6,8 +6,8 @@ import type { ObjectBody, StoreAddress } from "../object-store.ts";
 import { bucketUrl, encodePart, REGION, type S3Address } from "./address.ts";
 import { type CredentialProvider, type Credentials, isSameCredentials } from "./credentials.ts";
 import { DownloadTurns } from "./download-turns.ts";
-import { type Answer, HttpClient } from "./exchange.ts";
-import { type Refusal, rejectsCredentials } from "./refusal.ts";
+import { type S3Response, HttpClient } from "./exchange.ts";
+import { type Rejection, rejectsCredentials } from "./rejection.ts";
 import { parseXml, textOf, type XmlElement } from "./xml.ts";
 
 const ENCRYPTION_HEADER = "x-amz-server-side-encryption";
@@ -43,7 +43,7 @@ function notEncrypted(encryption: string): ProglogError {
 
 export interface S3Request {
   readonly method: "GET" | "PUT" | "POST";
-  /** With the prefix. Undefined for a request to the bucket. */
+  /** The object key, including the prefix. Undefined for a request to the bucket. */
   readonly key?: string;
   readonly query?: Readonly<Record<string, string>>;
   readonly headers?: Readonly<Record<string, string>>;
@@ -63,13 +63,12 @@ export interface S3ClientOptions {
   readonly isInJob?: boolean;
 }
 
-/** One correction each of the region, the time and the credentials. */
+/** Allows one retry each to correct the region, the clock skew and the credentials. */
 const CORRECTIONS_MAX = 3;
 
 /**
- * Signs and sends requests to one bucket. If S3 rejects the region, the time or the credentials of a
- * signature, the request has had no effect, and is sent again with better ones. A `Location` is never
- * followed.
+ * Signs and sends requests to one bucket. If S3 rejects the region, the time or the credentials of a signature, the
+ * request has had no effect, and is sent again with corrected values. A `Location` is never followed.
  */
 export class S3Client {
   readonly #options: S3ClientOptions;
@@ -95,7 +94,7 @@ export class S3Client {
     return { kind: "s3", bucket: this.#address, credentials, encryption, skewMs: this.#skewMs };
   }
 
-  async send(request: S3Request): Promise<Answer | Refusal> {
+  async send(request: S3Request): Promise<S3Response | Rejection> {
     const md5 = request.body && (await md5Of(request.body, request.signal)).toString("base64");
     const encryption = request.method === "PUT" ? this.#options.encryption : {};
     const digest = md5 === undefined ? {} : { "content-md5": md5 };
@@ -103,37 +102,45 @@ export class S3Client {
     let credentials = await this.#options.credentials();
     for (let corrections = 0; ; corrections++) {
       const { region } = this.#address;
-      const answer = await this.#sendOnce({ ...request, headers }, credentials);
-      if (answer.status >= 200 && answer.status < 300) {
-        return this.#confirmed(answer, encryption[ENCRYPTION_HEADER]);
+      const response = await this.#sendOnce({ ...request, headers }, credentials);
+      if (response.status >= 200 && response.status < 300) {
+        return this.#confirmed(response, encryption[ENCRYPTION_HEADER]);
       }
-      const error = errorIn(await readXml(answer));
-      const refusal = this.refusalOf(answer.status, error, credentials);
-      if (corrections === CORRECTIONS_MAX) return refusal;
-      if (refusal.code === "RequestTimeTooSkewed") {
-        if (!this.#correctTime(answer)) return refusal;
-      } else if (!this.#correctRegion(answer, error, region)) {
+      const error = errorIn(await readXml(response));
+      const rejection = this.rejectionOf(response.status, error, credentials);
+      if (corrections === CORRECTIONS_MAX) return rejection;
+      if (rejection.code === "RequestTimeTooSkewed") {
+        if (!this.#correctTime(response)) return rejection;
+      } else if (!this.#correctRegion(response, error, region)) {
         const rejected = credentials;
-        if (rejectsCredentials(refusal)) credentials = await this.#options.credentials(rejected);
-        if (isSameCredentials(credentials, rejected)) return refusal;
+        if (rejectsCredentials(rejection)) credentials = await this.#options.credentials(rejected);
+        if (isSameCredentials(credentials, rejected)) return rejection;
       }
     }
   }
 
-  /** A store may ignore a header that it does not know. The first upload is a probe without records. */
-  async #confirmed(answer: Answer, encryption: string | undefined): Promise<Answer | Refusal> {
-    if (encryption === undefined || answer.headers[ENCRYPTION_HEADER] === encryption) return answer;
-    const error = await readXml(answer);
-    if (error?.name === "Error") return this.refusalOf(answer.status, error);
+  /**
+   * Checks that the response confirms the encryption, because a store may ignore unknown headers. The first upload is a
+   * probe, so this fails before any records are stored.
+   */
+  async #confirmed(
+    response: S3Response,
+    encryption: string | undefined,
+  ): Promise<S3Response | Rejection> {
+    if (encryption === undefined || response.headers[ENCRYPTION_HEADER] === encryption) {
+      return response;
+    }
+    const error = await readXml(response);
+    if (error?.name === "Error") return this.rejectionOf(response.status, error);
     throw notEncrypted(encryption);
   }
 
   /** Takes only code and message: other elements of an error repeat the request and its token. */
-  refusalOf(
+  rejectionOf(
     status: number,
     error: XmlElement | undefined,
     credentials: Credentials | undefined = this.#credentials,
-  ): Refusal {
+  ): Rejection {
     const quoted = (name: string): string => {
       const { secretAccessKey, sessionToken } = credentials ?? {};
       let text = textOf(error, name) ?? "";
@@ -145,7 +152,7 @@ export class S3Client {
     return { status, code: quoted("Code"), message: quoted("Message").replace(/\.$/, "") };
   }
 
-  async #sendOnce(request: S3Request, credentials: Credentials): Promise<Answer> {
+  async #sendOnce(request: S3Request, credentials: Credentials): Promise<S3Response> {
     const { method, key, body, signal } = request;
     const path = (key ?? "").split("/").map(encodePart).join("/");
     const query = Object.entries(request.query ?? {}).map(
@@ -172,19 +179,19 @@ export class S3Client {
     return this.#http.send({ method, url: signed.url, headers, body, signal });
   }
 
-  #correctTime(answer: Answer): boolean {
-    const serverMs = Date.parse(answer.headers.date ?? "");
+  #correctTime(response: S3Response): boolean {
+    const serverMs = Date.parse(response.headers.date ?? "");
     if (Number.isNaN(serverMs)) return false;
     this.#skewMs = serverMs - this.#options.clock.now();
     this.#options.warn(
-      "the clock of this machine differs from that of the S3 server by many minutes. Set the clock",
+      "this machine's clock differs from the S3 server's by many minutes. Correct the system clock",
     );
     return true;
   }
 
-  #correctRegion(answer: Answer, error: XmlElement | undefined, used: string): boolean {
-    if (![301, 307, 400].includes(answer.status)) return false;
-    const region = answer.headers["x-amz-bucket-region"] ?? textOf(error, "Region");
+  #correctRegion(response: S3Response, error: XmlElement | undefined, used: string): boolean {
+    if (![301, 307, 400].includes(response.status)) return false;
+    const region = response.headers["x-amz-bucket-region"] ?? textOf(error, "Region");
     if (typeof region !== "string" || !REGION.test(region) || region === used) return false;
     this.#address = { ...this.#address, region };
     return true;
@@ -197,13 +204,13 @@ function errorIn(root: XmlElement | undefined): XmlElement | undefined {
   return elements.find((element) => element?.name === "Error");
 }
 
-export function isRefusal(result: Answer | Refusal): result is Refusal {
+export function isRejection(result: S3Response | Rejection): result is Rejection {
   return "code" in result;
 }
 
 /** The body as XML; undefined if it is something else. */
-export async function readXml(answer: Answer): Promise<XmlElement | undefined> {
-  const bytes = await bytesOf(answer, xmlBytesMax);
+export async function readXml(response: S3Response): Promise<XmlElement | undefined> {
+  const bytes = await bytesOf(response, xmlBytesMax);
   if (bytes !== undefined) return parseXml(Buffer.from(bytes).toString());
-  throw new ProglogError("UNAVAILABLE", `an answer of S3 is longer than ${xmlBytesMax} bytes`);
+  throw new ProglogError("UNAVAILABLE", `a response from S3 is longer than ${xmlBytesMax} bytes`);
 }

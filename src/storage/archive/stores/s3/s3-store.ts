@@ -17,9 +17,15 @@ import type {
 } from "../object-store.ts";
 import { NO_RETRY } from "../object-store.ts";
 import type { S3Address } from "./address.ts";
-import type { Answer } from "./exchange.ts";
-import { refusalError } from "./refusal.ts";
-import { isRefusal, readXml, S3Client, type S3ClientOptions, type S3Request } from "./s3-client.ts";
+import type { S3Response } from "./exchange.ts";
+import { rejectionError } from "./rejection.ts";
+import {
+  isRejection,
+  readXml,
+  S3Client,
+  type S3ClientOptions,
+  type S3Request,
+} from "./s3-client.ts";
 import { escapeXml, textOf, type XmlElement } from "./xml.ts";
 
 /** Objects below a prefix of a bucket. The version of an object is its ETag. */
@@ -49,25 +55,28 @@ export class S3Store implements ObjectStore {
       range === undefined || range.from >= range.to
         ? {}
         : { range: `bytes=${range.from}-${range.to - 1}` };
-    let answer = await this.#client.send({ ...request, headers });
+    let response = await this.#client.send({ ...request, headers });
     // The range begins after the end of the object. Request the whole object, and read only the response headers.
-    if (answer.status === 416) answer = await this.#client.send(request);
-    if (isRefusal(answer)) {
+    if (response.status === 416) response = await this.#client.send(request);
+    if (isRejection(response)) {
       // Any other 404, such as that of a wrong endpoint, must not look like an empty archive.
-      if (answer.code === "NoSuchKey") return undefined;
-      throw refusalError(action, answer, key);
+      if (response.code === "NoSuchKey") return undefined;
+      throw rejectionError(action, response, key);
     }
-    const [, first = "0", total = answer.status === 200 ? answer.headers["content-length"] : ""] =
-      /^bytes (\d+)-\d+\/(\d+)$/.exec(answer.headers["content-range"] ?? "") ?? [];
+    const [
+      ,
+      first = "0",
+      total = response.status === 200 ? response.headers["content-length"] : "",
+    ] = /^bytes (\d+)-\d+\/(\d+)$/.exec(response.headers["content-range"] ?? "") ?? [];
     const sizeBytes = sizeOf(total);
-    const version = answer.headers.etag;
+    const version = response.headers.etag;
     const wanted = rangeIn(sizeBytes ?? 0, options);
     if (sizeBytes === undefined || version === undefined || Number(first) > wanted.from) {
-      answer.discard();
-      throw unexpected(action, "the answer has no ETag, no length or another range");
+      response.discard();
+      throw unexpected(action, "the response has no ETag, no length, or the wrong range");
     }
-    this.#warnIfVersioned(answer);
-    const chunks = part(answer, wanted.from - Number(first), wanted.to - wanted.from, action);
+    this.#warnIfVersioned(response);
+    const chunks = part(response, wanted.from - Number(first), wanted.to - wanted.from, action);
     return { sizeBytes, version, chunks };
   }
 
@@ -97,7 +106,7 @@ export class S3Store implements ObjectStore {
     const { signal, repeat = NO_RETRY } = options;
     const action = `listing ${this.location}`;
     const wholePrefix = this.#address.prefix + prefix;
-    // XML cannot hold every character of a key.
+    // Request URL-encoded keys, because XML cannot represent every character.
     const base = { "list-type": "2", "encoding-type": "url", prefix: wholePrefix };
     let token: string | undefined;
     for (let emptyPages = 0; emptyPages < emptyPagesMax; emptyPages++) {
@@ -114,7 +123,7 @@ export class S3Store implements ObjectStore {
           throw unexpected(action, "an entry has no size, or a key outside of the prefix");
         }
         emptyPages = 0;
-        // Consoles create such keys to show folders.
+        // Skip the placeholder keys that web consoles create for folders.
         if (!key.endsWith("/")) yield { key: key.slice(this.#address.prefix.length), sizeBytes };
       }
       if (textOf(page, "IsTruncated") === "false") return;
@@ -122,7 +131,7 @@ export class S3Store implements ObjectStore {
       if (next === undefined || next === "" || next === token) break;
       token = next;
     }
-    throw unexpected(action, "the listing neither ends nor continues");
+    throw unexpected(action, "the listing is incomplete, and its pagination makes no progress");
   }
 
   async delete(keys: readonly string[], { signal }: CallOptions = {}): Promise<void> {
@@ -144,7 +153,9 @@ export class S3Store implements ObjectStore {
       const failure = children.find(
         (child) => child.name === "Error" && textOf(child, "Code") !== "NoSuchKey",
       );
-      if (failure !== undefined) throw refusalError(action, this.#client.refusalOf(200, failure));
+      if (failure !== undefined) {
+        throw rejectionError(action, this.#client.rejectionOf(200, failure));
+      }
     }
   }
 
@@ -164,17 +175,17 @@ export class S3Store implements ObjectStore {
     const action = `writing ${this.#nameOf(key)}`;
     const headers = { "content-type": "application/octet-stream", ...condition };
     const request = { key: this.#address.prefix + key, headers, body, signal };
-    const answer = await this.#client.send({ method: "PUT", ...request });
-    if (isRefusal(answer)) {
+    const response = await this.#client.send({ method: "PUT", ...request });
+    if (isRejection(response)) {
       // `If-Match` on a missing object gives 404. A race gives 409, which does not show whether the condition holds.
-      const hasFailed = answer.status === 412 || answer.code === "NoSuchKey";
+      const hasFailed = response.status === 412 || response.code === "NoSuchKey";
       if (condition !== undefined && hasFailed) return undefined;
-      throw refusalError(action, answer);
+      throw rejectionError(action, response);
     }
-    this.#throwIfError(action, await readXml(answer));
-    const { etag } = answer.headers;
-    if (etag === undefined) throw unexpected(action, "the answer has no ETag");
-    this.#hasWrittenVersionId = hasVersionId(answer);
+    this.#throwIfError(action, await readXml(response));
+    const { etag } = response.headers;
+    if (etag === undefined) throw unexpected(action, "the response has no ETag");
+    this.#hasWrittenVersionId = hasVersionId(response);
     return etag;
   }
 
@@ -182,27 +193,29 @@ export class S3Store implements ObjectStore {
    * R2 has no versioning, but returns a version id for each PUT, so a GET must confirm it. `checkConditions`
    * makes both requests. `GetBucketVersioning` would need another permission.
    */
-  #warnIfVersioned(getResponse: Answer): void {
+  #warnIfVersioned(getResponse: S3Response): void {
     if (this.#hasWrittenVersionId && hasVersionId(getResponse)) {
       this.#warn(
-        `the bucket ${this.#address.bucket} has versioning, so it keeps deleted objects and erased ` +
+        `the bucket ${this.#address.bucket} has versioning enabled, so it keeps deleted objects and erased ` +
           "records. Add a lifecycle rule that expires noncurrent versions, after as many days as you need to notice a lost object. Suspending versioning does not delete them",
       );
     }
   }
 
   async #callXml(action: string, request: S3Request, rootName: string): Promise<XmlElement> {
-    const answer = await this.#client.send(request);
-    if (isRefusal(answer)) throw refusalError(action, answer);
-    const root = await readXml(answer);
+    const response = await this.#client.send(request);
+    if (isRejection(response)) throw rejectionError(action, response);
+    const root = await readXml(response);
     this.#throwIfError(action, root);
-    if (root?.name !== rootName) throw unexpected(action, `the answer is not a whole ${rootName}`);
+    if (root?.name !== rootName) {
+      throw unexpected(action, `the response is not a complete ${rootName}`);
+    }
     return root;
   }
 
   /** S3 can fail after it has sent the status 200. */
   #throwIfError(action: string, root: XmlElement | undefined): void {
-    if (root?.name === "Error") throw refusalError(action, this.#client.refusalOf(200, root));
+    if (root?.name === "Error") throw rejectionError(action, this.#client.rejectionOf(200, root));
   }
 
   #nameOf(key: string): string {
@@ -215,7 +228,7 @@ function unexpected(action: string, what: string): ProglogError {
   return new ProglogError("UNAVAILABLE", message);
 }
 
-function hasVersionId({ headers }: Answer): boolean {
+function hasVersionId({ headers }: S3Response): boolean {
   return (headers["x-amz-version-id"] ?? "null") !== "null";
 }
 
@@ -231,9 +244,12 @@ function decodeKey(text: string | undefined): string | undefined {
   }
 }
 
-/** `lengthBytes` of a body, after `skipBytes`. A server may answer a range with the whole object. */
+/**
+ * Yields `lengthBytes` of a body after `skipBytes`, because a server may respond to a range request with the whole
+ * object.
+ */
 async function* part(
-  answer: Answer,
+  response: S3Response,
   skipBytes: number,
   lengthBytes: number,
   action: string,
@@ -241,14 +257,14 @@ async function* part(
   const end = skipBytes + lengthBytes;
   let at = 0;
   if (lengthBytes === 0) {
-    answer.discard();
+    response.discard();
     return;
   }
-  for await (const chunk of answer.chunks) {
-    const piece = chunk.subarray(Math.max(0, skipBytes - at), end - at);
+  for await (const chunk of response.chunks) {
+    const slice = chunk.subarray(Math.max(0, skipBytes - at), end - at);
     at += chunk.length;
-    if (piece.length > 0) yield piece;
+    if (slice.length > 0) yield slice;
     if (at > end) return;
   }
-  if (at < end) throw unexpected(action, "the answer is cut");
+  if (at < end) throw unexpected(action, "the response is truncated");
 }

@@ -99,8 +99,10 @@ function testServer(start: () => Promise<S3Server>): void {
   test("a backup is copied from a directory to a bucket and back, and continued in each", async (t) => {
     await using server = await startTestServer();
     const folder = makeFolder(t);
-    const [directory, path] = [join(folder, "backup"), `${s3.bucket}/copied`];
-    const [bucket, location] = [storeAt(path), `s3://${path}`];
+    const directory = join(folder, "backup");
+    const path = `${s3.bucket}/copied`;
+    const bucket = storeAt(path);
+    const location = `s3://${path}`;
     const env = { ...s3.env, PROGLOG_ADDRESS: server.address };
     let records = 0;
     const backUp = async (location: string): Promise<void> => {
@@ -191,7 +193,7 @@ describe("SeaweedFS as a store", NEEDS_SEAWEED, () => {
     do {
       // An interrupted run has left the backup as it was, or has completed it, or is reported.
       const { code, stderr } = await beginCli(["archive", "verify", location], env).ended;
-      if (code !== 0) assert.match(stderr, /are intact, but it is not complete/);
+      if (code !== 0) assert.match(stderr, /are intact, but the archive is not complete/);
       await client.produce({ value: `record ${records++}` });
     } while (records < 100 && (await interrupted(["backup", location], records)));
     assert.ok(records > 8 && records < 100, `${records} requests`);

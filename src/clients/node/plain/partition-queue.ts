@@ -1,0 +1,407 @@
+import { type BatchResponse, NO_RECORD_MESSAGE, type RequestedTopic } from "#api/codecs";
+import { type AppendOutcome, Deque, type ErrorCode, partitionCountIn, ProglogError } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
+import { timedOutInQueue } from "../call-limit.ts";
+import * as limits from "../limits.ts";
+import { Backoff, maySucceedLater, type RetryBudget, type RetryPolicy } from "../retry.ts";
+import type { PlainCall } from "./plain-call.ts";
+import type { ProduceGroups } from "./produce-groups.ts";
+import type { Registration } from "./registration.ts";
+import { StampedBatch } from "./stamped-batch.ts";
+
+/** The part of a client's `Calls` that is needed here. */
+export interface PartitionQueueCalls {
+  readonly timeoutMs: number;
+  readonly retry: RetryPolicy;
+  readonly budget: RetryBudget;
+  acknowledged(
+    target: RequestedTopic,
+    response: Pick<BatchResponse, "baseOffset" | "recordCount" | "topicEpoch">,
+  ): void;
+}
+
+export interface PartitionQueueHost {
+  readonly calls: PartitionQueueCalls;
+  readonly groups: Pick<ProduceGroups, "send">;
+  readonly registration: Registration;
+  sendUnstamped(call: PlainCall): void;
+  onIdle(key: string): void;
+}
+
+/** A producer is retired long before its sequence wraps to 0, which the servers would accept as a first batch. */
+const SEQUENCE_MAX = 2 ** 30;
+
+const PRODUCER_ERRORS: ReadonlySet<ErrorCode> = new Set([
+  "UNKNOWN_PRODUCER",
+  "PRODUCER_FENCED",
+  "SEQUENCE_GAP",
+  "DUPLICATE_SEQUENCE",
+] as const);
+
+/**
+ * The partition queue: sends a client's plain appends (`produce()` calls) to one partition, as batches of its transient
+ * producer. Unlike the records of a `Producer`, each call has its own deadline, signal and outcome.
+ *
+ * 1. At most `producerBatchesMax` batches are open, counted from the oldest that is not stored, because the servers
+ * remember only that many.
+ * 2. After a failure nothing is sent until all attempts have ended. The oldest batch's error then determines the
+ * recovery.
+ * 3. A batch that may be stored is only ever sent again unchanged, unless its topic was deleted since.
+ * 4. If a batch is certainly not stored, no later one is, because sequences have no gaps. Their calls return to the
+ * queue.
+ * 5. A sequence is used for other records only if no earlier attempt with it can still arrive. Otherwise the producer
+ * is retired.
+ * 6. An unstamped call waits until no batch is open, or it would overtake calls that are sent again.
+ */
+export class PartitionQueue {
+  readonly #host: PartitionQueueHost;
+  readonly #key: string;
+  #queue = new Deque<PlainCall>();
+  readonly #batches: StampedBatch[] = [];
+  #isScheduled = false;
+  #pause: NodeJS.Timeout | undefined;
+  /** When the most recent backoff pause ends or ended. */
+  #resumeAtMs = 0;
+  /** How often the servers have rejected the producer since the last stored batch. */
+  #renewals = 0;
+
+  constructor(host: PartitionQueueHost, key: string) {
+    this.#host = host;
+    this.#key = key;
+  }
+
+  get isIdle(): boolean {
+    return this.#batches.length === 0 && this.#queue.length === 0;
+  }
+
+  add(call: PlainCall): void {
+    // Drop finished calls. They hold no slot, so they could pile up without limit behind a waiting call.
+    if (this.#queue.length >= 2 * limits.clientCallsMax) this.#requeue([]);
+    this.#queue.push(call);
+    if (call.given.signal !== undefined) call.watch(call.given.signal, this.#schedule);
+    if (this.#pause !== undefined) {
+      // Shorten the pause, so that a new call does not inherit the long backoff of earlier calls.
+      const soonMs = performance.now() + baseLimits.retryDelayMsMin;
+      if (soonMs < this.#resumeAtMs) this.#pauseUntil(soonMs);
+    }
+    this.#schedule();
+  }
+
+  /** Ends the pause between two attempts. */
+  resume(): void {
+    clearTimeout(this.#pause);
+    this.#pause = undefined;
+    this.#schedule();
+  }
+
+  /** Fails the calls whose deadline has passed, and returns the next deadline. */
+  failLate(nowMs: number): number {
+    let nextMs = Infinity;
+    for (const call of this.#openCalls()) {
+      const { deadlineMs } = call.given;
+      if (deadlineMs > nowMs) {
+        nextMs = Math.min(nextMs, deadlineMs);
+      } else {
+        const message = `the server did not respond within ${this.#host.calls.timeoutMs / 1_000} s`;
+        call.fail(new ProglogError("DEADLINE_EXCEEDED", message, { cause: call.lastError }));
+      }
+    }
+    this.#schedule();
+    return nextMs;
+  }
+
+  /** Calls that are made in the same turn of the event loop share a batch. */
+  readonly #schedule = (): void => {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    process.nextTick(this.#advance);
+  };
+
+  readonly #advance = (): void => {
+    this.#isScheduled = false;
+    const batches = this.#batches;
+    const nowMs = performance.now();
+    while (batches[0]?.state === "stored") batches.shift();
+    if (batches.some(({ state }) => state === "failed")) {
+      if (batches.some(({ state }) => state === "sent")) return;
+      this.#recover(batches[0] as StampedBatch, nowMs);
+    }
+    if (batches[0]?.state === "due") this.#resend(batches[0], nowMs);
+    this.#sendQueued(nowMs);
+    if (!this.isIdle) return;
+    clearTimeout(this.#pause);
+    this.#pause = undefined;
+    this.#renewals = this.#resumeAtMs = 0;
+    this.#host.registration.cancel(this.#registered);
+    this.#host.onIdle(this.#key);
+  };
+
+  // --- sending -------------------------------------------------------------------------------------
+
+  #sendQueued(nowMs: number): void {
+    const { registration } = this.#host;
+    for (let call = this.#queue.peek(); call !== undefined; call = this.#queue.peek()) {
+      const { deadlineMs, isConditional } = call.given;
+      if (call.isOver) {
+        this.#queue.shift();
+      } else if (deadlineMs <= nowMs) {
+        call.fail(call.lastError ?? timedOutInQueue());
+      } else if (this.#pause !== undefined) {
+        return;
+      } else if (isConditional || registration.isSuspended(nowMs)) {
+        if (this.#batches.length > 0) return;
+        this.#host.sendUnstamped(call);
+      } else if (!this.#sendNext(call, nowMs)) {
+        return;
+      }
+    }
+  }
+
+  /** Returns false if the next batch must wait for earlier ones, or for a producer. */
+  #sendNext(first: PlainCall, nowMs: number): boolean {
+    const { registration } = this.#host;
+    const capacity = baseLimits.producerBatchesMax - this.#batches.length;
+    if (capacity === 0) return false;
+    const producer = registration.use(this.#key);
+    if ((this.#batches[0]?.producer ?? producer) !== producer) return false;
+    if (producer === undefined) {
+      const { target, deadlineMs } = first.given;
+      registration.request(target.log, deadlineMs - nowMs, this.#registered);
+      return false;
+    }
+    // A request carries only one trace, so a traced call gets its own batch unless that would make calls wait.
+    if (first.given.trace !== undefined && this.#queue.length <= capacity) {
+      first.batchRecordsMax = 1;
+    }
+    const { sequences } = producer;
+    const batch = new StampedBatch(this.#queue, producer, sequences.get(this.#key) ?? 0, nowMs);
+    const next = batch.stamp.sequence + batch.calls.length;
+    sequences.set(this.#key, next);
+    if (next > SEQUENCE_MAX || sequences.size > limits.producePartitionsMax) {
+      registration.retire(producer);
+    }
+    this.#batches.push(batch);
+    this.#send(batch, lastDeadlineOf(batch.calls));
+    return true;
+  }
+
+  /** Resends the due batches, even those whose calls have ended, because later batches need their sequences. */
+  #resend(oldest: StampedBatch, nowMs: number): void {
+    const deadlineMs = lastDeadlineOf(this.#batches.flatMap(({ calls }) => calls));
+    // Only sequence 0 risks a duplicate: a server that has forgotten the producer in this partition rejects all other
+    // sequences.
+    const mayBeForgotten =
+      oldest.stamp.sequence === 0 && nowMs - oldest.stampedAtMs > limits.produceRememberedMs;
+    if (deadlineMs <= nowMs || mayBeForgotten) {
+      this.#giveUp(oldest.error as ProglogError);
+    } else if (this.#pause === undefined) {
+      for (const batch of this.#batches) if (batch.state === "due") this.#send(batch, deadlineMs);
+    }
+  }
+
+  #send(batch: StampedBatch, deadlineMs: number): void {
+    const {
+      calls,
+      first: { trace, signal },
+    } = batch;
+    batch.state = "sent";
+    batch.wasPipelined = batch !== this.#batches[0];
+    for (const call of calls) call.isSent = true;
+    const isShared =
+      signal?.aborted === false && calls.every(({ given }) => given.signal === signal);
+    this.#host.groups.send({
+      request: batch.rejection === undefined ? batch.request() : batch.probe(),
+      isUnary: trace !== undefined,
+      trace,
+      deadlineMs,
+      signal: isShared ? signal : undefined,
+      settle: (outcome) => {
+        batch.wasAborted = isShared && signal.aborted;
+        this.#settle(batch, outcome);
+        this.#schedule();
+      },
+    });
+  }
+
+  #settle(batch: StampedBatch, outcome: AppendOutcome): void {
+    if (outcome instanceof ProglogError) {
+      batch.fail(outcome);
+    } else if (outcome.duplicate && !batch.mayBeStored) {
+      // No earlier attempt explains this duplicate. The stored records may be another client's identical records,
+      // because a restored log can assign the same producer epoch again.
+      const message = `the server already has this append: either the request was delivered twice, or another client uses producer ${batch.stamp.id}. Read offset ${outcome.baseOffset} before you retry`;
+      this.#host.registration.retire(batch.producer);
+      batch.state = "stored";
+      for (const call of batch.calls) call.fail(new ProglogError("UNAVAILABLE", message));
+    } else {
+      const { baseOffset, topicEpoch } = outcome;
+      const recordCount = batch.calls.length;
+      this.#host.calls.acknowledged(batch.first.target, { baseOffset, recordCount, topicEpoch });
+      const { topicEpochs } = batch.producer;
+      topicEpochs.set(this.#key, Math.max(topicEpochs.get(this.#key) ?? 0, topicEpoch ?? Infinity));
+      this.#renewals = 0;
+      batch.succeed(outcome);
+    }
+  }
+
+  readonly #registered = (error: ProglogError | undefined): void => {
+    this.#schedule();
+    if (error === undefined) return;
+    if (maySucceedLater(error)) {
+      this.#retryLater(error, performance.now());
+    } else if (error.code === "PERMISSION_DENIED" || error.code === "UNAUTHENTICATED") {
+      // Do not fall back to unstamped appends: they need the same permission, and would be audited as further denials.
+      for (const call of this.#queue) call.fail(error);
+    } else {
+      this.#sendQueuedUnstamped();
+    }
+  };
+
+  #sendQueuedUnstamped(): void {
+    for (const call of this.#queue) this.#host.sendUnstamped(call);
+  }
+
+  // --- failures ------------------------------------------------------------------------------------
+
+  /** Handles the failure of the oldest batch. Afterwards, every remaining batch is either due or stored. */
+  #recover(oldest: StampedBatch, nowMs: number): void {
+    const { rejection, wasAborted, wasPipelined, first } = oldest;
+    const error = oldest.error as ProglogError;
+    if (oldest.mayBeStored && this.#isTopicRecreated(oldest, error)) {
+      for (const { calls } of this.#batches) {
+        for (const call of calls) if (call.isSent) call.keepOutcomeUnknown();
+      }
+      this.#dissolveFrom(0);
+      return;
+    }
+    // These errors prove that the batch is not stored, because the leader checks for a duplicate first.
+    const isDisproved =
+      error.code === "OFFSET_MISMATCH" || partitionCountIn(error, first.target.log) !== undefined;
+    const unstoredFrom = isDisproved
+      ? 0
+      : this.#batches.findIndex(({ state, mayBeStored }) => state === "failed" && !mayBeStored);
+    if (unstoredFrom >= 0) this.#dissolveFrom(unstoredFrom);
+    for (const batch of this.#batches) if (batch.state === "failed") batch.state = "due";
+
+    if (wasAborted || (wasPipelined && PRODUCER_ERRORS.has(error.code))) return;
+    if (unstoredFrom === 0) this.#recoverUnstored(oldest, rejection ?? error, nowMs);
+    else if (maySucceedLater(error)) this.#retryLater(error, nowMs);
+    // The leader validates records before it looks for a duplicate, so a probe must show whether the batch is stored.
+    else if (rejection === undefined && mayBeCausedByOneRecord(error)) oldest.rejection = error;
+    else this.#giveUp(rejection ?? error);
+  }
+
+  /**
+   * Whether the batch continues a sequence of a deleted topic. The topic's successor accepts only sequence 0 as a
+   * first batch, so no attempt can have been stored there.
+   */
+  #isTopicRecreated({ producer }: StampedBatch, { code, details }: ProglogError): boolean {
+    const storedEpoch = producer.topicEpochs.get(this.#key) ?? Infinity;
+    return code === "UNKNOWN_PRODUCER" && Number(details["topicEpoch"]) > storedEpoch;
+  }
+
+  /** Handles the error of a batch that is certainly not stored. Its calls are already back in the queue. */
+  #recoverUnstored({ calls, producer }: StampedBatch, error: ProglogError, nowMs: number): void {
+    const { registration } = this.#host;
+    if (error.message === NO_RECORD_MESSAGE || error.details["limit"] === "producer_batches") {
+      registration.suspend();
+    } else if (PRODUCER_ERRORS.has(error.code)) {
+      registration.retire(producer);
+      if (++this.#renewals > limits.produceRenewalsMax) this.#sendQueuedUnstamped();
+    } else if (calls.length > 1 && mayBeCausedByOneRecord(error)) {
+      for (const call of calls) call.batchRecordsMax = Math.ceil(calls.length / 2);
+    } else if (maySucceedLater(error)) {
+      this.#retryLater(error, nowMs);
+    } else {
+      for (const call of calls) call.fail(error);
+    }
+  }
+
+  /** Removes the batches at and after `position`, and requeues their calls. See invariants 4 and 5. */
+  #dissolveFrom(position: number): void {
+    const batches = this.#batches.splice(position);
+    const { producer, stamp } = batches[0] as StampedBatch;
+    if (batches.some(({ mayBeStored }) => mayBeStored)) this.#host.registration.retire(producer);
+    else producer.sequences.set(this.#key, stamp.sequence);
+    this.#requeue(batches.flatMap(({ calls }) => calls));
+  }
+
+  #requeue(earlier: readonly PlainCall[]): void {
+    const calls = [...earlier, ...this.#queue].filter(({ isOver }) => !isOver);
+    this.#queue = new Deque();
+    for (const call of calls) {
+      call.isSent = false;
+      this.#queue.push(call);
+    }
+  }
+
+  /** Retires the producer, and fails the calls of all batches with an unknown outcome. */
+  #giveUp(error: ProglogError): void {
+    const isCausedByRetry = PRODUCER_ERRORS.has(error.code) || error.message === NO_RECORD_MESSAGE;
+    const message = `the response to the append was lost, and the server cannot tell whether it is stored: ${error.message}`;
+    const reported = isCausedByRetry
+      ? new ProglogError("UNAVAILABLE", message, { cause: error })
+      : error;
+    for (const { calls, producer } of this.#batches.splice(0)) {
+      this.#host.registration.retire(producer);
+      for (const call of calls) call.fail(reported);
+    }
+  }
+
+  /** Counts the failure against each call's own backoff, and pauses until the earliest retry is due. */
+  #retryLater(error: ProglogError, nowMs: number): void {
+    const { retry, budget } = this.#host.calls;
+    const earliestMs = nowMs + budget.take(nowMs);
+    // Calls with the same failure count share their jitter. Otherwise each would trigger a retry of all calls.
+    const pausesMs: number[] = [];
+    let resumeAtMs = Infinity;
+    for (const call of this.#openCalls()) {
+      // Keep `STORAGE_FAILED`: if no other leader takes over, later errors only say that the server has stopped.
+      if (call.lastError?.code !== "STORAGE_FAILED") call.lastError = error;
+      if (call.retryAtMs <= Math.max(nowMs, this.#resumeAtMs)) {
+        const backoff = (call.backoff ??= new Backoff(retry));
+        if (backoff.failed(error)) call.fail(call.lastError);
+        call.retryAtMs = nowMs + (pausesMs[backoff.failures] ??= backoff.pauseMs(error));
+      }
+      const atMs = Math.max(call.retryAtMs, earliestMs);
+      if (atMs + limits.attemptTimeMsMin > call.given.deadlineMs) call.fail(call.lastError);
+      if (!call.isOver) resumeAtMs = Math.min(resumeAtMs, atMs);
+    }
+    if (resumeAtMs < Infinity) this.#pauseUntil(resumeAtMs);
+  }
+
+  #pauseUntil(atMs: number): void {
+    clearTimeout(this.#pause);
+    this.#resumeAtMs = atMs;
+    this.#pause = setTimeout(() => this.#endPause(), Math.max(1, atMs - performance.now()));
+  }
+
+  #endPause(): void {
+    // The timer of a busy process fires late. An attempt just before the deadline would time out and hide the real
+    // error.
+    const neededMs = performance.now() + limits.attemptTimeMsMin;
+    for (const call of this.#openCalls()) {
+      if (call.lastError && call.given.deadlineMs < neededMs) call.fail(call.lastError);
+    }
+    this.resume();
+  }
+
+  #openCalls(): PlainCall[] {
+    const calls = [...this.#batches.flatMap((batch) => batch.calls), ...this.#queue];
+    return calls.filter(({ isOver }) => !isOver);
+  }
+}
+
+function lastDeadlineOf(calls: readonly PlainCall[]): number {
+  let lastMs = -Infinity;
+  for (const { isOver, given } of calls) if (!isOver) lastMs = Math.max(lastMs, given.deadlineMs);
+  return lastMs;
+}
+
+/** Whether a single record may have failed the batch, by being invalid, too large, or too costly to validate. */
+function mayBeCausedByOneRecord({ code, message, retryable }: ProglogError): boolean {
+  if (retryable || message === NO_RECORD_MESSAGE) return false;
+  return (
+    code === "INVALID_ARGUMENT" || code === "RESOURCE_EXHAUSTED" || code.endsWith("_TOO_LARGE")
+  );
+}

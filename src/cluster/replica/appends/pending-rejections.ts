@@ -1,0 +1,74 @@
+import type { ProglogError } from "#base";
+import type { Proposal, ProposalQueue } from "./proposals.ts";
+
+/** The rejections of one round of decisions, which one ReadIndex request confirms together. */
+interface ConfirmationRound {
+  /** The id of that request; undefined until it has started. */
+  readId: number | undefined;
+  confirmed: boolean;
+  readonly proposals: Proposal[];
+}
+
+/**
+ * Rejections that depend on the log's content, such as `OFFSET_MISMATCH`. They are sent when the entries that they
+ * depend on are committed, and a quorum has confirmed that this replica was still the leader after the request arrived.
+ * The same holds for responses about topics and transactions that need no entry.
+ */
+export class PendingRejections {
+  readonly #queue: ProposalQueue;
+  #rounds: ConfirmationRound[] = [];
+  /** The proposals added since the last `seal`. */
+  #fresh: Proposal[] = [];
+
+  constructor(queue: ProposalQueue) {
+    this.#queue = queue;
+  }
+
+  add(proposal: Proposal): void {
+    this.#fresh.push(proposal);
+  }
+
+  /**
+   * Call this after a round of decisions. `begin` starts a ReadIndex request and returns its id, or
+   * undefined if it cannot start yet. It starts after the decisions, so its quorum shows that no
+   * other leader had committed anything when they were made.
+   */
+  seal(begin: () => number | undefined): void {
+    if (this.#fresh.length > 0) {
+      this.#rounds.push({ readId: undefined, confirmed: false, proposals: this.#fresh });
+      this.#fresh = [];
+    }
+    for (const round of this.#rounds) round.readId ??= begin();
+  }
+
+  confirmed(readId: number, committedIndex: number): void {
+    for (const round of this.#rounds) if (round.readId === readId) round.confirmed = true;
+    this.commit(committedIndex);
+  }
+
+  /** Sends the rejections that are confirmed and committed. */
+  commit(committedIndex: number): void {
+    if (this.#rounds.length === 0) return;
+    for (const { confirmed, proposals } of this.#rounds) {
+      if (!confirmed) continue;
+      const left = proposals.filter((proposal) => proposal.waitIndex > committedIndex);
+      for (const proposal of proposals) {
+        if (proposal.waitIndex <= committedIndex) this.#queue.settle(proposal);
+      }
+      proposals.splice(0, proposals.length, ...left);
+    }
+    this.#rounds = this.#rounds.filter(({ proposals }) => proposals.length > 0);
+  }
+
+  /** Leadership was lost: nothing was appended, and the reason for the rejection may no longer hold. */
+  fail(error: ProglogError): void {
+    const proposals = [...this.#rounds.flatMap((round) => round.proposals), ...this.#fresh];
+    this.#rounds = [];
+    this.#fresh = [];
+    for (const proposal of proposals) this.#queue.fail(proposal, error);
+  }
+
+  *[Symbol.iterator](): Generator<Proposal, void> {
+    for (const { proposals } of this.#rounds) yield* proposals;
+  }
+}

@@ -1,0 +1,215 @@
+/**
+ * Lets a follower catch up across entries that its leader has replaced with skips (`storage/log/sparse/merge.ts`). They
+ * cannot be appended, so the leader sends `installSnapshot` with the state after their segment, marked as a *sparse
+ * snapshot*.
+ *
+ * 1. The receiver holds the message back. The core keeps running, and responds to heartbeats and vote requests.
+ * 2. It fetches the entries and skips up to that state, and writes them to a file beside the log.
+ * 3. If the sparse snapshot still fits, it passes the message to the core, which treats it as an ordinary snapshot.
+ * 4. The persister replaces the end of the log by the file. Only then does the core acknowledge it.
+ *
+ * ## Why this is safe
+ *
+ * - The sparse snapshot and everything before it are committed. The entry before it has the leader's term, in the core
+ *   and on the disk. So the disk has the committed entries up to there, and the sparse snapshot can begin with a copy
+ *   of some of them.
+ * - The core installs a snapshot only if the log lacks its last entry. So no entry after the sparse snapshot is
+ *   committed, and each committed one that the sparse snapshot replaces is in it. They are replaced in one step, never
+ *   earlier.
+ * - Before step 4, nothing has changed. After a crash or a failure, the leader sends the message again.
+ *
+ * The leader repeats the message after four election timeouts. That does not disturb a running transfer. The leader may
+ * also merge again meanwhile: its skips then reach beyond the sparse snapshot, and are clipped.
+ */
+import { Deferred, problemOf, ProglogError, sleep, withFields } from "#base";
+import type { Clock, Entry, Observer } from "#base";
+import { cursorOfMarker } from "#storage/log";
+import type { Log, SparseSnapshot, PrefixMarker, TermRun } from "#storage/log";
+import type { EntryId, InstallSnapshot, Raft, RaftEnvelope, ReplicaId } from "#cluster/raft";
+import * as baseLimits from "../../../base/limits.ts";
+import * as limits from "../limits.ts";
+
+/** The data of a snapshot that the core has accepted. */
+export interface ReceivedMarker extends PrefixMarker {
+  readonly sparseSnapshot?: {
+    readonly file: SparseSnapshot;
+    readonly fromIndex: number;
+    /** The terms from `fromIndex` on. */
+    readonly termRuns: readonly TermRun[];
+  };
+}
+
+/** See `PeerEntries.ask`. */
+export type FetchSparseSnapshot = (
+  leader: ReplicaId,
+  fromIndex: number,
+  toIndex: number,
+  bytes: number,
+) => Promise<readonly Entry[] | undefined>;
+
+export interface SparseSnapshotReceiverDeps {
+  readonly log: Pick<Log, "entries" | "space" | "truncation">;
+  readonly clock: Clock;
+  readonly observer: Observer;
+  /** Returns undefined while the core is being replaced. */
+  readonly core: () => Raft | undefined;
+  readonly fetch: FetchSparseSnapshot;
+  /** Passes a message to the core, and its storage task to the persister. */
+  readonly step: (envelope: RaftEnvelope) => void;
+}
+
+interface Offer extends RaftEnvelope {
+  readonly message: InstallSnapshot & { readonly snapshot: { readonly pieceAfter: EntryId } };
+}
+
+export class SparseSnapshotReceiver {
+  readonly #deps: SparseSnapshotReceiverDeps;
+  readonly #closed = new AbortController();
+  /** The latest message that waits for the running transfer. */
+  #next: Offer | undefined;
+  #running: Promise<void> | undefined;
+  /** Set while the persister has the file. */
+  #installing: Deferred<void> | undefined;
+
+  constructor(deps: SparseSnapshotReceiverDeps) {
+    this.#deps = deps;
+  }
+
+  get isInstalling(): boolean {
+    return this.#installing !== undefined;
+  }
+
+  /**
+   * Whether the message offers a sparse snapshot that the core could install. If the log already has it, the core only
+   * commits.
+   */
+  mustFetch(envelope: RaftEnvelope): envelope is Offer {
+    const { message } = envelope;
+    if (message.kind !== "installSnapshot" || message.snapshot.pieceAfter === undefined) {
+      return false;
+    }
+    const { index, term } = message.snapshot;
+    const core = this.#deps.core();
+    return core === undefined || (index > core.commitIndex && core.termAt(index) !== term);
+  }
+
+  take(offer: Offer): void {
+    this.#next = offer;
+    this.#running ??= this.#run();
+  }
+
+  /** Call this when the persister has installed the sparse snapshot, or has dropped its tasks and is idle. */
+  release(): void {
+    this.#installing?.resolve();
+    this.#installing = undefined;
+  }
+
+  /** Before calling this, stop the persister from using the snapshot, and make sure that fetches return immediately. */
+  async close(): Promise<void> {
+    this.#closed.abort();
+    this.release();
+    await this.#running;
+  }
+
+  async #run(): Promise<void> {
+    for (let offer = this.#next; offer !== undefined; offer = this.#next) {
+      this.#next = undefined;
+      try {
+        await this.#receive(offer);
+      } catch (caught) {
+        const reason = problemOf(caught).message;
+        this.#deps.observer.log("warn", "replica.piece-failed", { reason });
+      }
+    }
+    this.#running = undefined;
+  }
+
+  async #receive(offer: Offer): Promise<void> {
+    const { log, core, step } = this.#deps;
+    const { message } = offer;
+    const { snapshot } = message;
+    const marker = snapshot.data as PrefixMarker;
+    // If an acknowledgement was lost, this replica may have committed more than the leader knows.
+    const fromIndex = Math.max(snapshot.pieceAfter.index, core()?.commitIndex ?? 0) + 1;
+    // Abandon the transfer if the core is replaced, because a new core can have a shorter log.
+    const first = core();
+    const fits = (): boolean => core() === first && this.#fits(offer, fromIndex);
+    if (!fits() || log.entries.syncedIndex < fromIndex - 1) return;
+    // Check the term on disk too: the core commits entries before they are written, so the disk may still hold the
+    // entries that they replace.
+    const writtenTerm = await log.entries.termAt(fromIndex - 1);
+    if (!fits() || writtenTerm !== first?.termAt(fromIndex - 1)) return;
+    if (marker.firstIndex !== snapshot.index + 1 || marker.previousTerm !== snapshot.term) {
+      throw new ProglogError(
+        "UNAVAILABLE",
+        "the leader's sparse snapshot is inconsistent: its last index or term does not match its metadata",
+      );
+    }
+    const file = await log.truncation.beginSparseSnapshot(fromIndex);
+    try {
+      const termRuns = await this.#fill(file, offer, fits);
+      if (termRuns === undefined) return;
+      await file.finish(marker);
+      if (!fits() || !file.fitsLog) return;
+      const data: ReceivedMarker = withFields(marker, {
+        sparseSnapshot: { file, fromIndex, termRuns },
+      });
+      const installing = (this.#installing = new Deferred());
+      const whole = withFields(message, { snapshot: withFields(snapshot, { data }) });
+      step(withFields(offer, { message: whole }));
+      // If the commit index did not move to the snapshot, the core rejected the message as malformed.
+      if (first?.commitIndex !== snapshot.index) this.release();
+      await installing.promise;
+    } finally {
+      await file.drop();
+    }
+  }
+
+  /** Whether the core would install the sparse snapshot in place of its entries from `fromIndex` on. */
+  #fits(offer: Offer, fromIndex: number): boolean {
+    const core = this.#deps.core();
+    const { term, snapshot } = offer.message;
+    const { pieceAfter: before } = snapshot;
+    return (
+      core?.term === term &&
+      core.commitIndex < fromIndex &&
+      (core.commitIndex >= before.index || core.termAt(before.index) === before.term) &&
+      this.mustFetch(offer)
+    );
+  }
+
+  /** Writes the leader's entries, one response at a time. Returns undefined if the snapshot is no longer needed. */
+  async #fill(
+    file: SparseSnapshot,
+    offer: Offer,
+    fits: () => boolean,
+  ): Promise<TermRun[] | undefined> {
+    const { log, clock, fetch } = this.#deps;
+    const end = cursorOfMarker(offer.message.snapshot.data as PrefixMarker);
+    const termRuns: TermRun[] = [];
+    let failures = 0;
+    while (file.cursor.index < end.index) {
+      if (!fits()) return undefined;
+      const next = file.cursor.index;
+      // The timeout grows with each failure, because the response size is unknown and a single entry can be large.
+      const bytes = baseLimits.raftMessageBytesMax * 2 ** failures;
+      const entries = (await fetch(offer.from, next, end.index - 1, bytes)) ?? [];
+      if (entries.length === 0) {
+        if (++failures >= limits.sparseSnapshotRequestsMax) {
+          throw new ProglogError("UNAVAILABLE", `the leader did not send entry ${next}`);
+        }
+        await sleep(clock, limits.repairRetryMs, this.#closed.signal);
+        continue;
+      }
+      failures = 0;
+      await file.write(entries, end);
+      for (const { index, term, payload } of entries) {
+        log.space.take(payload.length);
+        if (term !== termRuns.at(-1)?.term) {
+          termRuns.push({ fromIndex: Math.max(index, next), term });
+        }
+      }
+    }
+    return termRuns;
+  }
+}

@@ -1,0 +1,174 @@
+import * as baseLimits from "../../../base/limits.ts";
+import * as limits from "../limits.ts";
+import { onAbort } from "#base";
+import { Linked, LinkedList } from "../linked-list.ts";
+import type { Account } from "./meter.ts";
+
+/**
+ * Delays responses until there is memory for them. A server produces responses faster than a socket sends them. So a
+ * connection with many requests waits until some of its responses are sent, and slow readers are not disconnected.
+ *
+ * A connection may hold as much memory as is still free for all connections. A single connection fills half of the
+ * memory, several share it, and capacity always remains for the next one. A connection that holds almost nothing always
+ * has capacity.
+ *
+ * Half of the memory can be hundreds of megabytes, which take seconds to copy. So a connection gets only
+ * `limits.responseBytesPerTurn` in one turn of the event loop.
+ */
+export class ResponseSlots {
+  readonly #account: Account;
+  readonly #waiting = new LinkedList<Waiter>();
+  /** Reserved slots whose responses are not counted yet. */
+  #reservedCount = 0;
+  /** The last observed value of the account's unsent bytes. */
+  #unread = 0;
+  /** The response bytes produced since the last yield to the event loop. */
+  #producedBytes = 0;
+  #isTurnAwaited = false;
+
+  constructor(account: Account) {
+    this.#account = account;
+    account.onSent(() => this.#admitWaiting(1));
+  }
+
+  /**
+   * Reserves a slot for one response; call `release` once the response is counted. If it returns false, call `wait`.
+   */
+  reserve(): boolean {
+    if (!this.#waiting.empty || this.#isFull() || this.#isTurnOver()) return false;
+    this.#reservedCount += 1;
+    return true;
+  }
+
+  /** Calls back with a reserved slot. To stop waiting, unlink the result. */
+  wait(onReserved: () => void): Linked {
+    const waiter = new Waiter(onReserved);
+    this.#waiting.push(waiter);
+    return waiter;
+  }
+
+  release(): void {
+    this.#reservedCount -= 1;
+    this.#admitWaiting(1);
+  }
+
+  /** Produces a response when there is memory for it. Rejects with the signal's reason if it is aborted before. */
+  async run<T>(signal: () => AbortSignal, make: () => Promise<T>): Promise<T> {
+    if (!this.reserve()) await this.#reserved(signal());
+    try {
+      return await make();
+    } finally {
+      this.release();
+    }
+  }
+
+  /**
+   * Admits a few responses despite the memory limit, for a connection whose client is not reading. The client may be
+   * waiting for data on one stream before it reads another. If it never reads, its connection soon holds the most
+   * memory and is closed.
+   */
+  force(): void {
+    for (let count = 0; count < limits.responsesForcedPerCheck; count++) this.#admit();
+  }
+
+  #reserved(signal: AbortSignal): Promise<void> {
+    return new Promise((resolve, reject) => {
+      signal.throwIfAborted();
+      const waiter = this.wait(() => {
+        release();
+        resolve();
+      });
+      const release = onAbort(signal, () => {
+        waiter.unlink();
+        reject(signal.reason as Error);
+      });
+    });
+  }
+
+  #isFull(): boolean {
+    const { unread, meter, isClosed } = this.#account;
+    // Treat a closed account as full. It no longer counts responses, so it would otherwise admit all of them.
+    if (isClosed) return true;
+    const coming = this.#reservedCount * baseLimits.recordBytesMax;
+    return unread + coming >= Math.max(limits.responseBytesMin, meter.free - coming);
+  }
+
+  #isTurnOver(): boolean {
+    return this.#producedBytes >= limits.responseBytesPerTurn;
+  }
+
+  /** The size of a response is known only after it is produced, so only a few are admitted at a time. */
+  #admitWaiting(countMax: number): void {
+    const { unread } = this.#account;
+    this.#producedBytes += Math.max(0, unread - this.#unread);
+    this.#unread = unread;
+    for (let count = 0; count < countMax && this.#mayAdmit() && !this.#isTurnOver(); count++) {
+      this.#admit();
+    }
+    if (this.#isTurnAwaited || !(this.#isTurnOver() || this.#mayAdmit())) return;
+    this.#isTurnAwaited = true;
+    setImmediate(() => {
+      this.#isTurnAwaited = false;
+      this.#producedBytes = 0;
+      this.#admitWaiting(limits.responseBytesPerTurn / baseLimits.recordBytesMax);
+    });
+  }
+
+  #mayAdmit(): boolean {
+    return !this.#waiting.empty && !this.#isFull();
+  }
+
+  #admit(): void {
+    const waiter = this.#waiting.shift();
+    if (waiter === undefined) return;
+    this.#reservedCount += 1;
+    waiter.onReserved();
+  }
+}
+
+class Waiter extends Linked {
+  readonly onReserved: () => void;
+
+  constructor(onReserved: () => void) {
+    super();
+    this.onReserved = onReserved;
+  }
+}
+
+/** One stream's slot, which the stream must reserve before each part of its response. */
+export class ResponseSlot {
+  readonly #slots: ResponseSlots;
+  readonly #onReserved: () => void;
+  #isReserved = false;
+  #waiter: Linked | undefined;
+
+  /** `onReserved` is called when a slot is reserved after `reserve` returned false. */
+  constructor(slots: ResponseSlots, onReserved: () => void) {
+    this.#slots = slots;
+    this.#onReserved = onReserved;
+  }
+
+  /** Returns false if no slot is free yet, in which case `onReserved` is called later. */
+  reserve(): boolean {
+    if (this.#isReserved) return true;
+    if (this.#waiter !== undefined) return false;
+    this.#isReserved = this.#slots.reserve();
+    if (!this.#isReserved) {
+      this.#waiter = this.#slots.wait(() => {
+        this.#waiter = undefined;
+        this.#isReserved = true;
+        this.#onReserved();
+      });
+    }
+    return this.#isReserved;
+  }
+
+  /** Call this once the meter has counted the response part, or when the stream has ended. */
+  release(): void {
+    this.#waiter?.unlink();
+    this.#waiter = undefined;
+    if (!this.#isReserved) return;
+    this.#isReserved = false;
+    this.#slots.release();
+  }
+}
