@@ -42,13 +42,11 @@ async function erase(scene: Scene): Promise<void> {
           .ask("EraseKey", { key }, { signal })
           .then(({ records }) => ledger.checkErasedKey(erased, records))
       : operator.ask("EraseRecords", { partition, from: offset, to: offset + 1 }, { signal });
-    if (
-      !(await erasing.then(
-        () => true,
-        () => false,
-      ))
-    )
-      continue;
+    const isAcknowledged = await erasing.then(
+      () => true,
+      () => false,
+    );
+    if (!isAcknowledged) continue;
     try {
       const topic = client.topic(PAYMENTS, { partition });
       ledger.checkErased(erased, textIn(await topic.read(offset, { consistency: "linearizable" })));
