@@ -230,3 +230,18 @@ test("targets count for the share of their owner before they are computed", () =
   lab.subject = "modest";
   assert.deepEqual([lab.beat("a", 0), lab.table.owner("g")], ["1: 0,1", "modest"]);
 });
+
+test("the response to a repeated leave also waits until the removal is committed", () => {
+  const lab = new ModernLab();
+  lab.beat("a", 0);
+  lab.isSlow = true;
+  assert.deepEqual([lab.beat("a", -1), lab.beat("a", -1)], ["waits", "waits"]);
+  lab.changeLeader();
+  assert.equal(lab.reply("consumerHeartbeat").errorCode, ERROR.notCoordinator);
+
+  assert.deepEqual([lab.beat("a", -1), lab.beat("a", -1)], ["waits", "waits"]);
+  lab.isSlow = false;
+  lab.decide();
+  assert.equal(lab.reply("consumerHeartbeat").errorCode, ERROR.unknownMember);
+  assert.match(String(lab.beat("b", 0)), /: 0,1$/);
+});

@@ -36,7 +36,11 @@ export function consumerHeartbeat(group: GroupContext, event: Heartbeat): void {
   const body = rejection ?? respond(group, modern, event);
   // The response to a member that has left waits until its removal is committed.
   const change = modern.members.get(event.memberId)?.lastChange ?? modern.journal.last;
-  replyAfter(group, body.errorCode === GROUP_ERROR.none ? change : 0, event.request, body);
+  // A client takes `unknownMember` as the confirmation of a repeated leave. An election must not bring the member back.
+  const isRepeatedLeave =
+    event.memberEpoch === EPOCH.leave && body.errorCode === GROUP_ERROR.unknownMember;
+  const mustWait = body.errorCode === GROUP_ERROR.none || isRepeatedLeave;
+  replyAfter(group, mustWait ? change : 0, event.request, body);
 }
 
 function respond(group: GroupContext, modern: ModernGroup, event: Heartbeat): Reply {
