@@ -152,7 +152,7 @@ describe("certs", () => {
       assert.equal(code, 0, stderr);
       const certificate = new X509Certificate(readFileSync(join(dir, file)));
       const clientAuthorities = [readFileSync(join(dir, "ca.pem"))];
-      const peerAuthorities: Buffer[] = [];
+      const peerAuthorities: X509Certificate[] = [];
       const rules = {
         clusterName: "c",
         clientAuthorities: clientAuthorities.map((pem) => new X509Certificate(pem)),
