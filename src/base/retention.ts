@@ -31,12 +31,12 @@ export function zeroRetentions(settings: TopicSettings): string[] {
 /** The warning for a setting of a topic that is 0. */
 export function zeroDeletesAll(setting: string, topic?: string): string {
   const which = topic === undefined ? "the topic" : `the topic "${topic}"`;
-  return `${setting}=0 means that all records of ${which} are deleted, also new ones. For no limit, write unlimited`;
+  return `${setting}=0 deletes all records in ${which}, including new ones. For no limit, specify unlimited`;
 }
 
 /** The warning for a flag, a variable or an option that is 0. */
 export function zeroKeepsAll(source: string): string {
-  return `${source}: 0 means no limit. Write unlimited instead, because 0 deletes all records in the settings retention.ms and retention.bytes of a topic`;
+  return `${source}: 0 means no limit. Specify unlimited instead, because setting a topic's retention.ms or retention.bytes to 0 deletes all of its records`;
 }
 
 export const RETENTION_UNFINISHED = "retention.unfinished";

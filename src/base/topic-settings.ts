@@ -267,7 +267,7 @@ export const EFFECTIVE_SETTINGS: Readonly<Record<EffectiveSettingName, Effective
       const items = settingItems(value);
       return items.every((item) => POLICIES.includes(item)) ? items.join(",") : undefined;
     },
-    what: 'a list of "delete" and "compact"',
+    what: '"delete", "compact" or "compact,delete"',
     substitute: (parsed) => parsed || "compact",
   },
   "message.timestamp.type": {
@@ -354,14 +354,14 @@ export function checkTopicSettings(given: TopicSettings): TopicSettings {
   const bytes = utf8Length(JSON.stringify(settingsToStore(settings)));
   if (bytes <= topicSettingsBytesMax) return settings;
   throw rejected(
-    `the settings of a topic have ${bytes} bytes; at most ${topicSettingsBytesMax} are allowed`,
+    `the topic settings total ${bytes} bytes; at most ${topicSettingsBytesMax} are allowed`,
   );
 }
 
 function checkValue(name: string, value: unknown): string {
   if (typeof value !== "string") {
     throw rejected(
-      `the setting ${name} of a topic must be a string such as "1000", not ${describeType(value)}`,
+      `the topic setting ${name} must be a string such as "1000", not ${describeType(value)}`,
     );
   }
   const setting = BY_NAME.get(name);
@@ -398,7 +398,7 @@ export function compactionLagsOf(settings: TopicSettings): [minMs: number, maxMs
   const min = compactionSettingOf(settings, "min.compaction.lag.ms");
   const max = compactionSettingOf(settings, "max.compaction.lag.ms");
   if (BigInt(min) <= BigInt(max)) return [Number(min), Number(max)];
-  throw rejected(`min.compaction.lag.ms (${min}) must not be above max.compaction.lag.ms (${max})`);
+  throw rejected(`min.compaction.lag.ms (${min}) must not exceed max.compaction.lag.ms (${max})`);
 }
 
 function checkNewCompactionSetting(settings: TopicSettings, name: CompactionSettingName): void {
@@ -475,7 +475,7 @@ export function topicSettingNotices(
   if (!settings["cleanup.policy"] || allowsDeletion(settings) || hasCompactPolicy(settings)) {
     return notices;
   }
-  return [...notices, "with an empty cleanup.policy all records are kept: there is no retention"];
+  return [...notices, "an empty cleanup.policy disables retention, so all records are kept"];
 }
 
 const EXACT = ".exact";

@@ -132,7 +132,7 @@ function isReservedLater(name: string): boolean {
 /** What an internal topic stores, and the command that changes it. For messages. */
 export function internalContentOf(name: string): { what: string; command: string } {
   if (sourceIdOfDelayed(name) !== undefined) {
-    return { what: "delayed records", command: "produce() and cancel() of their topic" };
+    return { what: "delayed records", command: "produce() and cancel() on the target topic" };
   }
   return name === SCHEMAS_TOPIC
     ? { what: "schemas", command: "proglog schema" }
@@ -217,10 +217,10 @@ export function isTopicName(name: string): boolean {
 export function checkTopicName(name: string): void {
   if (name && isTopicName(name)) return;
   if (typeof name !== "string") {
-    throw rejected(`the name of a topic must be a string, not ${describeValue(name)}`);
+    throw rejected(`a topic name must be a string, not ${describeValue(name)}`);
   }
   throw rejected(
-    `"${name.slice(0, topicNameCharsMax)}" cannot be the name of a topic: use 1 to ${topicNameCharsMax} characters from A-Z, a-z, 0-9, ".", "_" and "-"`,
+    `"${name.slice(0, topicNameCharsMax)}" is not a valid topic name: use 1 to ${topicNameCharsMax} characters from A-Z, a-z, 0-9, ".", "_" and "-"`,
   );
 }
 
@@ -239,7 +239,7 @@ export function checkPartitionCount(partitions: number): void {
     return;
   }
   throw rejected(
-    `a topic has 1 to ${topicPartitionsMax} partitions, not ${describeValue(partitions)}`,
+    `a topic must have 1 to ${topicPartitionsMax} partitions, not ${describeValue(partitions)}`,
   );
 }
 
@@ -298,7 +298,7 @@ export function unknownPartition(
 export function otherPartitionCount(topic: string, placedFor: number, count: number): ProglogError {
   return new ProglogError(
     "UNKNOWN_LOG",
-    `the keys were assigned to ${placedFor} partitions, but the topic "${topic}" now has ${count}: partition them again`,
+    `the keys were assigned to ${placedFor} partitions, but the topic "${topic}" now has ${count}: repartition the records`,
     {
       details: { topic, partitions: String(count), placed_for: String(placedFor) },
       notAppended: true,

@@ -72,13 +72,13 @@ export function addTopicArgument(command: Command, hint = ""): void {
       asArgument(() => checkTopicName(text), hint);
       return text;
     })
-    .addOption(topicOption("the same as the argument"))
+    .addOption(topicOption("alternative to the topic argument"))
     .hook("preAction", () => {
       const [argument] = command.args;
       const { topic = argument } = command.opts<TopicChoice>();
       if (argument !== undefined && topic !== argument) {
         command.error(
-          `error: two topics are given: ${argument}, and --topic ${topic}${hint && `.${hint}`}`,
+          `error: two topics were specified: ${argument} and --topic ${topic}${hint && `.${hint}`}`,
         );
       }
       command.setOptionValue("topic", topic);
@@ -318,7 +318,7 @@ function passwordOf(context: Context, options: ConnectionOptions): PasswordOptio
     const password = env["PROGLOG_PASSWORD"];
     if (!username) return {};
     if (password) return { username, password };
-    throw misconfigured("the user has no password: set PROGLOG_PASSWORD or --password-file");
+    throw misconfigured("no password was specified: set PROGLOG_PASSWORD or --password-file");
   }
   const byFile = passwords.get(context) ?? new Map<string, string>();
   const password = byFile.get(passwordFile) ?? readPassword(passwordFile);

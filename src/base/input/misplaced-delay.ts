@@ -9,7 +9,7 @@ import { nearest } from "./nearest.ts";
 const OPTION = /^(delay.*|at|at_?ms|cron|repeat|start_?after|run_?at)$/i;
 /** Narrower than `OPTION`, because programs spread their own objects into records. */
 const FIELD = /^(delay(_?ms)?|cron)$/i;
-const ADVICE = "produce(record, { delayMs }) delays a record, and so do the options at and cron";
+const ADVICE = "to delay a record, use produce(record, { delayMs }), or its at or cron option";
 
 /** Throws `INVALID_ARGUMENT` if an unknown option looks like a delay, in a call that appends immediately. */
 export function rejectDelayOption(call: string, name: string, value: unknown): void {
@@ -32,6 +32,6 @@ export function isDelayField(name: string, value: unknown): boolean {
 export function rejectDelayField(name: string, value: unknown): void {
   if (!isDelayField(name, value)) return;
   throw rejected(
-    `the field "${name}" of a record would be ignored instead of delaying it: ${ADVICE}`,
+    `the record field "${name}" would be ignored and would not delay the record: ${ADVICE}`,
   );
 }

@@ -82,7 +82,7 @@ export class TextBytes {
       return new TextEncoder().encode(this.#utf16.decode(chunk, { stream }));
     } catch (cause) {
       throw this.#encodingError(
-        "starts with the byte-order mark of UTF-16, but is not valid UTF-16",
+        "starts with a UTF-16 byte-order mark but is not valid UTF-16",
         cause,
       );
     }
@@ -148,7 +148,7 @@ function withoutReturns(bytes: Uint8Array): Uint8Array {
 /** The reason why bytes are not UTF-8 text, with the line number; undefined if they are. */
 function notText(bytes: Uint8Array): string | undefined {
   const nul = bytes.indexOf(0);
-  if (nul >= 0) return `is not a text file: line ${lineAt(bytes, nul)} has a NUL byte`;
+  if (nul >= 0) return `is not a text file: line ${lineAt(bytes, nul)} contains a NUL byte`;
   if (isUtf8(bytes, 0, bytes.length)) return undefined;
   return `is not UTF-8 (line ${lineAt(bytes, validBytes(bytes))}): save it as UTF-8`;
 }

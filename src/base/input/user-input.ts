@@ -39,10 +39,11 @@ export function pathAsMeant(typed: string, { home, exists }: FileLookups): strin
   if (variable !== undefined) {
     const name = variable.replace(/^[\\/]/, "");
     throw misconfigured(
-      `${JSON.stringify(path)} has ${name}, which only a shell expands; write the full path`,
+      `${JSON.stringify(path)} contains ${name}, which only a shell expands; write the full path`,
     );
   }
-  if (CONTROL.test(path)) throw misconfigured(`${JSON.stringify(path)} has a control character`);
+  if (CONTROL.test(path))
+    throw misconfigured(`${JSON.stringify(path)} contains a control character`);
   if (!/^~(?:[\\/]|$)/.test(path)) return path;
   const folder = homeOf(home);
   if (folder === "") {

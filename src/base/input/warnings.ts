@@ -75,10 +75,10 @@ export class Warnings {
     const isRead = "offset" in record && "timestampMs" in record && FIELDS_OF_READ.includes(name);
     if (isRead || record[name] === undefined || !this.#isNew(`field ${name}`)) return;
     if (!Object.hasOwn(record, name)) return;
-    let advice = `. Its fields are ${FIELDS.join(", ")}.${didYouMean(name, FIELDS)}`;
+    let advice = `. Valid fields are ${FIELDS.join(", ")}.${didYouMean(name, FIELDS)}`;
     if (name === "topic") advice = `: use ${topicCall}(name)`;
     if (name === "partition") advice = `: use ${topicCall}(name, { partition })`;
-    this.once(`the field ${JSON.stringify(name)} of a record is ignored${advice}`, `field ${name}`);
+    this.once(`the record field ${JSON.stringify(name)} is ignored${advice}`, `field ${name}`);
   }
 
   #isNew(key: string): boolean {

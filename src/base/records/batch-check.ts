@@ -77,7 +77,7 @@ export function validateBatchHeader(
 function checkEnvelope(bytes: Uint8Array, header: BatchHeader): void {
   const size = BATCH_PREFIX_BYTES + header.batchLength;
   if (size !== bytes.length) {
-    throw corrupt(`a batch has ${bytes.length} bytes, but its header says ${size}`);
+    throw corrupt(`a batch is ${bytes.length} bytes long, but its header says ${size}`);
   }
   if (header.magic !== BATCH_MAGIC) {
     throw corrupt(`a batch has magic ${header.magic}; only ${BATCH_MAGIC} is supported`);
@@ -89,7 +89,7 @@ function checkEnvelope(bytes: Uint8Array, header: BatchHeader): void {
 export function checkBatchChecksum(bytes: Uint8Array, header: BatchHeader): void {
   const crc = crc32c(bytes, BATCH_CRC_START);
   if (crc === header.crc) return;
-  throw corrupt(`a batch has a wrong checksum: ${hex(crc)} instead of ${hex(header.crc)}`);
+  throw corrupt(`a batch has the wrong checksum: ${hex(crc)} instead of ${hex(header.crc)}`);
 }
 
 function checkAttributes(attributes: number, isTransactional: boolean): void {
@@ -101,7 +101,7 @@ function checkAttributes(attributes: number, isTransactional: boolean): void {
     );
   }
   if ((attributes & BATCH_ATTRIBUTES.control) !== 0) {
-    throw invalid("a batch is a control batch; clients cannot write control batches");
+    throw invalid("clients cannot write control batches");
   }
   if ((attributes & ~BATCH_ATTRIBUTES.knownMask) !== 0) {
     throw invalid(`a batch has unknown attributes (${hex(attributes & 0xffff)})`);

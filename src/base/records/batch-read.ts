@@ -334,7 +334,7 @@ export class RecordCursor {
   }
 
   #broken(what: string): ProglogError {
-    return corrupt(`record ${this.#ordinal} of a batch has a wrong ${what}`);
+    return corrupt(`record ${this.#ordinal} of a batch has an invalid ${what}`);
   }
 }
 
@@ -364,7 +364,7 @@ function inflate(block: Uint8Array, codec: number, options: ReadBatchOptions): U
     return options.inflate(block, inflatedBatchBytesMax, codec);
   } catch (caught) {
     if (caught instanceof ProglogError) throw caught;
-    throw new ProglogError("CORRUPT_BATCH", "the compressed data of a batch is invalid", {
+    throw new ProglogError("CORRUPT_BATCH", "a batch contains invalid compressed data", {
       cause: caught,
     });
   }

@@ -122,7 +122,9 @@ export function corrupt(sentence: string): ProglogError {
 }
 
 function tooShort(bytes: number): ProglogError {
-  return corrupt(`a record batch needs at least ${BATCH_OVERHEAD_BYTES} bytes, but has ${bytes}`);
+  return corrupt(
+    `a record batch is only ${bytes} bytes long; the minimum is ${BATCH_OVERHEAD_BYTES}`,
+  );
 }
 
 /** The batch size limit that corresponds to a record size limit. */
@@ -133,15 +135,15 @@ export function batchLimitOf(recordBytesMax: number): number {
 /** The advice at the end of a size error. Empty if no setting allows this many bytes. */
 export function sizeAdvice(bytes: number, clientSetting?: string): string {
   if (bytes > largeRecordBytesMax) return "";
-  const clientAdvice = clientSetting === undefined ? "" : `, and ${clientSetting}`;
-  return `; for more, raise max.message.bytes of a topic other than "default"${clientAdvice}`;
+  const clientAdvice = clientSetting === undefined ? "" : `, and also raise ${clientSetting}`;
+  return `; to allow more, raise the topic's max.message.bytes (not possible for "default")${clientAdvice}`;
 }
 
 export function batchTooLarge(bytes: number, bytesMax: number): ProglogError {
   const advice = sizeAdvice(bytes);
   return new ProglogError(
     "BATCH_TOO_LARGE",
-    `a batch has ${bytes} bytes; at most ${bytesMax} are allowed${advice}`,
+    `a batch contains ${bytes} bytes; at most ${bytesMax} are allowed${advice}`,
     { details: { bytes: String(bytes), bytesMax: String(bytesMax) } },
   );
 }
@@ -150,7 +152,7 @@ export function recordTooLarge(bytes: number, recordBytesMax: number): ProglogEr
   const advice = sizeAdvice(bytes, "the client's recordBytesMax or --record-bytes-max");
   return new ProglogError(
     "RECORD_TOO_LARGE",
-    `a record has ${bytes} bytes of key, value and headers; at most ${recordBytesMax} are allowed${advice}`,
+    `a record's key, value and headers total ${bytes} bytes; at most ${recordBytesMax} are allowed${advice}`,
     { details: { bytes: String(bytes), bytesMax: String(recordBytesMax) } },
   );
 }
@@ -190,7 +192,7 @@ export function batchSizeAt(bytes: Uint8Array, at: number): number {
   if (available < BATCH_OVERHEAD_BYTES) throw tooShort(available);
   const size = BATCH_PREFIX_BYTES + getInt32(bytes, at + 8);
   if (size < BATCH_OVERHEAD_BYTES || size > available) {
-    throw corrupt(`a record batch has ${available} bytes, but its header says ${size}`);
+    throw corrupt(`a record batch is ${available} bytes long, but its header says ${size}`);
   }
   return size;
 }

@@ -45,7 +45,7 @@ export class ColdRead extends ProglogError {
  * that disk may hold the last copy.
  */
 export const LAST_COPY_ADVICE =
-  "First run proglog archive verify: while the archive is damaged, keep the data of this disk, which may have the last copy";
+  "First run proglog archive verify. If the archive is damaged, keep the data on this disk, because it may be the last copy";
 
 /** Whether a reader should fetch and try again. `fetches` counts its fetches since its last progress. */
 export function needsFetch(error: unknown, fetches: number): error is ColdRead {

@@ -150,7 +150,7 @@ export function searchQueryOf(given: Optional<SearchQuery>): SearchQuery {
   }
   if (!isOffset(recordBytesMax) || recordBytesMax < 1 || recordBytesMax > limits.recordBytesMax) {
     throw invalid(
-      `the size to which records are truncated must be from 1 to ${limits.recordBytesMax} bytes`,
+      `the record truncation size must be between 1 and ${limits.recordBytesMax} bytes`,
     );
   }
   checkBound(from, "from");

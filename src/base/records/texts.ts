@@ -79,7 +79,7 @@ export function headerList(headers: unknown): RecordInput<string | Uint8Array>["
   // A Map or the `Headers` of fetch would seem to be empty.
   if (Object.prototype.toString.call(headers) !== "[object Object]") {
     throw rejected(
-      'a record\'s headers must be an array of { key, value }, each key a string, or a plain object like { kind: "a" }',
+      'a record\'s headers must be an array of { key, value } with string keys, or a plain object like { kind: "a" }',
     );
   }
   return Object.entries(headers as Record<string, Uint8Array | undefined>).flatMap(

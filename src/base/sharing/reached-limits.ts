@@ -4,7 +4,7 @@ import type { ProglogErrorOptions } from "../errors.ts";
 import { labelsBy } from "../observer.ts";
 import type { Fields, Observer } from "../observer.ts";
 
-const DELETE_GROUPS = "Delete consumer groups that are not used, with proglog group delete.";
+const DELETE_GROUPS = "Delete unused consumer groups with proglog group delete.";
 const REPAIR = "Fix the failing handlers: proglog group list shows their stuck keys.";
 
 /** The values of the label `limit`, and what an operator can do. `docs/reference/metrics.md` describes them. */
@@ -19,22 +19,22 @@ const REMEDIES = {
   schema_checks: "Make the client send fewer, larger batches, or simplify its schemas.",
   forwarded_commands: "Reduce the client's concurrent commands, or send them to the leader.",
   forwarded_streams: "Make the client reuse its connections, or send its appends to the leader.",
-  peer_calls: "Find out why the peer responds slowly: check its disk and its load.",
+  peer_calls: "Find out why the peer is responding slowly: check its disk and its load.",
   waiting_reads: "Make the client follow fewer partitions, or spread its readers over the servers.",
   searches: "Reduce the client's concurrent searches.",
   backups: "Run fewer backups at once.",
   schemas: "Soft-delete unused schemas, then delete them permanently.",
   schema_changes: "Reduce the client's concurrent schema registrations.",
-  partitions: "Delete topics that are not used.",
-  erasures: "Run fewer erasures of one topic at once.",
+  partitions: "Delete unused topics.",
+  erasures: "Run fewer concurrent erasures per topic.",
   erased_ranges:
-    "Erase fewer and wider ranges. A range is forgotten only when retention has deleted all older records, cold ones too.",
+    "Erase fewer, larger ranges. The server tracks each range until retention has deleted all older records, including those in tiered storage.",
   producers: "Make the client reuse its producers, or give them names.",
   producer_batches: "Use fewer idempotent producers, or have each write to fewer partitions.",
   transient_batches:
-    "Reuse Node clients, or have each write to fewer partitions: beyond this limit, produce() is not idempotent. Idle clients expire only from feature level 7.",
+    "Reuse Node clients, or have each write to fewer partitions: beyond this limit, produce() is not idempotent. Idle clients expire only at feature level 7 or higher.",
   transactional_ids:
-    "Make the application reuse its transactional ids: limit.reached names those that are evicted.",
+    "Make the application reuse its transactional ids. Evicted ids are logged in the limit.reached event.",
   open_transactions: "End transactions sooner: proglog transaction list shows the oldest.",
   group_offsets: DELETE_GROUPS as string,
   group_members: "Stop consumers that are not needed, or delete groups with proglog group delete.",
@@ -42,13 +42,13 @@ const REMEDIES = {
   consumer_groups: DELETE_GROUPS as string,
   consumer_partitions: DELETE_GROUPS as string,
   consumer_letters:
-    "Redrive or discard the dead letters that remain between the ranges already handled.",
+    "Redrive or discard the remaining dead letters to close the gaps between the offset ranges you have already handled.",
   consumer_polls: "Stop workers that are not needed.",
   consumer_calls: "Use fewer workers with a higher concurrency.",
   job_waits: "Wait for fewer jobs at a time.",
   dedupe_ids:
-    "Shorten dedupeMs in the topic with the most ids, which the leader logs in table.nearly-full.",
-  delayed_topics: "Delete topics that are not used.",
+    "Shorten dedupeMs for the topic with the most deduplication ids. The leader logs that topic in the table.nearly-full event.",
+  delayed_topics: "Delete unused topics.",
 } as const;
 
 export type SharedLimit = keyof typeof REMEDIES;

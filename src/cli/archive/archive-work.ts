@@ -42,7 +42,7 @@ export function addStoreOptions(command: Command): Command {
     new Option("--archive-region <region>", "bucket region (default: AWS_REGION)"),
     new Option(
       "--archive-credentials <source>",
-      "env, the default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; aws: also profiles and roles",
+      "env (default) reads AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; aws also uses profiles and roles",
     ).choices(CREDENTIALS),
     new Option(
       "--archive-encryption <method>",

@@ -54,7 +54,7 @@ export async function issueFromFiles(
   const name = kind === "peer" ? given.name.toLowerCase() : given.name;
   if (kind === "peer" && !isClusterName(given.clusterName ?? "")) {
     const rule = "lower-case letters, digits, dots, hyphens and underscores";
-    const sentence = `--cluster-name ${JSON.stringify(given.clusterName)} may have only ${rule}`;
+    const sentence = `--cluster-name ${JSON.stringify(given.clusterName)} may contain only ${rule}`;
     throw misconfigured(sentence);
   }
   const options = { ...given, name, hosts: hostsForCertificate(given.hosts ?? []) };
@@ -79,7 +79,7 @@ export async function writeBrowserFile(folder: string, name: string): Promise<Br
   const pair = await readFiles(files, "the client's certificate", advice);
   // On a case-insensitive file system, the name `CA` matches the CA's own files.
   if (!isClientCertificate(pair.certificate)) {
-    const message = `${files.cert} is not a client's certificate, and its key does not belong in a browser: ${advice}`;
+    const message = `${files.cert} is not a client certificate, so its key must not be imported into a browser: ${advice}`;
     throw misconfigured(message);
   }
   const { bytes, password } = createPkcs12(pair, `proglog ${name}`);
@@ -104,15 +104,15 @@ function problemOfName(name: string, kind: IssueOptions["kind"]): string | undef
   if (name === AUTHORITY) return "this name is reserved for the CA's files";
   if (kind === "client" && !isClientName(name)) {
     return (
-      "the name of a client may have up to 64 letters, digits, spaces and ._@:/-, must begin with a letter or " +
+      "a client name may contain up to 64 letters, digits, spaces and ._@:/-, must begin with a letter or " +
       "a digit, and must not begin with node:"
     );
   }
   if (kind === "server" && !SERVER_NAME.test(name)) {
-    return "the name of a server must be a host name without port; add more names with --host";
+    return "a server name must be a host name without a port; add more names with --host";
   }
   if (kind === "peer" && !NODE_NAME.test(name)) {
-    return "the name of a peer must be a DNS label, like --node-name";
+    return "a peer name must be a DNS label, like --node-name";
   }
   return undefined;
 }
@@ -145,7 +145,7 @@ async function write(files: CertificateFiles, pair: KeyPairPem): Promise<Certifi
     const { code } = cause as NodeJS.ErrnoException;
     const why =
       code === "EEXIST"
-        ? "the file exists: choose another --dir, or delete it if it is no longer needed"
+        ? "the file already exists: choose another --dir, or delete the file if it is no longer needed"
         : ProglogError.from(cause).message;
     throw misconfigured(`${files.cert}: ${why}`, cause);
   }

@@ -16,20 +16,20 @@ interface GiveUpOptions extends ClientOptions {
 }
 
 const NOT_NOTICED =
-  "if a pack is missing or damaged, the leader may not have noticed it yet: read one of its records, and run this command again";
+  "if an archive object is missing or damaged, the leader may not have noticed it yet: read one of its records, and run this command again";
 
 export function defineGiveUp(parent: Command, run: Run): void {
   const command = subcommandsOf<GiveUpOptions>(parent, run)(
     "give-up",
-    "show tiered records that are lost from the archive and all servers, and give them up",
+    "list tiered records missing from the archive and all servers, and optionally give them up",
     giveUp,
   )
     .option(
       "--confirm <records>",
-      "give them up permanently, unless there are more than this many",
+      "permanently give up the lost records, if there are at most this many",
       wholeNumber(1),
     )
-    .option("--archive-is-gone", "proceed even if the leader finds none of its archive")
+    .option("--archive-is-gone", "proceed even if the leader cannot find its archive at all")
     .addHelpText(
       "after",
       "\nWithout --confirm, nothing is changed. Afterwards, reads of these records fail with DATA_LOSS, even if\n" +
@@ -51,7 +51,7 @@ async function giveUp(context: OperatorContext, options: GiveUpOptions): Promise
   for (const warning of warningsOf(loss)) context.terminal.warn(warning);
   if (loss.givenUp || loss.records === 0 || context.json) return;
   const flags = `--confirm ${loss.records}${loss.archiveIsAbsent ? " --archive-is-gone" : ""}`;
-  context.terminal.say(`nothing was changed. To give these records up for good, add ${flags}`);
+  context.terminal.say(`nothing was changed. To give these records up permanently, add ${flags}`);
 }
 
 function* linesOf({ ranges, records, givenUp }: Loss): Generator<string> {
@@ -60,8 +60,8 @@ function* linesOf({ ranges, records, givenUp }: Loss): Generator<string> {
     shown += to - from;
     yield `topic ${topic}, partition ${partition}: ${rangeInWords(from, to)}`;
   }
-  if (shown < records) yield `further partitions: ${counted(records - shown, "record")}`;
-  if (records === 0) yield "the leader knows of no lost record that is still needed";
+  if (shown < records) yield `other partitions: ${counted(records - shown, "record")}`;
+  if (records === 0) yield "the leader is not aware of any lost records that are still needed";
   else yield `${givenUp ? "given up" : "lost"}: ${counted(records, "record")}`;
 }
 
@@ -70,8 +70,8 @@ function* warningsOf(loss: Loss): Generator<string> {
   if (records === 0) return;
   if (archiveIsAbsent && !givenUp) {
     yield (
-      "THE LEADER FINDS NONE OF ITS ARCHIVE. If its --archive is wrong, or a disk is not mounted, these records " +
-      "are NOT lost: correct that instead. If you give them up, the cluster cannot use the previous archive again"
+      "THE LEADER CANNOT FIND ITS ARCHIVE. If its --archive setting is wrong or a disk is not mounted, these records " +
+      "are NOT lost: fix that problem instead. If you give them up, the cluster can never use the previous archive again"
     );
   }
   for (const name of givenUp ? [] : silentServers) {
@@ -81,8 +81,8 @@ function* warningsOf(loss: Loss): Generator<string> {
     if (!isInternalName(topic)) continue;
     const { what } = internalContentOf(topic);
     yield givenUp
-      ? `${topic} has ${what}, and the server cannot use an incomplete set: run "proglog topic delete ${topic} --force", and create them again`
-      : `${topic} has ${what}, all of which you must then delete. A server that has been in the cluster longer may have them: ` +
+      ? `${topic} stores ${what} and is unusable with records missing: run "proglog topic delete ${topic} --force", then recreate the ${what}`
+      : `${topic} stores ${what}, and you will have to delete all of them if you proceed. A server that has been in the cluster longer may still have the lost records: ` +
         'make it the leader with "proglog cluster transfer-leader", and run this command again';
   }
 }

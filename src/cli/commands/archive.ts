@@ -43,12 +43,15 @@ export function define(command: Command, run: Run): void {
       .action((location: string, options: ArchiveOptions) =>
         run(options, (context) => work(context, locationOf(location), options)),
       );
-  add("status", "show the size of an archive, and the times that can be restored", status);
+  add("status", "show an archive's size and the time ranges you can restore to", status);
   add(
     "verify",
-    "read and check every object; the exit code is 1 if one is damaged or missing, or the copy is not complete",
+    "read and check every object; exit with code 1 if any are damaged or missing, or the archive is incomplete",
     verify,
-  ).option("--rebuild", "if the head object is lost, first rebuild it from the other objects");
+  ).option(
+    "--rebuild",
+    "if the archive's catalog (the head object) is lost, first rebuild it from the other objects",
+  );
   add(
     "take-over",
     "after cluster recover, transfer the continuous archive to the recovered cluster",
@@ -83,14 +86,17 @@ async function verify(context: Context, location: string, options: ArchiveOption
     leftOut.push(key);
     const [fate, advice] = isOnlyCopy
       ? [
-          "its cold records cannot be read",
-          "Replace it with an intact copy, and rebuild head again",
+          "the tiered records in it cannot be read",
+          "Replace the object with an intact copy, then rebuild the catalog again",
         ]
-      : ["the next writer deletes it", "Use another location for later backups"];
+      : [
+          "the next process that writes to the archive will delete it",
+          "Use another location for future backups",
+        ];
     notice(
       context,
-      `${key} is damaged, so the new head leaves it out, and ${fate}. Times that need it cannot be ` +
-        `restored, and records that it erased may come back. ${advice}`,
+      `${key} is damaged, so the rebuilt catalog omits it, and ${fate}. You cannot restore to points in time ` +
+        `that depend on this object, and records whose erasure it recorded may reappear. ${advice}`,
     );
   };
   const { description, rebuilt } = await withProgress(context, whenInterrupted, async (show) => {
@@ -99,7 +105,7 @@ async function verify(context: Context, location: string, options: ArchiveOption
     if (isRebuilt) {
       notice(
         context,
-        "head was missing, and has been rebuilt. Check that the archive ends where you expect",
+        "the catalog (the head object) was missing and has been rebuilt. Check that the archive ends where you expect",
       );
     }
     const onProgress = ({ doneBytes, totalBytes }: Progress): void =>
@@ -128,12 +134,12 @@ function print(
       kind === "backup"
         ? "the last backup is still running, or was interrupted"
         : "the leader has not caught up";
-    notice(context, `entries are missing at the end: ${why}`);
+    notice(context, `the newest entries are missing from the archive: ${why}`);
   } else if (end !== undefined && restorable.at(-1)?.last.index !== end.index) {
     notice(
       context,
-      `the newest state (index ${end.index}) cannot be restored whole: the archive lacks entries that it needs, ` +
-        "such as those of a lost pack that a rebuild or a restore has left out",
+      `the newest state (index ${end.index}) cannot be fully restored: required entries are missing from the archive, ` +
+        "for example because a rebuild or restore skipped a lost object",
     );
   }
   if (json) {
@@ -160,11 +166,13 @@ function print(
   }
   if (restorable.length === 0) out.line("nothing can be restored yet");
   if (head.isOnlyCopy) {
-    out.line("its cluster has used --local-bytes, so this can be the only copy of older records");
+    out.line(
+      "the cluster has used --local-bytes, so this archive may hold the only copy of older records",
+    );
   }
   if (pendingErasures > 0) {
     out.line(
-      `objects may still have the content of ${counted(pendingErasures, "erasure")}; it is never restored`,
+      `objects may still contain erased data (${counted(pendingErasures, "erasure")} pending); that data will never be restored`,
     );
   }
 }
@@ -189,7 +197,7 @@ async function takeOver(
   );
   context.print(
     { location, clusterId, archivedIndex },
-    `the archive belongs to the cluster ${clusterId} now, and ends at index ${archivedIndex}`,
+    `the archive now belongs to cluster ${clusterId} and ends at index ${archivedIndex}`,
     `start the server with --archive ${locationWords(location, options)}`,
   );
 }

@@ -55,7 +55,7 @@ export function define(command: Command, run: Run): void {
     .addHelpText(
       "after",
       "\nLater backups to the same directory or prefix are incremental.\n" +
-        "With an ACL, this needs a line that explicitly grants the backup action.",
+        "With an ACL, a rule must explicitly grant the backup action.",
     )
     .action((destination: string, options: BackupOptions) =>
       run(options, (context) =>
@@ -67,13 +67,13 @@ export function define(command: Command, run: Run): void {
 async function backUp(context: Context, location: string, options: BackupOptions): Promise<void> {
   const isTar = storeKind(location) === "tar";
   if (isTar && options.retention !== undefined) {
-    throw invalid("--retention needs a directory or S3, because a tar file has only one backup");
+    throw invalid("--retention needs a directory or S3, because a tar file holds only one backup");
   }
   const isEncrypted =
     (options.archiveEncryption ?? "default") !== "default" || options.archiveKmsKey !== undefined;
   if (isEncrypted && storeKind(location) !== "s3") {
     const message =
-      "--archive-encryption and --archive-kms-key need s3://BUCKET/PREFIX: a directory or a tar file is not encrypted";
+      "--archive-encryption and --archive-kms-key need s3://BUCKET/PREFIX: directories and tar files are not encrypted";
     throw invalid(message);
   }
   if (location === "-" && context.out.isTerminal) {
@@ -96,7 +96,7 @@ async function backUp(context: Context, location: string, options: BackupOptions
     ) {
       notice(
         context,
-        `no directory is usable for temporary files, so this backup may need ${UNSPOOLED_MIB} MiB of memory: set TMPDIR to a writable disk with free space`,
+        `there is no usable temporary directory, so this backup may need ${UNSPOOLED_MIB} MiB of memory: set TMPDIR to a writable disk with free space`,
       );
     }
     const run: Omit<Parameters<typeof runBackup>[0], "store"> = {
@@ -107,8 +107,8 @@ async function backUp(context: Context, location: string, options: BackupOptions
       onMissedErasures: (index) =>
         notice(
           context,
-          `the cluster has forgotten erasures that this backup has not copied, so its objects before entry ${index} ` +
-            "may have erased content. To remove it, back up into a new directory or prefix, and delete this backup",
+          `the cluster no longer tracks some erasures that were never copied to this backup, so backup objects before entry ${index} ` +
+            "may still contain erased data. To remove it, back up to a new directory or prefix, then delete this backup",
         ),
       onProgress: ({ doneEntries, totalEntries, uploadedBytes }) =>
         show(doneEntries / totalEntries, uploadedBytes),
@@ -168,14 +168,15 @@ async function reachSource(client: ClusterClient, first: AbortSignal): Promise<B
 function withAdvice(caught: unknown): unknown {
   const { code, message } = ProglogError.from(caught);
   if (code !== "PERMISSION_DENIED") return caught;
-  const advice = "The ACL needs a line that names the action, such as: p, CLIENT, *, backup";
+  const advice =
+    "The ACL needs a rule that explicitly grants the action, such as: p, CLIENT, *, backup";
   return new ProglogError(code, `${message}. ${advice}`, { cause: caught });
 }
 
 function adviseNewDestination(caught: unknown): never {
   const { code, message, details } = ProglogError.from(caught);
   if (code !== "DATA_LOSS") throw caught;
-  const text = `this backup is damaged, and further runs do not repair it: back up into a new directory or prefix. The cause: ${message}`;
+  const text = `this backup is damaged, and running the command again will not repair it: back up to a new directory or prefix. Cause: ${message}`;
   throw new ProglogError(code, text, { details, cause: caught });
 }
 
@@ -196,7 +197,7 @@ function standardOutput(context: Context): TarOutput {
 }
 
 function outputClosed({ out }: Context): ProglogError {
-  const message = "standard output was closed before the end, so the tar file is not a backup";
+  const message = "standard output was closed early, so the tar file is not a usable backup";
   return out.failure ?? new ProglogError("STORAGE_FAILED", message);
 }
 
@@ -211,19 +212,19 @@ function report(
   for (const { fromIndex, toIndex } of figures.gaps) {
     notice(
       context,
-      `the cluster deleted the entries ${fromIndex} to ${toIndex} before this backup, so times around them ` +
-        "cannot be restored. To keep them, back up more often than records expire",
+      `the cluster deleted entries ${fromIndex} to ${toIndex} before they were backed up, so you cannot restore ` +
+        "to points in time near them. To avoid this, keep the backup interval shorter than the retention period",
     );
   }
   const lines = context.json
     ? [jsonOf({ location, ...pointJson({ index, appendedAt }), ...figures })]
     : [
-        `the backup has everything up to ${pointText({ index, appendedAt })}`,
-        `copied ${entries === 1 ? "1 entry" : `${entries} entries`}, ${sizeInWords(uploadedBytes)}; the backup has ${sizeInWords(totalBytes)}`,
+        `the backup contains everything up to ${pointText({ index, appendedAt })}`,
+        `copied ${entries === 1 ? "1 entry" : `${entries} entries`}, ${sizeInWords(uploadedBytes)}; the total backup size is ${sizeInWords(totalBytes)}`,
         ...(rewrittenPacks + expiredPacks === 0
           ? []
           : [
-              `erasure and retention rewrote ${counted(rewrittenPacks, "object")}, and deleted ${expiredPacks}`,
+              `rewrote ${counted(rewrittenPacks, "object")} and deleted ${counted(expiredPacks, "object")} to remove erased or expired data`,
             ]),
         `to check it: proglog archive verify ${location === "-" ? "FILE.tar" : locationWords(location, options)}`,
       ];

@@ -56,7 +56,7 @@ async function bench(context: Context, options: BenchOptions): Promise<void> {
   if (size > baseLimits.recordBytesMax) {
     throw new ProglogError(
       "RECORD_TOO_LARGE",
-      `--size ${size} is too large: a record has at most ${baseLimits.recordBytesMax} bytes`,
+      `--size ${size} is too large: the maximum record size is ${baseLimits.recordBytesMax} bytes`,
     );
   }
   await using client = connectTo(context, options);

@@ -51,7 +51,7 @@ export function define(command: Command, run: Run): void {
     .addOption(
       new Option(
         "--kind <kind>",
-        "purpose: server for clients to connect to, client, or peer for connections between servers",
+        "certificate type: server (presented to clients), client, or peer (used between servers)",
       )
         .choices(["server", "client", "peer"])
         .makeOptionMandatory(),
@@ -68,7 +68,7 @@ export function define(command: Command, run: Run): void {
         .argParser((value, before: readonly string[]) => [...before, value])
         .default([], "none"),
     )
-    .option("--cluster-name <name>", "for a peer: --cluster-name of its cluster", "proglog")
+    .option("--cluster-name <name>", "cluster name, for peer certificates", "proglog")
     .action((options: IssueOptions) =>
       run(options, async (context) => {
         const { kind, name, host: hosts, clusterName, days } = options;
@@ -79,7 +79,7 @@ export function define(command: Command, run: Run): void {
   command
     .command("browser")
     .description(
-      "write the certificate and the key of a client to <name>.p12 for a browser, and print its password",
+      "write a client's certificate and key to <name>.p12 for a browser, and print the file's password",
     )
     .requiredOption("--name <name>", "name of the client")
     .option(...DIRECTORY)
@@ -98,7 +98,7 @@ function addCommon(command: Command): Command {
     .option(...DIRECTORY)
     .option(
       "--days <number>",
-      "days until the certificate expires (default: 365, for a CA 3650)",
+      "days until the certificate expires (default: 365, or 3650 for a CA)",
       wholeNumber(1),
     )
     .option("--json", "print the paths of the files as a JSON object");

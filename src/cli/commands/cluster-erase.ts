@@ -24,7 +24,7 @@ export function defineErase(parent: Command, run: Run): void {
   const add = subcommandsOf<EraseOptions>(parent, run);
   const command = add(
     "erase",
-    "erase the content of all records of a key, or of records by their offsets, on all servers",
+    "erase the content of records, by key or by offset, on all servers",
     (context, options, ...words) => {
       const { key: text, keyBase64 } = options;
       const key = keyBase64 === undefined ? text : decodeBase64(keyBase64, "--key-base64");
@@ -35,13 +35,13 @@ export function defineErase(parent: Command, run: Run): void {
   )
     .argument("[offset]", "offset of the record", wholeNumber(0))
     .argument("[end]", "first offset after the records to erase", wholeNumber(1))
-    .option("-k, --key <text>", "erase this key in all partitions, with its dead letters")
+    .option("-k, --key <text>", "erase this key in all partitions, including its dead letters")
     .addOption(new Option("--key-base64 <bytes>", "like --key, for a binary key").conflicts("key"))
     .hook("preAction", checkChoice)
     .addHelpText(
       "after",
-      "\nThe records keep their offsets and times. Their content becomes unreadable, and is purged from the\n" +
-        "disks of the servers and the archive later, usually within ten minutes. `proglog topic list` and the\n" +
+      "\nThe records keep their offsets and timestamps. Their content becomes unreadable and is purged from the\n" +
+        "servers' disks and the archive later, usually within ten minutes. `proglog topic list` and the\n" +
         "metric proglog_log_pending_erasures show what is left. Mirrors, exports and tar files keep the content.\n" +
         "If the command fails, run it again.",
     );
@@ -57,7 +57,7 @@ function checkChoice(command: Command): void {
   const hasKey = (key ?? keyBase64) !== undefined;
   if (hasKey === command.args.length > 0) command.error("error: specify either an offset or --key");
   if (hasKey && partition !== ALL_PARTITIONS) {
-    command.error("error: a key is erased in all partitions: remove --partition");
+    command.error("error: --key applies to all partitions: remove --partition");
   }
   // An unset shell variable must not look like a successful erasure.
   if (key === "") {
@@ -82,12 +82,12 @@ async function eraseRange(
   if (context.json) return;
   if (mayRevive) {
     context.terminal.say(
-      `a table of ${topic} now shows the previous value of the key, if it has one: --key erases all of them`,
+      `tables built from ${topic} will now show the key's previous value, if any: use --key to erase all of its values`,
     );
   }
   if (tombstones === undefined) return;
   context.terminal.say(
-    `appended ${counted(tombstones, "tombstone")}, so that no earlier value becomes current again. A tombstone has the key: --key erases that too`,
+    `appended ${counted(tombstones, "tombstone")} to prevent earlier values from reappearing. Tombstones still contain the key: use --key to erase it too`,
   );
 }
 
@@ -100,14 +100,18 @@ async function eraseKey(
   const erased = await context.ask("EraseKey", { log: options.topic, key });
   const { records, deadLetters, removedRecords, incomplete } = erased;
   const removed =
-    removedRecords === 0 ? "" : `, and ${removedRecords} that were deleted or compacted before`;
+    removedRecords === 0
+      ? ""
+      : `, plus ${counted(removedRecords, "record")} that had already been deleted or compacted`;
   context.print(
     { topic, ...erased },
     `${topic}: erased ${counted(records, "record")} and ${counted(deadLetters, "dead letter")}${removed}`,
   );
   // A forgotten flag must not look like a successful erasure.
   if (options.topic === undefined && records + deadLetters + removedRecords === 0) {
-    context.terminal.warn(`only the topic ${topic} was searched: name another one with --topic`);
+    context.terminal.warn(
+      `only the topic ${topic} was searched: specify another topic with --topic`,
+    );
   }
   if (records > 0) await noticeOfKafkaGroups(context, options);
   if (incomplete.length === 0) return;
@@ -133,7 +137,7 @@ async function noticeOfKafkaGroups(context: OperatorContext, options: EraseOptio
     if (skipsErased((await findTopic(client, topic, signal))?.settings)) return;
     notice(
       context,
-      `Kafka groups read ${topic} (${namesInWords(groups)}), and get erased records with a null key and value. To skip those, run: proglog topic set ${topic} --set ${ERASED_RECORDS}=skip`,
+      `Kafka groups that read ${topic} (${namesInWords(groups)}) will receive erased records with a null key and value. To skip these records, run: proglog topic set ${topic} --set ${ERASED_RECORDS}=skip`,
     );
   } catch (error) {
     // The erasure has succeeded, so ignore errors from an older server or a missing permission to list groups.

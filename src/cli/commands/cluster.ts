@@ -39,7 +39,7 @@ const HEADINGS = [
 export function define(command: Command, run: Run): void {
   command.addHelpText(
     "after",
-    "\n--address can name any server of the cluster: it forwards changes to the leader.\n" +
+    "\n--address can be any server in the cluster; changes are forwarded to the leader.\n" +
       "With an ACL, these commands need the administer permission. For retention, delete-before and\n" +
       "erase, administer on the topic is enough.",
   );
@@ -47,7 +47,7 @@ export function define(command: Command, run: Run): void {
 
   addCommand(
     "status",
-    "show the members, the leader, the size of all topics, and how far each server has replicated them",
+    "show the members, the leader, the total size of all topics, and each server's replication progress",
     async (context) => {
       const status = await context.ask("GetStatus", {});
       if (context.json) context.out.json(status);
@@ -77,7 +77,7 @@ export function define(command: Command, run: Run): void {
       await context.ask("RemoveMember", { name: name.toLowerCase(), force });
       context.print({ removed: name }, `${name} was removed`);
     },
-  ).option("--force", "remove it even if no majority of the remaining voters can be reached");
+  ).option("--force", "remove the server even if the remaining voters cannot form a quorum");
   addCommand(
     "set",
     "change the default topic's retention on all servers",
@@ -87,11 +87,11 @@ export function define(command: Command, run: Run): void {
     },
   )
     .addOption(
-      retentionOption("delete records of default that are older than this, like 7d, or unlimited"),
+      retentionOption("maximum age of records in the default topic, such as 7d, or unlimited"),
     )
     .addOption(
       retentionBytesOption(
-        "delete the oldest records of default when it is larger than this, like 10GB, or unlimited",
+        "delete the default topic's oldest records when it exceeds this size, such as 10GB, or unlimited",
       ),
     )
     .addOption(retentionMsOption())
@@ -135,7 +135,7 @@ function defineRecover(command: Command, run: Run): void {
       "\nThis command changes the data directory of a stopped server and connects to no server. Run it on\n" +
         "the machine of that server, and only if the cluster has permanently lost its quorum.",
     )
-    .option("--yes", "confirm: acknowledged records that this server does not have are lost")
+    .option("--yes", "accept the loss of any acknowledged records that this server does not have")
     .option("--json", "print one JSON object")
     .action(async (directory: string, options: RecoverOptions & CommonOptions) => {
       await run(options, (context) => recover(context, typedPath(directory), options));
@@ -155,7 +155,7 @@ function showStatus({ out, terminal }: Context, status: ClusterStatus): void {
     `default has ${offsetsInWords(lowest, next)}, committed index ${commitIndex} of ${lastIndex}`,
   );
   if (status.featureLevel !== undefined) {
-    out.line(`the log has feature level ${status.featureLevel}`);
+    out.line(`the log is at feature level ${status.featureLevel}`);
   }
   out.line(retentionLine(status.retention));
   if (status.storage !== undefined) out.line(storageLine(status.storage));
@@ -190,7 +190,7 @@ function memoryInWords({ name, memory }: ClusterMember): string[] {
 function retentionLine(kept: { retentionBytes: number; retentionMs: number }): string {
   const bytes = kept.retentionBytes === 0 ? "any size" : `${kept.retentionBytes} bytes`;
   const age = kept.retentionMs === 0 ? "any age" : `${kept.retentionMs} ms`;
-  return `retention: ${bytes}, ${age} (only of the topic default)`;
+  return `retention: ${bytes}, ${age} (default topic only)`;
 }
 
 function storageLine(storage: NonNullable<ClusterStatus["storage"]>): string {
@@ -219,6 +219,6 @@ function archiveLine(archive: NonNullable<ClusterStatus["archive"]>): string {
 
 /** `from` is undefined if the previous lowest offset is not known. */
 function deletedInWords(from: number | undefined, to: number): string {
-  if (from === to) return `there was no record below ${to}`;
+  if (from === to) return `there were no records below ${to}`;
   return `deleted ${from === undefined ? `the records below ${to}` : rangeInWords(from, to)}`;
 }

@@ -74,13 +74,13 @@ export function define(command: Command, run: Run): void {
   command
     .addOption(
       partitionsOption(
-        "partition of the topic, from 0; all: the whole topic (default: PROGLOG_PARTITION, else 0)",
+        "partition number, or all for the whole topic (default: PROGLOG_PARTITION, else 0)",
       ),
     )
     .addOption(
       new Option(
         "-g, --group <name>",
-        "print the records of all partitions that this group has not finished, and store its progress; --from applies only to a new group",
+        "print this group's unprocessed records from all partitions, and commit its progress; --from applies only to a new group",
       ).argParser(groupName),
     )
     .addOption(
@@ -120,16 +120,16 @@ export function define(command: Command, run: Run): void {
       `with --search: where to look, such as key,value (default: ${SEARCH_FIELDS.join()})`,
       searchFields,
     )
-    .option("--decode", "print and search keys and values that have a registered schema as JSON")
+    .option("--decode", "decode keys and values to JSON using their schemas, for output and search")
     .option("-f, --follow", "wait for new records until Ctrl-C")
     .option(
       "--stale",
-      "print the records that the server has, without asking the leader; the newest ones can be missing",
+      "read the server's local copy without contacting the leader; the newest records may be missing",
     )
     .option("-n, --limit <records>", "stop after this many records", wholeNumber(0))
     .addOption(
       formatOption(
-        "value prints raw values; the others print a line for each record; columns: partition, offset, key and value, separated by tabs; only json distinguishes null from empty (default: value)",
+        "value prints raw values; other formats print one line per record; columns prints tab-separated partition, offset, key and value; only json distinguishes null from empty (default: value)",
         RECORD_FORMATS,
       ),
     )
@@ -170,7 +170,10 @@ function searchFields(text: string): readonly SearchField[] {
 
 function conflictOfSearch(options: ConsumeOptions): string | undefined {
   if (options.search !== undefined) {
-    return options.group && "a group finishes every record that it gets: remove --search";
+    return (
+      options.group &&
+      "a group must process every record, so it cannot filter them: remove --search"
+    );
   }
   if (options.in !== undefined) return "--in needs --search";
   return options.ignoreCase === true ? "--ignore-case needs --search" : undefined;

@@ -41,7 +41,7 @@ export function define(command: Command, run: Run): void {
     );
   addAgentOptions(command, ["dataDir", "rpcPort", "httpPort", "kafkaPort", "logLevel"], {
     ...DEFAULTS,
-    dataDir: "a temporary directory, deleted at the end",
+    dataDir: "a temporary directory, deleted on exit",
   });
   command
     .option("--json", "print messages and log events as JSON lines")
@@ -64,7 +64,7 @@ export function define(command: Command, run: Run): void {
         const isThrownAway = config.dataDir === throwAway;
         if (isThrownAway) {
           context.terminal.say(
-            `the data in ${throwAway} is deleted on exit; to keep it, set --data-dir`,
+            `the data in ${throwAway} will be deleted on exit; to keep it, set --data-dir`,
           );
         }
         try {

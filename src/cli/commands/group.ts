@@ -40,9 +40,9 @@ const GROUP_HEADINGS = [
   "dead",
 ];
 const RESET_HEADINGS = ["topic", "partition", "old offset", "new offset"];
-const ONLY_TOPIC = "topic of the group (default: its only one)";
+const ONLY_TOPIC = "the group's topic (optional if it has only one)";
 const NEEDS_UPGRADE =
-  "needs release 0.4 on all servers. Afterwards, they cannot be downgraded to release 0.3.";
+  "needs release 0.4 or later on all servers. Using it prevents a downgrade to 0.3.";
 const ALL_LETTERS: readonly GroupRange[] = [{ from: 0, to: Number.MAX_SAFE_INTEGER }];
 
 interface GroupOptions extends ClientOptions, PartitionsChoice {
@@ -60,9 +60,9 @@ interface LetterOptions extends ClientOptions {
 export function define(command: Command, run: Run): void {
   command.addHelpText(
     "after",
-    "\n--address can name any server of the cluster: it asks the leader.\n" +
-      "With an ACL, these commands need the consume permission for each topic of the group, or\n" +
-      "administer for default. For list and describe, monitor is enough.",
+    "\n--address can be any server in the cluster; requests are forwarded to the leader.\n" +
+      "With an ACL, these commands need the consume permission on each of the group's topics, or\n" +
+      "administer on the default topic. For list and describe, monitor is enough.",
   );
   const addCommand = subcommandsOf<GroupOptions>(command, run);
   const addNamed: typeof addCommand = (...definition) =>
@@ -82,13 +82,11 @@ export function define(command: Command, run: Run): void {
     },
   ).addHelpText(
     "after",
-    "\nThe lag is the number of readable records from the committed offset to the end of the partition.\nIf a member has not committed yet, all records of its partition count.\nA key is stuck while its oldest unfinished record has failed and waits for another attempt.\nA postponed record waits too, because its handler has asked for that.\nWith partition ordering, a whole partition counts as one key.",
+    "\nThe lag is the number of readable records from the committed offset to the end of the partition.\nIf a member has not committed yet, all records in its partition count as lag.\nA key is stuck if its oldest unfinished record has failed and is waiting to be retried.\nA postponed record is waiting because its handler requested a delay.\nWith partition ordering, a whole partition counts as one key.",
   );
-  addNamed("reset", "change the committed offsets or the order of a group without members", reset)
-    .addOption(
-      topicOption("topic whose offsets are changed (default for consumers: their only one)"),
-    )
-    .addOption(partitionsOption("partition of the topic, from 0 (default: all)"))
+  addNamed("reset", "change the committed offsets or ordering mode of an empty group", reset)
+    .addOption(topicOption("topic to reset (optional for a proglog group with only one topic)"))
+    .addOption(partitionsOption("partition number (default: all)"))
     .addOption(
       new Option("--to <position>", `next record to process: ${POSITIONS}`).argParser(position),
     )
@@ -104,14 +102,10 @@ export function define(command: Command, run: Run): void {
     })
     .addHelpText(
       "after",
-      "\nStop the consumers of the group first. The next ones continue at the new offsets.\nA time refers to record timestamps, as in Kafka.\nWith --order alone, each partition continues at its lowest unfinished offset.",
+      "\nStop the group's consumers first. When restarted, they will resume from the new offsets.\nA time refers to record timestamps, as in Kafka.\nWith --order alone, each partition continues at its lowest unfinished offset.",
     );
-  addNamed(
-    "delete",
-    "delete a group without members, with its committed offsets",
-    deleteGroup,
-  ).addOption(
-    topicOption("delete only the offsets of this topic, to which no member may subscribe"),
+  addNamed("delete", "delete an empty group and its committed offsets", deleteGroup).addOption(
+    topicOption("delete only this topic's offsets; members must not be subscribed to it"),
   );
   addNamed("pause", "pause delivery to a proglog consumer group", pausing(true))
     .addOption(topicOption(ONLY_TOPIC))
@@ -142,7 +136,7 @@ export function define(command: Command, run: Run): void {
     addForLetters("redrive", "redeliver records from a group's dead-letter queue (DLQ)", redrive),
   ).addHelpText(
     "after",
-    `\nWithout --offset, all are redriven. The workers can keep running.\nThey get each dead letter after the newer records of its key that exist at the redrive.\n--offset ${NEEDS_UPGRADE}`,
+    `\nWithout --offset, all dead letters are redriven. Workers can keep running.\nEach dead letter is queued behind any existing records with the same key.\n--offset ${NEEDS_UPGRADE}`,
   );
   const discarding = addForLetters(
     "discard",
@@ -239,8 +233,8 @@ function pausing(paused: boolean) {
   return async (context: OperatorContext, options: GroupOptions, group: string): Promise<void> => {
     const { topic } = await context.ask("ChangeGroup", { group, topic: options.topic, paused });
     const outcome = paused
-      ? `is paused: its workers get no more records of ${topic}`
-      : `is resumed: its workers get records of ${topic}`;
+      ? `is paused: its workers will stop receiving records from ${topic}`
+      : `has resumed: its workers will receive records from ${topic}`;
     context.print({ group, topic, paused }, `${printable(group)} ${outcome}`);
   };
 }
@@ -259,8 +253,8 @@ async function retry(
   const { topic, paused, retried: records } = await context.ask("ChangeGroup", request);
   const outcome =
     records === 0
-      ? `has no ${offset === undefined ? "" : "such "}record of ${topic} waiting for a retry`
-      : `will retry ${counted(records, "record")} of ${topic} ${paused ? "when it is resumed" : "now"}`;
+      ? `has no ${offset === undefined ? "" : "such "}record from ${topic} waiting for a retry`
+      : `will retry ${counted(records, "record")} from ${topic} ${paused ? "when it is resumed" : "now"}`;
   context.print({ group, topic, records }, `${printable(group)} ${outcome}`);
 }
 
@@ -279,7 +273,7 @@ async function redrive(
   const outcome =
     records === 0
       ? noLetters(topic, options)
-      : `will handle ${counted(records, "dead letter")} of ${topic} again`;
+      : `will handle ${counted(records, "dead letter")} from ${topic} again`;
   context.print({ group, topic, records }, `${printable(group)} ${outcome}`);
 }
 
@@ -293,14 +287,14 @@ async function discard(
   const outcome =
     records === 0
       ? noLetters(topic, options)
-      : `has discarded ${counted(records, "dead letter")} of ${topic}`;
+      : `has discarded ${counted(records, "dead letter")} from ${topic}`;
   context.print({ group, topic, records }, `${printable(group)} ${outcome}`);
 }
 
 function noLetters(topic: string, { offset }: LetterOptions): string {
   const reason =
-    " at these offsets: they are redriven, discarded, erased, or not in the dead-letter queue";
-  return `has no dead letters of ${topic}${offset === undefined ? "" : reason}`;
+    " at these offsets: the records were already redriven, discarded or erased, or are not in the dead-letter queue";
+  return `has no dead letters from ${topic}${offset === undefined ? "" : reason}`;
 }
 
 async function skip(context: OperatorContext, options: GroupOptions, group: string): Promise<void> {
@@ -342,7 +336,7 @@ async function deleteGroup(
   if (json || offsets === undefined) return;
   if (kept !== undefined) {
     const days = counted(Math.floor(kept.dead_kept_ms / 86_400_000), "day");
-    out.line(`its dead letters in ${kept.dead_topic} are kept for ${days}, and then deleted`);
+    out.line(`its dead letters in ${kept.dead_topic} will be kept for ${days} and then deleted`);
   }
   const positions = offsets.map((each) => `${each.topic}/${each.partition} at ${each.committed}`);
   const count = `${before?.omitted === 0 ? "" : "at least "}${counted(offsets.length, "committed offset")}`;

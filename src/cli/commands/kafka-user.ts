@@ -31,10 +31,10 @@ async function readPassword(context: Context): Promise<string> {
   const isTerminal = (stdin as Readable & { readonly isTTY?: boolean }).isTTY === true;
   const password = isTerminal ? await askTwice(stdin, context) : await readOnlyLine(stdin);
   // Terminals send control characters for keys such as the arrows.
-  if (/\p{Cc}/u.test(password)) throw invalid("the password has a control character");
+  if (/\p{Cc}/u.test(password)) throw invalid("the password contains a control character");
   if (password === "") throw invalid("the password is empty");
   if (Buffer.byteLength(password) > authLimits.passwordBytesMax) {
-    throw invalid(`the password has more than ${authLimits.passwordBytesMax} bytes`);
+    throw invalid(`the password is longer than ${authLimits.passwordBytesMax} bytes`);
   }
   return password;
 }

@@ -25,16 +25,16 @@ const DIRECTORY = "<data-directory>";
 export function define(command: Command, run: Run): void {
   command.addHelpText(
     "after",
-    "\nverify, dump and export change no file: they run startup recovery in memory only.\n" +
-      "A directory that a server has open cannot be used: export and import then take --address, as in\n" +
+    "\nverify, dump and export do not modify any files: they run startup recovery in memory only.\n" +
+      "You cannot use a running server's directory. Export or import with --address instead:\n" +
       "  proglog log export -t orders --address 127.0.0.1:8400 > orders.json\n" +
-      "On a read-only disk the commands cannot lock the directory, so a server could start meanwhile;\n" +
-      "then they print a warning.",
+      "On a read-only disk, these commands print a warning because they cannot lock the directory\n" +
+      "to prevent a server from starting.",
   );
   command
     .command(`verify ${DIRECTORY}`)
     .description(
-      "read all topics, count their records and report damage; the exit code is 1 if there is any",
+      "read all topics, count their records and report damage; exit with code 1 if any is found",
     )
     .option("--json", "print one JSON object")
     .action((directory: string, options: CommonOptions) =>
@@ -59,7 +59,7 @@ function defineExport(command: Command, run: Run): void {
     .addOption(topicOption("export this topic (default: default)"))
     .addOption(
       partitionsOption(
-        "only this partition; all: with the settings, even if the topic has one partition (default: the whole topic)",
+        "partition to export, or all to include the settings even for a single-partition topic (default: the whole topic)",
       ),
     )
     .addOption(
@@ -96,17 +96,17 @@ function defineImport(command: Command, run: Run): void {
     .description("append exported records from a file or from standard input")
     .option(
       "--data-dir <directory>",
-      "append to this data directory, of a stopped single server or a new one",
+      "append to a new data directory, or that of a stopped standalone server",
     )
     .addOption(addressOption("append to a running cluster; RPC addresses of its servers"))
     .addOption(
       topicOption(
-        "append to this topic, which is created if it is missing; of an export of all topics, import only this one (default: the topics of the export, else default)",
+        "target topic, created if missing; for an --all-topics export, import only this topic (default: the exported topics, or the default topic)",
       ),
     )
     .addOption(
       partitionsOption(
-        "append the export of one partition to this one; all: accept only whole topics (default: those of the export, else 0)",
+        "target partition for a single-partition export, or all to accept only whole topics (default: the exported partitions, or 0)",
       ),
     )
     .option(

@@ -48,42 +48,45 @@ export function define(command: Command, run: Run): void {
   addTlsOptions(command);
   addTopicArgument(command);
   command
-    .addOption(partitionsOption("copy only this partition, from 0 (default: all)"))
+    .addOption(partitionsOption("copy only this partition (default: all)"))
     .requiredOption(
       "--from <host:port,…>",
-      "RPC addresses of one or more servers of the cluster to copy",
+      "RPC addresses of one or more servers in the source cluster",
       serverAddress,
     )
     .requiredOption(
       "--to <host:port,…>",
-      "RPC addresses of one or more servers of the mirror",
+      "RPC addresses of one or more servers in the mirror cluster",
       serverAddress,
     )
     .option(
       "--to-username <name>",
-      "user at the mirror (default: --username, with the same password)",
+      "username for the mirror cluster (default: --username, with the same password)",
     )
-    .option("--to-password-file <file>", "file with the password of --to-username")
-    .option("--until-end", "stop at the current end of the log instead of waiting for new records")
+    .option("--to-password-file <file>", "file containing the password for --to-username")
+    .option(
+      "--until-end",
+      "stop at the current end of the source instead of waiting for new records",
+    )
     .option(
       "--shift <offsets>",
-      "offset in the log that becomes offset 0 of the mirror, for each partition, like 5,0,12; use the same value at every start (default: 0)",
+      "source offset that becomes offset 0 in the mirror, one per partition, such as 5,0,12; use the same value on every run (default: 0)",
       (text) => text.split(",").map(wholeNumber(0)),
     )
     .option(
       "--name <name>",
-      "name of the producer that writes to the mirror; a second process with the same name and certificate fences the first (default: one for each partition)",
+      "name of the producer that writes to the mirror; a second process with the same name and certificate fences the first (default: one name per partition)",
     )
     .addOption(timeoutOption())
     .option("--json", "print the result as a JSON object")
     .addHelpText(
       "after",
-      "\nEach record is appended to the mirror at the offset that it has in the log, or not at all. So\n" +
-        "mirroring resumes after any stop, never copies a record twice, and fails if another\n" +
-        "client appends to the mirror. If the log no longer begins at offset 0, use --shift. A record\n" +
-        "without a time gets the time at which it is copied.\n\n" +
-        "A missing topic is created with the partitions and settings of the original, and gets the partitions\n" +
-        "that are added there. With an ACL, both need the administer permission for the topic.\n\n" +
+      "\nEach record is appended to the mirror only at the same offset as in the source. As a result,\n" +
+        "mirroring resumes after any interruption, never copies a record twice, and fails if another\n" +
+        "client appends to the mirror. If the source no longer begins at offset 0, use --shift. A record\n" +
+        "without a timestamp is given the current time when it is copied.\n\n" +
+        "A missing topic is created with the source's partitions and settings. Partitions added to the source\n" +
+        "are added to the mirror too. With an ACL, both operations require administer on the topic.\n\n" +
         "Schemas are not copied: use proglog schema export and proglog schema import.",
     )
     .action((_topic: unknown, options: MirrorOptions) =>
@@ -118,7 +121,7 @@ function withUserOfMirror(options: MirrorOptions): ConnectionOptions {
   const { toUsername: username, toPasswordFile: passwordFile } = options;
   if (username === undefined && passwordFile === undefined) return options;
   if (username && passwordFile) return { ...options, username, passwordFile };
-  throw invalid("the user at the mirror needs both --to-username and --to-password-file");
+  throw invalid("--to-username and --to-password-file must be specified together");
 }
 
 async function mirrorPartition(

@@ -55,14 +55,14 @@ export function define(command: Command, run: Run): void {
     .description("append one record for each --value, or for each line of standard input")
     .addOption(
       partitionsOption(
-        "partition of the topic, from 0; all: the key chooses it, as in Kafka's Java client (default: PROGLOG_PARTITION, else 0)",
+        "partition number, or all to partition by key like Kafka's Java client (default: PROGLOG_PARTITION, else 0)",
       ),
     )
     .option("--value <text>", "value of a record; can be repeated", collect)
     .addOption(
       new Option(
         "--delete <key>",
-        "append a tombstone: this key without a value, which deletes it; can be repeated",
+        "delete this key by appending a tombstone (a null value); can be repeated",
       )
         .argParser(collect)
         .conflicts(["value", "key", "keySeparator"]),
@@ -89,7 +89,7 @@ export function define(command: Command, run: Run): void {
     )
     .option(
       "--record-bytes-max <size>",
-      "maximum record size, for a topic that raises max.message.bytes (default: 1MiB)",
+      "maximum record size, for topics with a higher max.message.bytes (default: 1MiB)",
       recordSize,
     )
     .option("--json", "print each acknowledgement as a JSON line")
@@ -136,12 +136,7 @@ async function produce(context: Context, options: ProduceOptions): Promise<void>
   // Not awaited here: without a server, the records would wait for two timeouts.
   const noticed =
     topic !== undefined && partition === undefined
-      ? noticeOfPartitions(
-          context,
-          client,
-          topic,
-          "with --partition all, the key chooses the partition",
-        )
+      ? noticeOfPartitions(context, client, topic, "use --partition all to partition by key")
       : undefined;
   if (schedule !== undefined) {
     const records = recordsOf(context, options, signal);
@@ -185,7 +180,7 @@ async function requireOnePartition(
   const count = (await findTopic(client, name, signal))?.partitions.length ?? 1;
   if (count === 1) return;
   throw invalid(
-    `${name} has ${count} partitions, and a tombstone deletes its key only in its own: add --partition all if the key chose the partition of its records, or the number of that partition`,
+    `${name} has ${count} partitions, and a tombstone deletes a key from only one partition: add --partition all if the records were partitioned by key, or specify the partition number`,
   );
 }
 
@@ -215,7 +210,7 @@ async function* recordsOf(
   const input = watchLineEnds(addAbortSignal(signal, context.stdin()), () =>
     notice(
       context,
-      "the input has only CR as line ends, so it is read as one line: convert it with tr '\\r' '\\n'",
+      "the input uses CR-only line endings, so it is read as one line: convert it with tr '\\r' '\\n'",
     ),
   );
   const { format, recordBytesMax = baseLimits.recordBytesMax } = options;
@@ -236,7 +231,7 @@ async function* recordsOf(
   if (isLastEmpty && options.keySeparator !== undefined) {
     notice(
       context,
-      `line ${lineNumber}, the last one, is empty: it becomes a record with an empty value and no key of its own`,
+      `the last line (line ${lineNumber}) is empty, so it is appended as a record with an empty value and no key of its own`,
     );
   }
 }
@@ -245,7 +240,7 @@ async function* recordsOf(
 function warnOfEncoding({ terminal, json }: Context, lineNumber: number): void {
   if (json) return;
   terminal.warn(
-    `line ${lineNumber} is not text in UTF-8; such lines are appended byte for byte. If the input is text in ` +
+    `line ${lineNumber} is not UTF-8 text; such lines are appended byte for byte. If the input is text in ` +
       "another encoding, convert it first, for example with iconv -f WINDOWS-1252 -t UTF-8",
   );
 }
@@ -270,7 +265,9 @@ function readerOf(context: Context, format: Format, keySeparator: string | undef
   return (line, where) => {
     const at = Buffer.from(line.buffer, line.byteOffset, line.length).indexOf(separator);
     if (at < 0) {
-      warn(`${where} has no key separator: such lines are values without a key of their own`);
+      warn(
+        `${where} has no key separator: such lines are appended as values without a key of their own`,
+      );
       return { value: decode(line, where) };
     }
     const value = decode(line.subarray(at + separator.length), where);
